@@ -2391,6 +2391,105 @@ func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
 	return file_pdpb_admin_proto_rawDescGZIP(), []int{35}
 }
 
+type ResetTimeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetTimeRequest) Reset() {
+	*x = ResetTimeRequest{}
+	mi := &file_pdpb_admin_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetTimeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetTimeRequest) ProtoMessage() {}
+
+func (x *ResetTimeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetTimeRequest.ProtoReflect.Descriptor instead.
+func (*ResetTimeRequest) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{36}
+}
+
+type ResetTimeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The shards that have yet to be set back.
+	Pending uint32 `protobuf:"varint,1,opt,name=pending,proto3" json:"pending,omitempty"`
+	// The shards whose time is unknown, because they have no leader.
+	Leaderless uint32 `protobuf:"varint,2,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
+	// How long the clocks need to reach the shards that are too little ahead to be set back.
+	WaitS         uint64 `protobuf:"varint,3,opt,name=wait_s,json=waitS,proto3" json:"wait_s,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResetTimeResponse) Reset() {
+	*x = ResetTimeResponse{}
+	mi := &file_pdpb_admin_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResetTimeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResetTimeResponse) ProtoMessage() {}
+
+func (x *ResetTimeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResetTimeResponse.ProtoReflect.Descriptor instead.
+func (*ResetTimeResponse) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *ResetTimeResponse) GetPending() uint32 {
+	if x != nil {
+		return x.Pending
+	}
+	return 0
+}
+
+func (x *ResetTimeResponse) GetLeaderless() uint32 {
+	if x != nil {
+		return x.Leaderless
+	}
+	return 0
+}
+
+func (x *ResetTimeResponse) GetWaitS() uint64 {
+	if x != nil {
+		return x.WaitS
+	}
+	return 0
+}
+
 type GrantStopRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -2400,7 +2499,7 @@ type GrantStopRequest struct {
 
 func (x *GrantStopRequest) Reset() {
 	*x = GrantStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[36]
+	mi := &file_pdpb_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2511,7 @@ func (x *GrantStopRequest) String() string {
 func (*GrantStopRequest) ProtoMessage() {}
 
 func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[36]
+	mi := &file_pdpb_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2524,7 @@ func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopRequest.ProtoReflect.Descriptor instead.
 func (*GrantStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{36}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GrantStopRequest) GetStore() uint64 {
@@ -2447,7 +2546,7 @@ type GrantStopResponse struct {
 
 func (x *GrantStopResponse) Reset() {
 	*x = GrantStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[37]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2459,7 +2558,7 @@ func (x *GrantStopResponse) String() string {
 func (*GrantStopResponse) ProtoMessage() {}
 
 func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[37]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2472,7 +2571,7 @@ func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopResponse.ProtoReflect.Descriptor instead.
 func (*GrantStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{37}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GrantStopResponse) GetObstacle() string {
@@ -2498,7 +2597,7 @@ type ReleaseStopRequest struct {
 
 func (x *ReleaseStopRequest) Reset() {
 	*x = ReleaseStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[38]
+	mi := &file_pdpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2510,7 +2609,7 @@ func (x *ReleaseStopRequest) String() string {
 func (*ReleaseStopRequest) ProtoMessage() {}
 
 func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[38]
+	mi := &file_pdpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2523,7 +2622,7 @@ func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReleaseStopRequest) GetStore() uint64 {
@@ -2541,7 +2640,7 @@ type ReleaseStopResponse struct {
 
 func (x *ReleaseStopResponse) Reset() {
 	*x = ReleaseStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[39]
+	mi := &file_pdpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2553,7 +2652,7 @@ func (x *ReleaseStopResponse) String() string {
 func (*ReleaseStopResponse) ProtoMessage() {}
 
 func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[39]
+	mi := &file_pdpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2566,7 +2665,7 @@ func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 type ForgetRouterRequest struct {
@@ -2578,7 +2677,7 @@ type ForgetRouterRequest struct {
 
 func (x *ForgetRouterRequest) Reset() {
 	*x = ForgetRouterRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2689,7 @@ func (x *ForgetRouterRequest) String() string {
 func (*ForgetRouterRequest) ProtoMessage() {}
 
 func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2702,7 @@ func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRouterRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ForgetRouterRequest) GetAddr() string {
@@ -2621,7 +2720,7 @@ type ForgetRouterResponse struct {
 
 func (x *ForgetRouterResponse) Reset() {
 	*x = ForgetRouterResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2732,7 @@ func (x *ForgetRouterResponse) String() string {
 func (*ForgetRouterResponse) ProtoMessage() {}
 
 func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2745,7 @@ func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRouterResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 type AcceptDriversRequest struct {
@@ -2659,7 +2758,7 @@ type AcceptDriversRequest struct {
 
 func (x *AcceptDriversRequest) Reset() {
 	*x = AcceptDriversRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2770,7 @@ func (x *AcceptDriversRequest) String() string {
 func (*AcceptDriversRequest) ProtoMessage() {}
 
 func (x *AcceptDriversRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2783,7 @@ func (x *AcceptDriversRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDriversRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDriversRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AcceptDriversRequest) GetCount() uint32 {
@@ -2702,7 +2801,7 @@ type AcceptDriversResponse struct {
 
 func (x *AcceptDriversResponse) Reset() {
 	*x = AcceptDriversResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +2813,7 @@ func (x *AcceptDriversResponse) String() string {
 func (*AcceptDriversResponse) ProtoMessage() {}
 
 func (x *AcceptDriversResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +2826,7 @@ func (x *AcceptDriversResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDriversResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDriversResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 type RemoveDriverRequest struct {
@@ -2742,7 +2841,7 @@ type RemoveDriverRequest struct {
 
 func (x *RemoveDriverRequest) Reset() {
 	*x = RemoveDriverRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2754,7 +2853,7 @@ func (x *RemoveDriverRequest) String() string {
 func (*RemoveDriverRequest) ProtoMessage() {}
 
 func (x *RemoveDriverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2767,7 +2866,7 @@ func (x *RemoveDriverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveDriverRequest.ProtoReflect.Descriptor instead.
 func (*RemoveDriverRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RemoveDriverRequest) GetName() string {
@@ -2796,7 +2895,7 @@ type RemoveDriverResponse struct {
 
 func (x *RemoveDriverResponse) Reset() {
 	*x = RemoveDriverResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[45]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2808,7 +2907,7 @@ func (x *RemoveDriverResponse) String() string {
 func (*RemoveDriverResponse) ProtoMessage() {}
 
 func (x *RemoveDriverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[45]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2821,7 +2920,7 @@ func (x *RemoveDriverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveDriverResponse.ProtoReflect.Descriptor instead.
 func (*RemoveDriverResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveDriverResponse) GetRemaining() []string {
@@ -2852,7 +2951,7 @@ type RecoverDriversRequest struct {
 
 func (x *RecoverDriversRequest) Reset() {
 	*x = RecoverDriversRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[46]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2864,7 +2963,7 @@ func (x *RecoverDriversRequest) String() string {
 func (*RecoverDriversRequest) ProtoMessage() {}
 
 func (x *RecoverDriversRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[46]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2877,7 +2976,7 @@ func (x *RecoverDriversRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverDriversRequest.ProtoReflect.Descriptor instead.
 func (*RecoverDriversRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RecoverDriversRequest) GetDeadStores() []uint64 {
@@ -2917,7 +3016,7 @@ type RecoverDriversResponse struct {
 
 func (x *RecoverDriversResponse) Reset() {
 	*x = RecoverDriversResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[47]
+	mi := &file_pdpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2929,7 +3028,7 @@ func (x *RecoverDriversResponse) String() string {
 func (*RecoverDriversResponse) ProtoMessage() {}
 
 func (x *RecoverDriversResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[47]
+	mi := &file_pdpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2942,7 +3041,7 @@ func (x *RecoverDriversResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverDriversResponse.ProtoReflect.Descriptor instead.
 func (*RecoverDriversResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RecoverDriversResponse) GetStatement() []string {
@@ -2981,7 +3080,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[48]
+	mi := &file_pdpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2993,7 +3092,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[48]
+	mi := &file_pdpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3006,7 +3105,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 type ListTransactionsResponse struct {
@@ -3021,7 +3120,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[49]
+	mi := &file_pdpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3033,7 +3132,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[49]
+	mi := &file_pdpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3046,7 +3145,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ListTransactionsResponse) GetShards() []*ShardTransactions {
@@ -3089,7 +3188,7 @@ type ShardTransactions struct {
 
 func (x *ShardTransactions) Reset() {
 	*x = ShardTransactions{}
-	mi := &file_pdpb_admin_proto_msgTypes[50]
+	mi := &file_pdpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3101,7 +3200,7 @@ func (x *ShardTransactions) String() string {
 func (*ShardTransactions) ProtoMessage() {}
 
 func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[50]
+	mi := &file_pdpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3114,7 +3213,7 @@ func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardTransactions.ProtoReflect.Descriptor instead.
 func (*ShardTransactions) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ShardTransactions) GetShard() uint64 {
@@ -3368,7 +3467,14 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x13\n" +
 	"\x11RaiseLevelRequest\"\x14\n" +
-	"\x12RaiseLevelResponse\"(\n" +
+	"\x12RaiseLevelResponse\"\x12\n" +
+	"\x10ResetTimeRequest\"d\n" +
+	"\x11ResetTimeResponse\x12\x18\n" +
+	"\apending\x18\x01 \x01(\rR\apending\x12\x1e\n" +
+	"\n" +
+	"leaderless\x18\x02 \x01(\rR\n" +
+	"leaderless\x12\x15\n" +
+	"\x06wait_s\x18\x03 \x01(\x04R\x05waitS\"(\n" +
 	"\x10GrantStopRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\"F\n" +
 	"\x11GrantStopResponse\x12\x1a\n" +
@@ -3433,7 +3539,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +
 	"\x1cSHARD_ACTION_TRANSFER_LEADER\x10\x02\x12\x1c\n" +
 	"\x18SHARD_ACTION_ADD_REPLICA\x10\x03\x12\x1f\n" +
-	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\x89\x12\n" +
+	"\x1bSHARD_ACTION_REMOVE_REPLICA\x10\x042\xd9\x12\n" +
 	"\tPlacement\x12Q\n" +
 	"\n" +
 	"SteerStore\x12 .miruvor.pd.v1.SteerStoreRequest\x1a!.miruvor.pd.v1.SteerStoreResponse\x12T\n" +
@@ -3455,6 +3561,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\tSetConfig\x12\x1f.miruvor.pd.v1.SetConfigRequest\x1a .miruvor.pd.v1.SetConfigResponse\x12Q\n" +
 	"\n" +
 	"RaiseLevel\x12 .miruvor.pd.v1.RaiseLevelRequest\x1a!.miruvor.pd.v1.RaiseLevelResponse\x12N\n" +
+	"\tResetTime\x12\x1f.miruvor.pd.v1.ResetTimeRequest\x1a .miruvor.pd.v1.ResetTimeResponse\x12N\n" +
 	"\tGrantStop\x12\x1f.miruvor.pd.v1.GrantStopRequest\x1a .miruvor.pd.v1.GrantStopResponse\x12T\n" +
 	"\vReleaseStop\x12!.miruvor.pd.v1.ReleaseStopRequest\x1a\".miruvor.pd.v1.ReleaseStopResponse\x12W\n" +
 	"\fForgetRouter\x12\".miruvor.pd.v1.ForgetRouterRequest\x1a#.miruvor.pd.v1.ForgetRouterResponse\x12Z\n" +
@@ -3478,7 +3585,7 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_pdpb_admin_proto_goTypes = []any{
 	(StoreAction)(0),                 // 0: miruvor.pd.v1.StoreAction
 	(ShardAction)(0),                 // 1: miruvor.pd.v1.ShardAction
@@ -3518,40 +3625,42 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*Steering)(nil),                 // 35: miruvor.pd.v1.Steering
 	(*RaiseLevelRequest)(nil),        // 36: miruvor.pd.v1.RaiseLevelRequest
 	(*RaiseLevelResponse)(nil),       // 37: miruvor.pd.v1.RaiseLevelResponse
-	(*GrantStopRequest)(nil),         // 38: miruvor.pd.v1.GrantStopRequest
-	(*GrantStopResponse)(nil),        // 39: miruvor.pd.v1.GrantStopResponse
-	(*ReleaseStopRequest)(nil),       // 40: miruvor.pd.v1.ReleaseStopRequest
-	(*ReleaseStopResponse)(nil),      // 41: miruvor.pd.v1.ReleaseStopResponse
-	(*ForgetRouterRequest)(nil),      // 42: miruvor.pd.v1.ForgetRouterRequest
-	(*ForgetRouterResponse)(nil),     // 43: miruvor.pd.v1.ForgetRouterResponse
-	(*AcceptDriversRequest)(nil),     // 44: miruvor.pd.v1.AcceptDriversRequest
-	(*AcceptDriversResponse)(nil),    // 45: miruvor.pd.v1.AcceptDriversResponse
-	(*RemoveDriverRequest)(nil),      // 46: miruvor.pd.v1.RemoveDriverRequest
-	(*RemoveDriverResponse)(nil),     // 47: miruvor.pd.v1.RemoveDriverResponse
-	(*RecoverDriversRequest)(nil),    // 48: miruvor.pd.v1.RecoverDriversRequest
-	(*RecoverDriversResponse)(nil),   // 49: miruvor.pd.v1.RecoverDriversResponse
-	(*ListTransactionsRequest)(nil),  // 50: miruvor.pd.v1.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil), // 51: miruvor.pd.v1.ListTransactionsResponse
-	(*ShardTransactions)(nil),        // 52: miruvor.pd.v1.ShardTransactions
-	nil,                              // 53: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                              // 54: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                              // 55: miruvor.pd.v1.Steering.PausedEntry
-	(*VerifyShardsRequest)(nil),      // 56: miruvor.pd.v1.VerifyShardsRequest
-	(*RebuildReplicaRequest)(nil),    // 57: miruvor.pd.v1.RebuildReplicaRequest
-	(*ReadKeptCopyRequest)(nil),      // 58: miruvor.pd.v1.ReadKeptCopyRequest
-	(*DiscardKeptCopyRequest)(nil),   // 59: miruvor.pd.v1.DiscardKeptCopyRequest
-	(*ReportBackupRequest)(nil),      // 60: miruvor.pd.v1.ReportBackupRequest
-	(*ForgetBackupRequest)(nil),      // 61: miruvor.pd.v1.ForgetBackupRequest
-	(*VerifyShardsResponse)(nil),     // 62: miruvor.pd.v1.VerifyShardsResponse
-	(*RebuildReplicaResponse)(nil),   // 63: miruvor.pd.v1.RebuildReplicaResponse
-	(*ReadKeptCopyResponse)(nil),     // 64: miruvor.pd.v1.ReadKeptCopyResponse
-	(*DiscardKeptCopyResponse)(nil),  // 65: miruvor.pd.v1.DiscardKeptCopyResponse
-	(*ReportBackupResponse)(nil),     // 66: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupResponse)(nil),     // 67: miruvor.pd.v1.ForgetBackupResponse
+	(*ResetTimeRequest)(nil),         // 38: miruvor.pd.v1.ResetTimeRequest
+	(*ResetTimeResponse)(nil),        // 39: miruvor.pd.v1.ResetTimeResponse
+	(*GrantStopRequest)(nil),         // 40: miruvor.pd.v1.GrantStopRequest
+	(*GrantStopResponse)(nil),        // 41: miruvor.pd.v1.GrantStopResponse
+	(*ReleaseStopRequest)(nil),       // 42: miruvor.pd.v1.ReleaseStopRequest
+	(*ReleaseStopResponse)(nil),      // 43: miruvor.pd.v1.ReleaseStopResponse
+	(*ForgetRouterRequest)(nil),      // 44: miruvor.pd.v1.ForgetRouterRequest
+	(*ForgetRouterResponse)(nil),     // 45: miruvor.pd.v1.ForgetRouterResponse
+	(*AcceptDriversRequest)(nil),     // 46: miruvor.pd.v1.AcceptDriversRequest
+	(*AcceptDriversResponse)(nil),    // 47: miruvor.pd.v1.AcceptDriversResponse
+	(*RemoveDriverRequest)(nil),      // 48: miruvor.pd.v1.RemoveDriverRequest
+	(*RemoveDriverResponse)(nil),     // 49: miruvor.pd.v1.RemoveDriverResponse
+	(*RecoverDriversRequest)(nil),    // 50: miruvor.pd.v1.RecoverDriversRequest
+	(*RecoverDriversResponse)(nil),   // 51: miruvor.pd.v1.RecoverDriversResponse
+	(*ListTransactionsRequest)(nil),  // 52: miruvor.pd.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil), // 53: miruvor.pd.v1.ListTransactionsResponse
+	(*ShardTransactions)(nil),        // 54: miruvor.pd.v1.ShardTransactions
+	nil,                              // 55: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                              // 56: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                              // 57: miruvor.pd.v1.Steering.PausedEntry
+	(*VerifyShardsRequest)(nil),      // 58: miruvor.pd.v1.VerifyShardsRequest
+	(*RebuildReplicaRequest)(nil),    // 59: miruvor.pd.v1.RebuildReplicaRequest
+	(*ReadKeptCopyRequest)(nil),      // 60: miruvor.pd.v1.ReadKeptCopyRequest
+	(*DiscardKeptCopyRequest)(nil),   // 61: miruvor.pd.v1.DiscardKeptCopyRequest
+	(*ReportBackupRequest)(nil),      // 62: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 63: miruvor.pd.v1.ForgetBackupRequest
+	(*VerifyShardsResponse)(nil),     // 64: miruvor.pd.v1.VerifyShardsResponse
+	(*RebuildReplicaResponse)(nil),   // 65: miruvor.pd.v1.RebuildReplicaResponse
+	(*ReadKeptCopyResponse)(nil),     // 66: miruvor.pd.v1.ReadKeptCopyResponse
+	(*DiscardKeptCopyResponse)(nil),  // 67: miruvor.pd.v1.DiscardKeptCopyResponse
+	(*ReportBackupResponse)(nil),     // 68: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 69: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	53, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	55, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
 	14, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
 	14, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
@@ -3569,18 +3678,18 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	28, // 16: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
 	29, // 17: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
 	32, // 18: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	54, // 19: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	55, // 20: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	56, // 19: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	57, // 20: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
 	17, // 21: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
-	52, // 22: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
+	54, // 22: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
 	2,  // 23: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
 	4,  // 24: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
 	6,  // 25: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
 	8,  // 26: miruvor.pd.v1.Placement.IsolateNamespace:input_type -> miruvor.pd.v1.IsolateNamespaceRequest
-	56, // 27: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
-	57, // 28: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
-	58, // 29: miruvor.pd.v1.Placement.ReadKeptCopy:input_type -> miruvor.pd.v1.ReadKeptCopyRequest
-	59, // 30: miruvor.pd.v1.Placement.DiscardKeptCopy:input_type -> miruvor.pd.v1.DiscardKeptCopyRequest
+	58, // 27: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
+	59, // 28: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
+	60, // 29: miruvor.pd.v1.Placement.ReadKeptCopy:input_type -> miruvor.pd.v1.ReadKeptCopyRequest
+	61, // 30: miruvor.pd.v1.Placement.DiscardKeptCopy:input_type -> miruvor.pd.v1.DiscardKeptCopyRequest
 	10, // 31: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
 	15, // 32: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
 	19, // 33: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
@@ -3590,43 +3699,45 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	30, // 37: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
 	33, // 38: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
 	36, // 39: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	38, // 40: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	40, // 41: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	42, // 42: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	44, // 43: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	46, // 44: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
-	48, // 45: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
-	60, // 46: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
-	61, // 47: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
-	50, // 48: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 49: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 50: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 51: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 52: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
-	62, // 53: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
-	63, // 54: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
-	64, // 55: miruvor.pd.v1.Placement.ReadKeptCopy:output_type -> miruvor.pd.v1.ReadKeptCopyResponse
-	65, // 56: miruvor.pd.v1.Placement.DiscardKeptCopy:output_type -> miruvor.pd.v1.DiscardKeptCopyResponse
-	11, // 57: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	16, // 58: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	20, // 59: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	22, // 60: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	25, // 61: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	27, // 62: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	31, // 63: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	34, // 64: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	37, // 65: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	39, // 66: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	41, // 67: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	43, // 68: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	45, // 69: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	47, // 70: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
-	49, // 71: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
-	66, // 72: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
-	67, // 73: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
-	51, // 74: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	49, // [49:75] is the sub-list for method output_type
-	23, // [23:49] is the sub-list for method input_type
+	38, // 40: miruvor.pd.v1.Placement.ResetTime:input_type -> miruvor.pd.v1.ResetTimeRequest
+	40, // 41: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	42, // 42: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	44, // 43: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	46, // 44: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
+	48, // 45: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
+	50, // 46: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
+	62, // 47: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	63, // 48: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	52, // 49: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 50: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 51: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 52: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 53: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
+	64, // 54: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
+	65, // 55: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
+	66, // 56: miruvor.pd.v1.Placement.ReadKeptCopy:output_type -> miruvor.pd.v1.ReadKeptCopyResponse
+	67, // 57: miruvor.pd.v1.Placement.DiscardKeptCopy:output_type -> miruvor.pd.v1.DiscardKeptCopyResponse
+	11, // 58: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	16, // 59: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	20, // 60: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	22, // 61: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	25, // 62: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	27, // 63: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	31, // 64: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	34, // 65: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	37, // 66: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	39, // 67: miruvor.pd.v1.Placement.ResetTime:output_type -> miruvor.pd.v1.ResetTimeResponse
+	41, // 68: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	43, // 69: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	45, // 70: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	47, // 71: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	49, // 72: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
+	51, // 73: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
+	68, // 74: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	69, // 75: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	53, // 76: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	50, // [50:77] is the sub-list for method output_type
+	23, // [23:50] is the sub-list for method input_type
 	23, // [23:23] is the sub-list for extension type_name
 	23, // [23:23] is the sub-list for extension extendee
 	0,  // [0:23] is the sub-list for field type_name
@@ -3646,7 +3757,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   54,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,6 +38,7 @@ const (
 	Placement_GetConfig_FullMethodName        = "/miruvor.pd.v1.Placement/GetConfig"
 	Placement_SetConfig_FullMethodName        = "/miruvor.pd.v1.Placement/SetConfig"
 	Placement_RaiseLevel_FullMethodName       = "/miruvor.pd.v1.Placement/RaiseLevel"
+	Placement_ResetTime_FullMethodName        = "/miruvor.pd.v1.Placement/ResetTime"
 	Placement_GrantStop_FullMethodName        = "/miruvor.pd.v1.Placement/GrantStop"
 	Placement_ReleaseStop_FullMethodName      = "/miruvor.pd.v1.Placement/ReleaseStop"
 	Placement_ForgetRouter_FullMethodName     = "/miruvor.pd.v1.Placement/ForgetRouter"
@@ -90,6 +91,9 @@ type PlacementClient interface {
 	// Raise the cluster's feature level without the waiting time. Refused while a
 	// process blocks it; no effect at the newest level.
 	RaiseLevel(ctx context.Context, in *RaiseLevelRequest, opts ...grpc.CallOption) (*RaiseLevelResponse, error)
+	// Set the time of shards that are far ahead back to the stores' clocks. Repeat the call each second
+	// until no shard is pending.
+	ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeResponse, error)
 	// Allow one store to stop, if every shard stays available and no other store has a grant. The
 	// grant persists across placement driver failovers until the store starts again or it expires.
 	GrantStop(ctx context.Context, in *GrantStopRequest, opts ...grpc.CallOption) (*GrantStopResponse, error)
@@ -289,6 +293,16 @@ func (c *placementClient) RaiseLevel(ctx context.Context, in *RaiseLevelRequest,
 	return out, nil
 }
 
+func (c *placementClient) ResetTime(ctx context.Context, in *ResetTimeRequest, opts ...grpc.CallOption) (*ResetTimeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ResetTimeResponse)
+	err := c.cc.Invoke(ctx, Placement_ResetTime_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) GrantStop(ctx context.Context, in *GrantStopRequest, opts ...grpc.CallOption) (*GrantStopResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(GrantStopResponse)
@@ -420,6 +434,9 @@ type PlacementServer interface {
 	// Raise the cluster's feature level without the waiting time. Refused while a
 	// process blocks it; no effect at the newest level.
 	RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error)
+	// Set the time of shards that are far ahead back to the stores' clocks. Repeat the call each second
+	// until no shard is pending.
+	ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeResponse, error)
 	// Allow one store to stop, if every shard stays available and no other store has a grant. The
 	// grant persists across placement driver failovers until the store starts again or it expires.
 	GrantStop(context.Context, *GrantStopRequest) (*GrantStopResponse, error)
@@ -499,6 +516,9 @@ func (UnimplementedPlacementServer) SetConfig(context.Context, *SetConfigRequest
 }
 func (UnimplementedPlacementServer) RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RaiseLevel not implemented")
+}
+func (UnimplementedPlacementServer) ResetTime(context.Context, *ResetTimeRequest) (*ResetTimeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ResetTime not implemented")
 }
 func (UnimplementedPlacementServer) GrantStop(context.Context, *GrantStopRequest) (*GrantStopResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GrantStop not implemented")
@@ -854,6 +874,24 @@ func _Placement_RaiseLevel_Handler(srv interface{}, ctx context.Context, dec fun
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_ResetTime_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ResetTimeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ResetTime(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ResetTime_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ResetTime(ctx, req.(*ResetTimeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_GrantStop_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GrantStopRequest)
 	if err := dec(in); err != nil {
@@ -1090,6 +1128,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RaiseLevel",
 			Handler:    _Placement_RaiseLevel_Handler,
+		},
+		{
+			MethodName: "ResetTime",
+			Handler:    _Placement_ResetTime_Handler,
 		},
 		{
 			MethodName: "GrantStop",

@@ -14,6 +14,7 @@ const (
 	FindingRoomNeeded        = "room_needed"
 	FindingConflict          = "conflict"
 	FindingTxnStuck          = "txn_stuck"
+	FindingShardTimeAhead    = "shard_time_ahead"
 	FindingQuotaIgnored      = "quota_ignored"
 
 	FindingDurabilityChanging = "durability_changing"

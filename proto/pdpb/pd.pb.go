@@ -1126,6 +1126,8 @@ type ReplicaReport struct {
 	RoomNeeded uint64 `protobuf:"varint,110,opt,name=room_needed,json=roomNeeded,proto3" json:"room_needed,omitempty"`
 	// From a leader: it accepts writes that most voters cannot sync, because one of them is being rebuilt.
 	SyncLagWaived bool `protobuf:"varint,111,opt,name=sync_lag_waived,json=syncLagWaived,proto3" json:"sync_lag_waived,omitempty"`
+	// From a leader: how far the shard's time is ahead of the stores' clocks, if that exceeds their allowed skew.
+	TimeAheadS    uint64 `protobuf:"varint,134,opt,name=time_ahead_s,json=timeAheadS,proto3" json:"time_ahead_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1424,6 +1426,13 @@ func (x *ReplicaReport) GetSyncLagWaived() bool {
 		return x.SyncLagWaived
 	}
 	return false
+}
+
+func (x *ReplicaReport) GetTimeAheadS() uint64 {
+	if x != nil {
+		return x.TimeAheadS
+	}
+	return 0
 }
 
 // TxnReport describes a shard's part in transactions over several shards.
@@ -2553,6 +2562,8 @@ type Orders struct {
 	Level uint32 `protobuf:"varint,30,opt,name=level,proto3" json:"level,omitempty"`
 	// The setting txn.sync is off: the steps of transactions are answered without a sync.
 	TxnSyncOff bool `protobuf:"varint,31,opt,name=txn_sync_off,json=txnSyncOff,proto3" json:"txn_sync_off,omitempty"`
+	// An administrator is calling ResetTime.
+	ResetTime bool `protobuf:"varint,134,opt,name=reset_time,json=resetTime,proto3" json:"reset_time,omitempty"`
 	// Unset while the durability has never been changed.
 	Durability *metapb.DurabilityPlan `protobuf:"bytes,32,opt,name=durability,proto3" json:"durability,omitempty"`
 	// What the store's copy lacks. The store syncs it before it follows the instructions.
@@ -2640,6 +2651,13 @@ func (x *Orders) GetLevel() uint32 {
 func (x *Orders) GetTxnSyncOff() bool {
 	if x != nil {
 		return x.TxnSyncOff
+	}
+	return false
+}
+
+func (x *Orders) GetResetTime() bool {
+	if x != nil {
+		return x.ResetTime
 	}
 	return false
 }
@@ -5958,7 +5976,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12?\n" +
 	"\n" +
 	"durability\x18\x05 \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
-	"durability\"\xb4\n" +
+	"durability\"\xd7\n" +
 	"\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
@@ -6004,7 +6022,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\adiffers\x18S \x01(\bR\adiffers\x12\x1f\n" +
 	"\vroom_needed\x18n \x01(\x04R\n" +
 	"roomNeeded\x12&\n" +
-	"\x0fsync_lag_waived\x18o \x01(\bR\rsyncLagWaived\"\xf8\x01\n" +
+	"\x0fsync_lag_waived\x18o \x01(\bR\rsyncLagWaived\x12!\n" +
+	"\ftime_ahead_s\x18\x86\x01 \x01(\x04R\n" +
+	"timeAheadS\"\xf8\x01\n" +
 	"\tTxnReport\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\x12\x1d\n" +
 	"\n" +
@@ -6110,7 +6130,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0estores_version\x18\x05 \x01(\x04R\rstoresVersion\x12\x1c\n" +
 	"\tdiscarded\x18\x06 \x03(\x04R\tdiscarded\x12.\n" +
 	"\x04copy\x183 \x01(\v2\x1a.miruvor.pd.v1.RecordsCopyR\x04copy\x123\n" +
-	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\xe8\x03\n" +
+	"\x06verify\x182 \x01(\v2\x1b.miruvor.pd.v1.VerifyReportR\x06verify\"\x88\x04\n" +
 	"\x06Orders\x12,\n" +
 	"\x06orders\x18\x01 \x03(\v2\x14.miruvor.pd.v1.OrderR\x06orders\x12%\n" +
 	"\x0estores_version\x18\x02 \x01(\x04R\rstoresVersion\x12.\n" +
@@ -6119,7 +6139,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\treadiness\x18K \x01(\v2\x1d.miruvor.pd.v1.StoreReadinessR\treadiness\x12\x14\n" +
 	"\x05level\x18\x1e \x01(\rR\x05level\x12 \n" +
 	"\ftxn_sync_off\x18\x1f \x01(\bR\n" +
-	"txnSyncOff\x12?\n" +
+	"txnSyncOff\x12\x1e\n" +
+	"\n" +
+	"reset_time\x18\x86\x01 \x01(\bR\tresetTime\x12?\n" +
 	"\n" +
 	"durability\x18  \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
 	"durability\x12.\n" +

@@ -897,6 +897,13 @@ func (m *ReplicaReport) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.TimeAheadS != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.TimeAheadS))
+		i--
+		dAtA[i] = 0x8
+		i--
+		dAtA[i] = 0xb0
+	}
 	if m.SyncLagWaived {
 		i--
 		if m.SyncLagWaived {
@@ -2269,6 +2276,18 @@ func (m *Orders) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.ResetTime {
+		i--
+		if m.ResetTime {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x8
+		i--
+		dAtA[i] = 0xb0
 	}
 	if m.Readiness != nil {
 		size, err := m.Readiness.MarshalToSizedBufferVT(dAtA[:i])
@@ -6169,6 +6188,9 @@ func (m *ReplicaReport) SizeVT() (n int) {
 	if m.SyncLagWaived {
 		n += 3
 	}
+	if m.TimeAheadS != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.TimeAheadS))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -6627,6 +6649,9 @@ func (m *Orders) SizeVT() (n int) {
 	if m.Readiness != nil {
 		l = m.Readiness.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.ResetTime {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
@@ -11099,6 +11124,25 @@ func (m *ReplicaReport) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.SyncLagWaived = bool(v != 0)
+		case 134:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field TimeAheadS", wireType)
+			}
+			m.TimeAheadS = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.TimeAheadS |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -13909,6 +13953,26 @@ func (m *Orders) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 134:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ResetTime", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.ResetTime = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -484,8 +484,10 @@ type Envelope struct {
 	// Instead of a message: `from` is a member of the generation that has not run yet and needs an
 	// initial snapshot. `to` is any replica of the receiving store.
 	Want bool `protobuf:"varint,10,opt,name=want,proto3" json:"want,omitempty"`
-	// With nonce: the sender's wall clock, in ms since 1970.
+	// With nonce or a vote: the sender's wall clock, in ms since 1970.
 	Clock uint64 `protobuf:"varint,11,opt,name=clock,proto3" json:"clock,omitempty"`
+	// With clock: the time on which the sender has seen the stores' clocks agree; zero if it has not.
+	AgreedTime uint64 `protobuf:"varint,34,opt,name=agreed_time,json=agreedTime,proto3" json:"agreed_time,omitempty"`
 	// Instead of a message: a question about many replicas, or its answer. Of `from` and `to` only
 	// the stores count. `shard` is one of those in the question.
 	TermCheck *TermCheck `protobuf:"bytes,12,opt,name=term_check,json=termCheck,proto3" json:"term_check,omitempty"`
@@ -606,6 +608,13 @@ func (x *Envelope) GetWant() bool {
 func (x *Envelope) GetClock() uint64 {
 	if x != nil {
 		return x.Clock
+	}
+	return 0
+}
+
+func (x *Envelope) GetAgreedTime() uint64 {
+	if x != nil {
+		return x.AgreedTime
 	}
 	return 0
 }
@@ -1198,7 +1207,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
 	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\x122\n" +
-	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\x9a\x04\n" +
+	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\xbb\x04\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -1213,7 +1222,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\x05nonce\x18\t \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04want\x18\n" +
 	" \x01(\bR\x04want\x12\x14\n" +
-	"\x05clock\x18\v \x01(\x04R\x05clock\x129\n" +
+	"\x05clock\x18\v \x01(\x04R\x05clock\x12\x1f\n" +
+	"\vagreed_time\x18\" \x01(\x04R\n" +
+	"agreedTime\x129\n" +
 	"\n" +
 	"term_check\x18\f \x01(\v2\x1a.miruvor.peer.v1.TermCheckR\ttermCheck\x12!\n" +
 	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\x12'\n" +

@@ -306,6 +306,13 @@ func (m *Envelope) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AgreedTime != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.AgreedTime))
+		i--
+		dAtA[i] = 0x2
+		i--
+		dAtA[i] = 0x90
+	}
 	if m.Journal != nil {
 		size, err := m.Journal.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -1123,6 +1130,9 @@ func (m *Envelope) SizeVT() (n int) {
 	if m.Journal != nil {
 		l = m.Journal.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.AgreedTime != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.AgreedTime))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2378,6 +2388,25 @@ func (m *Envelope) UnmarshalVT(dAtA []byte) error {
 				return err
 			}
 			iNdEx = postIndex
+		case 34:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field AgreedTime", wireType)
+			}
+			m.AgreedTime = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.AgreedTime |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
