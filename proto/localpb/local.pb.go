@@ -348,7 +348,9 @@ type Life struct {
 	Boot   uint64                 `protobuf:"varint,2,opt,name=boot,proto3" json:"boot,omitempty"`
 	Nonce  uint64                 `protobuf:"varint,3,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// A sequence number that the boot has synced.
-	Sequence      uint64 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Sequence uint64 `protobuf:"varint,4,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// As in a BootMark.
+	LastActive    *metapb.BootMark `protobuf:"bytes,5,opt,name=last_active,json=lastActive,proto3" json:"last_active,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -409,6 +411,13 @@ func (x *Life) GetSequence() uint64 {
 		return x.Sequence
 	}
 	return 0
+}
+
+func (x *Life) GetLastActive() *metapb.BootMark {
+	if x != nil {
+		return x.LastActive
+	}
+	return nil
 }
 
 // Addresses caches the stores' addresses, for starts without the placement driver.
@@ -1139,7 +1148,8 @@ func (x *Vote) GetMaxTerm() uint64 {
 }
 
 // Tail is the part of a log that a clean stop saves: the hard state and the unapplied entries.
-// The next boot deletes it in the batch that starts its own log.
+// The next boot deletes it in the batch that starts its own log. A seal saves one under another key,
+// without replica, boot and hard state.
 type Tail struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Format     uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
@@ -1347,12 +1357,14 @@ const file_localpb_local_proto_rawDesc = "" +
 	"\n" +
 	"Durability\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x123\n" +
-	"\x04plan\x18\x02 \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\x04plan\"d\n" +
+	"\x04plan\x18\x02 \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\x04plan\"\xa0\x01\n" +
 	"\x04Life\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x03 \x01(\x04R\x05nonce\x12\x1a\n" +
-	"\bsequence\x18\x04 \x01(\x04R\bsequence\"m\n" +
+	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12:\n" +
+	"\vlast_active\x18\x05 \x01(\v2\x19.miruvor.meta.v1.BootMarkR\n" +
+	"lastActive\"m\n" +
 	"\tAddresses\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12.\n" +
@@ -1488,19 +1500,20 @@ var file_localpb_local_proto_depIdxs = []int32{
 	20, // 3: miruvor.local.v1.Boot.refusal:type_name -> miruvor.meta.v1.OldCopy
 	21, // 4: miruvor.local.v1.Boot.raft_log:type_name -> miruvor.meta.v1.RaftLog
 	22, // 5: miruvor.local.v1.Durability.plan:type_name -> miruvor.meta.v1.DurabilityPlan
-	23, // 6: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
-	24, // 7: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
-	0,  // 8: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
-	9,  // 9: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
-	24, // 10: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
-	8,  // 11: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
-	25, // 12: miruvor.local.v1.Kept.state:type_name -> miruvor.meta.v1.CopyState
-	16, // 13: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	19, // 6: miruvor.local.v1.Life.last_active:type_name -> miruvor.meta.v1.BootMark
+	23, // 7: miruvor.local.v1.Addresses.stores:type_name -> miruvor.meta.v1.Store
+	24, // 8: miruvor.local.v1.Replica.shard:type_name -> miruvor.meta.v1.Shard
+	0,  // 9: miruvor.local.v1.Replica.state:type_name -> miruvor.local.v1.ReplicaState
+	9,  // 10: miruvor.local.v1.Replica.seal:type_name -> miruvor.local.v1.Seal
+	24, // 11: miruvor.local.v1.Split.parent:type_name -> miruvor.meta.v1.Shard
+	8,  // 12: miruvor.local.v1.Split.copies:type_name -> miruvor.local.v1.SplitCopy
+	25, // 13: miruvor.local.v1.Kept.state:type_name -> miruvor.meta.v1.CopyState
+	16, // 14: miruvor.local.v1.Tail.entries:type_name -> miruvor.local.v1.Entry
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_localpb_local_proto_init() }

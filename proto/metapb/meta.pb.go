@@ -802,7 +802,10 @@ type BootMark struct {
 	Boot  uint64                 `protobuf:"varint,1,opt,name=boot,proto3" json:"boot,omitempty"`
 	Nonce uint64                 `protobuf:"fixed64,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
 	// A sequence number of the database, which grows with each write.
-	Sequence      uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
+	// Only in a store's memory of a peer, while no replica of this boot has sent it a message: the
+	// last boot of which one has. It is empty if there was none.
+	LastActive    *BootMark `protobuf:"bytes,4,opt,name=last_active,json=lastActive,proto3" json:"last_active,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -856,6 +859,13 @@ func (x *BootMark) GetSequence() uint64 {
 		return x.Sequence
 	}
 	return 0
+}
+
+func (x *BootMark) GetLastActive() *BootMark {
+	if x != nil {
+		return x.LastActive
+	}
+	return nil
 }
 
 // DirectorySummary says which history a data directory holds. A store keeps it outside its
@@ -955,8 +965,10 @@ func (x *DirectorySummary) GetReliesOnLog() bool {
 type OldCopy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The newest boot of the store that the refusing process has accepted.
-	SeenBoot      uint64 `protobuf:"varint,1,opt,name=seen_boot,json=seenBoot,proto3" json:"seen_boot,omitempty"`
-	Cause         string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	SeenBoot uint64 `protobuf:"varint,1,opt,name=seen_boot,json=seenBoot,proto3" json:"seen_boot,omitempty"`
+	Cause    string `protobuf:"bytes,2,opt,name=cause,proto3" json:"cause,omitempty"`
+	// The refusing store has not seen that boot act, so that boot may have been the copy.
+	Provisional   bool `protobuf:"varint,3,opt,name=provisional,proto3" json:"provisional,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1003,6 +1015,13 @@ func (x *OldCopy) GetCause() string {
 		return x.Cause
 	}
 	return ""
+}
+
+func (x *OldCopy) GetProvisional() bool {
+	if x != nil {
+		return x.Provisional
+	}
+	return false
 }
 
 // Fence orders the instructions for a shard: by the placement driver's term, then by number.
@@ -2144,11 +2163,13 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x10GivenLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\t\n" +
-	"\a_weight\"P\n" +
+	"\a_weight\"\x8c\x01\n" +
 	"\bBootMark\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\x04R\x04boot\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\x06R\x05nonce\x12\x1a\n" +
-	"\bsequence\x18\x03 \x01(\x04R\bsequence\"\x8c\x04\n" +
+	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12:\n" +
+	"\vlast_active\x18\x04 \x01(\v2\x19.miruvor.meta.v1.BootMarkR\n" +
+	"lastActive\"\x8c\x04\n" +
 	"\x10DirectorySummary\x12/\n" +
 	"\x05boots\x18\x01 \x03(\v2\x19.miruvor.meta.v1.BootMarkR\x05boots\x12<\n" +
 	"\fpassive_boot\x18\x02 \x01(\v2\x19.miruvor.meta.v1.BootMarkR\vpassiveBoot\x12N\n" +
@@ -2161,10 +2182,11 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x19.miruvor.meta.v1.BootMarkR\x05value:\x028\x01\x1a>\n" +
 	"\x10GenerationsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"<\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"^\n" +
 	"\aOldCopy\x12\x1b\n" +
 	"\tseen_boot\x18\x01 \x01(\x04R\bseenBoot\x12\x14\n" +
-	"\x05cause\x18\x02 \x01(\tR\x05cause\"3\n" +
+	"\x05cause\x18\x02 \x01(\tR\x05cause\x12 \n" +
+	"\vprovisional\x18\x03 \x01(\bR\vprovisional\"3\n" +
 	"\x05Fence\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"\xcb\x02\n" +
@@ -2367,38 +2389,39 @@ var file_metapb_meta_proto_depIdxs = []int32{
 	28, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
 	29, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
 	12, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
-	12, // 5: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
-	12, // 6: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
-	30, // 7: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	31, // 8: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
-	10, // 9: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
-	17, // 10: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
-	17, // 11: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
-	2,  // 12: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
-	20, // 13: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
-	8,  // 14: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
-	16, // 15: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
-	19, // 16: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
-	23, // 17: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
-	22, // 18: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
-	3,  // 19: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
-	24, // 20: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
-	15, // 21: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
-	8,  // 22: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
-	10, // 23: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
-	4,  // 24: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
-	5,  // 25: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
-	25, // 26: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
-	25, // 27: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
-	25, // 28: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
-	7,  // 29: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
-	6,  // 30: miruvor.meta.v1.DurabilityPlan.leases:type_name -> miruvor.meta.v1.LeaseStage
-	12, // 31: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	12, // 5: miruvor.meta.v1.BootMark.last_active:type_name -> miruvor.meta.v1.BootMark
+	12, // 6: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
+	12, // 7: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
+	30, // 8: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	31, // 9: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	10, // 10: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
+	17, // 11: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
+	17, // 12: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
+	2,  // 13: miruvor.meta.v1.Seal.state:type_name -> miruvor.meta.v1.SealState
+	20, // 14: miruvor.meta.v1.Seal.recovery:type_name -> miruvor.meta.v1.Recovery
+	8,  // 15: miruvor.meta.v1.Shard.range:type_name -> miruvor.meta.v1.HashRange
+	16, // 16: miruvor.meta.v1.Shard.formation:type_name -> miruvor.meta.v1.Formation
+	19, // 17: miruvor.meta.v1.Shard.seal:type_name -> miruvor.meta.v1.Seal
+	23, // 18: miruvor.meta.v1.Shard.split:type_name -> miruvor.meta.v1.Split
+	22, // 19: miruvor.meta.v1.Shard.earlier_losses:type_name -> miruvor.meta.v1.Loss
+	3,  // 20: miruvor.meta.v1.Split.state:type_name -> miruvor.meta.v1.SplitState
+	24, // 21: miruvor.meta.v1.Split.children:type_name -> miruvor.meta.v1.SplitChild
+	15, // 22: miruvor.meta.v1.Split.fence:type_name -> miruvor.meta.v1.Fence
+	8,  // 23: miruvor.meta.v1.SplitChild.range:type_name -> miruvor.meta.v1.HashRange
+	10, // 24: miruvor.meta.v1.SplitChild.members:type_name -> miruvor.meta.v1.Peer
+	4,  // 25: miruvor.meta.v1.Durability.raft_log:type_name -> miruvor.meta.v1.RaftLog
+	5,  // 26: miruvor.meta.v1.Durability.wal_sync:type_name -> miruvor.meta.v1.WalSync
+	25, // 27: miruvor.meta.v1.DurabilityPlan.target:type_name -> miruvor.meta.v1.Durability
+	25, // 28: miruvor.meta.v1.DurabilityPlan.assigned:type_name -> miruvor.meta.v1.Durability
+	25, // 29: miruvor.meta.v1.DurabilityPlan.certain:type_name -> miruvor.meta.v1.Durability
+	7,  // 30: miruvor.meta.v1.DurabilityPlan.change:type_name -> miruvor.meta.v1.DurabilityChange
+	6,  // 31: miruvor.meta.v1.DurabilityPlan.leases:type_name -> miruvor.meta.v1.LeaseStage
+	12, // 32: miruvor.meta.v1.DirectorySummary.WitnessedEntry.value:type_name -> miruvor.meta.v1.BootMark
+	33, // [33:33] is the sub-list for method output_type
+	33, // [33:33] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_metapb_meta_proto_init() }

@@ -38,7 +38,9 @@ type KeptCopy struct {
 	// When it was kept, by the store's clock.
 	SinceMs int64 `protobuf:"varint,5,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
 	// The path of a directory on the store's machine; empty for a replica.
-	Directory     string `protobuf:"bytes,6,opt,name=directory,proto3" json:"directory,omitempty"`
+	Directory string `protobuf:"bytes,6,opt,name=directory,proto3" json:"directory,omitempty"`
+	// It is a file of a Raft log that the disk could not read, and has no keys to back up.
+	UnreadableLog bool `protobuf:"varint,7,opt,name=unreadable_log,json=unreadableLog,proto3" json:"unreadable_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -113,6 +115,13 @@ func (x *KeptCopy) GetDirectory() string {
 		return x.Directory
 	}
 	return ""
+}
+
+func (x *KeptCopy) GetUnreadableLog() bool {
+	if x != nil {
+		return x.UnreadableLog
+	}
+	return false
 }
 
 type ReadKeptCopyRequest struct {
@@ -237,7 +246,10 @@ type ReadKeptCopyResponse struct {
 	// Unset in the last page.
 	Next *KeptCursor `protobuf:"bytes,2,opt,name=next,proto3" json:"next,omitempty"`
 	// The keys at or behind which data is left out, because it is damaged or was only partly loaded.
-	Incomplete    [][]byte `protobuf:"bytes,3,rep,name=incomplete,proto3" json:"incomplete,omitempty"`
+	Incomplete [][]byte `protobuf:"bytes,3,rep,name=incomplete,proto3" json:"incomplete,omitempty"`
+	// A directory can contain kept replicas, which hold other histories. This counts their values that
+	// the page leaves out in favour of another one, by their names. "DIRECTORY/NAME" reads one alone.
+	Hidden        map[string]uint64 `protobuf:"bytes,4,rep,name=hidden,proto3" json:"hidden,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +301,13 @@ func (x *ReadKeptCopyResponse) GetNext() *KeptCursor {
 func (x *ReadKeptCopyResponse) GetIncomplete() [][]byte {
 	if x != nil {
 		return x.Incomplete
+	}
+	return nil
+}
+
+func (x *ReadKeptCopyResponse) GetHidden() map[string]uint64 {
+	if x != nil {
+		return x.Hidden
 	}
 	return nil
 }
@@ -653,14 +672,15 @@ var File_pdpb_kept_proto protoreflect.FileDescriptor
 
 const file_pdpb_kept_proto_rawDesc = "" +
 	"\n" +
-	"\x0fpdpb/kept.proto\x12\rmiruvor.pd.v1\"\x9d\x01\n" +
+	"\x0fpdpb/kept.proto\x12\rmiruvor.pd.v1\"\xc4\x01\n" +
 	"\bKeptCopy\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06shards\x18\x02 \x03(\x04R\x06shards\x12\x16\n" +
 	"\x06reason\x18\x03 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12\x19\n" +
 	"\bsince_ms\x18\x05 \x01(\x03R\asinceMs\x12\x1c\n" +
-	"\tdirectory\x18\x06 \x01(\tR\tdirectory\"n\n" +
+	"\tdirectory\x18\x06 \x01(\tR\tdirectory\x12%\n" +
+	"\x0eunreadable_log\x18\a \x01(\bR\runreadableLog\"n\n" +
 	"\x13ReadKeptCopyRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12-\n" +
@@ -668,13 +688,17 @@ const file_pdpb_kept_proto_rawDesc = "" +
 	"\n" +
 	"KeptCursor\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
-	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\x9a\x01\n" +
+	"\x06offset\x18\x02 \x01(\x04R\x06offset\"\x9e\x02\n" +
 	"\x14ReadKeptCopyResponse\x123\n" +
 	"\arecords\x18\x01 \x03(\v2\x19.miruvor.pd.v1.KeptRecordR\arecords\x12-\n" +
 	"\x04next\x18\x02 \x01(\v2\x19.miruvor.pd.v1.KeptCursorR\x04next\x12\x1e\n" +
 	"\n" +
 	"incomplete\x18\x03 \x03(\fR\n" +
-	"incomplete\"\x7f\n" +
+	"incomplete\x12G\n" +
+	"\x06hidden\x18\x04 \x03(\v2/.miruvor.pd.v1.ReadKeptCopyResponse.HiddenEntryR\x06hidden\x1a9\n" +
+	"\vHiddenEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x7f\n" +
 	"\n" +
 	"KeptRecord\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
@@ -709,7 +733,7 @@ func file_pdpb_kept_proto_rawDescGZIP() []byte {
 	return file_pdpb_kept_proto_rawDescData
 }
 
-var file_pdpb_kept_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_pdpb_kept_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_pdpb_kept_proto_goTypes = []any{
 	(*KeptCopy)(nil),                // 0: miruvor.pd.v1.KeptCopy
 	(*ReadKeptCopyRequest)(nil),     // 1: miruvor.pd.v1.ReadKeptCopyRequest
@@ -721,19 +745,21 @@ var file_pdpb_kept_proto_goTypes = []any{
 	(*KeptCall)(nil),                // 7: miruvor.pd.v1.KeptCall
 	(*AnswerKeptCallRequest)(nil),   // 8: miruvor.pd.v1.AnswerKeptCallRequest
 	(*AnswerKeptCallResponse)(nil),  // 9: miruvor.pd.v1.AnswerKeptCallResponse
+	nil,                             // 10: miruvor.pd.v1.ReadKeptCopyResponse.HiddenEntry
 }
 var file_pdpb_kept_proto_depIdxs = []int32{
-	2, // 0: miruvor.pd.v1.ReadKeptCopyRequest.from:type_name -> miruvor.pd.v1.KeptCursor
-	4, // 1: miruvor.pd.v1.ReadKeptCopyResponse.records:type_name -> miruvor.pd.v1.KeptRecord
-	2, // 2: miruvor.pd.v1.ReadKeptCopyResponse.next:type_name -> miruvor.pd.v1.KeptCursor
-	1, // 3: miruvor.pd.v1.KeptCall.read:type_name -> miruvor.pd.v1.ReadKeptCopyRequest
-	5, // 4: miruvor.pd.v1.KeptCall.discard:type_name -> miruvor.pd.v1.DiscardKeptCopyRequest
-	3, // 5: miruvor.pd.v1.AnswerKeptCallRequest.page:type_name -> miruvor.pd.v1.ReadKeptCopyResponse
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	2,  // 0: miruvor.pd.v1.ReadKeptCopyRequest.from:type_name -> miruvor.pd.v1.KeptCursor
+	4,  // 1: miruvor.pd.v1.ReadKeptCopyResponse.records:type_name -> miruvor.pd.v1.KeptRecord
+	2,  // 2: miruvor.pd.v1.ReadKeptCopyResponse.next:type_name -> miruvor.pd.v1.KeptCursor
+	10, // 3: miruvor.pd.v1.ReadKeptCopyResponse.hidden:type_name -> miruvor.pd.v1.ReadKeptCopyResponse.HiddenEntry
+	1,  // 4: miruvor.pd.v1.KeptCall.read:type_name -> miruvor.pd.v1.ReadKeptCopyRequest
+	5,  // 5: miruvor.pd.v1.KeptCall.discard:type_name -> miruvor.pd.v1.DiscardKeptCopyRequest
+	3,  // 6: miruvor.pd.v1.AnswerKeptCallRequest.page:type_name -> miruvor.pd.v1.ReadKeptCopyResponse
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_kept_proto_init() }
@@ -751,7 +777,7 @@ func file_pdpb_kept_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_kept_proto_rawDesc), len(file_pdpb_kept_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -214,7 +214,10 @@ type Hello struct {
 	// The address that the sender advertises. An older store leaves it unset.
 	Addr string `protobuf:"bytes,9,opt,name=addr,proto3" json:"addr,omitempty"`
 	// The highest feature level that the store supports; unset means 1.
-	NewestLevel   uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	NewestLevel uint32 `protobuf:"varint,30,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	// The placement driver has admitted this boot, and every other store has accepted it or refused
+	// it only provisionally.
+	Uncontested   bool `protobuf:"varint,20,opt,name=uncontested,proto3" json:"uncontested,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -317,6 +320,13 @@ func (x *Hello) GetNewestLevel() uint32 {
 		return x.NewestLevel
 	}
 	return 0
+}
+
+func (x *Hello) GetUncontested() bool {
+	if x != nil {
+		return x.Uncontested
+	}
+	return false
 }
 
 type Welcome struct {
@@ -1186,7 +1196,7 @@ var File_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\x1a\x11metapb/meta.proto\"\xad\x02\n" +
+	"\x11peerpb/peer.proto\x12\x0fmiruvor.peer.v1\x1a\x11metapb/meta.proto\"\xcf\x02\n" +
 	"\x05Hello\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12\x18\n" +
 	"\acluster\x18\x02 \x01(\x04R\acluster\x12\x14\n" +
@@ -1197,7 +1207,8 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\tancestors\x18\a \x03(\v2\x19.miruvor.meta.v1.BootMarkR\tancestors\x12'\n" +
 	"\x0fsynced_sequence\x18\b \x01(\x04R\x0esyncedSequence\x12\x12\n" +
 	"\x04addr\x18\t \x01(\tR\x04addr\x12!\n" +
-	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\"\xa5\x01\n" +
+	"\fnewest_level\x18\x1e \x01(\rR\vnewestLevel\x12 \n" +
+	"\vuncontested\x18\x14 \x01(\bR\vuncontested\"\xa5\x01\n" +
 	"\aWelcome\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x12\n" +
 	"\x04boot\x18\x02 \x01(\x04R\x04boot\x12\x14\n" +
