@@ -171,7 +171,9 @@ type BackupProcess struct {
 	NeedsFormerKey bool `protobuf:"varint,5,opt,name=needs_former_key,json=needsFormerKey,proto3" json:"needs_former_key,omitempty"`
 	SavesUsers     bool `protobuf:"varint,6,opt,name=saves_users,json=savesUsers,proto3" json:"saves_users,omitempty"`
 	// Set by the placement driver: when the report arrived.
-	ReceivedMs    uint64 `protobuf:"varint,7,opt,name=received_ms,json=receivedMs,proto3" json:"received_ms,omitempty"`
+	ReceivedMs uint64 `protobuf:"varint,7,opt,name=received_ms,json=receivedMs,proto3" json:"received_ms,omitempty"`
+	// The location is a directory on the file system of the machine's root, or of /var/lib/miruvor.
+	OnOwnDisk     bool `protobuf:"varint,15,opt,name=on_own_disk,json=onOwnDisk,proto3" json:"on_own_disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,6 +255,13 @@ func (x *BackupProcess) GetReceivedMs() uint64 {
 		return x.ReceivedMs
 	}
 	return 0
+}
+
+func (x *BackupProcess) GetOnOwnDisk() bool {
+	if x != nil {
+		return x.OnOwnDisk
+	}
+	return false
 }
 
 type ReportBackupRequest struct {
@@ -444,7 +453,7 @@ const file_pdpb_backup_proto_rawDesc = "" +
 	"\x04late\x18\t \x01(\bR\x04late\x12\x18\n" +
 	"\astandby\x18\n" +
 	" \x01(\bR\astandby\x12:\n" +
-	"\tprocesses\x18\v \x03(\v2\x1c.miruvor.pd.v1.BackupProcessR\tprocesses\"\xe3\x01\n" +
+	"\tprocesses\x18\v \x03(\v2\x1c.miruvor.pd.v1.BackupProcessR\tprocesses\"\x83\x02\n" +
 	"\rBackupProcess\x12\x1a\n" +
 	"\blocation\x18\x01 \x01(\tR\blocation\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
@@ -455,7 +464,8 @@ const file_pdpb_backup_proto_rawDesc = "" +
 	"\vsaves_users\x18\x06 \x01(\bR\n" +
 	"savesUsers\x12\x1f\n" +
 	"\vreceived_ms\x18\a \x01(\x04R\n" +
-	"receivedMs\"\x82\x01\n" +
+	"receivedMs\x12\x1e\n" +
+	"\von_own_disk\x18\x0f \x01(\bR\tonOwnDisk\"\x82\x01\n" +
 	"\x13ReportBackupRequest\x123\n" +
 	"\x06backup\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.BackupStatusR\x06backup\x126\n" +
 	"\aprocess\x18\x02 \x01(\v2\x1c.miruvor.pd.v1.BackupProcessR\aprocess\"\x16\n" +

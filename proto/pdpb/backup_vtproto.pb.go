@@ -164,6 +164,16 @@ func (m *BackupProcess) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.OnOwnDisk {
+		i--
+		if m.OnOwnDisk {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x78
+	}
 	if m.ReceivedMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ReceivedMs))
 		i--
@@ -459,6 +469,9 @@ func (m *BackupProcess) SizeVT() (n int) {
 	}
 	if m.ReceivedMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.ReceivedMs))
+	}
+	if m.OnOwnDisk {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1036,6 +1049,26 @@ func (m *BackupProcess) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 15:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field OnOwnDisk", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.OnOwnDisk = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -103,7 +103,9 @@ type ProcessReport struct {
 	// Unset without TLS, and from an older process.
 	Authorities *Authorities `protobuf:"bytes,12,opt,name=authorities,proto3" json:"authorities,omitempty"`
 	// Set by a placement driver once it has tested its connections to the others. An older one leaves it unset.
-	DriverLinks   *DriverLinks `protobuf:"bytes,20,opt,name=driver_links,json=driverLinks,proto3" json:"driver_links,omitempty"`
+	DriverLinks *DriverLinks `protobuf:"bytes,20,opt,name=driver_links,json=driverLinks,proto3" json:"driver_links,omitempty"`
+	// Unset from an older process.
+	Settings      *DaemonSettings `protobuf:"bytes,30,opt,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -229,6 +231,59 @@ func (x *ProcessReport) GetDriverLinks() *DriverLinks {
 	return nil
 }
 
+func (x *ProcessReport) GetSettings() *DaemonSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+// DaemonSettings holds the flags that all daemons of one kind should have in common.
+type DaemonSettings struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// By flag name. A flag with its default value is left out, unless it is an optional port.
+	Values        map[string]string `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DaemonSettings) Reset() {
+	*x = DaemonSettings{}
+	mi := &file_pdpb_process_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DaemonSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DaemonSettings) ProtoMessage() {}
+
+func (x *DaemonSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_process_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DaemonSettings.ProtoReflect.Descriptor instead.
+func (*DaemonSettings) Descriptor() ([]byte, []int) {
+	return file_pdpb_process_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *DaemonSettings) GetValues() map[string]string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
 // DriverLinks is the result of a placement driver's last test of its connections.
 type DriverLinks struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -241,7 +296,7 @@ type DriverLinks struct {
 
 func (x *DriverLinks) Reset() {
 	*x = DriverLinks{}
-	mi := &file_pdpb_process_proto_msgTypes[1]
+	mi := &file_pdpb_process_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -253,7 +308,7 @@ func (x *DriverLinks) String() string {
 func (*DriverLinks) ProtoMessage() {}
 
 func (x *DriverLinks) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_process_proto_msgTypes[1]
+	mi := &file_pdpb_process_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -266,7 +321,7 @@ func (x *DriverLinks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DriverLinks.ProtoReflect.Descriptor instead.
 func (*DriverLinks) Descriptor() ([]byte, []int) {
-	return file_pdpb_process_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_process_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DriverLinks) GetFailed() []*DriverLink {
@@ -295,7 +350,7 @@ type DriverLink struct {
 
 func (x *DriverLink) Reset() {
 	*x = DriverLink{}
-	mi := &file_pdpb_process_proto_msgTypes[2]
+	mi := &file_pdpb_process_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -307,7 +362,7 @@ func (x *DriverLink) String() string {
 func (*DriverLink) ProtoMessage() {}
 
 func (x *DriverLink) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_process_proto_msgTypes[2]
+	mi := &file_pdpb_process_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -320,7 +375,7 @@ func (x *DriverLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DriverLink.ProtoReflect.Descriptor instead.
 func (*DriverLink) Descriptor() ([]byte, []int) {
-	return file_pdpb_process_proto_rawDescGZIP(), []int{2}
+	return file_pdpb_process_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DriverLink) GetName() string {
@@ -359,7 +414,7 @@ type Authorities struct {
 
 func (x *Authorities) Reset() {
 	*x = Authorities{}
-	mi := &file_pdpb_process_proto_msgTypes[3]
+	mi := &file_pdpb_process_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -371,7 +426,7 @@ func (x *Authorities) String() string {
 func (*Authorities) ProtoMessage() {}
 
 func (x *Authorities) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_process_proto_msgTypes[3]
+	mi := &file_pdpb_process_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -384,7 +439,7 @@ func (x *Authorities) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authorities.ProtoReflect.Descriptor instead.
 func (*Authorities) Descriptor() ([]byte, []int) {
-	return file_pdpb_process_proto_rawDescGZIP(), []int{3}
+	return file_pdpb_process_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Authorities) GetExpiresMs() int64 {
@@ -423,7 +478,7 @@ type ProcessStatus struct {
 
 func (x *ProcessStatus) Reset() {
 	*x = ProcessStatus{}
-	mi := &file_pdpb_process_proto_msgTypes[4]
+	mi := &file_pdpb_process_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -435,7 +490,7 @@ func (x *ProcessStatus) String() string {
 func (*ProcessStatus) ProtoMessage() {}
 
 func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_process_proto_msgTypes[4]
+	mi := &file_pdpb_process_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -448,7 +503,7 @@ func (x *ProcessStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProcessStatus.ProtoReflect.Descriptor instead.
 func (*ProcessStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_process_proto_rawDescGZIP(), []int{4}
+	return file_pdpb_process_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ProcessStatus) GetReport() *ProcessReport {
@@ -483,7 +538,7 @@ var File_pdpb_process_proto protoreflect.FileDescriptor
 
 const file_pdpb_process_proto_rawDesc = "" +
 	"\n" +
-	"\x12pdpb/process.proto\x12\rmiruvor.pd.v1\"\x82\x04\n" +
+	"\x12pdpb/process.proto\x12\rmiruvor.pd.v1\"\xbd\x04\n" +
 	"\rProcessReport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x1b\n" +
@@ -498,7 +553,13 @@ const file_pdpb_process_proto_rawDesc = "" +
 	" \x01(\bR\frequiresRole\x12\x16\n" +
 	"\x06kernel\x18\v \x01(\tR\x06kernel\x12<\n" +
 	"\vauthorities\x18\f \x01(\v2\x1a.miruvor.pd.v1.AuthoritiesR\vauthorities\x12=\n" +
-	"\fdriver_links\x18\x14 \x01(\v2\x1a.miruvor.pd.v1.DriverLinksR\vdriverLinks\"Z\n" +
+	"\fdriver_links\x18\x14 \x01(\v2\x1a.miruvor.pd.v1.DriverLinksR\vdriverLinks\x129\n" +
+	"\bsettings\x18\x1e \x01(\v2\x1d.miruvor.pd.v1.DaemonSettingsR\bsettings\"\x8e\x01\n" +
+	"\x0eDaemonSettings\x12A\n" +
+	"\x06values\x18\x01 \x03(\v2).miruvor.pd.v1.DaemonSettings.ValuesEntryR\x06values\x1a9\n" +
+	"\vValuesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Z\n" +
 	"\vDriverLinks\x121\n" +
 	"\x06failed\x18\x01 \x03(\v2\x19.miruvor.pd.v1.DriverLinkR\x06failed\x12\x18\n" +
 	"\amembers\x18\x02 \x01(\rR\amembers\"J\n" +
@@ -537,25 +598,29 @@ func file_pdpb_process_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_process_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_pdpb_process_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_pdpb_process_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_pdpb_process_proto_goTypes = []any{
-	(Authentication)(0),   // 0: miruvor.pd.v1.Authentication
-	(*ProcessReport)(nil), // 1: miruvor.pd.v1.ProcessReport
-	(*DriverLinks)(nil),   // 2: miruvor.pd.v1.DriverLinks
-	(*DriverLink)(nil),    // 3: miruvor.pd.v1.DriverLink
-	(*Authorities)(nil),   // 4: miruvor.pd.v1.Authorities
-	(*ProcessStatus)(nil), // 5: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),    // 0: miruvor.pd.v1.Authentication
+	(*ProcessReport)(nil),  // 1: miruvor.pd.v1.ProcessReport
+	(*DaemonSettings)(nil), // 2: miruvor.pd.v1.DaemonSettings
+	(*DriverLinks)(nil),    // 3: miruvor.pd.v1.DriverLinks
+	(*DriverLink)(nil),     // 4: miruvor.pd.v1.DriverLink
+	(*Authorities)(nil),    // 5: miruvor.pd.v1.Authorities
+	(*ProcessStatus)(nil),  // 6: miruvor.pd.v1.ProcessStatus
+	nil,                    // 7: miruvor.pd.v1.DaemonSettings.ValuesEntry
 }
 var file_pdpb_process_proto_depIdxs = []int32{
-	4, // 0: miruvor.pd.v1.ProcessReport.authorities:type_name -> miruvor.pd.v1.Authorities
-	2, // 1: miruvor.pd.v1.ProcessReport.driver_links:type_name -> miruvor.pd.v1.DriverLinks
-	3, // 2: miruvor.pd.v1.DriverLinks.failed:type_name -> miruvor.pd.v1.DriverLink
-	1, // 3: miruvor.pd.v1.ProcessStatus.report:type_name -> miruvor.pd.v1.ProcessReport
-	4, // [4:4] is the sub-list for method output_type
-	4, // [4:4] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	5, // 0: miruvor.pd.v1.ProcessReport.authorities:type_name -> miruvor.pd.v1.Authorities
+	3, // 1: miruvor.pd.v1.ProcessReport.driver_links:type_name -> miruvor.pd.v1.DriverLinks
+	2, // 2: miruvor.pd.v1.ProcessReport.settings:type_name -> miruvor.pd.v1.DaemonSettings
+	7, // 3: miruvor.pd.v1.DaemonSettings.values:type_name -> miruvor.pd.v1.DaemonSettings.ValuesEntry
+	4, // 4: miruvor.pd.v1.DriverLinks.failed:type_name -> miruvor.pd.v1.DriverLink
+	1, // 5: miruvor.pd.v1.ProcessStatus.report:type_name -> miruvor.pd.v1.ProcessReport
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_process_proto_init() }
@@ -563,14 +628,14 @@ func file_pdpb_process_proto_init() {
 	if File_pdpb_process_proto != nil {
 		return
 	}
-	file_pdpb_process_proto_msgTypes[4].OneofWrappers = []any{}
+	file_pdpb_process_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_process_proto_rawDesc), len(file_pdpb_process_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

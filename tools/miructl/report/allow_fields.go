@@ -49,7 +49,7 @@ var allowedFields = byField(map[rule]string{
 		BackupStatus.error BackupStatus.broken_by BackupProcess.location BackupProcess.name ProcessReport.kernel StoreStats.kernel`,
 	omit: `ClusterStatusResponse.findings RouterReport.peer_id RouterState.instance RouterState.keyspaces_blocked_by RouterState.namespaces RouterState.traffic
 		DurabilityReport.ignored_log_dir KeptCopy.name KeptCopy.directory BootMark.nonce CopySummary.sum TxnReport.oldest_home
-		Scheduler.about Setting.about BackupProcess.key_ids`,
+		Scheduler.about Setting.about BackupProcess.key_ids DaemonSettings.values`,
 })
 
 func byField(lists map[rule]string) map[string]rule {
