@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
@@ -50,4 +52,17 @@ func isTime(tag string, word int) bool {
 // String describes the collection for messages, in words that can follow "the key holds".
 func (d Digest) String() string {
 	return fmt.Sprintf("a %v of %s with checksum %016x", d.Type, plural.Of(d.Elements, "element"), d.Sum)
+}
+
+// Outlasting returns p without the hash fields that expire by the given time. Other types of collections are returned
+// unchanged.
+func Outlasting(p client.Piece, at time.Time) client.Piece {
+	expires := func(e client.Element) bool {
+		ms := collection.Element(e).FieldExpiry()
+		return ms != 0 && int64(ms) <= at.UnixMilli()
+	}
+	if p.Type == client.TypeHash && slices.ContainsFunc(p.Elements, expires) {
+		p.Elements = slices.DeleteFunc(slices.Clone(p.Elements), expires)
+	}
+	return p
 }

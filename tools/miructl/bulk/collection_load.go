@@ -46,7 +46,10 @@ const (
 	clockSlack = time.Minute
 )
 
-var errDisturbed = errors.New("another client wrote the key while it was loaded")
+var (
+	errDisturbed   = errors.New("another client wrote the key while it was loaded")
+	errUnconfirmed = errors.New("a write had an unknown outcome, and the key now has other elements: another client may have written it")
+)
 
 // CollectionLoad writes one collection in pieces, which are chunks of its elements. It does not keep written pieces
 // in memory.
@@ -70,6 +73,10 @@ type CollectionLoad struct {
 	Touched bool
 
 	version uint64 // the key's version after this load's latest write
+	// added is the digest of the pieces so far, if the collection has several.
+	added Digest
+	// assumed is set once the load has taken a version of the key for its own without proof.
+	assumed bool
 }
 
 // Add writes the next chunk of the collection's elements.
@@ -83,6 +90,12 @@ func (l *CollectionLoad) Add(ctx context.Context, p client.Piece) (err error) {
 		err = l.begin(ctx, p)
 	default:
 		err = l.proceed(ctx, p)
+	}
+	if p.Offset > 0 || !p.Last {
+		l.added.Add(p)
+	}
+	if err == nil && l.assumed && p.Last && l.Outcome == Unfinished {
+		err = l.confirm(ctx)
 	}
 	if err != nil {
 		return fmt.Errorf("write the %v %.80s: %w", p.Type, kvtext.Escape(l.Key), err)
@@ -158,12 +171,28 @@ func (l *CollectionLoad) proceed(ctx context.Context, p client.Piece) error {
 		return nil
 	case inDoubt && held.Type == p.Type && held.HalfLoaded() != p.Last:
 		// An earlier attempt to write this chunk had an unknown outcome, and the key looks as if it succeeded.
-		// Continue on that assumption. If the chunk is missing after all, the store will notice the gap when the next
-		// chunk arrives. For the last chunk, the assumption stays unchecked.
-		l.version = held.Version
+		// Another client could have caused that too, so the load confirms its result at the end.
+		l.version, l.assumed = held.Version, true
 		return nil
 	}
 	return errDisturbed
+}
+
+// confirm fails unless the key holds exactly the elements that were added.
+func (l *CollectionLoad) confirm(ctx context.Context) error {
+	held, err := Retry(ctx, l.Options, l.Done, func() (held Digest, _ error) {
+		for p, err := range l.To.Dump(ctx, l.Key, client.Source{}) {
+			if err != nil {
+				return held, err
+			}
+			held.Add(p)
+		}
+		return held, nil
+	})
+	if err == nil && held != l.added {
+		return errUnconfirmed
+	}
+	return err
 }
 
 // send writes one chunk of the collection's elements, with retries. "unknown" is true if a failed attempt may have

@@ -44,9 +44,9 @@ type Spool struct {
 	End int64
 }
 
-// NewSpool creates an empty temporary file in $TMPDIR, with a buffered writer.
+// NewSpool creates an empty temporary file, with a buffered writer.
 func NewSpool() (*Spool, error) {
-	file, err := os.CreateTemp("", "miructl-*")
+	file, err := os.CreateTemp(tempDir(), "miructl-*")
 	if err != nil {
 		return nil, err
 	}

@@ -25,7 +25,7 @@ func newBackupRestore(e *env) *cobra.Command {
 verified before the first write. Keys keep their expiry time; expired keys are skipped.
 
 From the location of backup follow, it restores the last delta that is not after --at,
-and prints its time. It needs room in $TMPDIR for the deltas since their base.
+and prints its time. It needs room in $TMPDIR or /var/tmp for the deltas since their base.
 
 A setting is applied if the cluster has left it at its default and can satisfy it.
 --users adds users, roles and quotas, and never changes your own passwords or rights.

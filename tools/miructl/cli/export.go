@@ -26,7 +26,7 @@ func newExportRedis(e *env) *cobra.Command {
 of Valkey: keys of all types with their expiries, and the consumer groups of streams.
 "miructl import compare" checks the result.
 
-Stop the namespace's writers first. It is only read, into temporary files in $TMPDIR.
+Stop the namespace's writers first. It is only read, into files in $TMPDIR or /var/tmp.
 Keys that change after they were read are counted at the end, and not copied again.
 
 Nothing is written if the target cannot hold a key, unless --accept-omissions is given,

@@ -13,7 +13,7 @@ import (
 const importHelp = `
 
 Stop the source's writers first. The source is only read, into temporary files in
-$TMPDIR. Then the keys are written, and the cluster is compared with what was read.
+$TMPDIR or /var/tmp. Then the keys are written, and compared with what was read.
 
 Nothing is written if something cannot be carried, unless --accept-omissions is
 given, or if the target holds keys under --prefix, unless --merge is given.

@@ -3,12 +3,16 @@ package exporter
 import (
 	"bytes"
 	"context"
+	"errors"
+	"fmt"
 	"iter"
 	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
 
@@ -21,9 +25,7 @@ type Changes struct {
 // Changes finds the keys that were written or deleted in the cluster since the export read them, by comparing
 // versions. To show progress, it counts the checked keys in "done".
 //
-// Expiry does not count as a change, because the data expires in the target Redis too. But the expiry of a hash field
-// changes the key's version, just like a write. So a hash with an expired field is never reported, even if it was
-// also written.
+// Expiry does not count as a change, because the data expires in the target Redis too.
 func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Changes, _ error) {
 	in := s.source.Namespace
 	next, stop := iter.Pull2(importer.ScanRanges(ctx, s.source.Cluster, in.Ranges(), client.Range{KeysOnly: true}))
@@ -44,9 +46,11 @@ func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Chang
 		if scanErr != nil {
 			return found, scanErr
 		}
-		latest := time.Now().Add(clockTolerance)
-		expired := passed(e.FieldExpiryMs, latest) || version == 0 && passed(e.ExpiryMs, latest)
-		if version != e.Version && !expired {
+		changed, err := s.hasChanged(ctx, e, version)
+		if err != nil {
+			return found, err
+		}
+		if changed {
 			found.add(in, e.Key)
 		}
 		done.Add(1)
@@ -55,6 +59,47 @@ func (s *Snapshot) Changes(ctx context.Context, done *atomic.Int64) (found Chang
 		found.add(in, present.Key)
 	}
 	return found, scanErr
+}
+
+// hasChanged judges a key by its present version. The expiry of a field changes that too, so such a hash is judged by
+// the fields that have not expired.
+func (s *Snapshot) hasChanged(ctx context.Context, e entry, version uint64) (bool, error) {
+	latest := time.Now().Add(clockTolerance)
+	switch {
+	case version == e.Version, version == 0 && passed(e.ExpiryMs, latest):
+		return false, nil
+	case !passed(e.FieldExpiryMs, latest), e.Partial:
+		return true, nil
+	}
+	var err error
+	for range dumpAttempts {
+		var differs bool
+		if differs, err = s.fieldsDiffer(ctx, e); !errors.Is(err, client.ErrChanged) {
+			return differs, err
+		}
+	}
+	return false, fmt.Errorf("read key %.80s: %w", kvtext.Escape(e.Key), err)
+}
+
+func (s *Snapshot) fieldsDiffer(ctx context.Context, e entry) (bool, error) {
+	latest := time.Now().Add(clockTolerance)
+	had, has := bulk.Digest{}, bulk.Digest{Type: e.Type}
+	for p, err := range s.source.Cluster.Dump(ctx, e.Key, client.Source{NoTouch: true}) {
+		if errors.Is(err, client.ErrWrongType) || err == nil && expiryMs(p.Expiry) != e.ExpiryMs {
+			return true, nil
+		}
+		if err != nil {
+			return false, err
+		}
+		has.Add(bulk.Outlasting(p, latest))
+	}
+	for p, err := range s.pieces.Pieces(e.At) {
+		if err != nil {
+			return false, spoolError(err)
+		}
+		had.Add(bulk.Outlasting(p, latest))
+	}
+	return had != has, nil
 }
 
 func (c *Changes) add(in keyspace.Namespace, key []byte) {

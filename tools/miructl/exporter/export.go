@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
@@ -106,6 +107,7 @@ func nothingExported(ctx context.Context, err error) error {
 // the cut can fail, for example if the user has access to only one namespace. The export then reads the live keys,
 // and is consistent only if clients have stopped writing.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
+	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {
 		// On return, release the cut (the snapshot of all shards). An error is ignored, because a cut also expires by

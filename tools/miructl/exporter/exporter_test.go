@@ -271,6 +271,19 @@ func TestKeysThatChangeAfterTheyWereReadAreCounted(t *testing.T) {
 	s.equal(found, Changes{4, []string{"added in database 0", "deleted in database 0", "grown in database 0"}})
 }
 
+func TestAHashWithAnExpiringFieldIsJudgedByItsOtherFields(t *testing.T) {
+	s := newScene(t)
+	for _, key := range []string{"changed", "deleted", "same"} {
+		s.do(s.cluster.Redis, "hset "+key+" brief 1 last 1", "hexpire "+key+" 4 fields 1 brief")
+	}
+	s.do(s.cluster.Redis, "hset emptied brief 1", "hexpire emptied 4 fields 1 brief")
+	snapshot, _ := s.take()
+	s.do(s.cluster.Redis, "hset changed last 2", "del deleted emptied", "hdel same brief")
+	found, err := snapshot.Changes(t.Context(), new(atomic.Int64))
+	s.check(err)
+	s.equal(found, Changes{2, []string{"changed in database 0", "deleted in database 0"}})
+}
+
 func TestAServerThatCannotTakeAnExportIsRefused(t *testing.T) {
 	router := importer.Connection{Addrs: []string{clustertest.New(t).Redis.Options().Addr}, Timeout: time.Minute}
 	if _, err := Inspect(t.Context(), router); !strings.Contains(fmt.Sprint(err), "a router of Miruvor") {

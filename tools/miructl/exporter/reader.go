@@ -139,7 +139,7 @@ func (r *reader) readKey(ctx context.Context, record client.Record) (e entry, fo
 			return e, true, nil
 		}
 	}
-	e.Omitted = "collection that is written faster than it can be read"
+	e.Omitted, e.Partial = "collection that is written faster than it can be read", true
 	return e, true, nil
 }
 

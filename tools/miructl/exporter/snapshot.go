@@ -35,6 +35,8 @@ type entry struct {
 	Value    []byte // the value, if the key holds a string
 	// Omitted is the reason why the export leaves the key out, or "" if the key is exported.
 	Omitted string
+	// Partial says that the collection kept changing, so that the file lacks some of its elements.
+	Partial bool
 
 	// At is the file offset of this collection's first element. The elements of all collections are in one temporary
 	// file, which Snapshot.pieces refers to.

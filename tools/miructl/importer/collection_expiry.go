@@ -3,12 +3,10 @@ package importer
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -71,20 +69,7 @@ func (c spooled) digestAfter(s *Snapshot, at time.Time) (d bulk.Digest, err erro
 		if err != nil {
 			return d, temporaryFileError(err)
 		}
-		d.Add(outlasting(p, at))
+		d.Add(bulk.Outlasting(p, at))
 	}
 	return d, nil
-}
-
-// outlasting returns p without the hash fields that expire by the given time. Other types of collections are returned
-// unchanged.
-func outlasting(p client.Piece, at time.Time) client.Piece {
-	expires := func(e client.Element) bool {
-		ms := collection.Element(e).FieldExpiry()
-		return ms != 0 && int64(ms) <= at.UnixMilli()
-	}
-	if p.Type == client.TypeHash && slices.ContainsFunc(p.Elements, expires) {
-		p.Elements = slices.DeleteFunc(slices.Clone(p.Elements), expires)
-	}
-	return p
 }

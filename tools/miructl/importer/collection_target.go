@@ -35,7 +35,7 @@ func (t Target) Check(ctx context.Context, s *Snapshot) error {
 // eachBatch divides collections of the snapshot into batches, and runs the callback on the batches concurrently.
 // "small" selects either the small collections or the large ones. Each large collection is a batch of its own.
 //
-// After an error, eachBatch collects no further batch. It does not cancel running calls, because the outcomes of
+// After an error, eachBatch starts no further batch. It does not cancel running calls, because the outcomes of
 // their writes would then be unknown.
 func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func([]spooled) error) error {
 	inflight, size := max(1, t.Options.Inflight), 1
@@ -47,7 +47,13 @@ func (t Target) eachBatch(ctx context.Context, s *Snapshot, small bool, do func(
 	var batch []spooled
 	start := func() {
 		if whole := batch; len(whole) > 0 {
-			group.Go(func() error { return do(whole) })
+			group.Go(func() error {
+				// Go waits for a free slot, which may be that of a batch that has just failed.
+				if err := reading.Err(); err != nil {
+					return err
+				}
+				return do(whole)
+			})
 		}
 		batch = nil
 	}
@@ -252,7 +258,7 @@ func (x *comparison) begin(c spooled) (*comparedKey, error) {
 }
 
 func (x *comparison) addPiece(k *comparedKey, p client.Piece) {
-	k.has.Add(outlasting(p, k.horizon))
+	k.has.Add(bulk.Outlasting(p, k.horizon))
 	k.read += int64(len(p.Elements))
 	x.done.Elements.Add(int64(len(p.Elements)))
 	k.Found, k.Has, k.HasExpiry = true, []byte(k.has.String()), p.Expiry

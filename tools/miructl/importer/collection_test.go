@@ -2,13 +2,16 @@ package importer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/tools/internal/clustertest"
@@ -154,4 +157,21 @@ func TestLargeElementsAreReadInSmallPages(t *testing.T) {
 	if got := take(t, NewRedis(s.plain, Database{}), ""); got.Elements != 3*elements+streamCounters {
 		t.Errorf("%+v", got.Summary)
 	}
+}
+
+func TestNoBatchStartsAfterAnError(t *testing.T) {
+	s := startRedis(t)
+	s.do("eval", `for i = 1, 3 do redis.call('hset', i, 'f', i) end return 1`, 0)
+	got := take(t, NewRedis(s.plain, Database{}), "")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		started, refused := 0, errors.New("refused")
+		err := Target{}.eachBatch(t.Context(), got.Snapshot, true, func([]spooled) error {
+			started++
+			synctest.Wait() // until the next batch waits for its turn
+			return refused
+		})
+		if started != 1 || err != refused {
+			t.Errorf("%d batches have started: %v", started, err)
+		}
+	})
 }

@@ -113,6 +113,7 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 	if err := r.checkEmpty(ctx, target, r.Into); err != nil {
 		return err
 	}
+	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
 	snapshot, err := r.read(ctx, source)
 	if err != nil {
 		return err
@@ -122,6 +123,9 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 		return err
 	}
 	r.warnIfEmpty(snapshot)
+	if snapshot.versionWarning != "" {
+		r.Terminal.Warnf("%s", snapshot.versionWarning)
+	}
 	r.result = Result{Summary: snapshot.Summary, Refused: len(snapshot.Omitted) > 0 && !r.AcceptOmissions}
 	if r.result.Refused || r.DryRun {
 		return nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -61,6 +62,7 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err erro
 	if err := r.connect(ctx); err != nil {
 		return err
 	}
+	to.versionWarning = versionWarning(r.info)
 	if err := r.omitOtherNodes(ctx, to); err != nil {
 		return err
 	}
@@ -87,6 +89,21 @@ func (r *Redis) connect(ctx context.Context) (err error) {
 		return errors.New("it is a replica that has lost its master, and may lack keys: name the master")
 	}
 	return nil
+}
+
+// versionWarning returns "" unless INFO is of a release after the newest that the import was tested with. A new type
+// of key is listed as omitted, but a new property of a known type would be dropped unnoticed.
+func versionWarning(info map[string]string) string {
+	server, version, known := "Redis", info["redis_version"], [2]int{8, 8}
+	if ofValkey, ok := info["valkey_version"]; ok {
+		server, version, known = "Valkey", ofValkey, [2]int{9, 1}
+	}
+	var has [2]int
+	if _, err := fmt.Sscanf(version, "%d.%d", &has[0], &has[1]); err != nil || slices.Compare(has[:], known[:]) <= 0 {
+		return ""
+	}
+	return fmt.Sprintf("the source is %s %d.%d, and this miructl knows releases up to %d.%d: what later ones add to a key, "+
+		"such as expiries of a set's members, is neither copied nor compared", server, has[0], has[1], known[0], known[1])
 }
 
 // Changed reports whether the data in Redis has changed since the import connected. It can miss a change, because

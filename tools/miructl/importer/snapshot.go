@@ -62,6 +62,9 @@ type Snapshot struct {
 	// database 3".
 	keyPrefix  []byte
 	kindSuffix string
+
+	// versionWarning is set if the source is a newer server than the import knows.
+	versionWarning string
 }
 
 // entry is one imported string key, as it is stored in the import's temporary file.

@@ -1,0 +1,26 @@
+package bulk
+
+import (
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// largeTempDir is on a disk even where /tmp is a tmpfs. A container may lack it, or have it read-only.
+const largeTempDir = "/var/tmp"
+
+// tempDir returns the directory for each [Spool].
+func tempDir() string {
+	if os.Getenv("TMPDIR") == "" && unix.Access(largeTempDir, unix.W_OK|unix.X_OK) == nil {
+		return largeTempDir
+	}
+	return os.TempDir()
+}
+
+// WarnIfTempDirIsInMemory is for commands whose temporary files grow with the data.
+func WarnIfTempDirIsInMemory(warnf func(format string, args ...any)) {
+	var fs unix.Statfs_t
+	if dir := tempDir(); unix.Statfs(dir, &fs) == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC) {
+		warnf("the temporary copy of the data takes memory, because %s is not on a disk: set TMPDIR to a directory that is", dir)
+	}
+}
