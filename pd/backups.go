@@ -92,8 +92,8 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 	case i < 0:
 		all = append(all, b)
 	// If the new report would move the time of the newest backup backwards, take only its error. This happens when a
-	// backup process has not found the existing backups yet.
-	case b.Newest.Before(all[i].Newest) && !b.Standby:
+	// backup process has not found the existing backups yet. A time in the future stems from a wrong clock, and yields.
+	case b.Newest.Before(all[i].Newest) && !all[i].Newest.After(now) && !b.Standby:
 		all[i].Error = b.Error
 	default:
 		b.Since = all[i].Since
@@ -102,13 +102,17 @@ func withReport(all []meta.Backup, r *pdpb.BackupStatus, now time.Time) ([]meta.
 	return all, nil
 }
 
-// reportedTime converts a time from a backup's report, and caps the result at the present time. Otherwise a clock
-// that is ahead could hide that the backup has stopped.
+// reportedTime converts a time from a backup's report. One that is slightly ahead counts as the present. One that is
+// further ahead stays so, or a failing process that keeps repeating it would seem to make progress.
 func reportedTime(ms uint64, now time.Time) time.Time {
 	if ms == 0 {
 		return time.Time{}
 	}
-	return time.UnixMilli(int64(min(ms, uint64(now.UnixMilli()))))
+	limit := now
+	if ms > uint64(now.Add(backupGrace).UnixMilli()) {
+		limit = now.AddDate(100, 0, 0) // JSON cannot store every year.
+	}
+	return time.UnixMilli(int64(min(ms, uint64(limit.UnixMilli()))))
 }
 
 // plainText makes text from a backup's report safe to print. It truncates the text, and replaces control characters
@@ -146,7 +150,7 @@ func addBackups(status *pdpb.ClusterStatusResponse, all []meta.Backup, now time.
 		if b.Newest.IsZero() {
 			age = now.Sub(b.Since)
 		}
-		s.AgeMs = uint64(max(0, age.Milliseconds()))
+		s.AgeMs = uint64(age.Abs().Milliseconds())
 		s.Late = isLate(b, age)
 		status.Backups = append(status.Backups, s)
 		if b.Standby {
@@ -157,11 +161,21 @@ func addBackups(status *pdpb.ClusterStatusResponse, all []meta.Backup, now time.
 	}
 }
 
-func isLate(b meta.Backup, age time.Duration) bool { return age > 3*b.Interval+backupGrace }
+// isLate also holds for a delta that is dated far ahead, because its true age is unknown.
+func isLate(b meta.Backup, age time.Duration) bool { return age.Abs() > 3*b.Interval+backupGrace }
+
+func datedAhead(age time.Duration) string {
+	return fmt.Sprintf("its newest delta is dated %v ahead of the placement driver's clock", age.Abs().Round(time.Second))
+}
 
 func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []health.Issue) {
 	name := "the backup to " + b.Location
 	switch {
+	case isLate(b, age) && age < 0:
+		issues = append(issues, health.Issue{
+			Kind: pdpb.FindingBackupLate, What: name + " may have stopped: " + datedAhead(age),
+			Todo: "correct the clocks; if they are right, start miructl backup follow or read its log",
+		})
 	case isLate(b, age):
 		what := fmt.Sprintf("%s has had no delta for %v", name, age.Round(time.Second))
 		if b.Error != "" {
@@ -179,7 +193,7 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []hea
 	case b.Error != "":
 		issues = append(issues, health.Issue{Kind: pdpb.NoticeBackupFailed, Notice: true, What: name + " will try again: " + b.Error})
 	}
-	if now.Sub(b.Broken) < brokenChainNotice {
+	if now.Sub(b.Broken).Abs() < brokenChainNotice {
 		what := fmt.Sprintf("%s cannot restore some times before %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy)
 		issues = append(issues, health.Issue{Kind: pdpb.NoticeBackupBroken, Notice: true, What: what})
 	}

@@ -49,7 +49,7 @@ func (b *backupProcesses) addTo(status *pdpb.ClusterStatusResponse, now time.Tim
 	defer b.mu.Unlock()
 	for _, backup := range status.Backups {
 		for _, p := range b.all {
-			if p.Location == backup.Location && now.Sub(time.UnixMilli(int64(p.ReceivedMs))) <= backupProcessShown {
+			if p.Location == backup.Location && now.Sub(time.UnixMilli(int64(p.ReceivedMs))).Abs() <= backupProcessShown {
 				backup.Processes = append(backup.Processes, p)
 			}
 		}

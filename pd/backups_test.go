@@ -21,13 +21,16 @@ func TestHealthSaysHowFarABackupHasGot(t *testing.T) {
 		later           time.Duration
 		issues, notices string
 	}{
-		"current":             {reports: []*pdpb.BackupStatus{{NewestMs: ago(59 * time.Second)}}},
-		"silent":              {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}}, later: 61 * time.Second, issues: "no delta for 1m1s"},
-		"from a fast clock":   {reports: []*pdpb.BackupStatus{{NewestMs: ago(-time.Hour)}}, later: 61 * time.Second, issues: "no delta for 1m1s"},
-		"never begun":         {reports: []*pdpb.BackupStatus{{Error: "no\x1b cut"}}, later: time.Hour, issues: "no delta for 1h0m0s (no  cut)"},
-		"a spare that fails":  {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}, {LacksBase: true, Error: "no cut"}}, notices: "will try again: no cut"},
-		"a failed first base": {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), LacksBase: true, Error: "full"}}, issues: "cannot be restored"},
-		"a new chain":         {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), BrokenMs: ago(time.Hour), BrokenBy: "a loss"}}, notices: "some times before"},
+		"current":              {reports: []*pdpb.BackupStatus{{NewestMs: ago(59 * time.Second)}}},
+		"silent":               {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}}, later: 61 * time.Second, issues: "no delta for 1m1s"},
+		"from a fast clock":    {reports: []*pdpb.BackupStatus{{NewestMs: ago(-time.Second)}}, later: 61 * time.Second, issues: "no delta for 1m1s"},
+		"from a wrong clock":   {reports: []*pdpb.BackupStatus{{NewestMs: ago(-time.Hour)}}, issues: "dated 1h0m0s ahead"},
+		"a corrected clock":    {reports: []*pdpb.BackupStatus{{NewestMs: ago(-time.Hour)}, {NewestMs: ago(0)}}},
+		"silent, and set back": {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}}, later: -time.Hour, issues: "may have stopped"},
+		"never begun":          {reports: []*pdpb.BackupStatus{{Error: "no\x1b cut"}}, later: time.Hour, issues: "no delta for 1h0m0s (no  cut)"},
+		"a spare that fails":   {reports: []*pdpb.BackupStatus{{NewestMs: ago(0)}, {LacksBase: true, Error: "no cut"}}, notices: "will try again: no cut"},
+		"a failed first base":  {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), LacksBase: true, Error: "full"}}, issues: "cannot be restored"},
+		"a new chain":          {reports: []*pdpb.BackupStatus{{NewestMs: ago(0), BrokenMs: ago(time.Hour), BrokenBy: "a loss"}}, notices: "some times before"},
 	} {
 		var all []meta.Backup
 		for _, r := range c.reports {

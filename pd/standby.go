@@ -26,6 +26,9 @@ func standbyIssue(b meta.Backup, lag time.Duration) health.Issue {
 		cause = " (" + b.Error + ")"
 	}
 	behind := fmt.Sprintf("%s, %v behind%s", name, lag.Round(time.Second), cause)
+	if lag < 0 {
+		behind = name + ", and " + datedAhead(lag) + cause
+	}
 	switch {
 	case b.BrokenBy != "":
 		return health.Issue{
