@@ -52,7 +52,7 @@ backup:
   caSecret: "" # with the key ca.crt, if a private CA signs the certificate of the S3 server
   recipients: [] # public keys from miructl backup keygen; without one the files are not encrypted
   every: 10s
-  keep: 7d
+  keep: "" # extends the location's retention, which is 7d by default; only miructl backup retention shortens it
   flags: [] # further ones, such as --rate=50MiB
   memory: 512Mi
 

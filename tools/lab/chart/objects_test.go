@@ -83,7 +83,7 @@ func TestALocationStartsAFollower(t *testing.T) {
 	}
 	r := render(t, "--set=raft.log=disk,backup.location=s3://b/copy,backup.recipients={age1x},standby.location=s3://b/prod,standby.identitySecret=key")
 	for name, want := range map[string]string{
-		"miruvor-backup":  "miructl backup follow s3://b/copy --users --every=10s --keep=7d --recipient=age1x",
+		"miruvor-backup":  "miructl backup follow s3://b/copy --users --every=10s --recipient=age1x",
 		"miruvor-standby": "miructl standby follow s3://b/prod --identity=/etc/miruvor/identity/identity",
 	} {
 		pod := r.deployments[name].Spec.Template

@@ -34,6 +34,8 @@ type Chain struct {
 	// epochs lists the directories that hold this chain's backups, the oldest first. Each backup process writes to
 	// its own directory, called an epoch.
 	epochs []epochFiles
+	// setBack lists the deltas after First that begin a [period], the newest first.
+	setBack []*Delta
 	// ended is true if no more incremental backups will be added to this Chain, because the location has a newer
 	// Chain.
 	ended bool
@@ -151,6 +153,9 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 		if first.EncryptedFor != c.Last.EncryptedFor {
 			c.sameKeysFrom = max(c.sameKeysFrom, c.First.Number)
 		}
+		if len(c.epochs) > 0 && !c.First.SetBackFrom.IsZero() {
+			c.setBack = append(c.setBack, c.First)
+		}
 		t.deltas = t.deltas[slices.Index(t.deltas, first.Number):]
 		c.First, c.epochs = first, slices.Insert(c.epochs, 0, t)
 		i := slices.IndexFunc(earlier, func(e epochFiles) bool { return e.name == first.Previous.Epoch })
@@ -260,8 +265,10 @@ func (c *Chain) has(l Link) bool {
 
 // savesUsers reports whether the backup's newest state includes the cluster's users.
 func (c *Chain) savesUsers() bool {
-	return c.Last.SavesUsers || len(c.Bases) > 0 && c.Bases[len(c.Bases)-1].hasUsers
+	return c.Last.SavesUsers || len(c.Bases) > 0 && c.newestBase().hasUsers
 }
+
+func (c *Chain) newestBase() Base { return c.Bases[len(c.Bases)-1] }
 
 // Check fails if the chain has a missing or corrupt backup. Of an incremental backup, only the manifest is checked. A
 // new chain whose first full backup is still being written passes the check.

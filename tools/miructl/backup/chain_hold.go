@@ -1,8 +1,10 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"regexp"
 	"sync"
 	"time"
@@ -13,17 +15,14 @@ import (
 //
 //	restore-1795529130118-until-1795532730118-k3j2m5qa.hold
 //
-// The numbers are the time of that full backup and the expiry of the hold, in ms since 1970. They are in the name
-// because the backup process may run as a user that cannot read the file. A running restore replaces its hold well
-// before the expiry. A killed restore delays pruning by at most holdLife.
+// The numbers are the time of that full backup and an expiry, in ms since 1970. They are in the name because the
+// backup process may run as a user that cannot read the file. Only releases up to 1.0.0-rc.1 trust the expiry. A
+// running restore keeps replacing its hold, so one that the backup process has seen for holdLife is abandoned (B18).
 //
-// A hold can come too late for a Prune that is already running. Prune removes the full backup first, and a restore
+// A hold can come too late for a pruning that is already running. That removes the full backup first, and a restore
 // verifies all files before it writes. So the restore then normally fails with ErrPruned before it has changed the
 // cluster.
-var (
-	holdFile = regexp.MustCompile(`^restore-(\d{1,15})-until-\d{1,15}-[a-z2-7]+\.hold$`)
-	holdEnd  = regexp.MustCompile(`-until-(\d{1,15})-`)
-)
+var holdFile = regexp.MustCompile(`^restore-(\d{1,15})-until-\d{1,15}-[a-z2-7]+\.hold$`)
 
 const (
 	holdLife       = time.Hour
@@ -42,8 +41,8 @@ const (
 func (p *Point) Hold(ctx context.Context) (release func()) {
 	h := &hold{at: p.chain.at, base: p.Base.Time}
 	if err := h.renew(ctx); err != nil && p.Warn != nil && p.hasNewerBase() {
-		p.Warn(fmt.Sprintf("the files cannot be held against pruning (%v): if this time is near the end of the --keep "+
-			"of a running backup follow, restore with the right to write to the location, or from a copy", err))
+		p.Warn(fmt.Sprintf("the files cannot be held against pruning (%v): if this time is near the end of the retention, "+
+			"restore with the right to write to the location, or from a copy", err))
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxHold)
 	var renewing sync.WaitGroup
@@ -92,38 +91,39 @@ func (h *hold) remove(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), holdTimeout)
 	defer cancel()
-	_ = h.at.Remove(ctx, h.file) // if this fails, Prune removes the file once it has expired
+	_ = h.at.Remove(ctx, h.file) // if this fails, the backup process removes the file
 }
 
 func holdName(base, end time.Time) string {
 	return fmt.Sprintf("restore-%d-until-%d-%s.hold", base.UnixMilli(), end.UnixMilli(), randomLetters())
 }
 
-// oldestHeld returns the earliest time that must remain restorable. This is normally the argument "oldest". But a
-// running restore can ask for an earlier time by writing a .hold file.
-//
-// oldestHeld also removes .hold files that have expired or are invalid. A file is invalid if its expiry is more than
-// maxHold ahead, which can happen with a wrong clock.
-func oldestHeld(ctx context.Context, at Location, oldest, now time.Time) (time.Time, error) {
+// seenHolds says when a backup process first saw each hold file, on the monotonic clock.
+type seenHolds map[string]time.Time
+
+// heldBases returns the times of the bases that restores hold, in ms since 1970. It removes abandoned holds.
+func (seen seenHolds) heldBases(ctx context.Context, at Location) (map[int64]bool, error) {
 	files, err := at.List(ctx, holdFile.MatchString)
+	if err != nil {
+		return nil, err
+	}
+	before := maps.Clone(seen)
+	clear(seen)
+	held := map[int64]bool{}
 	for name := range files {
-		base := time.UnixMilli(int64(numberIn(holdFile, name)))
-		switch left := time.UnixMilli(int64(numberIn(holdEnd, name))).Sub(now); {
-		case left < 0 || left > maxHold:
-			// Remove the expired or invalid .hold file. A failure is harmless, because this loop ignores such files
-			// anyway.
-			_ = at.Remove(ctx, name)
-		case base.Before(oldest):
-			oldest = base
+		seen[name] = cmp.Or(before[name], time.Now())
+		if time.Since(seen[name]) < holdLife {
+			held[int64(numberIn(holdFile, name))] = true
+		} else {
+			_ = at.Remove(ctx, name) // The next pruning tries again.
 		}
 	}
-	return oldest, err
+	return held, nil
 }
 
 // CheckWritable tests that a backup process can write to a location. It writes a file and removes it again.
 //
-// Restores protect their backups with .hold files, and Prune deletes those that have expired. The test file is named
-// like an expired .hold file, so that Prune deletes it if the removal fails.
+// The file is named like a hold on no base, so that the backup process deletes it if the removal fails.
 func CheckWritable(ctx context.Context, at Location) error {
 	h := &hold{at: at, file: holdName(time.UnixMilli(0), time.UnixMilli(0))}
 	if err := at.WriteFile(ctx, h.file, []byte("This file tests the right to write.\n")); err != nil {

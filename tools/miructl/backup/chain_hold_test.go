@@ -35,7 +35,7 @@ func TestARestoreHoldsItsFilesAgainstPruning(t *testing.T) {
 	}
 	prune := func(first *Delta) {
 		t.Helper()
-		if _, err := Prune(t.Context(), x.at, deltas[4].Time, f.epoch); err != nil || x.chains()[0].First.link != first.link {
+		if err := x.prune(deltas[4]); err != nil || x.chains()[0].First.link != first.link {
 			t.Fatalf("the chain begins with delta %d, want %d: %v", x.chains()[0].First.Number, first.Number, err)
 		}
 	}
@@ -56,12 +56,16 @@ func TestAHoldLastsOnlyWhileItIsRenewed(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		p := &Point{Base: Base{Time: time.Now()}, chain: &Chain{at: at}}
 		defer p.Hold(t.Context())()
-		for _, end := range []time.Duration{holdLife, 2 * maxHold} { // a killed restore, and one with a wrong clock
-			at.WriteFile(t.Context(), holdName(time.UnixMilli(1), time.Now().Add(end)), nil)
+		for i, end := range []time.Duration{-year, holdLife, year} { // killed restores, two of them with wrong clocks
+			at.WriteFile(t.Context(), holdName(time.UnixMilli(int64(i)), time.Now().Add(end)), nil)
+		}
+		seen := seenHolds{}
+		if held, err := seen.heldBases(t.Context(), at); len(held) != 4 {
+			t.Errorf("at first, %v are held: %v", held, err)
 		}
 		time.Sleep(holdLife + time.Minute) // the clock is that of synctest
-		held, err := oldestHeld(t.Context(), at, time.Now(), time.Now())
-		if files, _ := os.ReadDir(at.String()); err != nil || !held.Equal(p.Base.Time) || len(files) != 1 {
+		held, err := seen.heldBases(t.Context(), at)
+		if files, _ := os.ReadDir(at.String()); err != nil || len(held) != 1 || !held[p.Base.Time.UnixMilli()] || len(files) != 1 {
 			t.Errorf("%v is held by %v: %v", held, files, err)
 		}
 	})

@@ -11,28 +11,39 @@ import (
 	"time"
 )
 
-// Prune removes old files of a continuous backup, and returns how many it has removed. It keeps what is needed to
-// restore the time "oldest" or any later time, and what running restores need. It also removes the incomplete full
-// backups of earlier backup processes. The argument "epoch" names the directory of the calling process.
-//
-// Prune first removes a full backup's manifest, then its data, and then the incremental backups that build on it. So
-// if Prune is interrupted, each remaining backup is either restorable or ignored by readers.
-func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (removed int, err error) {
+// oldestNeeded returns the oldest base that a retention or a running restore needs. The result is zero if the retention
+// reaches back beyond all bases.
+func oldestNeeded(ctx context.Context, at Location, keep time.Duration, holds seenHolds) (oldest Base, _ error) {
 	chains, err := ReadChains(ctx, at, nil)
 	if err != nil {
-		return 0, err
+		return Base{}, err
 	}
-	if oldest, err = oldestHeld(ctx, at, oldest, time.Now()); err != nil {
-		return 0, err
+	bases, err := agesOf(ctx, chains)
+	if err != nil {
+		return Base{}, err
 	}
-	p := &pruning{at: at, current: epoch}
-	for _, c := range chains {
-		for _, b := range c.Bases {
-			if !b.Time.After(oldest) {
-				p.oldestKept = b
-			}
+	held, err := holds.heldBases(ctx, at)
+	if err != nil {
+		return Base{}, err
+	}
+	for _, b := range bases {
+		if b.age >= keep {
+			oldest = b.Base
+		}
+		if held[b.Time.UnixMilli()] {
+			break
 		}
 	}
+	return oldest, nil
+}
+
+// pruneBefore removes the files that were written before a base, and the incomplete bases of the epochs before the
+// caller's. It returns how many files it has removed.
+//
+// It first removes a base's manifest, then its data, and then the deltas that build on it. So after an interruption,
+// each remaining base is either restorable or ignored by readers.
+func pruneBefore(ctx context.Context, at Location, oldestKept Base, epoch string) (removed int, err error) {
+	p := &pruning{at: at, current: epoch, oldestKept: oldestKept}
 	epochs, err := listEpochs(ctx, at)
 	for _, t := range epochs {
 		if err == nil && t <= epoch {
@@ -42,7 +53,7 @@ func Prune(ctx context.Context, at Location, oldest time.Time, epoch string) (re
 	return p.removed, err
 }
 
-// pruning is the state of one call of Prune.
+// pruning is the state of one call of pruneBefore.
 type pruning struct {
 	at Location
 	// current names the directory to which the calling backup process writes.
@@ -138,9 +149,9 @@ func (c *Chain) explainPruned(ctx context.Context, read Base, err error) error {
 	// unchanged.
 	chains, _ := ReadChains(ctx, c.at, nil)
 	i := slices.IndexFunc(chains, func(c *Chain) bool { return len(c.Bases) > 0 })
-	if i < 0 || !chains[i].Bases[0].Time.After(read.Time) {
+	if i < 0 || chains[i].Bases[0].Number <= read.Number {
 		return err
 	}
-	return fmt.Errorf("%w: %s restores from %s on; choose a later time, and give backup follow a longer --keep",
+	return fmt.Errorf("%w: %s restores from %s on; choose a later time, and keep more with miructl backup retention",
 		ErrPruned, c.at, chains[i].Bases[0].Time.Format(TimeFormat))
 }

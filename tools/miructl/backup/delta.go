@@ -41,9 +41,12 @@ type Delta struct {
 	Cluster string `json:"cluster"`
 	// Number is one higher than that of the previous incremental backup.
 	Number uint64 `json:"number"`
-	// Time is when this backup's snapshot was taken. It is at least a millisecond after the time of the previous
-	// incremental backup.
+	// Time is when the cut was made, as [deltaClock] tells it. Within an epoch it rises by at least a millisecond.
 	Time time.Time `json:"time"`
+	// SetBackFrom is the time of the previous delta, if that is after Time. Such a delta is the first of its epoch.
+	SetBackFrom time.Time `json:"set_back_from,omitzero"`
+	// UptimeMs is the monotonic clock of the backup process. Releases up to 1.0.0-rc.1 do not set it.
+	UptimeMs *int64 `json:"uptime_ms,omitempty"`
 	// IntervalMs is the interval at which the backup process was configured to write incremental backups.
 	IntervalMs int64 `json:"interval_ms"`
 	// Previous identifies the incremental backup that this one continues. It is zero for the first backup of a chain

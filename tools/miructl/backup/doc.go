@@ -48,6 +48,8 @@
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
 //	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go
 //	pruning; what a restore holds against it   chain_prune.go; chain_hold.go
+//	the retention; the age of a base           retention.go; chain_age.go
+//	the time of a delta; the delta of a time   follow_clock.go; point_time.go
 //	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	a standby; its promotion                   standby.go; standby_switch.go
 //	how it loads a base, and passes a gap      standby_load.go

@@ -27,7 +27,7 @@ type FollowSource interface {
 }
 
 // Follow maintains a continuous backup in a location until ctx ends. It writes an incremental backup at each
-// interval, and a full backup from time to time. It keeps the files for the retention period, FollowOptions.Keep, and
+// interval, and a full backup from time to time. It keeps the files for the location's [Retention], and
 // prunes the rest. It continues any continuous backup that the location already holds. While another backup process
 // writes there, Follow waits to take over.
 //
@@ -37,8 +37,7 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 	if err := o.Validate(); err != nil {
 		return err
 	}
-	p := &backupProcess{from: from, to: to, options: o.withDefaults(), mayHavePredecessor: true}
-	p.maintenance = maintenance{from: from, to: to, options: p.options}
+	p := newBackupProcess(from, to, o)
 	defer p.maintenance.stop()
 	for {
 		err := p.step(ctx)
@@ -81,6 +80,7 @@ type backupProcess struct {
 	to          Location
 	options     FollowOptions
 	maintenance maintenance
+	clock       deltaClock
 
 	// epoch names the directory to which this process writes. It is empty if the process must reserve a new directory
 	// before its next write.
@@ -104,19 +104,34 @@ type backupProcess struct {
 	// mayHavePredecessor says that another backup process may still be writing to the location. This process must
 	// then wait before it takes over.
 	mayHavePredecessor bool
+	// hasAppliedKeep is set once the process has extended the retention to FollowOptions.Keep. Doing that again would
+	// undo a later request to shorten it.
+	hasAppliedKeep bool
 	// extraWait is how much longer than usual this process waits before it concludes that another backup process has
 	// stopped. It grows each time another process takes over from this one.
 	extraWait time.Duration
+}
+
+func newBackupProcess(from FollowSource, to Location, o FollowOptions) *backupProcess {
+	o = o.withDefaults()
+	return &backupProcess{
+		from: from, to: to, options: o, clock: newDeltaClock(), mayHavePredecessor: true,
+		maintenance: maintenance{from: from, to: to, options: o, holds: seenHolds{}},
+	}
 }
 
 // status returns the status to report. The argument is the error of the last attempt to write an incremental backup,
 // or nil.
 func (p *backupProcess) status(err error) Status {
 	m := &p.maintenance
-	return Status{
-		Newest: p.head, HasBase: m.hasBase(), Written: p.written, NeedsFormerKey: m.stale,
-		Err: cmp.Or(err, m.err, m.damage, m.checkErr), Gap: m.gap,
+	s := Status{Newest: p.head, HasBase: m.hasBase(), NeedsFormerKey: m.stale, Err: cmp.Or(err, m.err, m.damage, m.checkErr), Gap: m.gap}
+	if s.HasBase { // Otherwise health would show these errors as the cause of the missing base.
+		s.Err = cmp.Or(s.Err, p.clock.err, m.retentionErr)
 	}
+	if !p.mayHavePredecessor {
+		s.Written = p.written
+	}
+	return s
 }
 
 // idle waits for a duration, or until ctx ends. Meanwhile it calls FollowOptions.Idle periodically, to show that the
@@ -147,13 +162,9 @@ func (p *backupProcess) step(ctx context.Context) error {
 	}
 	p.began = time.Now()
 	attached := p.readAttachments(ctx)
-	cut, err := p.from.CreateHeldCut(ctx)
+	cut, err := p.makeCut(ctx)
 	if err != nil {
-		return fmt.Errorf("make a cut: %w", err)
-	}
-	// Keep the times of the backups ascending. This snapshot may come from another router, whose clock is behind.
-	if p.head != nil && !cut.Time.After(p.head.Time) {
-		cut.Time = p.head.Time.Add(time.Millisecond)
+		return err
 	}
 	stopHolding := holdCut(ctx, p.from, cut.Token, renewCutEvery)
 	err = p.extendOrBeginChain(ctx, cut, attached)
@@ -167,6 +178,20 @@ func (p *backupProcess) step(ctx context.Context) error {
 		releaseCut(ctx, p.from, cut.Token)
 	}
 	return err
+}
+
+// makeCut returns a cut that has the time for the next delta.
+func (p *backupProcess) makeCut(ctx context.Context) (client.Cut, error) {
+	asked, agreed := p.clock.uptime(), p.clock.err == nil
+	cut, err := p.from.CreateHeldCut(ctx)
+	if err != nil {
+		return cut, fmt.Errorf("make a cut: %w", err)
+	}
+	cut.Time = p.clock.date(p.head, cut.Time, asked)
+	if agreed && p.clock.err != nil {
+		p.options.Warn(p.clock.err.Error())
+	}
+	return cut, nil
 }
 
 // readAttachments returns the cluster's current settings, namespaces and users. For any of these that cannot be read,
@@ -183,6 +208,12 @@ func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 // chain instead if the stores no longer have all changes since the previous backup, or if the excluded namespaces
 // have changed.
 func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, attached Attachments) error {
+	if p.head != nil && cut.Time.Before(p.head.Time) {
+		p.options.Warn(fmt.Sprintf("the clocks were set back from %s to %s", p.head.Time.Format(TimeFormat), cut.Time.UTC().Format(TimeFormat)))
+		if err := p.beginEpoch(ctx); err != nil {
+			return err
+		}
+	}
 	if p.head != nil && !slices.Equal(p.head.Excluded, p.options.Excluded) {
 		return p.beginChain(ctx, cut, attached, "--exclude-namespace has changed")
 	}
@@ -197,21 +228,28 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 // old chain cannot continue. The old chain's files are kept.
 //
 // Each chain starts in a new directory. So a reader can find the start of a chain without reading every manifest.
-func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) (err error) {
+func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) error {
 	if err := p.options.ConfirmCluster(ctx); err != nil {
 		return err
 	}
 	p.options.Warn(fmt.Sprintf("the chain ends at %s, and a new one begins: %s", p.head.Time.Format(TimeFormat), brokenBy))
-	if p.head.link.Epoch == p.epoch {
-		if err := mustBeNewest(ctx, p.to, p.epoch); err != nil {
-			return err
-		}
-		if p.epoch, err = claimEpoch(ctx, p.to); err != nil {
-			return err
-		}
-		p.attached = Attachments{}
+	if err := p.beginEpoch(ctx); err != nil {
+		return err
 	}
 	return p.writeDelta(ctx, cut, attached, brokenBy)
+}
+
+// beginEpoch makes the next delta the first of an epoch.
+func (p *backupProcess) beginEpoch(ctx context.Context) (err error) {
+	if p.head.link.Epoch != p.epoch {
+		return nil
+	}
+	if err := mustBeNewest(ctx, p.to, p.epoch); err != nil {
+		return err
+	}
+	p.attached = Attachments{}
+	p.epoch, err = claimEpoch(ctx, p.to)
+	return err
 }
 
 // writeDelta writes a delta (incremental backup), and stores it in p.head. The delta normally holds the changes
@@ -224,13 +262,16 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 		Cluster: p.options.Cluster, Excluded: p.options.Excluded, Number: 1, Time: cut.Time.UTC(), IntervalMs: p.options.Every.Milliseconds(),
 		BrokenBy: brokenBy, EncryptedFor: p.options.Recipients.fingerprint(), SavesUsers: p.options.Users, at: p.to.Sub(p.epoch),
 	}
-	d.Format = d.lowestFormat()
+	d.Format, d.UptimeMs = d.lowestFormat(), new(p.clock.uptime().Milliseconds())
 	d.setPositions(cut.Positions)
 	if p.options.AccessRevision != nil {
 		d.AccessRevision = new(p.options.AccessRevision())
 	}
 	if p.head != nil {
 		d.Number = p.head.Number + 1
+		if d.Time.Before(p.head.Time) {
+			d.SetBackFrom = p.head.Time
+		}
 	}
 	files := newDeltaCreation(p.from, cut, d, p.options.Options)
 	if p.head != nil && brokenBy == "" {
@@ -252,7 +293,7 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 		return err
 	}
 	maps.Copy(p.attached, changed)
-	p.head, p.written = d, d.Time
+	p.head, p.written, p.clock.headAt = d, d.Time, d.uptime()
 	if d.Previous == (Link{}) {
 		p.maintenance.adopt(&Chain{First: d, Last: d})
 	}

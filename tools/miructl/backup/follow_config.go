@@ -24,6 +24,9 @@ const (
 	// FollowOptions.Idle.
 	idleInterval = DefaultEvery
 
+	// clockTolerance is how far two clocks may differ before one of them counts as wrong.
+	clockTolerance = 5 * time.Second
+
 	// maxRetryPause bounds the time between a failed incremental backup and the next attempt.
 	maxRetryPause = 10 * time.Second
 	// maxBasePause bounds the time between a failed full backup and the next attempt. That pause starts at the
@@ -59,9 +62,9 @@ type FollowOptions struct {
 	// backups.
 	Options
 	// Every is the interval between incremental backups, and BaseEvery is the interval between full backups.
-	// BaseEvery defaults to a day, or to Keep if that is less.
+	// BaseEvery defaults to a day, or to the retention if that is less.
 	Every, BaseEvery time.Duration
-	// Keep is how far back a restore can go.
+	// Keep, unless it is zero, extends the location's [Retention] when the process starts. It never shortens it.
 	Keep time.Duration
 	// Users says that the backup includes the cluster's users. If it is false, Follow refuses to continue a backup
 	// that has users, because the saved users would become outdated.
@@ -100,13 +103,13 @@ type Status struct {
 	// HasBase is true if there is a usable base (full backup) for the newest incremental backup. Without one, the
 	// newest state cannot be restored.
 	HasBase bool
-	// Written is the time of the last incremental backup that the process has written itself, or zero.
+	// Written is the time of the last incremental backup that the process has written itself. It is zero in a spare.
 	Written time.Time
 	// NeedsFormerKey is true if restoring the newest state needs files that were written before the encryption keys
 	// were changed.
 	NeedsFormerKey bool
 	// Err is set if one of three tasks has failed in its latest attempt: the incremental backup, the full backup, or
-	// the check for lost files.
+	// the check for lost files. It also reports clocks that disagree, and pruning that waits for a retention.
 	Err error
 	// Gap is the latest known period that the backup does not cover. A restore cannot reach any time within it. Gap
 	// is zero if there is no such period.
@@ -122,8 +125,6 @@ type Gap struct {
 
 func (o FollowOptions) withDefaults() FollowOptions {
 	o.Every = cmp.Or(o.Every, DefaultEvery)
-	o.Keep = cmp.Or(o.Keep, DefaultKeep)
-	o.BaseEvery = cmp.Or(o.BaseEvery, min(DefaultBaseEvery, o.Keep))
 	if o.ConfirmCluster == nil {
 		o.ConfirmCluster = func(context.Context) error { return nil }
 	}
@@ -150,9 +151,9 @@ func (o FollowOptions) Validate() error {
 	switch o = o.withDefaults(); {
 	case o.Every < minEvery || o.Every > maxEvery:
 		return fmt.Errorf("--every %v: choose from %v to %v", o.Every, minEvery, maxEvery)
-	case o.Keep < o.Every:
+	case o.Keep != 0 && o.Keep < o.Every:
 		return fmt.Errorf("--keep %v: choose at least --every, which is %v", o.Keep, o.Every)
-	case o.BaseEvery < o.Every:
+	case o.BaseEvery != 0 && o.BaseEvery < o.Every:
 		return fmt.Errorf("--base-every %v: choose at least --every, which is %v", o.BaseEvery, o.Every)
 	}
 	return nil

@@ -37,8 +37,11 @@ func newFollowed(t *testing.T) *followed {
 // backup process returns one that does not wait for its turn.
 func (x *followed) backupProcess(o FollowOptions) *backupProcess {
 	o.Cluster = "c1"
-	f := &backupProcess{from: x.Client, to: x.at, options: o.withDefaults()}
-	f.maintenance = maintenance{from: x.Client, to: x.at, options: f.options}
+	f := newBackupProcess(x.Client, x.at, o)
+	f.mayHavePredecessor = false
+	// Deltas must differ in their ages, even on a machine that writes two in a millisecond.
+	uptime := f.clock.uptime
+	f.clock.uptime = func() time.Duration { return uptime() + time.Duration(len(x.states))*time.Millisecond }
 	x.t.Cleanup(f.maintenance.stop)
 	return f
 }
@@ -57,6 +60,27 @@ func (x *followed) step(f *backupProcess) *Delta {
 	}
 	x.states[f.head.Number] = stateOf(x.t, x.Client)
 	return f.head
+}
+
+// prune removes what the time of a delta does not need.
+func (x *followed) prune(oldest *Delta) error {
+	newest := x.chains()[0].Last
+	keep := time.Duration(0)
+	for later, n := newest, newest.Number-1; n >= oldest.Number; n-- {
+		d, err := x.chains()[0].Delta(x.t.Context(), n)
+		if err != nil {
+			return err
+		}
+		if d.link.Epoch == later.link.Epoch {
+			keep += later.uptime() - d.uptime()
+		}
+		later = d
+	}
+	base, err := oldestNeeded(x.t.Context(), x.at, keep, seenHolds{})
+	if err == nil {
+		_, err = pruneBefore(x.t.Context(), x.at, base, newest.link.Epoch)
+	}
+	return err
 }
 
 func stateOf(t *testing.T, kv *client.Client) state {

@@ -1,11 +1,11 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
@@ -29,8 +29,8 @@ type maintenance struct {
 
 	// job is the background work in progress, such as a full backup, or nil.
 	job *maintenanceJob
-	// chainBegin is when the current chain (unbroken series of incremental backups) began.
-	chainBegin time.Time
+	// chainBegin is the number of the current chain's first delta.
+	chainBegin uint64
 	// inventory lists the files needed to restore from the newest full backup (base), and baseTime is that backup's
 	// time. Both fields are zero if there is no full backup yet. They are also cleared when a needed file is lost.
 	inventory *inventory
@@ -48,6 +48,12 @@ type maintenance struct {
 	baseAfter time.Time
 	// pruned is when pruning was last started.
 	pruned time.Time
+	// keep is the location's retention when it was last read, or zero if there is none.
+	keep time.Duration
+	// retentionErr is errNoRetention while that keeps files from being pruned.
+	retentionErr error
+	// holds belongs to the job that prunes.
+	holds seenHolds
 
 	// These errors come from the regular check of the backup's files:
 	//   - "damage" reports a missing or corrupt file. It stays set until a new full backup makes that file
@@ -64,7 +70,7 @@ type maintenance struct {
 // checks for lost files, if either is due. It then prunes old files, if pruning is due.
 type maintenanceJob struct {
 	cancel context.CancelFunc
-	// result delivers the outcome of the full backup or of the check for lost files. The outcome is a function that
+	// result delivers the outcome of each of the two steps. An outcome is a function that
 	// updates the fields of "maintenance". Only the main goroutine of the backup process may call it.
 	result chan func()
 	// The channel "ended" is closed when the background goroutine exits. The goroutine may deliver its result well
@@ -75,11 +81,11 @@ type maintenanceJob struct {
 // adopt makes c the chain (unbroken series of incremental backups) that m maintains. All further full backups and
 // file checks apply to c. The backup process calls adopt when it continues an existing chain or begins a new one.
 func (m *maintenance) adopt(c *Chain) {
-	m.chainBegin, m.baseAfter = c.First.Time, time.Time{}
-	m.inventory, m.baseTime = nil, time.Time{}
-	if c.First.BrokenBy != "" && c.First.Time.After(m.gap.End) {
+	if c.First.BrokenBy != "" && c.First.Number != m.chainBegin {
 		m.gap = Gap{c.First.Time, c.First.BrokenBy}
 	}
+	m.chainBegin, m.baseAfter = c.First.Number, time.Time{}
+	m.inventory, m.baseTime = nil, time.Time{}
 	m.ownKeysFrom = c.sameKeysFrom
 	if c.Last.EncryptedFor != m.options.Recipients.fingerprint() {
 		m.ownKeysFrom = c.Last.Number + 1
@@ -104,20 +110,24 @@ func (m *maintenance) hasBase() bool { return m.inventory != nil }
 // base is done. Otherwise the caller must release the cut.
 func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (writesBase bool) {
 	m.collect()
+	if m.gap.End.After(d.Time) { // The clocks were set back, and health must not report the gap until they catch up.
+		m.gap.End = d.Time
+	}
 	if m.job != nil {
 		return false
 	}
-	o, now, inventory := m.options, time.Now(), m.inventory
-	writesBase = (m.stale || d.Time.Sub(m.baseTime) >= o.BaseEvery) && now.After(m.baseAfter)
+	now, inventory := time.Now(), m.inventory
+	baseEvery := cmp.Or(m.options.BaseEvery, min(DefaultBaseEvery, m.keep), DefaultBaseEvery)
+	writesBase = (m.stale || d.Time.Sub(m.baseTime).Abs() >= baseEvery) && now.After(m.baseAfter)
 	checks := m.hasBase() && now.After(m.checkAfter)
-	prunes := writesBase || now.Sub(m.pruned) >= o.BaseEvery/prunesPerBase
+	prunes := writesBase || now.Sub(m.pruned) >= baseEvery/prunesPerBase || checks && m.retentionErr != nil
 	if !checks && !prunes {
 		return false
 	}
 	if prunes {
 		m.pruned = now
 	}
-	job := &maintenanceJob{result: make(chan func(), 1), ended: make(chan struct{})}
+	job := &maintenanceJob{result: make(chan func(), 2), ended: make(chan struct{})}
 	ctx, job.cancel = context.WithCancel(ctx)
 	m.job = job
 	attached = maps.Clone(attached)
@@ -132,7 +142,7 @@ func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut,
 			job.result <- func() { m.noteCheck(inventory, listed, err) }
 		}
 		if prunes {
-			m.prune(ctx, d)
+			job.result <- m.prune(ctx, d.link.Epoch)
 		}
 	}()
 	return writesBase
@@ -151,10 +161,9 @@ func (m *maintenance) collect() {
 		m.job = nil
 	default:
 	}
-	select {
-	case note := <-job.result:
+	for len(job.result) > 0 {
+		note := <-job.result
 		note()
-	default:
 	}
 }
 
@@ -171,7 +180,7 @@ func (m *maintenance) noteBase(d *Delta, err error) {
 	m.pause = 0
 	// If a new chain (unbroken series of incremental backups) began while this full backup was being written, ignore
 	// the full backup. It belongs to the old chain.
-	if d.Time.Before(m.chainBegin) {
+	if d.Number < m.chainBegin {
 		return
 	}
 	if m.damage != nil {
@@ -250,16 +259,29 @@ func (g *singleCut) CreateCut(context.Context) (client.Cut, error) {
 	return *cut, nil
 }
 
-// prune removes the backup files that are not needed for the retention period, FollowOptions.Keep. It runs on the
-// background goroutine. The period is counted back from the local time or from the newest backup's time, whichever is
-// earlier. A clock that jumps ahead thus cannot remove files too early.
-func (m *maintenance) prune(ctx context.Context, newest *Delta) {
-	now := slices.MinFunc([]time.Time{time.Now(), newest.Time}, time.Time.Compare)
-	removed, err := Prune(ctx, m.to, now.Add(-m.options.Keep), newest.link.Epoch)
+var errNoRetention = errors.New("nothing is pruned, because the location records no retention: set it with miructl backup retention LOCATION DURATION")
+
+// prune removes the files that the location's retention does not need. It runs on the background goroutine.
+func (m *maintenance) prune(ctx context.Context, epoch string) (note func()) {
+	r, err := ReadRetention(ctx, m.to)
+	var oldest Base
+	if err == nil {
+		oldest, err = oldestNeeded(ctx, m.to, cmp.Or(r.Keep, m.options.Keep, DefaultKeep), m.holds)
+	}
+	// Without a retention, the flag of this process decides only when to ask for one.
+	var retentionErr error
+	if r.Keep == 0 && oldest.Number > 0 {
+		oldest, retentionErr = Base{}, errNoRetention
+	}
+	removed := 0
+	if err == nil {
+		removed, err = pruneBefore(ctx, m.to, oldest, epoch)
+	}
 	if removed > 0 {
 		m.options.Log("pruned " + plural.Of(removed, "file"))
 	}
 	if err != nil && ctx.Err() == nil {
 		m.options.Warn("pruning has stopped, and is tried again later: " + err.Error())
 	}
+	return func() { m.keep, m.retentionErr = cmp.Or(r.Keep, m.keep), retentionErr }
 }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,7 +36,11 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := p.applyKeep(ctx, c == nil); err != nil {
+		return err
+	}
 	if c == nil && p.head != nil {
+		p.maintenance.stop()
 		p.maintenance.noteDamage(fmt.Errorf("%s: %w: all its files are missing", p.to, ErrDamaged))
 	}
 	// If another process has written backups meanwhile, forget the cached settings and users. That process may have
@@ -47,7 +52,7 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	if c == nil {
 		return nil
 	}
-	p.head = c.Last
+	p.head, p.clock.headAt = c.Last, p.clock.uptime()
 	p.maintenance.adopt(c)
 	p.options.Log(fmt.Sprintf("going on from delta %d of %s", c.Last.Number, c.Last.Time.Format(TimeFormat)))
 	for _, err := range c.Damage {
@@ -83,11 +88,36 @@ func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	}
 }
 
+// applyKeep extends the retention of the location as the process was asked to. A location that has lost all its
+// files gets back the retention that it had.
+func (p *backupProcess) applyKeep(ctx context.Context, isEmpty bool) error {
+	if p.hasAppliedKeep && !isEmpty {
+		return nil
+	}
+	requested := cmp.Or(p.maintenance.keep, p.options.Keep)
+	keep, err := extendRetention(ctx, p.to, requested)
+	switch {
+	case err != nil:
+		return fmt.Errorf("record the retention: %w", err)
+	case keep == 0:
+		p.options.Warn(errNoRetention.Error())
+	case requested != 0 && requested < keep:
+		p.options.Warn(fmt.Sprintf("the retention stays %s, although --keep is %s: only miructl backup retention shortens it", SpanText(keep), SpanText(requested)))
+	default:
+		p.options.Log("the retention is " + SpanText(keep))
+	}
+	p.hasAppliedKeep, p.maintenance.keep = true, keep
+	return nil
+}
+
 // awaitPredecessor waits until the previous backup process seems to have stopped. That process counts as stopped once
 // its next incremental backup is overdue by a safety margin.
 func (p *backupProcess) awaitPredecessor(ctx context.Context) error {
 	c, err := p.newestChain(ctx)
 	if c == nil {
+		return err
+	}
+	if err := p.applyKeep(ctx, false); err != nil {
 		return err
 	}
 	interval := c.Last.Interval()

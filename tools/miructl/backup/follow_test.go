@@ -253,7 +253,7 @@ func TestPruningKeepsWhatTheOldestTimeNeeds(t *testing.T) {
 		deltas = append(deltas, x.step(f))
 	}
 	for _, c := range []struct{ oldest, first int }{{3, 0}, {6, 4}, {7, 7}} {
-		if _, err := Prune(t.Context(), x.at, deltas[c.oldest].Time, f.epoch); err != nil {
+		if err := x.prune(deltas[c.oldest]); err != nil {
 			t.Fatal(err)
 		}
 		if chain := x.chains()[0]; chain.First.link != deltas[c.first].link || len(chain.Damage) > 0 {
@@ -261,7 +261,7 @@ func TestPruningKeepsWhatTheOldestTimeNeeds(t *testing.T) {
 		}
 		x.mustRestore(deltas[c.oldest])
 	}
-	if _, _, err := x.restore(deltas[6].Time); !errors.Is(err, ErrNoBackup) || len(x.files()) != 8 {
+	if _, _, err := x.restore(deltas[6].Time); !errors.Is(err, ErrNoBackup) || len(x.files()) != 9 {
 		t.Errorf("a pruned time gives %v, and the files are %q", err, x.files())
 	}
 }
@@ -298,7 +298,7 @@ func TestEveryMissingOrDamagedFileIsNamedBeforeTheFirstWrite(t *testing.T) {
 			for _, path := range x.files() {
 				// Nothing shows that a newer delta or a base was ever there, and the first attachment is the base's too.
 				isOptional := strings.HasSuffix(path, claimSuffix) || strings.Contains(path, "delta-000000001-") || strings.HasSuffix(path, deltaName(5))
-				if !isOptional {
+				if !isOptional && !retentionFile.MatchString(filepath.Base(path)) {
 					x.breakFile(path, to, f.head.Time)
 				}
 			}

@@ -8,7 +8,6 @@ import (
 	"iter"
 	"maps"
 	"slices"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -32,6 +31,8 @@ type Point struct {
 	Base Base
 	// Last is the last incremental backup that the restore includes. The location may have newer ones.
 	Last *Delta
+	// Alternative is another delta that fits the requested time, because the clocks showed that time twice, or nil.
+	Alternative *Delta
 	// ShiftMs postpones all restored expiries by this many milliseconds. A restore can use it to give each key the
 	// TTL that it had at the time of the backup.
 	ShiftMs uint64
@@ -46,37 +47,6 @@ type Point struct {
 	sorted *sorter
 }
 
-// PointAt returns the newest restorable state at or before the given time.
-func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error) {
-	for _, c := range slices.Backward(chains) {
-		if len(c.Bases) > 0 && !c.Bases[0].Time.After(at) {
-			return c.pointAt(ctx, at)
-		}
-		// If the backups that cover the requested time are corrupt, fail rather than restore an older state.
-		if err := c.errNoBase(); !c.First.Time.After(at) && errors.Is(err, ErrDamaged) {
-			return nil, err
-		}
-	}
-	for _, c := range chains {
-		if len(c.Bases) > 0 {
-			return nil, fmt.Errorf("%w of that time in %s: the oldest is of %s", ErrNoBackup, c.at, c.Bases[0].Time.Format(TimeFormat))
-		}
-	}
-	return nil, fmt.Errorf("%w yet: the first base is not complete", ErrNoBackup)
-}
-
-// pointAt returns the newest restorable state in c at or before the given time.
-//
-// c.Last is the newest readable incremental backup. If corrupt backups follow it, pointAt fails for any later time,
-// because they might hold the requested state.
-func (c *Chain) pointAt(ctx context.Context, at time.Time) (*Point, error) {
-	p, err := c.point(ctx, c.Last.Number, at)
-	if err == nil && c.damagedEnd != nil && at.After(c.Last.Time) {
-		return nil, withLastTime(c.damagedEnd, c.Last)
-	}
-	return p, err
-}
-
 // withLastTime adds a hint to the error about an unusable incremental backup. The hint gives the time of the previous
 // backup, to which a restore is still possible.
 func withLastTime(err error, last *Delta) error {
@@ -89,30 +59,27 @@ const TimeFormat = "2006-01-02T15:04:05.000Z07:00"
 
 // Point returns the restorable state as of the incremental backup with the given number.
 func (c *Chain) Point(ctx context.Context, number uint64) (*Point, error) {
-	return c.point(ctx, number, c.Last.Time)
+	return c.point(ctx, pointLimit{last: number, at: Latest})
 }
 
-// point returns the newest restorable state within two limits: a highest backup number and a latest time. It picks
-// the newest full backup within these limits, and adds the incremental backups that follow.
-func (c *Chain) point(ctx context.Context, last uint64, at time.Time) (*Point, error) {
+// point returns the newest restorable state within a limit, starting from the newest base within it.
+func (c *Chain) point(ctx context.Context, limit pointLimit) (*Point, error) {
 	var base Base
 	for _, b := range c.Bases {
-		if b.Number <= last && !b.Time.After(at) {
+		if limit.includes(b.Number, b.Time) {
 			base = b
 		}
 	}
 	if base.At == nil {
 		return nil, c.errNoBase()
 	}
-	p, err := c.pointFrom(ctx, base, last, at)
+	p, err := c.pointFrom(ctx, base, limit)
 	return p, c.explainPruned(ctx, base, err)
 }
 
-// pointFrom builds a restore point from a full backup (base) and the incremental backups after it. It stops at the
-// backup number "last" or at the time "at", whichever comes first. Both limits are inclusive.
-func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.Time) (*Point, error) {
+func (c *Chain) pointFrom(ctx context.Context, base Base, limit pointLimit) (*Point, error) {
 	p := &Point{Base: base, chain: c}
-	for d, err := range c.deltas(ctx, p.Base.Number, last) {
+	for d, err := range c.deltas(ctx, p.Base.Number, limit.last) {
 		switch {
 		case err != nil && p.Last != nil:
 			return nil, withLastTime(err, p.Last)
@@ -120,7 +87,7 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.T
 			return nil, err
 		case base.mustMatch(d) != nil:
 			return nil, base.mustMatch(d)
-		case d.Time.After(at):
+		case !limit.includes(d.Number, d.Time):
 			return p, nil
 		case p.Last != nil:
 			// To save memory, drop the previous incremental backup's Positions, which has an entry for every shard.
@@ -129,7 +96,7 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, last uint64, at time.T
 			p.deltas = append(p.deltas, d)
 		}
 		p.Last = d
-		if d.Time.Equal(at) {
+		if d.Number >= limit.datedFrom && d.Time.Equal(limit.at) {
 			break
 		}
 	}
@@ -275,7 +242,7 @@ func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Pr
 	if !found || !errors.Is(damaged, ErrDamaged) {
 		return damaged
 	}
-	older, err := p.chain.pointFrom(ctx, base, p.Last.Number, p.Last.Time)
+	older, err := p.chain.pointFrom(ctx, base, pointLimit{last: p.Last.Number, at: Latest})
 	if err != nil {
 		return errors.Join(damaged, err)
 	}

@@ -79,10 +79,7 @@ func TestPruningIsNotTakenForDamage(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer p.Close()
-	prune := func(ctx context.Context) error {
-		_, err := Prune(ctx, x.at, deltas[2].Time, deltas[2].link.Epoch)
-		return err
-	}
+	prune := func(context.Context) error { return x.prune(deltas[2]) }
 	errs := map[string]error{}
 	_, errs["the writes"] = Restore(ctx, holding(), p, RestoreOptions{Checked: prune}, new(bulk.Progress))
 	p.Close()

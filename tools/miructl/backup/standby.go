@@ -52,6 +52,9 @@ type StandbyOptions struct {
 	// Log, if set, receives messages for the user: why the standby loads all keys again, and which namespaces will be
 	// empty because the backup leaves them out.
 	Log func(message string)
+	// CheckClock, if set, fails while this machine's clock must not decide which keys have expired. It is called before
+	// keys are written, and again before they count as applied.
+	CheckClock func(context.Context) error
 	// Progress counts the records and bytes that are read and written.
 	Progress *bulk.Progress
 }
@@ -114,6 +117,9 @@ func NewStandby(kv *client.Client, from Location, o StandbyOptions) *Standby {
 	o.Progress = cmp.Or(o.Progress, new(bulk.Progress))
 	if o.Log == nil {
 		o.Log = func(string) {}
+	}
+	if o.CheckClock == nil {
+		o.CheckClock = func(context.Context) error { return nil }
 	}
 	return &Standby{from: from, options: o, owner: rand.Text()[:12], sink: &standbySink{Client: kv}}
 }
@@ -242,6 +248,9 @@ func (s *Standby) advance(ctx context.Context) error {
 // If the delta has keys, touch then records in the shards that writing has begun. It also raises the shards' key
 // versions above those in the delta, so that no version of the primary is reused.
 func (s *Standby) touch(ctx context.Context, d *Delta) error {
+	if err := s.options.CheckClock(ctx); err != nil {
+		return err
+	}
 	if err := s.attach(ctx, d.Attachments); err != nil || len(d.Batches) == 0 {
 		return err
 	}
@@ -263,6 +272,9 @@ func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attach
 // complete is called once the incremental backup d is fully applied. It saves that progress in the shards, and
 // reports the new status.
 func (s *Standby) complete(ctx context.Context, d *Delta) error {
+	if err := s.options.CheckClock(ctx); err != nil {
+		return err
+	}
 	note := s.note.at(d)
 	note.Seeded, note.Reloading = true, false
 	if err := s.setNote(ctx, note); err != nil {

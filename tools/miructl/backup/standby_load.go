@@ -94,7 +94,7 @@ func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	if len(c.Bases) == 0 {
 		return nil, c.errNoBase()
 	}
-	return c.Point(ctx, max(c.Last.Number-1, c.Bases[len(c.Bases)-1].Number))
+	return c.Point(ctx, max(c.Last.Number-1, c.newestBase().Number))
 }
 
 // firstNote returns the initial note, in which a new standby cluster records its progress. It fails if the backup
@@ -130,7 +130,7 @@ func (s *Standby) finishLoad(ctx context.Context) error {
 	if chain == nil {
 		return fmt.Errorf("%w in %s: it has no complete base", ErrNoBackup, s.from)
 	}
-	if at := s.note.At; s.note.Reloading || !chain.has(at) || chain.Bases[len(chain.Bases)-1].Number > at.Number {
+	if at := s.note.At; s.note.Reloading || !chain.has(at) || chain.newestBase().Number > at.Number {
 		return s.reload(ctx, chain)
 	}
 	s.report(ctx, nil, false)
@@ -159,7 +159,7 @@ func (s *Standby) passGap(ctx context.Context, gap error) error {
 		return fmt.Errorf("%w; %w", gap, ErrDiverged)
 	}
 	chain := newestWithBase(chains)
-	if chain == nil || chain.Bases[len(chain.Bases)-1].Time.UnixMilli() <= s.note.TimeMs {
+	if chain == nil || !s.note.precedes(chains, chain, chain.newestBase().Number, chain.newestBase().Time) {
 		return fmt.Errorf("%w; the standby reloads when miructl backup follow has written a newer base", gap)
 	}
 	s.options.Log(fmt.Sprintf("reloading from a newer base: %v", gap))
@@ -209,7 +209,7 @@ func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) boo
 	}
 	for _, c := range chains {
 		why := c.First.BrokenBy
-		if c.First.Time.UnixMilli() > s.note.TimeMs && (strings.Contains(why, "lost writes") || strings.Contains(why, "rolled back")) {
+		if s.note.precedes(chains, c, c.First.Number, c.First.Time) && (strings.Contains(why, "lost writes") || strings.Contains(why, "rolled back")) {
 			return true
 		}
 	}
@@ -235,6 +235,9 @@ func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 // backup's files, then calls mark(), and only then changes the cluster. mark() lets the caller record that the load
 // has begun.
 func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Context) error) error {
+	if err := s.options.CheckClock(ctx); err != nil {
+		return err
+	}
 	o := RestoreOptions{Merge: true, Existing: Overwrite}
 	o.Checked = func(ctx context.Context) error {
 		attached, err := point.Attachments(ctx)

@@ -80,6 +80,16 @@ func (n standbyNote) isBehind(other standbyNote) bool {
 	return n.At.Number < other.At.Number || other.Seeded && !n.Seeded
 }
 
+// precedes reports whether the standby's delta was written before that of c with the given number and time. Numbers
+// decide if the location still has the standby's delta. Otherwise it may have been emptied, and count from 1 again.
+// A higher version or a later time is the evidence then.
+func (n standbyNote) precedes(all []*Chain, c *Chain, number uint64, t time.Time) bool {
+	if slices.ContainsFunc(all, func(c *Chain) bool { return c.has(n.At) }) {
+		return n.At.Number < number
+	}
+	return n.Version < c.First.highestVersion() || n.TimeMs < t.UnixMilli()
+}
+
 func (n standbyNote) status() StandbyStatus {
 	s := StandbyStatus{Interval: time.Duration(n.IntervalMs) * time.Millisecond}
 	if n.Seeded {

@@ -16,7 +16,7 @@ import (
 
 func newBackup(e *env) *cobra.Command {
 	return group("backup", "Create, inspect and restore backups",
-		newBackupCreate(e), newBackupFollow(e), newBackupLs(e), newBackupRestore(e), newBackupKeygen(), newBackupForget(e))
+		newBackupCreate(e), newBackupFollow(e), newBackupLs(e), newBackupRestore(e), newBackupRetention(e), newBackupKeygen(), newBackupForget(e))
 }
 
 func newBackupCreate(e *env) *cobra.Command {

@@ -17,8 +17,11 @@ func newBackupFollow(e *env) *cobra.Command {
 		Short: "Keep a continuous backup, which restores to any time",
 		Long: `Write a base, and then at each interval a delta with the keys that have changed, until
 it is stopped. Each delta is of one moment: backup restore --at goes to any of them.
-It writes new bases, and removes what no time within --keep needs. It also checks
+It writes new bases, and removes what no time within the retention needs. It also checks
 its files, and writes a base as soon as it finds that the present cannot be restored.
+
+The location records its retention. --keep can extend it, and only backup retention
+shortens it.
 
 Started again with the same location, it goes on where it stopped. A second follower
 of a location waits, and takes over when the first has stopped. If changes are lost,
@@ -31,11 +34,11 @@ It needs the role admin. cluster health reports a backup whose deltas have stopp
 until backup forget.` + locationHelp,
 		Args: cobra.MatchAll(cobra.ExactArgs(1), noPipe),
 	}
-	r := &job.Follow{Cluster: &e.Cluster, Options: backup.FollowOptions{Every: backup.DefaultEvery, Keep: backup.DefaultKeep}}
+	r := &job.Follow{Cluster: &e.Cluster, Options: backup.FollowOptions{Every: backup.DefaultEvery}}
 	s3, recipients := addS3Flags(cmd), addRecipientFlags(cmd)
 	cmd.Flags().Var((*spanFlag)(&r.Options.Every), "every", "interval of the deltas")
-	cmd.Flags().Var((*spanFlag)(&r.Options.Keep), "keep", "how far back a restore can go")
-	cmd.Flags().Var((*spanFlag)(&r.Options.BaseEvery), "base-every", "interval of the bases (default 1d, or --keep if that is less)")
+	cmd.Flags().Var((*spanFlag)(&r.Options.Keep), "keep", "how far back a restore can go, at least (default: the location's retention, or 7d for a new one)")
+	cmd.Flags().Var((*spanFlag)(&r.Options.BaseEvery), "base-every", "interval of the bases (default 1d, or the retention if that is less)")
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values that a base reads per second, such as 20MiB (default unlimited)")
 	cmd.Flags().BoolVar(&r.Options.Users, "users", false, "also save users, roles and quotas, with the hashes of passwords and tokens")
 	addExcludeFlag(cmd, &r.Options.Excluded)

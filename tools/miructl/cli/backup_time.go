@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
-	"github.com/miruvor/miruvor/tools/miructl/backup/job"
 )
 
 const momentExamples = `such as "10m ago", "14:05", "2030-01-31 14:05:30", "2030-01-31 14:05 UTC", 2030-01-31T14:05:30+01:00 or latest`
@@ -33,13 +32,13 @@ func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	span, relative := strings.CutSuffix(strings.ToLower(text), " ago")
 	switch {
 	case span == "latest" || span == "now":
-		return job.Latest, nil
+		return backup.Latest, nil
 	case relative:
 		d, err := parseSpan(span)
 		return now.Add(-d), err
 	case strings.HasPrefix(text, "@"):
 		seconds, err := strconv.ParseFloat(text[1:], 64)
-		if err != nil || !(seconds >= 0 && seconds < float64(job.Latest.Unix())) {
+		if err != nil || !(seconds >= 0 && seconds < float64(backup.Latest.Unix())) {
 			return at, errors.New("write seconds since 1970 after the @")
 		}
 		at = time.UnixMicro(int64(seconds*1e6 + 0.5))
@@ -176,10 +175,4 @@ func (f *spanFlag) Set(text string) error {
 	return err
 }
 
-func (f *spanFlag) String() string {
-	const day = 24 * time.Hour
-	if d := time.Duration(*f); d == 0 || d%day != 0 {
-		return d.String()
-	}
-	return fmt.Sprintf("%dd", time.Duration(*f)/day)
-}
+func (f *spanFlag) String() string { return backup.SpanText(time.Duration(*f)) }

@@ -56,7 +56,9 @@ spec:
             {{- if eq $verb "backup" }}
             - --users
             - {{ print "--every=" ($follower.every | default "10s") | quote }}
-            - {{ print "--keep=" ($follower.keep | default "7d") | quote }}
+            {{- with $follower.keep }}
+            - {{ print "--keep=" . | quote }}
+            {{- end }}
             {{- end }}
             {{- range $follower.recipients }}
             - {{ print "--recipient=" . | quote }}

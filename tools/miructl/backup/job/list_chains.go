@@ -86,6 +86,9 @@ func whyBehind(newest *backup.Chain, now time.Time) string {
 	if age := now.Sub(newest.Last.Time); age > 3*newest.Last.Interval()+lateGrace {
 		return fmt.Sprintf("has had no delta for %v", age.Round(time.Second))
 	}
+	if ahead := time.Until(newest.Last.Time); ahead > lateGrace {
+		return fmt.Sprintf("may have stopped: its newest delta is dated %v ahead of this machine's clock", ahead.Round(time.Second))
+	}
 	if len(newest.Bases) == 0 {
 		return "has no base in its newest chain"
 	}

@@ -31,7 +31,7 @@ type Restore struct {
 
 	From       backup.Location
 	Identities backup.Identities
-	// At is the time to which a continuous backup is restored. If the backup is not continuous, At must be Latest.
+	// At is the time to which a continuous backup is restored. If the backup is not continuous, At must be backup.Latest.
 	At time.Time
 	// Zone is the time zone of the times in messages.
 	Zone *time.Location
@@ -157,6 +157,7 @@ func (r *Restore) restore(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	r.noteEarlyExpiry(ctx)
 	r.planUnrecorded(ctx)
 	if err := r.restoreNamespaces(ctx); err != nil {
 		return err
@@ -192,6 +193,15 @@ func (r *Restore) restoreKeys(ctx context.Context, kv *client.Client) error {
 	}
 	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, r.howToResume(err))
 	return exit.WithUnknown(backupError(err), restored.Unknown)
+}
+
+func (r *Restore) noteEarlyExpiry(ctx context.Context) {
+	if r.result.Expired == 0 {
+		return
+	}
+	if err := compareClock(ctx, r.Cluster); errors.Is(err, errClockAhead) {
+		r.Shortfalls.Addf("%s counted as expired, but %v: correct the clock, and restore again with --merge", plural.Of(r.result.Expired, "key"), err)
+	}
 }
 
 func (r *Restore) howToResume(cause error) string {

@@ -7,11 +7,9 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
-
-// Latest is the value of Restore.At that selects the newest state. It is later than the time of any backup.
-var Latest = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // restoreSource is what a restore reads: a single backup, or a point in time of a continuous backup.
 type restoreSource struct {
@@ -31,7 +29,7 @@ func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.At != Latest || r.ShiftExpiries {
+	if r.At != backup.Latest || r.ShiftExpiries {
 		return nil, exit.Misuse(fmt.Errorf("%s holds one backup, of %s: --at and --shift-expiries need one of backup follow", r.From, m.Started.Format(time.RFC3339)))
 	}
 	m.Identities = r.Identities
@@ -50,9 +48,14 @@ func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
 	}
 	last := s.point.Last
 	r.noteGap(chains, last)
+	if other := s.point.Alternative; other != nil {
+		r.Shortfalls.Addf("the clocks were set back, and showed that time twice: choose --at %s for delta %d, or --at %s for delta %d",
+			last.Time.Format(backup.TimeFormat), last.Number, other.Time.Format(backup.TimeFormat), other.Number)
+	}
 	if err := r.Shortfalls.Err("nothing was restored"); err != nil {
 		return nil, err
 	}
+	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
 	s.point.Warn = func(message string) { r.Terminal.Warnf("%s", message) }
 	if !r.Options.DryRun {
 		s.release = s.point.Hold(ctx)
@@ -65,11 +68,6 @@ func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
 	return s.point.Attachments(ctx)
 }
 
-// A restore uses the last backup at or before the requested time. It counts as incomplete if the gap between that
-// backup and the requested time exceeds two backup intervals. A gap of up to minGap is accepted, however short the
-// interval is.
-const minGap = 2 * time.Second
-
 // noteGap adds a warning to r.Shortfalls if the backup has a gap at the requested time, r.At. The restore then uses
 // the last state before the gap.
 func (r *Restore) noteGap(chains []*backup.Chain, found *backup.Delta) {
@@ -78,7 +76,7 @@ func (r *Restore) noteGap(chains []*backup.Chain, found *backup.Delta) {
 	switch gap := r.At.Sub(found.Time); {
 	case gap >= time.Millisecond && slices.ContainsFunc(chains[:len(chains)-1], isLast):
 		r.Shortfalls.Addf("the nearest state is of %s, where a chain ends, and no later chain has a base by the time asked for (see backup ls)", reached)
-	case r.At != Latest && gap > max(minGap, 2*found.Interval()):
+	case r.At != backup.Latest && !found.StandsFor(r.At):
 		r.Shortfalls.Addf("the nearest state is of %s, %v before --at, because the backup has no delta in between", reached, gap.Round(time.Second))
 	}
 }

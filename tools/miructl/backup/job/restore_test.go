@@ -42,7 +42,7 @@ func newRestore(t *testing.T, saved, own *pdpb.AccessPolicy) (*Restore, admintes
 	c := &Create{Cluster: from.Admin, Terminal: terminal, Shortfalls: shortfalls, To: at, Users: true, Cut: CutOff}
 	_, err = c.Run(t.Context())
 	check(t, errors.Join(err, shortfalls.Err("backup")))
-	return &Restore{Cluster: to.Admin, Terminal: terminal, Shortfalls: shortfalls, From: at, At: Latest}, to
+	return &Restore{Cluster: to.Admin, Terminal: terminal, Shortfalls: shortfalls, From: at, At: backup.Latest}, to
 }
 
 func check(t *testing.T, err error) {

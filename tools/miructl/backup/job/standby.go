@@ -29,7 +29,8 @@ type Standby struct {
 	Open     func() (backup.Location, backup.Identities, error)
 	Progress bulk.Progress
 
-	from backup.Location
+	from  backup.Location
+	clock clockWatch
 	// last is the standby's previous status, and "logged" is when a status was last logged. "unreported" is true if
 	// the last report to the placement driver has failed.
 	last       backup.StandbyStatus
@@ -95,6 +96,7 @@ func (r *Standby) run(ctx context.Context, fn func(context.Context, *backup.Stan
 		return err
 	}
 	o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
+	o.CheckClock = func(ctx context.Context) error { return r.clock.check(ctx, r.Cluster) }
 	o.Log = func(message string) { r.Log.Warn(message) }
 	return r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		return fn(ctx, backup.NewStandby(kv, r.from, o))
