@@ -100,7 +100,7 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
-		"miruvor-pd": {"etcd records format 10", "feature level 10"},
+		"miruvor-pd": {"etcd records format 11", "feature level 11"},
 		"miruvor-kvnode": {
 			"RocksDB ", "log entries format 11", "log files format 1", "store records format 1",
 			"applied state format 4", "database format 2",
