@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/health"
+	"github.com/miruvor/miruvor/pd/placement"
 )
 
 // Issues returns the placement issues that require action, and notices about splits.
@@ -60,13 +61,21 @@ func (ps *pass) short(i int) bool {
 	q := questionFor(sh, lost)
 	ps.probes -= len(ps.Stores)
 	for at := range ps.Stores {
-		if receives(&ps.Stores[at]) && sh.Peer(ps.Stores[at].ID) == nil {
-			if refusal := ps.HostRefusal(q, at); refusal == "" || refusal == "limit" || refusal == "holds" || refusal == "link" {
-				return false
-			}
+		if ps.willVote(q, at) {
+			return false
 		}
 	}
 	return true
+}
+
+// willVote reports whether the store at the given index can get a new voter of the shard without an administrator.
+func (ps *pass) willVote(q *placement.Question, at int) bool {
+	store := &ps.Stores[at]
+	// A learner outlives the operation of a former placement driver, and is promoted once it has its snapshot.
+	if p := q.Shard.Peer(store.ID); p != nil {
+		return p.Learns() && !ps.lost(p) && ps.mayStay(at, q)
+	}
+	return ps.mayStay(at, q) && slices.Contains([]string{"", "limit", "holds", "link", "steady"}, ps.HostRefusal(q, at))
 }
 
 // findFull reports stores whose disk use exceeds placement.disk-stop.
