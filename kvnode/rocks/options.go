@@ -62,8 +62,9 @@ func (o *options) durability(c Config) {
 	o.db.SetWALRecoveryMode(grocksdb.PointInTimeRecovery)
 	o.db.SetMaxTotalWalSize(c.MaxTotalWALBytes)
 	// With an endless TTL, RocksDB moves old write-ahead logs to its archive directory and never deletes them. The
-	// engine deletes them itself, in archive.prune.
-	o.db.SetWALTtlSeconds(math.MaxInt64)
+	// engine deletes them itself, in archive.prune. Some versions, such as 9.10, compute a file's age unsigned. After
+	// the clock has stepped back, that age exceeds every TTL but the largest.
+	o.db.SetWALTtlSeconds(math.MaxUint64)
 	o.db.SetDbWriteBufferSize(c.DBWriteBufferBytes)
 }
 
