@@ -111,6 +111,10 @@ func TestMessagesKeepOnlyTheServersOwnWords(t *testing.T) {
 		"store 3 at kv1.example.com:7610: its disk is almost full",
 		"store 3 at [fd00::1]:7610 has no leader for 1m30s (85 % of 1.5GiB); run `miructl shard rebuild 4 3`",
 		"placement driver pd-2 does not run; 2 of 3 do",
+		"it has applied up to 123456789012, and generation 3 began with only 1000000",
+		"voter s3.b2.1 has not applied the configuration of index 7654321",
+		"stores 1 and 2 copied the shard at different indexes, 7654321 and 7654322",
+		"its log ends at 7654321, before its commit index 7654322",
 	} {
 		if got := f.message(text); got != text {
 			t.Errorf("%s became %s", text, got)
@@ -122,6 +126,7 @@ func TestMessagesKeepOnlyTheServersOwnWords(t *testing.T) {
 		`the key [104 117 115] is malformed`:                                  "the key (hidden)",
 		`the key 616263 is malformed`:                                         "the key (hidden) is malformed",
 		`the key at 6831323334 is malformed`:                                  "the key at (hidden) is malformed",
+		`entry 7654321 has the key at 6831323334`:                             "entry 7654321 has the key at (hidden)",
 		`the key aHVzaA== or store:1 or store/1 or 10.9.9.9`:                  "the key (hidden) or (hidden) or (hidden) or (hidden)",
 		`at https://ann:hush@kv1.example.com:7400/a?b=c`:                      "at (hidden)",
 		`at kv1.example.com:hush`:                                             "at (hidden)",
@@ -159,7 +164,7 @@ func serverWords(t *testing.T) []string {
 		permission reset seconds tcp x509`)
 	plain := regexp.MustCompile(`^(%|(--)?[a-zA-Z][a-zA-Z.'=-]*|docs/[\w/.#-]+|\w+/s)$`)
 	for _, dir := range strings.Fields("pd kvnode shard router/router.go router/routing/routes " +
-		"internal/security/tlsconfig internal/net/dial proto/pdpb proto/metapb") {
+		"internal/coverage internal/fitness internal/security/tlsconfig internal/net/dial proto/pdpb proto/metapb") {
 		err := filepath.WalkDir(root+dir, func(name string, _ fs.DirEntry, err error) error {
 			if err != nil || !strings.HasSuffix(name, ".go") || skippedSource.MatchString(name) {
 				return err
@@ -192,6 +197,20 @@ func TestLabelsOfMetricsAreHiddenUnlessListed(t *testing.T) {
 	want := "# TYPE a untyped\na{name=\"(hidden 1)\",cause=\"busy\"} 1\n# TYPE b untyped\nb{prefix=\"(hidden 2)\",name=\"(hidden 1)\"} 2\n"
 	if string(got) != want {
 		t.Errorf("got %s, %v", got, err)
+	}
+}
+
+func TestEveryLabelOfAMetricHasARule(t *testing.T) {
+	interfaces, err := os.ReadFile(root + "tools/lab/e2e/testdata/interfaces.txt")
+	labels := regexp.MustCompile(`(?m)^metric (\S+) label (\S+)$`).FindAllStringSubmatch(string(interfaces), -1)
+	if len(labels) == 0 {
+		t.Fatalf("no labels are listed: %v", err)
+	}
+	exempt := []string{"le"} // the parser makes it the bound of a bucket
+	for _, match := range labels {
+		if metric, label := match[1], match[2]; !slices.Contains(allowedLabels, label) && !slices.Contains(exempt, label) {
+			t.Errorf("reports hide the label %s of %s: add it to allowedLabels, or exempt it here if users choose its values", label, metric)
+		}
 	}
 }
 

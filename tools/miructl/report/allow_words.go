@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 )
@@ -25,10 +26,14 @@ var (
 	// Words may contain colons and dots. Otherwise the key user:1 would be shown, because "user" and "1" each look
 	// harmless.
 	wordPattern = regexp.MustCompile("[^\\s,;()`]*[^\\s,;()`.:?]")
-	// quantity matches words that are safe to show in the report: counts, durations, sizes, dates and names like
-	// pd-1. A number with more than six digits does not match, because it could be a user's key in hex.
+	// quantity matches words that are safe to show in the report: counts, durations, sizes, dates, replica IDs and
+	// names like pd-1. A number with more than six digits does not match, because it could be a user's key in hex.
 	quantity = regexp.MustCompile(`^((pd)?-?\d{1,6}(\.\d{1,3})?(%|[KMGT]i?B)?|-?(\d{1,4}(\.\d{1,9})?(h|m|s|ms|µs))+|` +
-		`\d{4}-\d\d-\d\d(T\d\d:\d\d:\d\dZ)?|\d\d:\d\d(:\d\d)?)$`)
+		`\d{4}-\d\d-\d\d(T\d\d:\d\d:\d\dZ)?|\d\d:\d\d(:\d\d)?|s\d+\.b\d+\.\d+)$`)
+	// position matches log indexes and similar counters of any length, by the words that the servers put before them.
+	position = regexp.MustCompile(`\b(?:index(?:es,)?|entry|position|term|revision|configuration|requested|up to|with only|` +
+		`(?:ends|stands|copy) at|starts after) \d{1,20}(?:,? and \d{1,20})?\b`)
+	decimal = regexp.MustCompile(`\d+`)
 	// quotation matches the point in a message where users' data may begin: an opening quote, or a byte list such as
 	// [97 98]. The diagnostic report hides everything from that point on.
 	quotation = regexp.MustCompile(`"|\B'|\[\d+[ \]]`)
@@ -69,7 +74,7 @@ func (f *filter) allowHostOf(addr string) {
 //
 // Servers print keys and values in quotes or in hex. Everything from the first quote onwards is hidden, because a key
 // may look like an ordinary word. Before the quote, only these remain:
-//   - short numbers, sizes and times
+//   - short numbers, log indexes, sizes and times
 //   - the cluster's addresses
 //   - words from the servers' source code
 func (f *filter) message(text string) string {
@@ -77,9 +82,11 @@ func (f *filter) message(text string) string {
 	if at := quotation.FindStringIndex(text); at != nil {
 		text, rest = text[:at[0]], hidden
 	}
+	positions := decimal.FindAllString(strings.Join(position.FindAllString(text, -1), " "), -1)
 	text = wordPattern.ReplaceAllStringFunc(text, func(word string) string {
 		host, _, _ := net.SplitHostPort(word)
-		if f.words[word] || quantity.MatchString(word) || f.hosts[word] || f.hosts[host] && plainAddress.MatchString(word) {
+		isAddress := f.hosts[word] || f.hosts[host] && plainAddress.MatchString(word)
+		if f.words[word] || quantity.MatchString(word) || slices.Contains(positions, word) || isAddress {
 			return word
 		}
 		return hidden
