@@ -35,7 +35,7 @@
 //	keepalive and timeouts of streams              internal/net/hop
 //	when the disk counts as low or full            diskguard.go
 //	the disk threshold for new replicas            pd/placement/rules.go
-//	readiness; when a link counts as broken        monitor.go, readiness.go; links.go
+//	readiness; when a link counts as broken        readiness.go; links.go
 //	heartbeats to the driver, and their interval   report.go; the replicas' part: store/report.go
 //	when the driver counts a store as down         pd/cluster/limits.go
 //	a metric of the node; of replicas              monitor.go; store/metrics.go

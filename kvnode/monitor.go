@@ -2,8 +2,6 @@ package kvnode
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"log/slog"
 	"path/filepath"
 	"sync/atomic"
@@ -27,7 +25,7 @@ type monitored interface {
 	Fail(error)
 }
 
-// monitor collects a store's problems. The log, /readyz, the metric miruvor_store_problem and the reports to the
+// monitor collects a store's problems. The log, the metric miruvor_store_problem and the reports to the
 // placement driver all take the problems from the monitor.
 type monitor struct {
 	store monitored
@@ -68,7 +66,7 @@ func (m *monitor) register(r prometheus.Registerer) {
 	for _, kind := range pdpb.ProblemKinds() {
 		promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "miruvor_store_problem", ConstLabels: prometheus.Labels{"kind": kind},
-			Help: "1 while the store has a problem of this kind; its /readyz names cause and remedy.",
+			Help: "1 while the store has a problem of this kind; its log names cause and remedy.",
 		}, func() float64 {
 			if m.stats().HasProblem(kind) {
 				return 1
@@ -131,13 +129,4 @@ func (m *monitor) stats() *pdpb.StoreStats {
 		s.Problems = []*pdpb.StoreProblem{{Kind: pdpb.ProblemFailed, What: (*err).Error(), Todo: "remove the cause, then start it again"}}
 	}
 	return s
-}
-
-// ready returns all problems as one error, nil if there are none.
-func (m *monitor) ready() error {
-	var all []error
-	for _, p := range m.stats().Problems {
-		all = append(all, fmt.Errorf("%s: %s; to do: %s", p.Kind, p.What, p.Todo))
-	}
-	return errors.Join(all...)
 }

@@ -42,7 +42,7 @@ func newMonitorRig() *monitorRig {
 	return r
 }
 
-func TestEveryProblemReachesReportReadinessMetricLogAndDocs(t *testing.T) {
+func TestEveryProblemReachesReportMetricLogAndDocs(t *testing.T) {
 	docs, err := os.ReadFile("../docs/operations/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
@@ -53,14 +53,14 @@ func TestEveryProblemReachesReportReadinessMetricLogAndDocs(t *testing.T) {
 		r.problems = []*pdpb.StoreProblem{{Kind: kind, What: "cause", Todo: "remedy"}}
 		r.check()
 		r.check()
-		if !r.stats().HasProblem(kind) || fmt.Sprint(r.ready()) != kind+": cause; to do: remedy" || !slices.Equal(raised(t, registry), []string{kind}) {
-			t.Errorf("%s: report %v, /readyz %v, metrics %v", kind, r.stats(), r.ready(), raised(t, registry))
+		if !r.stats().HasProblem(kind) || !strings.Contains(r.logged.String(), "what=cause todo=remedy") || !slices.Equal(raised(t, registry), []string{kind}) {
+			t.Errorf("%s: report %v, metrics %v, log:\n%s", kind, r.stats(), raised(t, registry), &r.logged)
 		}
 		r.problems = nil
 		r.check()
 		r.check()
-		if r.ready() != nil || raised(t, registry) != nil || strings.Count(r.logged.String(), "\n") != 2 {
-			t.Errorf("after %s: /readyz %v, metrics %v, log:\n%s", kind, r.ready(), raised(t, registry), &r.logged)
+		if r.stats().HasProblem(kind) || raised(t, registry) != nil || strings.Count(r.logged.String(), "\n") != 2 {
+			t.Errorf("after %s: report %v, metrics %v, log:\n%s", kind, r.stats(), raised(t, registry), &r.logged)
 		}
 		if !strings.Contains(string(docs), "| `"+kind+"` |") {
 			t.Errorf("%s is not documented", kind)

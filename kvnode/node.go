@@ -117,12 +117,13 @@ func (n *Node) MetricsAddr() string { return n.telemetry.Addr() }
 
 func (n *Node) setPhase(phase string) { n.phase.Store(&phase) }
 
-// ready returns why the node is not ready to serve, or nil. The page /readyz shows the result.
+// ready returns why the node is not ready to serve, or nil. The page /readyz shows the result. The monitor's
+// problems count only through the placement driver, which knows whether other stores share them.
 func (n *Node) ready() error {
 	if phase := *n.phase.Load(); phase != "" {
 		return errors.New(phase)
 	}
-	return errors.Join(n.monitor.ready(), n.readiness.check(time.Now()))
+	return n.readiness.check(time.Now())
 }
 
 // Run serves until ctx ends or the node must stop, and returns why.

@@ -44,7 +44,7 @@ groups:
         expr: miruvor_store_problem == 1
         for: 30s
         annotations:
-          summary: "{{ $labels.instance }} reports {{ $labels.kind }}: its /readyz names cause and remedy"
+          summary: "{{ $labels.instance }} reports {{ $labels.kind }}: its log names cause and remedy"
       - alert: MiruvorDiskHangsRepeatedly
         expr: increase(miruvor_store_disk_hangs_total[30m]) >= 3
         annotations:

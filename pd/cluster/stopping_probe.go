@@ -2,21 +2,25 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// StoreReadiness tells a store whether the placement driver considers it ready. The store uses the answer for its
-// /readyz (R76).
+// StoreReadiness returns the verdict that a store shows in its /readyz (R76).
 //
-// In a rolling update, an orchestrator such as Kubernetes stops the next store as soon as all stores are ready. It
-// may even destroy that store's disk, and a pre-stop hook can only delay this. So a store is ready only if each of
-// its replicas can help to form a majority.
+// An orchestrator such as Kubernetes acts on the verdict in two ways, and a stop hook can only delay either:
+//   - Once all stores are ready, it stops the next one, and may destroy its disk. So a store that its shards cannot
+//     count on should be unready.
+//   - While several stores are unready, it refuses every drain, and an update may stop all of them at once. So trouble
+//     that stores share must leave them ready.
 //
-// A store does not become unready because another store is broken. If it did, a rolling update could stall before it
-// reached the broken store. That store fails its own /readyz anyway.
+// A store is therefore unready only if it is worse off than all its neighbours, the stores with which it shares a
+// shard. Two cases ignore the neighbours, because the next stop could destroy a shard's last copy: the store is a
+// successor that is being filled, or it lacks the data of a shard that no majority holds.
 func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	s := v.stores[of.store]
 	if s.session != of.number || !s.hasFullReport || v.silence(s, now) > unresponsiveAfter {
@@ -26,15 +30,12 @@ func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	if why := p.whyFilling(); why != "" {
 		return &pdpb.StoreReadiness{Known: true, Filling: true, Obstacle: why}
 	}
-	known := true
-	for _, sh := range v.shardsOf(s) {
-		why, sure := p.checkShard(sh)
-		if why != "" {
-			return &pdpb.StoreReadiness{Known: true, Obstacle: why}
-		}
-		known = known && sure
+	shards := v.shardsOf(s)
+	if own := p.worstTrouble(s); own.severity == endangered || own.severity != untroubled && p.isWorstOff(own.severity, shards) {
+		why := fmt.Sprintf("shard %v cannot count on it: it %s", own.shard.id(), p.obstacleOf(own.shard, own.voter, 0))
+		return &pdpb.StoreReadiness{Known: true, Obstacle: why}
 	}
-	return &pdpb.StoreReadiness{Known: known}
+	return &pdpb.StoreReadiness{Known: !slices.ContainsFunc(shards, p.isUndecided)}
 }
 
 // storeProbe decides whether one store is ready, for that store's /readyz.
@@ -61,39 +62,105 @@ func (p storeProbe) whyFilling() string {
 	return ""
 }
 
-// checkShard returns the reason why a shard cannot rely on this store's replica, or "". The second result is false if
-// a newly elected placement driver cannot tell yet. The driver first needs a report from the shard's leader, which
-// says how far behind the replica is.
-func (p storeProbe) checkShard(sh *shard) (why string, sure bool) {
-	switch {
-	case sh.record.Generation == 0 || !involves(sh, p.store.id()):
-		return "", true
-	case !p.view.led(sh, p.now):
-		return p.checkLeaderless(sh)
-	}
-	for _, voter := range votersOf(sh.leaderView.peers) {
-		if ident.StoreID(voter.Store) != p.store.id() {
-			continue
-		}
-		if cause := p.obstacleOf(sh, voter, 0); cause != noObstacle {
-			return fmt.Sprintf("shard %v cannot count on it: it %s", sh.id(), cause), true
-		}
-	}
-	return "", true
+// severity ranks the reasons why a shard cannot count on a voter.
+type severity int
+
+const (
+	untroubled severity = iota
+	// impaired covers all problems of disks and links. They have one rank, because one cause, such as slow shared
+	// storage, shows as a different problem on each store.
+	impaired
+	lagging    // the voter lacks much of the log
+	incomplete // the voter does not run, needs a snapshot, or may be damaged
+	endangered // the voter is incomplete, and the complete voters are no majority
+)
+
+type trouble struct {
+	severity severity
+	shard    *shard
+	voter    *metapb.Peer
 }
 
-// checkLeaderless decides whether a shard without a leader makes this store unready. It returns the reason, or "".
-//
-// The shard may need all its stores to elect a leader, so a rolling update must pause. One unready store is enough
-// for that. If another store of the shard is missing, and thus unready, this store can stay ready.
-func (p storeProbe) checkLeaderless(sh *shard) (why string, sure bool) {
-	if p.view.awaitsReports(sh, p.now) {
-		return "", false
-	}
-	for _, id := range storeIDs(sh.record.Stores) {
-		if other := p.view.stores[id]; other != nil && !isRemoved(other.record) && !p.view.present(other, p.now) {
-			return "", true
+// worstTrouble ignores shards without a leader, which are trouble for all their stores alike.
+func (p storeProbe) worstTrouble(s *store) (worst trouble) {
+	for _, sh := range p.view.shardsOf(s) {
+		voter := peerOn(votersOf(sh.leaderView.peers), s.id())
+		if voter == nil || !p.view.led(sh, p.now) {
+			continue
+		}
+		if rank := p.severityOf(sh, voter); rank > worst.severity {
+			worst = trouble{rank, sh, voter}
 		}
 	}
-	return fmt.Sprintf("shard %v has no leader", sh.id()), true
+	return worst
+}
+
+func (p storeProbe) severityOf(sh *shard, voter *metapb.Peer) severity {
+	switch {
+	case p.obstacleOf(sh, voter, 0) == noObstacle:
+		return untroubled
+	case p.isIncomplete(sh, voter) && !p.majorityIsComplete(sh):
+		return endangered
+	case p.isIncomplete(sh, voter):
+		return incomplete
+	case p.lacksEntries(sh, voter):
+		return lagging
+	}
+	return impaired
+}
+
+func (p storeProbe) isIncomplete(sh *shard, voter *metapb.Peer) bool {
+	if !p.view.runs(sh, voter, p.now) {
+		return true
+	}
+	own := p.view.stores[ident.StoreID(voter.Store)].replicas[sh.id()]
+	leader := p.view.stores[sh.leaderView.leader.Store()].replicas[sh.id()]
+	return own.Suspended != "" || own.Receiving != nil || slices.Contains(leader.NeedsSnapshot, voter.Id)
+}
+
+func (p storeProbe) majorityIsComplete(sh *shard) bool {
+	voters, complete := votersOf(sh.leaderView.peers), 0
+	for _, voter := range voters {
+		if !p.isIncomplete(sh, voter) {
+			complete++
+		}
+	}
+	return 2*complete > len(voters)
+}
+
+// isWorstOff compares the store with its neighbours. A store without any has the trouble of its whole cluster.
+func (p storeProbe) isWorstOff(own severity, shards []*shard) bool {
+	compared := map[*store]bool{}
+	for _, sh := range shards {
+		for _, id := range storeIDs(sh.record.Stores) {
+			other := p.view.stores[id]
+			if other == nil || other == p.store || isRemoved(other.record) || compared[other] {
+				continue
+			}
+			if !p.isWorseOff(own, other) {
+				return false
+			}
+			compared[other] = true
+		}
+	}
+	return len(compared) > 0
+}
+
+func (p storeProbe) isWorseOff(own severity, other *store) bool {
+	if !p.view.present(other, p.now) {
+		return false
+	}
+	theirs := p.worstTrouble(other).severity
+	// While copies are missing, one store must hold back the next stop.
+	if own == incomplete && theirs == incomplete {
+		return p.store.id() < other.id()
+	}
+	return own > theirs
+}
+
+// isUndecided reports whether news of the shard is due. The store then keeps its last verdict, so that an election
+// of a leader or of a placement driver does not make it ready.
+func (p storeProbe) isUndecided(sh *shard) bool {
+	electing := !p.view.led(sh, p.now) && p.now.Sub(sh.lastLed) < p.view.timing.Leaderless
+	return sh.record.Generation > 0 && (electing || p.view.awaitsReports(sh, p.now))
 }

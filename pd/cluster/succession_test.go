@@ -142,6 +142,4 @@ func TestAStoreIsReadyIfItsShardsCanCountOnIt(t *testing.T) {
 	w.wants(w.probe(3), "unknown")
 	w.hearOnly(3)
 	w.wants(w.probe(3), "ready") // an update must go on to the stores that are down
-
-	w.wants(dark(t).probe(3), "held")
 }

@@ -60,7 +60,7 @@ func TestEndToEndAFullRaftLogIsReported(t *testing.T) {
 	c.reportsProblem(s, "log_space_low", disk)
 	eventually(t, time.Minute, "a write to hit the full log", func() error {
 		miructl(t, "", c.router.addr, "kv", "put", "k", strings.Repeat("v", 64<<10), "--timeout=500ms")
-		return lacksText(fmt.Sprint(s.ready()), "log_full")
+		return lacksText(proc.Tail(s.spec.Log, 100), "log_full")
 	})
 	c.reportsProblem(s, "log_full", "its replicas accept no writes")
 
@@ -95,6 +95,33 @@ func TestEndToEndAFillingDiskRefusesWritesAndThenStopsTheStore(t *testing.T) {
 	c.stillHolds("k", "v")
 }
 
+func TestEndToEndStoresWhoseDisksAreAllFullAreReady(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := planCluster(t, 3, 2)
+	var disks []string
+	for i, s := range c.stores {
+		disks = append(disks, smallDisk(t, 256<<20))
+		s.replaceFlag("--data-dir", disks[i])
+	}
+	c.begin()
+	c.ctl("kv", "put", "k", "v")
+
+	occupyDisk(t, disks[0], 100<<20)
+	c.stores[0].awaitUnready("almost full")
+	for _, disk := range disks[1:] {
+		occupyDisk(t, disk, 100<<20)
+		c.healthNames(disk)
+	}
+	c.storesServe()
+
+	c.ctl("store", "ok-to-stop", "3", "--wait=1m")
+	c.stores[2].stop()
+	c.stores[2].start()
+	c.storesServe()
+	c.stillHolds("k", "v")
+}
+
 func TestEndToEndAFillingDiskStopsAPlacementDriver(t *testing.T) {
 	t.Parallel()
 	c := planCluster(t, 1, 1)
@@ -124,11 +151,10 @@ func TestEndToEndAStoreChecksItsFlagsAgainstTheCluster(t *testing.T) {
 	eventually(t, time.Minute, "the store to warn", func() error { return lacksText(proc.Tail(s.spec.Log, 100), "label=Zone") })
 }
 
-// reportsProblem follows a problem to cluster health, /readyz, the metric and the log.
+// reportsProblem follows a problem to cluster health, the metric and the log.
 func (c *cluster) reportsProblem(s *process, kind, text string) {
 	c.t.Helper()
 	c.healthNames(text)
-	expectText(c.t, fmt.Sprint(s.ready()), "503", kind, text)
 	page, err := get("http://" + s.metrics + "/metrics")
 	if err != nil {
 		c.t.Fatal(err)

@@ -50,7 +50,10 @@ func TestEndToEndTheWatchdogSeesBackgroundWork(t *testing.T) {
 			if test.trouble.Hang {
 				c.healthNames(`.sst" has taken`)
 				d.SetTrouble(disk.Trouble{})
-				eventually(t, time.Minute, "the store to recover", victim.ready)
+				eventually(t, time.Minute, "the store to recover", func() error {
+					page, err := get("http://" + victim.metrics + "/metrics")
+					return errors.Join(err, lacksText(page.body, `miruvor_store_problem{kind="disk_hung"} 0`), victim.ready())
+				})
 				return
 			}
 			began := time.Now()
