@@ -36,6 +36,9 @@ func TestEachComponentHasItsOwnBudgetAndSpreadsOverZones(t *testing.T) {
 		if budget.MaxUnavailable.IntValue() != 1 || zone.TopologyKey != core.LabelTopologyZone {
 			t.Errorf("%s has the budget %v and the anti-affinity %v", name, budget, zone)
 		}
+		if evictsUnready := budget.UnhealthyPodEvictionPolicy != nil; evictsUnready != (name == "miruvor-router") {
+			t.Errorf("a drain may always evict the unready pods of %s: %v", name, evictsUnready)
+		}
 		for other, set := range r.sets {
 			for _, selector := range []map[string]string{budget.Selector.MatchLabels, zone.LabelSelector.MatchLabels, r.sets[name].Spec.Selector.MatchLabels} {
 				if got := selects(selector, set.Spec.Template.Labels); got != (other == name) {

@@ -1,7 +1,9 @@
 package chart
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -74,6 +76,97 @@ func TestNoPodIsStoppedWhileAnEarlierOneIsDown(t *testing.T) {
 
 		delete(k.configs, "miruvor-running") // chart 0.1.0 leaves no record
 		k.expectRefusals(k.upgrade("--set=image.tag=next"), all...)
+	})
+}
+
+func TestAWrongConfigurationIsRefusedBeforeAnyPodStops(t *testing.T) {
+	isolated(t, func(h *host) {
+		k := &kubelet{host: h}
+		for _, component := range []string{"pd", "store", "router"} {
+			k.expectRefusals(render(t, "--set="+component+".config.log-formt=json"), `unknown key "log-formt"`)
+			k.expectRefusals(render(t, "--set="+component+".config.log-level=loud"), "miruvor-"+component+" would not start")
+		}
+		k.expectRefusals(render(t, custom))
+		k.expectRefusals(render(t, "--set=pd.join=true", "--set-literal=router.config.audit-log=/data/${POD}.log"))
+
+		k.release = render(t, small)
+		k.secrets["miruvor-tls"].Data["tls.key"] = []byte("damaged")
+		k.expectAllowed("--set=tls.days=900")
+	})
+}
+
+func TestFullDisksLeaveStoresReadyAndAllowAnUpdate(t *testing.T) {
+	isolated(t, func(h *host) {
+		const few = "--set=pd.replicas=1,router.replicas=1"
+		k := &kubelet{h, render(t, small, few), map[string]*pod{}}
+		stores := []string{"miruvor-store-0", "miruvor-store-1", "miruvor-store-2"}
+		for _, name := range stores {
+			h.sh(`mount -t tmpfs -o size=256m tmpfs "$1"`, k.claim(name))
+		}
+		k.startMissing()
+		driver := k.pods["miruvor-pd-0"]
+		check(t, driver.prints("", "miructl", "kv", "put", "k", "v", "--timeout=1m"))
+		for _, name := range stores {
+			h.sh(`fallocate -l $(($(df -m --output=avail "$1" | tail -1) - 100))M "$1/filler"`, k.claim(name))
+			h.until(name+" is low on space", func() error { return k.pods[name].logs("disk_low") })
+		}
+		k.startMissing()
+		k.expectRefusals(k.upgrade(few, "--set=store.config.log-formt=json"), "unknown key")
+		k.release = k.expectAllowed(few, "--set=store.config.log-format=json")
+		for _, name := range slices.Backward(stores) {
+			k.deletePod(name)
+			k.startMissing()
+		}
+		check(t, driver.prints("v", "miructl", "kv", "get", "k", "--timeout=1m"))
+	})
+}
+
+func TestUnreadyStoresAreStoppedTogetherOnlyIfTheyDoNotServe(t *testing.T) {
+	isolated(t, func(h *host) {
+		const few, change = "--set=pd.replicas=1,router.replicas=1", "--set=store.config.log-format=json"
+		k, _ := install(h, few)
+		startEmpty := func(reason string) {
+			for _, ordinal := range []int{1, 2} {
+				name := fmt.Sprint("miruvor-store-", ordinal)
+				k.signalPod(name, syscall.SIGKILL)
+				check(t, os.RemoveAll(k.claim(name)))
+			}
+			for _, p := range []*pod{k.startPod("miruvor-store", 1), k.startPod("miruvor-store", 2)} {
+				h.until(p.name+" says "+reason, func() error {
+					if answer := fmt.Sprint(p.probe(p.spec.ReadinessProbe)); !strings.Contains(answer, reason) {
+						return errors.New(answer)
+					}
+					return nil
+				})
+			}
+		}
+		startEmpty("in place of store")
+		k.expectRefusals(k.upgrade(few, change), "miruvor-store-1 miruvor-store-2 serve but are not ready")
+		k.expectAllowed(few, "--set=store.replicas=5,pd.config.log-format=json")
+
+		k.signalPod("miruvor-pd-0", syscall.SIGKILL)
+		startEmpty("waiting for a placement driver")
+		k.expectAllowed(few, change)
+	})
+}
+
+func TestStoresThatAreAllDownCanBeRepaired(t *testing.T) {
+	isolated(t, func(h *host) {
+		const few = "--set=pd.replicas=1,router.replicas=1"
+		k, _ := install(h, few)
+		next := k.upgrade(few, "--set=store.cpu=900m")
+		for ordinal := range 3 { // as a network policy does
+			h.sh(`ip -n $1 rule add ipproto tcp sport 7611 blackhole`, k.pods[fmt.Sprint("miruvor-store-", ordinal)].ip)
+		}
+		k.expectRefusals(next, "no pod of miruvor-store answers")
+
+		for ordinal := range 3 {
+			k.signalPod(fmt.Sprint("miruvor-store-", ordinal), syscall.SIGKILL)
+		}
+		h.until("the driver misses all stores", func() error {
+			return k.pods["miruvor-pd-0"].prints("3", "sh", "-c", "miructl store ls | grep -c disconnected")
+		})
+		k.expectRefusals(next)
 	})
 }
 

@@ -64,7 +64,7 @@ spec:
         timeoutSeconds: 10
         failureThreshold: 12
         terminationGracePeriodSeconds: 30
-      {{- /* A store is ready only when its shards can count on it, so the disruption budget protects the data. */}}
+      {{- /* A store is ready when another may stop, so the disruption budget protects the data. */}}
       readinessProbe:
         httpGet: {path: /readyz, port: metrics}
         initialDelaySeconds: {{ $.Values.dnsCacheSeconds }}

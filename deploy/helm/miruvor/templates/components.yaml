@@ -17,8 +17,8 @@ kind: StatefulSet
 spec:
   replicas: {{ $values.replicas }}
   serviceName: {{ include "miruvor.name" $ }}-pods
-  # A quorum must start together. Updates still replace one pod at a time, but they ignore a pod
-  # that is down until they reach it. preflight.yaml makes up for that.
+  # A quorum must start together. An update then stops only one pod at a time if all are ready.
+  # preflight.yaml checks the other cases.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -44,6 +44,10 @@ kind: PodDisruptionBudget
 {{ include "miruvor.metadata" $this }}
 spec:
   maxUnavailable: 1
+  {{- if eq $component "router" }}
+  # Routers can be unready together, for lack of a placement driver. They then serve nothing, and must block no drain.
+  unhealthyPodEvictionPolicy: AlwaysAllow
+  {{- end }}
   selector:
     matchLabels:
       {{- include "miruvor.selector" $this | nindent 6 }}

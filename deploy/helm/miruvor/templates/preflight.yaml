@@ -67,6 +67,10 @@ spec:
         {{- range $key, $value := .record }}
         - {name: {{ upper $key | replace "-" "_" }}, value: {{ quote $value }}}
         {{- end }}
+        {{- /* Kubernetes would expand variables in a plain text. */}}
+        {{- range $component := list "pd" "store" "router" }}
+        - {name: {{ upper $component }}_FILE, value: {{ get (include "miruvor.files" (list $ $component) | fromYaml) "miruvor.yaml" | b64enc | quote }}}
+        {{- end }}
         {{- if and (not (or .Values.tls.existingSecret .Values.tls.issuerRef)) (include "miruvor.seesCluster" .) }}
         {{- $issued := include "miruvor.certificate" . | fromJson }}
         - {name: CA_CHECKSUM, value: {{ get $issued.node "ca.crt" | b64dec | sha256sum | quote }}}
@@ -80,6 +84,7 @@ spec:
         - {name: running, mountPath: /etc/miruvor/running, readOnly: true}
         - {name: config, mountPath: /etc/miruvor/config, readOnly: true}
         - {name: certs, mountPath: /etc/miruvor/certs, readOnly: true}
+        - {name: tmp, mountPath: /tmp}
   # Argo CD runs this job before the first installation too, when none of these exists.
   volumes:
     - name: running
@@ -88,4 +93,6 @@ spec:
       configMap: {name: {{ $name }}-router, optional: true}
     - name: certs
       secret: {secretName: {{ include "miruvor.tlsSecret" . | quote }}, defaultMode: 0600, optional: true}
+    - name: tmp
+      emptyDir: {}
 {{- end }}
