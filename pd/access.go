@@ -1,9 +1,11 @@
 package pd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -103,7 +106,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
 		next.UsersWithheld, next.StoresKeyspaceEvents, next.Durability = false, false, nil
-		next.Nonces = append([]uint64{req.Nonce}, stored.Nonces[:min(len(stored.Nonces), maxNonces-1)]...)
+		next.Nonces = addNonce(stored.Nonces, cmp.Or(req.Nonce, rand.Uint64()))
 		resp.Revision++
 		return next, nil
 	})
@@ -133,6 +136,7 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 		req.Password.ProtoReflect().SetUnknown(nil)
 		next := proto.CloneOf(current.Record())
 		access.Find(next.Users, p.identity.User).Passwords = []*pdpb.Secret{req.Password}
+		next.Nonces = addNonce(next.Nonces, rand.Uint64())
 		return next, nil
 	})
 	if err != nil {
@@ -140,6 +144,11 @@ func (a *accessService) SetPassword(ctx context.Context, req *pdpb.SetPasswordRe
 	}
 	t.copies.await(ctx, t)
 	return &pdpb.SetPasswordResponse{Unconfirmed: t.awaitRouters(ctx)}, nil
+}
+
+// addNonce lists a new edit. Every revision needs a nonce, so that routers can tell two histories apart (R70).
+func addNonce(nonces []uint64, nonce uint64) []uint64 {
+	return append([]uint64{nonce}, nonces[:min(len(nonces), client.MaxNonces-1)]...)
 }
 
 // change edits the access policy. The callback gets the current policy, and returns a new one, or nil for no change.

@@ -86,6 +86,17 @@ func TestConcurrentChangesReachRoutersAndTheNextLeader(t *testing.T) {
 	}
 }
 
+func TestAChangeOfOnesOwnPasswordHasANonce(t *testing.T) {
+	p := startOn(t, member.Client(t), protected(t))
+	password, _ := access.HashPassword("another-secret", 1)
+	if _, err := openAs(t, p.Addr(), tlsconfig.Files{}, "admin", "admin-secret").SetPassword(slowCall(t), password); err != nil {
+		t.Fatal(err)
+	}
+	if nonces := p.leading().policy.Load().Record().Nonces; len(nonces) != 1 {
+		t.Errorf("the nonces are %v", nonces)
+	}
+}
+
 // silentWatcher reports no change.
 type silentWatcher struct{ clientv3.Watcher }
 

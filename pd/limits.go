@@ -2,13 +2,6 @@ package pd
 
 import "time"
 
-// Limits for changing users, roles and quotas (access.go).
-const (
-	// maxNonces is how many request IDs (nonces) the access policy keeps from its latest changes. The driver uses
-	// them to recognise retries. The retry of an older change is treated as a conflict.
-	maxNonces = 64
-)
-
 // Timing for sending users, roles and quotas to routers (access_feed.go).
 const (
 	// confirmInterval is how often the driver tells each router that its copy of the users, roles and quotas is still

@@ -27,7 +27,7 @@ func (f *accessFence) advance(update *pdpb.RouteUpdate) error {
 	// Refuse a policy that is older than the enforced policy. Skip this check if the two come from different
 	// clusters, whose revisions are not comparable. That case arises only before the router has its first routes.
 	if update.Cluster == f.cluster {
-		if err := checkSuccessor(f.enforced, update.Access); err != nil {
+		if err := f.checkSuccessor(update.Access); err != nil {
 			f.refusal = err.Error()
 			return err
 		}
@@ -42,11 +42,10 @@ func (f *accessFence) lastRefusal() string {
 	return f.refusal
 }
 
-// checkSuccessor returns an error if the new policy must not replace the policy that the router enforces. A policy
-// may turn authentication off only if it was made by editing the enforced policy. A higher revision does not prove
-// that: a policy restored from an old backup can be edited until its revision is higher. So the new policy must also
-// list the nonce (the random ID) of the last edit that the router saw.
-func checkSuccessor(enforced, next *pdpb.AccessPolicy) error {
+// checkSuccessor fails unless the new policy was made by editing the enforced one. A higher revision does not prove
+// that: a policy restored from an old backup can be edited until its revision is higher.
+func (f *accessFence) checkSuccessor(next *pdpb.AccessPolicy) error {
+	enforced := f.enforced
 	switch {
 	case !enforced.GetEnabled():
 		return nil
@@ -54,10 +53,22 @@ func checkSuccessor(enforced, next *pdpb.AccessPolicy) error {
 		return errNoUsers
 	case next.Revision < enforced.Revision:
 		return fmt.Errorf("the placement driver has revision %d of the users, and the router revision %d", next.Revision, enforced.Revision)
-	case next.Enabled:
+	case descends(next, enforced):
 		return nil
-	case next.Revision == enforced.Revision, len(enforced.Nonces) > 0 && !slices.Contains(next.Nonces, enforced.Nonces[0]):
-		return fmt.Errorf("the placement driver would turn authentication off, but does not know the router's revision %d of the users", enforced.Revision)
+	case next.Revision-enforced.Revision >= MaxNonces && next.Enabled && f.refusal == "":
+		// The router has missed more edits than a policy lists, and has seen no sign of another history. A refusal
+		// would keep the passwords that those edits have revoked.
+		return nil
 	}
-	return nil
+	return fmt.Errorf("the placement driver's revision %d of the users does not stem from the router's revision %d", next.Revision, enforced.Revision)
+}
+
+// descends reports whether a policy lists the nonce (the random ID) of an earlier policy's last edit. The list begins
+// with the newest edit. It may lack some, because older releases add no nonce when users change their own passwords.
+func descends(later, earlier *pdpb.AccessPolicy) bool {
+	edits, listed := later.Revision-earlier.Revision, len(later.Nonces)
+	if len(earlier.Nonces) > 0 {
+		listed = slices.Index(later.Nonces, earlier.Nonces[0])
+	}
+	return listed >= 0 && uint64(listed) <= edits && (edits > 0 || later.Enabled == earlier.Enabled)
 }

@@ -69,3 +69,7 @@ const (
 	// keeps frequent leader changes from flooding the placement driver.
 	minReportGap = 20 * time.Millisecond
 )
+
+// MaxNonces is how many of its latest edits an access policy lists by their nonces. With them a driver recognises a
+// repeated request, and a router a policy of another history (access_fence.go).
+const MaxNonces = 64
