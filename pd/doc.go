@@ -43,6 +43,7 @@
 //	when the driver's own disk is low                  diskguard.go
 //	`miructl pd recover`; `pd remove`                  rebuild*.go, rebuild/; drivers_remove.go
 //	the tests of the drivers' connections              drivers_links.go
+//	how drivers of different histories are found       drivers_history.go
 //	a metric                                           metrics.go
 //	a key or record in etcd                            meta/keys.go
 //	the election; the embedded etcd                    lead.go, meta/election.go; member.go, meta/etcd/

@@ -1,7 +1,6 @@
 package pd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"sync/atomic"
@@ -97,8 +96,8 @@ func (a *admin) AcceptDrivers(ctx context.Context, req *pdpb.AcceptDriversReques
 	})
 }
 
-// findDrivers reports placement drivers that do not run, or are no longer members of etcd. The loss of a further
-// driver could leave the rest without a quorum.
+// findDrivers reports placement drivers that do not run, have another history, or have no vote in etcd. The loss of a
+// further driver could leave the rest without a quorum.
 func (s *Server) findDrivers() (issues []health.Issue) {
 	e := s.election.Load()
 	if s.member.Load() == nil || e == nil {
@@ -106,9 +105,17 @@ func (s *Server) findDrivers() (issues []health.Issue) {
 	}
 	all := s.member.Load().Members()
 	for _, name := range all {
-		if !e.Has(name) {
+		switch issue, differs := s.histories.issues()[name]; {
+		case differs:
+			issues = append(issues, issue)
+		case s.member.Load().IsLearner(name):
 			issues = append(issues, health.Issue{
-				What: fmt.Sprintf("placement driver %s does not run; %d of %d do", cmp.Or(name, "(not started yet)"), len(e.All), len(all)),
+				What: fmt.Sprintf("placement driver %s has not finished joining, and has no vote", name),
+				Todo: fmt.Sprintf("start it with this release and see its log, or run `miructl pd remove %s`", name),
+			})
+		case !e.Has(name):
+			issues = append(issues, health.Issue{
+				What: fmt.Sprintf("placement driver %s does not run; %d of %d do", name, len(e.All), len(all)),
 				Todo: "start it again, or one of that name with an empty directory (docs/operations/placement-driver.md)",
 			})
 		}

@@ -65,6 +65,8 @@ type Server struct {
 	started time.Time
 	drivers driverCount
 	links   driverLinks
+
+	histories driverHistories
 }
 
 // New opens the ports of a placement driver. Nothing runs before Run.
@@ -203,10 +205,10 @@ func (s *Server) ready() error {
 	}
 	e := s.election.Load()
 	switch campaignErr := s.campaignErr.Load(); {
-	case e == nil && len(s.config.EtcdEndpoints) == 0:
+	case e == nil && len(s.config.EtcdEndpoints) == 0 && len(s.histories.issues()) == 0:
 		return errors.New("the embedded etcd does not serve yet: it may be starting, or lack a quorum of placement drivers")
 	case s.withoutQuorum():
-		return errNoQuorum
+		return s.histories.explainNoQuorum()
 	case e == nil:
 		return fmt.Errorf("etcd at %v does not answer", s.config.EtcdEndpoints)
 	case campaignErr != nil && (e.Leader.Addr == "" || e.Leader.Addr == s.Addr()):

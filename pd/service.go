@@ -232,7 +232,7 @@ func (s *Server) leading() *term {
 // that is known.
 func (s *Server) notLeader() error {
 	if s.withoutQuorum() {
-		return client.NotLeader("", errNoQuorum.Error())
+		return client.NotLeader("", s.histories.explainNoQuorum().Error())
 	}
 	if e := s.election.Load(); e != nil && e.Leader.Addr != "" && e.Leader.Addr != s.Addr() {
 		return client.NotLeader(e.Leader.Addr, "this placement driver does not lead, the one at "+e.Leader.Addr+" does")

@@ -33,7 +33,7 @@ func (c Config) dropsOthers() (bool, error) {
 	}
 	_, err := os.Stat(mark)
 	if errors.Is(err, fs.ErrNotExist) {
-		return true, nil
+		return true, c.checkVoter()
 	}
 	if err == nil {
 		c.Log.Warn("ignoring --alone, which was applied at an earlier start: " +

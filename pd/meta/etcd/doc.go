@@ -6,7 +6,10 @@
 //	to change                                  edit
 //	a fixed limit, timeout or interval         limits.go
 //	the options of the embedded member         etcd.go
-//	whether to bootstrap a cluster or join one     entry.go
+//	whether to bootstrap or to join            entry.go
+//	the token of a new cluster                 bootstrap.go
+//	how a new member gets its vote             learner.go
+//	a directory that is an old copy            outdated.go
 //	questions to other members                 peers.go
 //	a directory at a new address               relocation.go
 //	a directory whose member was replaced      superseded.go

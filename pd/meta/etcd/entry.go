@@ -3,6 +3,7 @@ package etcd
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -10,49 +11,34 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strconv"
-	"strings"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/client/pkg/v3/types"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
-	"go.uber.org/zap"
 )
-
-// willingHeader is the HTTP header with which a starting driver tells the other drivers whether it is ready to
-// bootstrap a new etcd cluster. Its value is "true" or "false".
-const willingHeader = "X-Miruvor-Bootstrap"
 
 // entry says how an etcd member with an empty data directory enters a cluster: by bootstrapping a new one, or by
 // joining a running one.
 type entry struct {
 	members []member
-	// existing is set if the member joins a running cluster, instead of starting as one of the initial members. It
-	// corresponds to etcd's --initial-cluster-state=existing.
-	existing bool
+	// token is set if the member starts as one of a new cluster's initial members. See [ballot].
+	token string
 }
 
 // entrant decides whether an etcd member with an empty directory bootstraps a new cluster or joins one (R78).
 //
-// An empty directory can mean a new cluster or a lost disk, and the flags are the same in both cases. Bootstrapping
-// after the loss of a disk cannot be undone. It derives the member's ID from its address. The process would thus
-// either reuse an ID whose votes it has forgotten, or never find the other members. The entrant therefore writes
-// nothing until its peers have given one of three answers:
+// An empty directory can mean a new cluster or a lost disk, and the flags are the same in both cases. The entrant
+// therefore writes nothing until its peers have given one of three answers:
 //
 //   - Their cluster lists a member at this address that has never started. This process becomes that member.
 //   - They already run a cluster. This process joins with a new ID, and replaces any dead member of the same name.
-//   - A majority of the members have empty directories, and have found no cluster. This process bootstraps a new one.
+//   - A majority of the members have empty directories, and have found no cluster. They bootstrap a new one.
 //
 // Peers with empty directories face the same decision, so the entrant answers their questions while it waits.
 type entrant struct {
 	config Config
 	listed []member
-	// willing is set while this process tells its peers that it is ready to bootstrap a cluster.
-	willing atomic.Bool
-	// majoritySince is when the peers that are ready to bootstrap became a majority. It is zero while they are not a
-	// majority.
-	majoritySince time.Time
+	ballot *ballot
 }
 
 // enter decides whether a member with an empty directory bootstraps a cluster or joins one. It waits until the member
@@ -60,12 +46,12 @@ type entrant struct {
 func (c Config) enter(ctx context.Context, listed []member) (entry, error) {
 	if len(c.Join) > 0 {
 		members, err := c.join(ctx, c.Join, c.advertised(c.PeerAddr))
-		return entry{members, true}, err
+		return entry{members: members}, err
 	}
-	if len(listed) == 1 || c.Alone {
-		return entry{members: listed}, nil
+	if c.bootstrapsAlone(listed) {
+		return entry{listed, rand.Text()}, nil
 	}
-	e := &entrant{config: c, listed: listed}
+	e := &entrant{config: c, listed: listed, ballot: newBallot()}
 	stop, err := e.answerPeers()
 	if err != nil {
 		return entry{}, fmt.Errorf("listen on --etcd-peer-addr: %w", err)
@@ -77,6 +63,11 @@ func (c Config) enter(ctx context.Context, listed []member) (entry, error) {
 		return err
 	})
 	return found, err
+}
+
+// bootstrapsAlone reports whether this member asks no peer if its directory is empty.
+func (c Config) bootstrapsAlone(listed []member) bool {
+	return len(c.Join) == 0 && (len(listed) == 1 || c.Alone)
 }
 
 // await retries the callback while this member waits for the other etcd members. It returns when the callback
@@ -103,8 +94,7 @@ func (c Config) await(ctx context.Context, try func() error) error {
 	}
 }
 
-// answerPeers listens on this member's peer address, and tells the other members whether this one is ready to
-// bootstrap a cluster. Call the returned function to free the address for etcd.
+// answerPeers serves the ballot at this member's peer address. Call the returned function to free the address for etcd.
 func (e *entrant) answerPeers() (stop func(), err error) {
 	secure, err := e.config.TLS.ServerConfig()
 	if err != nil {
@@ -120,10 +110,7 @@ func (e *entrant) answerPeers() (stop func(), err error) {
 	server := &http.Server{
 		ReadTimeout: askTimeout,
 		ErrorLog:    slog.NewLogLogger(e.config.Log.Handler(), slog.LevelDebug),
-		Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set(willingHeader, strconv.FormatBool(e.willing.Load()))
-			http.Error(w, "this placement driver is not a member yet", http.StatusServiceUnavailable)
-		}),
+		Handler:     e.ballot,
 	}
 	stopped := make(chan struct{})
 	go func() {
@@ -143,46 +130,25 @@ func (e *entrant) try(ctx context.Context) (entry, error) {
 	c := e.config
 	answers := c.askPeers(ctx, e.listed)
 	known := slices.DeleteFunc(slices.Clone(answers), func(a peerAnswer) bool { return a.err != nil })
-	e.willing.Store(len(known) == 0)
 	if len(known) == 0 {
-		return entry{members: e.listed}, e.checkMajority(answers, time.Now())
+		return entry{e.listed, e.ballot.token}, e.ballot.count(answers, time.Now(), c.grace)
 	}
-	e.majoritySince = time.Time{}
+	e.ballot.abstain()
+	if err := checkOneCluster(known); err != nil {
+		return entry{}, err
+	}
 	if !slices.ContainsFunc(known, func(a peerAnswer) bool { return !slices.ContainsFunc(a.members, e.isVacant) }) {
-		return e.takeVacancy(known[0]), nil
+		return e.takeVacancy(ctx, known[0])
 	}
 	endpoints, err := c.findServing(ctx, known)
 	if err != nil {
 		return entry{}, err
 	}
-	if err := c.checkListed(ctx, e.listed); err != nil {
+	if err := e.checkListed(ctx); err != nil {
 		return entry{}, err
 	}
 	members, err := c.join(ctx, endpoints, c.listedAddr(e.listed))
-	return entry{members, true}, err
-}
-
-// checkMajority fails unless enough peers are ready to bootstrap a new etcd cluster. If a majority is ready but some
-// peer is silent, it first gives that peer time to answer. The silent peer may already run a cluster, and the others
-// should then join it instead.
-func (e *entrant) checkMajority(answers []peerAnswer, now time.Time) error {
-	var missing []string
-	for _, a := range answers {
-		if !a.willing {
-			missing = append(missing, fmt.Sprintf("%s (%v)", a.addr, a.err))
-		}
-	}
-	switch {
-	case len(missing) == 0:
-		return nil
-	case 2*len(missing) >= len(e.listed):
-		e.majoritySince = time.Time{}
-	case e.majoritySince.IsZero():
-		e.majoritySince = now
-	case now.Sub(e.majoritySince) >= e.config.grace:
-		return nil
-	}
-	return fmt.Errorf("no quorum of placement drivers answers: start those at %s, or correct --initial-cluster", strings.Join(missing, " and "))
+	return entry{members: members}, err
 }
 
 // isVacant reports whether the etcd member m is reserved for this process, and has never started. That happens in two
@@ -199,17 +165,16 @@ func (c Config) hasPlaceOf(m *membership.Member, listed []member) bool {
 	return cmp.Or(m.Name, c.Name) == c.Name && slices.Contains(m.PeerURLs, c.url(c.listedAddr(listed)))
 }
 
-func (e *entrant) takeVacancy(a peerAnswer) entry {
+func (e *entrant) takeVacancy(ctx context.Context, a peerAnswer) (entry, error) {
 	urls := types.URLsMap{}
 	for _, m := range e.listed {
 		urls[m.name] = e.config.urls(m.addr)
 	}
 	vacant := a.members[slices.IndexFunc(a.members, e.isVacant)]
-	initial, err := membership.NewClusterFromURLsMap(zap.NewNop(), clusterToken, urls)
-	if err == nil && initial.ID().String() == a.cluster && initial.Member(vacant.ID) != nil {
-		return entry{members: e.listed}
+	if token := e.ballot.tokenOf(a.cluster, vacant.ID, urls); token != "" {
+		return entry{e.listed, token}, nil
 	}
-	found := entry{existing: true}
+	var found entry
 	for _, m := range a.members {
 		name := m.ID.String() // Any name will do for the other members, because etcd matches them by their addresses.
 		if m == vacant {
@@ -217,7 +182,7 @@ func (e *entrant) takeVacancy(a peerAnswer) entry {
 		}
 		found.members = append(found.members, member{name, firstAddr(m.PeerURLs)})
 	}
-	return found
+	return found, e.config.checkVersion(ctx, a.addr)
 }
 
 var errNotListed = errors.New("--initial-cluster lists this placement driver at another address")
@@ -225,14 +190,14 @@ var errNotListed = errors.New("--initial-cluster lists this placement driver at 
 // checkListed checks that the address given for this driver in --initial-cluster really leads to this process. If
 // not, the flag is outdated or was copied from another cluster. Joining would then be dangerous, because it could
 // evict an unrelated driver that has the same name.
-func (c Config) checkListed(ctx context.Context, listed []member) error {
-	at, own := c.listedAddr(listed), c.advertised(c.PeerAddr)
+func (e *entrant) checkListed(ctx context.Context) error {
+	c := e.config
+	at, own := c.listedAddr(e.listed), c.advertised(c.PeerAddr)
 	if at == own {
 		return nil
 	}
 	// The address in --initial-cluster is not our own, but may lead here through DNS or NAT. Test it with a request.
-	// Accept it if the answer has willingHeader, because only a starting driver sends that header.
-	if header, _, _ := c.get(ctx, c.url(at)); header.Get(willingHeader) != "" {
+	if c.askPeer(ctx, c.url(at)).token == e.ballot.token {
 		return nil
 	}
 	return fmt.Errorf("%w, %s: change its entry to %s=%s", errNotListed, at, c.Name, own)

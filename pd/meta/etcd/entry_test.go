@@ -40,7 +40,7 @@ func TestTwoEmptyMembersBootstrapNothingBesideOneWithData(t *testing.T) {
 	}
 }
 
-// Member b has crashed after its addition. It is needed for the quorum, so it finds no cluster that serves.
+// Member b has crashed after an older release added it as a voter. The quorum needs b, so it finds no cluster that serves.
 func TestAClusterOfOneGrowsByItsList(t *testing.T) {
 	t.Parallel()
 	configs := listed(t, 3)
@@ -62,6 +62,9 @@ func TestAMajorityBootstrapsAClusterAndTheLastMemberFollows(t *testing.T) {
 	configs := listed(t, 3)
 	members := startAll(t, configs[:2]...)
 	putKey(t, members[0])
+	if err := configs[0].AwaitVersion(t.Context()); err != nil {
+		t.Fatal(err)
+	}
 	closeAll(t, members[1])
 	expectMember(t, startAll(t, configs[2])[0])
 }
@@ -187,17 +190,18 @@ func closeAll(t *testing.T, members ...*etcd.Server) {
 type starting struct {
 	t       *testing.T
 	waiting atomic.Value // a string
+	cancel  func()
 	done    chan struct{}
 	server  *etcd.Server
 	err     error
 }
 
 func begin(t *testing.T, c etcd.Config) *starting {
-	s := &starting{t: t, done: make(chan struct{})}
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	s := &starting{t: t, cancel: cancel, done: make(chan struct{})}
 	c.Waiting = func(cause error) { s.waiting.Store(cause.Error()) }
 	go func() {
 		defer close(s.done)
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		s.server, s.err = etcd.Start(ctx, c.WithShortGrace())
 	}()

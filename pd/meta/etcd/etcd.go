@@ -59,10 +59,6 @@ type Config struct {
 	grace time.Duration
 }
 
-// clusterToken is etcd's initial cluster token. etcd derives the member IDs and the cluster ID from this token and
-// the addresses of the initial members.
-const clusterToken = "miruvor"
-
 // members parses the field InitialCluster. If that field is empty, the result lists only this member.
 func (c Config) members() ([]member, error) {
 	if c.InitialCluster == "" {
@@ -96,6 +92,9 @@ type Server struct {
 	place  *os.File // the data directory, held open for its lock
 	close  sync.Once
 
+	ready    chan struct{}
+	outdated <-chan error // from [panicHook]
+
 	relocation atomic.Pointer[Relocation]
 
 	files       tlsconfig.Files
@@ -103,7 +102,7 @@ type Server struct {
 }
 
 // Start starts the member. A member with an empty directory or a new address first waits for its peers, at most until
-// ctx ends. Start returns before the member has a quorum; Ready signals the quorum.
+// ctx ends. Start may return before the member has a quorum; Ready signals the quorum.
 func Start(ctx context.Context, c Config) (*Server, error) {
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.grace = cmp.Or(c.grace, restartGrace)
@@ -122,37 +121,44 @@ func Start(ctx context.Context, c Config) (*Server, error) {
 		return nil, err
 	}
 	relocation, err := c.relocate(ctx)
+	if err == nil {
+		err = c.setOutdatedAside(ctx)
+	}
 	if err != nil {
 		place.Close()
 		return nil, err
 	}
 	authorities, _ := c.TLS.Authorities() // The error is ignored, because etcd reports unreadable files when it starts.
-	e, err := c.start(ctx, log)
+	outdated := make(chan error, 1)
+	e, err := c.start(ctx, zap.New(log, zap.WithPanicHook(panicHook{c.outdatedMark(), outdated})))
 	if err != nil {
 		place.Close()
 		return nil, err
 	}
 	s := &Server{etcd: e, client: v3client.New(e.Server), log: log, place: place, files: c.TLS, authorities: authorities}
+	s.ready, s.outdated = make(chan struct{}), outdated
 	s.relocation.Store(relocation)
-	if err := syncFileNames(c.Dir); err != nil {
-		return nil, errors.Join(err, s.Close(ctx))
-	}
 	go s.finishStart(c)
 	return s, nil
 }
 
 // finishStart waits until the etcd member has a quorum, and then does the last steps of its start:
+//   - If the member is a learner, it has it promoted.
 //   - If --alone has just removed the other members, it writes a marker file so that later starts ignore the flag.
 //   - It updates this member's peer URL in etcd's list of members.
 func (s *Server) finishStart(c Config) {
 	late := time.AfterFunc(quorumExpectedAfter, func() { s.explainSchemes(c) })
 	defer late.Stop()
 	select {
-	case <-s.Ready():
+	case <-s.etcd.Server.ReadyNotify():
 		late.Stop()
 	case <-s.etcd.Server.StopNotify():
 		return
 	}
+	if s.becomeVoter(c) != nil {
+		return
+	}
+	close(s.ready)
 	var err error
 	if s.etcd.Config().ForceNewCluster {
 		err = s.noteAlone(c.Dir)
@@ -163,7 +169,35 @@ func (s *Server) finishStart(c Config) {
 	}
 }
 
-func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
+// start starts etcd, and repeats a bootstrap that the other members have not followed.
+func (c Config) start(ctx context.Context, log *zap.Logger) (*embed.Etcd, error) {
+	for {
+		if err := c.discardUnused(); err != nil {
+			return nil, fmt.Errorf("remove the files of an unfinished start: %w", err)
+		}
+		conf, err := c.prepare(ctx, log)
+		if err != nil {
+			return nil, err
+		}
+		bootstraps := c.isNew() && conf.IsNewCluster()
+		e, err := embed.StartEtcd(conf)
+		if err != nil {
+			return nil, fmt.Errorf("start etcd in %s: %w", c.Dir, err)
+		}
+		if err := syncFileNames(c.Dir); err != nil {
+			closeEmbedded(e)
+			return nil, err
+		}
+		if !bootstraps || len(e.Server.Cluster().Members()) == 1 || awaitFirstLeader(ctx, e) || ctx.Err() != nil {
+			return e, nil
+		}
+		c.Log.Warn("the other placement drivers have not followed this one into a new cluster; asking them again")
+		closeEmbedded(e)
+	}
+}
+
+// prepare returns etcd's whole configuration. For an empty directory, it first finds a cluster to enter.
+func (c Config) prepare(ctx context.Context, log *zap.Logger) (*embed.Config, error) {
 	conf, err := c.embedded(log)
 	if err != nil {
 		return nil, err
@@ -173,8 +207,7 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 		return nil, err
 	}
 	if c.isNew() {
-		// Validate the configuration before joining the cluster. A new member counts towards the quorum as soon as it
-		// is added. If it then failed to start, the cluster could lose its quorum.
+		// Validate the configuration first, so that no member is added that cannot start.
 		if err := conf.Validate(); err != nil {
 			return nil, fmt.Errorf("start etcd in %s: %w", c.Dir, err)
 		}
@@ -182,8 +215,8 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 		if err != nil {
 			return nil, err
 		}
-		members = found.members
-		if found.existing {
+		members, conf.InitialClusterToken = found.members, found.token
+		if found.token == "" {
 			conf.ClusterState = embed.ClusterStateFlagExisting
 		}
 	}
@@ -195,15 +228,11 @@ func (c Config) start(ctx context.Context, log logCore) (*embed.Etcd, error) {
 		}
 	}
 	conf.InitialCluster = strings.Join(initial, ",")
-	e, err := embed.StartEtcd(conf)
-	if err != nil {
-		return nil, fmt.Errorf("start etcd in %s: %w", c.Dir, err)
-	}
-	return e, nil
+	return conf, nil
 }
 
 // embedded returns etcd's configuration, without the list of members.
-func (c Config) embedded(log logCore) (*embed.Config, error) {
+func (c Config) embedded(log *zap.Logger) (*embed.Config, error) {
 	conf := embed.NewConfig()
 	var err error
 	conf.ForceNewCluster, err = c.dropsOthers()
@@ -212,7 +241,6 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	}
 	conf.Name = c.Name
 	conf.Dir = c.Dir
-	conf.InitialClusterToken = clusterToken
 	conf.ListenClientUrls = c.urls(c.ClientAddr)
 	conf.AdvertiseClientUrls = c.urls(c.advertised(c.ClientAddr))
 	conf.ListenPeerUrls = c.urls(c.PeerAddr)
@@ -229,7 +257,7 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf.TickMs, conf.ElectionMs = 100, 500
 
 	// Turn off etcd's own check that a membership change keeps the quorum. The driver does that check itself before
-	// it adds or removes a member.
+	// it removes a member, and adds only learners.
 	//
 	// etcd's check is unreliable after a peer's IP address has changed. A slow dial to the old address can fail after
 	// the new connection is up, and etcd then counts the working peer as down. etcd would still let a member be
@@ -237,7 +265,9 @@ func (c Config) embedded(log logCore) (*embed.Config, error) {
 	conf.StrictReconfigCheck = false
 
 	conf.LogLevel = "warn"
-	conf.ZapLoggerBuilder = embed.NewZapLoggerBuilder(zap.New(log))
+	// NewConfig leaves this at zero, which would log every call of another driver as slow.
+	conf.WarningUnaryRequestDuration = embed.DefaultWarningUnaryRequestDuration
+	conf.ZapLoggerBuilder = embed.NewZapLoggerBuilder(log)
 
 	if c.TLS.Enabled() {
 		conf.ClientTLSInfo, conf.PeerTLSInfo = c.tls(), c.tls()
@@ -265,18 +295,18 @@ func (c Config) urls(addr string) []url.URL {
 	return []url.URL{*u}
 }
 
-// Ready is closed once the member serves: it has found a quorum.
-func (s *Server) Ready() <-chan struct{} { return s.etcd.Server.ReadyNotify() }
+// Ready is closed once the member serves: it has found a quorum, and has a vote.
+func (s *Server) Ready() <-chan struct{} { return s.ready }
 
 // HasLeader reports whether etcd has a leader. If etcd loses its quorum, the result turns false within an election
 // timeout.
 func (s *Server) HasLeader() bool { return s.etcd.Server.Leader() != 0 }
 
-// Members returns the names of all members. The name of a member that has never started is empty.
+// Members returns the names of all members. For a member that has no name yet, it returns the peer address.
 func (s *Server) Members() []string {
 	var names []string
 	for _, m := range s.etcd.Server.Cluster().Members() {
-		names = append(names, m.Name)
+		names = append(names, nameOf(m))
 	}
 	return names
 }
@@ -289,6 +319,8 @@ func (s *Server) Failure(ctx context.Context) error {
 		if !ok { // the channel is closed when the member is closed
 			return errStopped
 		}
+		return err
+	case err := <-s.outdated:
 		return err
 	case <-s.etcd.Server.StopNotify():
 		return errStopped
@@ -312,8 +344,7 @@ func (s *Server) Close(ctx context.Context) error {
 		defer close(stopped)
 		s.close.Do(func() {
 			_ = s.client.Close()
-			s.stopUnready()
-			s.etcd.Close()
+			closeEmbedded(s.etcd)
 			s.place.Close()
 		})
 	}()
@@ -325,14 +356,15 @@ func (s *Server) Close(ctx context.Context) error {
 	}
 }
 
-// stopUnready stops a member that never found a quorum. etcd's own Close would hang: it waits for servers that start
-// only once there is a quorum.
-func (s *Server) stopUnready() {
+// closeEmbedded also works for a member that never found a quorum. etcd's own Close would hang: it waits for servers
+// that start only once there is a quorum.
+func closeEmbedded(e *embed.Etcd) {
 	select {
-	case <-s.Ready():
+	case <-e.Server.ReadyNotify():
 	default:
-		s.etcd.Server.HardStop()
+		e.Server.HardStop()
 	}
+	e.Close()
 }
 
 // Dial connects to an etcd that runs elsewhere. If the logger is nil, nothing is logged.

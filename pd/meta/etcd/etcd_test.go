@@ -108,7 +108,6 @@ func remove(ctx context.Context, t *testing.T, c *clientv3.Client, name string) 
 	}
 }
 
-// A quorum of two needs both, so a failed join would stop the running member.
 func TestAMemberThatCannotStartDoesNotJoin(t *testing.T) {
 	t.Parallel()
 	addrs := etcdtest.FreeAddrs(t, 4)

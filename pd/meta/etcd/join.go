@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -51,20 +50,26 @@ func (c Config) join(ctx context.Context, endpoints []string, peerAddr string) (
 			return nil, err
 		}
 	}
+	var peers []member
+	for _, m := range all {
+		peers = append(peers, member{m.Name, firstAddr(m.PeerURLs)})
+	}
+	if err := checkOneCluster(c.askPeers(ctx, peers)); err != nil {
+		return nil, err
+	}
 	added := slices.ContainsFunc(all, func(m *etcdserverpb.Member) bool { return isAdded(m, self) })
 	// If a dead member has this process's name, remove it to make way. That is safe: MemberList needs a quorum, and
-	// has just succeeded without that member. If the name is new, the cluster will grow, so check that it will still
-	// have a quorum.
+	// has just succeeded without that member.
 	if i := slices.IndexFunc(all, func(m *etcdserverpb.Member) bool { return m.Name == c.Name }); i >= 0 {
-		all, err = c.remove(ctx, client, list.Header.ClusterId, all[i])
-	} else if !added {
-		err = c.checkGrowth(ctx, all)
-	}
-	if err != nil {
-		return nil, err
+		if all, err = c.remove(ctx, client, list.Header.ClusterId, all[i]); err != nil {
+			return nil, err
+		}
 	}
 	if !added {
 		all, err = c.add(ctx, client, self)
+		if errors.Is(err, rpctypes.ErrTooManyLearners) {
+			return nil, errors.New("another placement driver has not finished joining: start it, or remove it with miructl pd remove; miructl cluster health names it")
+		}
 		if err != nil {
 			return nil, fmt.Errorf("add %s at %s to the cluster: %w; see miructl cluster health, and if the others run, "+
 				"restart them one at a time and start this one again", c.Name, self, err)
@@ -137,32 +142,6 @@ func (c Config) checkDead(ctx context.Context, client *clientv3.Client, cluster 
 	}
 }
 
-// checkGrowth fails if adding a member would leave etcd without a quorum. For example, going from 3 to 4 members
-// raises the quorum to 3, while the new member is not running yet. The check is skipped in two cases:
-//   - The number of members is even, so one more does not raise the quorum.
-//   - There is only one member. The check would always fail, and the cluster could never grow.
-func (c Config) checkGrowth(ctx context.Context, members []*etcdserverpb.Member) error {
-	if len(members)%2 == 0 || len(members) == 1 {
-		return nil
-	}
-	absent := make([]string, len(members))
-	var probes sync.WaitGroup
-	for i, m := range members {
-		probes.Go(func() {
-			if !c.serves(ctx, m.ClientURLs) {
-				absent[i] = cmp.Or(m.Name, "one that has never started")
-			}
-		})
-	}
-	probes.Wait()
-	absent = slices.DeleteFunc(absent, func(name string) bool { return name == "" })
-	if running := len(members) - len(absent); running <= (len(members)+1)/2 {
-		return fmt.Errorf("only %d of %d placement drivers answer, too few to add another: first start %s, or replace it under the same --name",
-			running, len(members), strings.Join(absent, " and "))
-	}
-	return nil
-}
-
 // serves reports whether a member at one of the URLs answers a request that needs the quorum.
 func (c Config) serves(ctx context.Context, clientURLs []string) bool {
 	client, err := Dial(clientURLs, c.TLS, c.Log)
@@ -176,17 +155,17 @@ func (c Config) serves(ctx context.Context, clientURLs []string) bool {
 	return err == nil
 }
 
-// add registers this process as a new etcd member. It retries while etcd answers ErrUnhealthy. Drivers of older
-// releases give that answer until the existing members have been connected for 5 s.
+// add registers this process as a learner. It retries while another learner is joining, because etcd allows only one.
+// It also retries after ErrUnhealthy, which drivers of older releases answer until they have been connected for 5 s.
 func (c Config) add(ctx context.Context, client *clientv3.Client, self string) ([]*etcdserverpb.Member, error) {
 	again := time.NewTicker(500 * time.Millisecond)
 	defer again.Stop()
 	for {
-		resp, err := client.MemberAdd(ctx, []string{self})
+		resp, err := client.MemberAddAsLearner(ctx, []string{self})
 		switch {
 		case err == nil:
 			return resp.Members, nil
-		case !errors.Is(err, rpctypes.ErrUnhealthy):
+		case !errors.Is(err, rpctypes.ErrUnhealthy) && !errors.Is(err, rpctypes.ErrTooManyLearners):
 			return nil, err
 		}
 		select {
@@ -215,8 +194,7 @@ func (c Config) awaitListing(ctx context.Context, m *etcdserverpb.Member, self s
 	again := time.NewTicker(50 * time.Millisecond)
 	defer again.Stop()
 	for {
-		// Use a serializable read, which the peer answers from its local state. A normal read needs a quorum, and the
-		// cluster may have none until our own etcd has started.
+		// Use a serializable read, which shows the local state that our etcd will get from this peer.
 		list, err := client.MemberList(ctx, clientv3.WithSerializable())
 		if err != nil || slices.ContainsFunc(list.Members, func(m *etcdserverpb.Member) bool { return isAdded(m, self) }) {
 			return

@@ -46,6 +46,6 @@ func TestAJoinWaitsUntilAMemberListsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	if timesOut(aliveTimeout) {
-		t.Error("it waited for a member that lists it, and that lacks a quorum without it")
+		t.Error("it waited for a member that lists it")
 	}
 }

@@ -22,6 +22,9 @@ const (
 	// restarting. After that, the driver may replace the member, or bootstrap a cluster without it. A dead driver's
 	// etcd lease expires in about this time.
 	restartGrace = 5 * time.Second
+	// firstElectionTimeout is how long the first member of a new cluster waits for the others to follow. A poll of
+	// theirs can take askTimeout, and their etcd's start and the election some seconds more.
+	firstElectionTimeout = 15 * time.Second
 )
 
 // Timing of the embedded etcd's start (etcd.go).

@@ -21,11 +21,15 @@ type logCore struct {
 
 func newLogCore(log *slog.Logger) logCore { return logCore{log, new(atomic.Bool)} }
 
-// ignoredWarnings lists, by prefix, the warnings of etcd that are not logged. They are irrelevant, because the driver
-// uses neither etcd's user accounts nor a separate gRPC port.
+// ignoredWarnings lists, by prefix, the warnings of etcd that are not logged.
 var ignoredWarnings = []string{
+	// The driver uses neither etcd's user accounts nor a separate gRPC port.
 	"simple token is not cryptographically signed",
 	"Running http and grpc server on single port",
+	// etcd repeats these many times a second. The driver logs a member of another cluster once, with the remedy.
+	"request cluster ID mismatch",
+	"request sent was ignored by remote peer due to cluster ID mismatch",
+	"request sent was ignored due to cluster ID mismatch",
 }
 
 // Enabled implements zapcore.Core.

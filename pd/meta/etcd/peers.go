@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"slices"
 	"sync"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 )
 
@@ -21,9 +23,8 @@ type peerAnswer struct {
 	// These fields hold the ID and the members of the etcd cluster to which the answering process belongs, if any.
 	cluster string
 	members []*membership.Member
-	// willing is set if the answering process is ready to bootstrap a new cluster: its directory is empty, and it has
-	// found no cluster to join.
-	willing bool
+	// These fields are set if the answering process has an empty directory. See [ballot].
+	token, vote string
 	// err is the reason why the answer has no list of members.
 	err error
 }
@@ -42,7 +43,7 @@ func (c Config) askPeers(ctx context.Context, listed []member) []peerAnswer {
 
 func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
 	header, body, err := c.get(ctx, peerURL+"/members")
-	answer := peerAnswer{addr: firstAddr([]string{peerURL}), willing: header.Get(willingHeader) == "true", err: err}
+	answer := peerAnswer{addr: firstAddr([]string{peerURL}), token: header.Get(tokenHeader), vote: header.Get(voteHeader), err: err}
 	if err != nil {
 		return answer
 	}
@@ -55,19 +56,26 @@ func (c Config) askPeer(ctx context.Context, peerURL string) peerAnswer {
 	return answer
 }
 
-// awaitVersion delays a join until the etcd cluster has agreed on its version, which takes a new cluster some
-// seconds. A member that joined earlier would exit as "incompatible".
-//
-// It polls the peer at peerAddr. If the peer does not answer, the join goes ahead, except in a cluster of one member.
-// A failed join would leave such a cluster without a quorum.
+var errNoVersion = errors.New("the other placement drivers are still setting up their new cluster: if this lasts, start a majority of them")
+
+// checkVersion fails until the peer's cluster has agreed on its version, which takes a new cluster some seconds. A
+// member that joined earlier would exit as "incompatible".
+func (c Config) checkVersion(ctx context.Context, peerAddr string) error {
+	_, body, err := c.get(ctx, c.url(peerAddr)+"/version")
+	if err != nil {
+		return fmt.Errorf("a placement driver does not answer at its etcd peer address %s: %w; check that this machine can reach it", peerAddr, err)
+	}
+	if bytes.Contains(body, []byte("not_decided")) {
+		return errNoVersion
+	}
+	return nil
+}
+
+// awaitVersion waits until checkVersion passes. It gives up on a silent peer if etcd has other members to ask.
 func (c Config) awaitVersion(ctx context.Context, peerAddr string, members int) error {
 	return c.await(ctx, func() error {
-		_, body, err := c.get(ctx, c.url(peerAddr)+"/version")
-		if err != nil && members == 1 {
-			return fmt.Errorf("the only placement driver does not answer at its etcd peer address %s: %w; check that this machine can reach it", peerAddr, err)
-		}
-		if bytes.Contains(body, []byte("not_decided")) {
-			return errors.New("the other placement drivers are still setting up their new cluster: try again in a few seconds")
+		if err := c.checkVersion(ctx, peerAddr); members == 1 || errors.Is(err, errNoVersion) {
+			return err
 		}
 		return ctx.Err()
 	})
@@ -103,8 +111,11 @@ func (c Config) get(ctx context.Context, target string) (_ http.Header, body []b
 }
 
 // findServing returns the client URLs of the working etcd cluster to which the peers belong. It fails if no peer's
-// cluster has a quorum, or if the peers belong to several working clusters.
+// cluster has a quorum, or if the peers belong to several clusters.
 func (c Config) findServing(ctx context.Context, answers []peerAnswer) ([]string, error) {
+	if err := checkOneCluster(answers); err != nil {
+		return nil, err
+	}
 	serving := make([][]string, len(answers))
 	var probes sync.WaitGroup
 	for i, a := range answers {
@@ -120,19 +131,26 @@ func (c Config) findServing(ctx context.Context, answers []peerAnswer) ([]string
 		return nil, errors.New("the other placement drivers have no quorum, or their etcd client addresses are unreachable: " +
 			"start them, or if most have new addresses or empty directories, recover from the stores (docs/operations/placement-driver.md)")
 	}
-	for i, a := range answers {
-		if serving[i] != nil && a.cluster != answers[first].cluster {
-			return nil, fmt.Errorf("the placement drivers at %s and %s serve different clusters: stop the wrong one, or correct --initial-cluster",
-				answers[first].addr, a.addr)
-		}
-	}
 	return serving[first], nil
 }
 
-// clientURLs returns the client URLs of the members in a peer's answer, except the member with this process's name.
+// checkOneCluster fails if the peers belong to several clusters, with or without a quorum. A joining etcd takes its
+// IDs from the first peer that answers, and could thus revive a lost member of the wrong cluster.
+func checkOneCluster(answers []peerAnswer) error {
+	known := slices.DeleteFunc(slices.Clone(answers), func(a peerAnswer) bool { return a.err != nil })
+	for _, a := range known {
+		if a.cluster != known[0].cluster {
+			return fmt.Errorf("the placement drivers at %s and %s belong to different clusters: stop the wrong one, or correct --initial-cluster",
+				known[0].addr, a.addr)
+		}
+	}
+	return nil
+}
+
+// clientURLs returns the client URLs of the voters in a peer's answer, except the member with this process's name.
 func (c Config) clientURLs(a peerAnswer) (urls []string) {
 	for _, m := range a.members {
-		if m.Name != c.Name {
+		if m.Name != c.Name && !m.IsLearner {
 			urls = append(urls, m.ClientURLs...)
 		}
 	}
@@ -172,3 +190,34 @@ func (s *Server) Reach(ctx context.Context, p Port) error {
 	}
 	return answer.err
 }
+
+// Peer is an etcd that answers at the address of another member.
+type Peer struct {
+	Name string
+	// Foreign is set if it belongs to another etcd cluster.
+	Foreign    bool
+	clientURLs []string
+}
+
+// Peers asks the other members for their cluster, and returns those that answer. It needs no quorum.
+func (s *Server) Peers(ctx context.Context) (peers []Peer) {
+	cluster := s.etcd.Server.Cluster()
+	others := slices.DeleteFunc(cluster.Members(), func(m *membership.Member) bool { return m.ID == s.etcd.Server.MemberID() })
+	answers := make([]peerAnswer, len(others))
+	var calls sync.WaitGroup
+	for i, m := range others {
+		calls.Go(func() { answers[i] = Config{TLS: s.files}.askPeer(ctx, cmp.Or(m.PeerURLs...)) })
+	}
+	calls.Wait()
+	for i, a := range answers {
+		if a.err == nil {
+			peers = append(peers, Peer{nameOf(others[i]), a.cluster != cluster.ID().String(), others[i].ClientURLs})
+		}
+	}
+	return peers
+}
+
+func nameOf(m *membership.Member) string { return cmp.Or(m.Name, firstAddr(m.PeerURLs)) }
+
+// DialPeer returns a client that reads from the peer's own database.
+func (s *Server) DialPeer(p Peer) (*clientv3.Client, error) { return Dial(p.clientURLs, s.files, nil) }

@@ -3,7 +3,6 @@ package etcd_test
 import (
 	"context"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -35,11 +34,7 @@ func TestAMemberIsReplacedWhileEtcdTakesAnotherForInactive(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	fourth := config(3)
-	fourth.Join = addrs[:1]
-	if _, err := etcd.Start(ctx, fourth); err == nil || !strings.Contains(err.Error(), "first start c") {
-		t.Errorf("a fourth member, while two of three run: %v", err)
-	}
+	members[0].TakeLead(t) // a learner must dial the leader
 	replacement := config(2)
 	replacement.Join = addrs[:1]
 	replaced := startAll(t, replacement)[0]

@@ -64,15 +64,23 @@ func planProtected(t *testing.T, authority tlstest.Authority) (_ console, asNode
 }
 
 func planProtectedStores(t *testing.T, authority tlstest.Authority, stores int) (_ console, asNode string) {
-	c, node := console{planCluster(t, stores, 2, fewReplicas), t.TempDir()}, authority.Node(t)
+	c := console{planCluster(t, stores, 2, fewReplicas), t.TempDir()}
+	return c, c.protect(authority)
+}
+
+// protect gives a planned cluster TLS and users, and returns the flags of a node certificate.
+func (c console) protect(authority tlstest.Authority, otherDrivers ...*process) (asNode string) {
+	t, node := c.t, authority.Node(c.t)
 	asNode = fmt.Sprintf(" --tls-ca=%s --tls-cert=%s --tls-key=%s", node.CA, node.Cert, node.Key)
-	for _, p := range c.all() {
+	for _, p := range append(c.all(), otherDrivers...) {
 		p.spec.Args = append(p.spec.Args, c.words("--tls-require-role --tls-client-auth=optional --log-level=debug"+asNode)...)
 	}
-	c.pd.spec.Args = append(c.pd.spec.Args, c.words("--admin-password-file=@admin")...)
+	for _, d := range append([]*process{c.pd}, otherDrivers...) {
+		d.spec.Args = append(d.spec.Args, c.words("--admin-password-file=@admin")...)
+	}
 	os.WriteFile(c.dir+"/profile", fmt.Appendf(nil, "tls_ca: %s\npassword_file: %s/admin\n", node.CA, c.dir), 0o600)
 	t.Setenv("MIRUVOR_PROFILE", c.dir+"/profile")
-	return c, asNode
+	return asNode
 }
 
 func TestEndToEndAProtectedClusterIsAdministeredWithMiructl(t *testing.T) {
