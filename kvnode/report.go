@@ -117,6 +117,9 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 	r.node.store.NoteClusterLevel(level.Of(o.Level))
 	r.node.readiness.observe(o.Readiness, time.Now())
 	r.node.store.SetTxnSync(!o.TxnSyncOff)
+	if o.ResetTime {
+		r.node.store.AllowTimeReset()
+	}
 	r.node.store.EvictionFence.SetRevision(o.AccessRevision)
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion

@@ -147,7 +147,7 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 }
 
 func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
-	resp := &pdpb.Orders{KeptCalls: h.keptCalls.takeUnsent(h.feed.store.Store)}
+	resp := &pdpb.Orders{KeptCalls: h.keptCalls.takeUnsent(h.feed.store.Store), ResetTime: h.resetsTime()}
 	h.withView(func(v *cluster.View) {
 		resp.Term = v.RouteVersion().Revision
 		resp.Orders = append(v.Instructions(h.session), h.verifier.Instructions(h.session, time.Now())...)

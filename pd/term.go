@@ -55,6 +55,7 @@ type term struct {
 	backups         backupReports
 	mode            reportedMode
 	keptCalls       keptCalls
+	timeResetAsked  atomic.Pointer[time.Time]
 	copies          storeCopies
 	offers          storeOffers
 

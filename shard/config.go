@@ -2,7 +2,6 @@ package shard
 
 import (
 	"cmp"
-	"math"
 
 	"go.etcd.io/raft/v3"
 
@@ -24,12 +23,11 @@ type Config struct {
 	// RunBytes bounds the total size of the entries that are applied together. A single entry may exceed it. Default
 	// 128 KiB.
 	RunBytes int
-	// Clock is the wall clock, in ms since 1970. Elapsed is a monotonic clock in ms, and defaults to Clock. A leader
-	// reads Clock when it is elected. From then on, it uses Elapsed to advance the shard's time.
+	// Clock is the wall clock, in ms since 1970. Elapsed is a monotonic clock in ms, and defaults to Clock.
 	Clock, Elapsed func() uint64
-	// Latest returns an upper bound on the time that a leader may put into log entries. The bound comes from the
-	// clocks of other stores, so that one fast clock cannot expire keys early. Default: no bound.
-	Latest func() uint64
+	// AgreedTime returns the time on which the stores' clocks agree, or zero if there is none yet (R85). A shard's sole
+	// voter must get a time without the other stores. The default is Clock.
+	AgreedTime func(soleVoter bool) uint64
 	// Newest is the highest feature level that the replica supports. The default is the highest level of this build.
 	// Tests lower it to make a replica behave like an earlier release (L1).
 	Newest level.Level
@@ -50,8 +48,8 @@ func (c Config) withDefaults() Config {
 	if c.Elapsed == nil {
 		c.Elapsed = c.Clock
 	}
-	if c.Latest == nil {
-		c.Latest = func() uint64 { return math.MaxUint64 }
+	if clock := c.Clock; c.AgreedTime == nil {
+		c.AgreedTime = func(bool) uint64 { return clock() }
 	}
 	if c.Log == nil {
 		c.Log = discardLogger{}

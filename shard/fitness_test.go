@@ -74,34 +74,6 @@ func TestALeaderYieldsToAnEligibleReplica(t *testing.T) {
 	}
 }
 
-// A leader's time is capped by the clocks of other stores and never goes back.
-func TestALeadersTimeIsBoundByOtherClocks(t *testing.T) {
-	wall, elapsed, latest := uint64(5000), uint64(0), uint64(1000)
-	c := leaderClock{
-		wall: func() uint64 { return wall }, elapsed: func() uint64 { return elapsed }, latest: func() uint64 { return latest },
-	}
-	c.begin()
-	if now := c.now(); now != 1000 {
-		t.Errorf("it is %d, and 1000 is allowed", now)
-	}
-	elapsed, latest = 100, 1100
-	if now := c.now(); now != 1100 {
-		t.Errorf("it is %d, and 1100 is allowed", now)
-	}
-	latest = 900
-	if now := c.now(); now != 1100 {
-		t.Errorf("it went back to %d", now)
-	}
-	c.learn(2000) // an entry of another leader
-	if now := c.now(); now != 2000 {
-		t.Errorf("it is %d behind the shard's", 2000-now)
-	}
-	latest = 10_000
-	if now := c.now(); now != 5100 {
-		t.Errorf("it is %d, and nothing binds it", now)
-	}
-}
-
 func TestOnlyAMajorityThatNeedsAFrozenVoterIsExcusedFromSyncing(t *testing.T) {
 	for name, c := range map[string]struct {
 		hint  uint64

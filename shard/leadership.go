@@ -25,9 +25,6 @@ func (r *Replica) follow(leader ident.PeerID) {
 
 // lead starts or continues leading in the given term.
 func (r *Replica) lead(term uint64) {
-	if term != r.leaderTerm {
-		r.writes.clock.begin()
-	}
 	r.leaderTerm = term
 	r.lease.begin()
 }

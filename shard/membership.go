@@ -25,6 +25,7 @@ func (r *Replica) reconfigure(changes []fsm.Reconfiguration) {
 		}
 		r.conf = c.Conf
 	}
+	r.noteVoters()
 }
 
 // Joined reports whether the replica is a member of its group, and the configuration is not joint. Until that is so,

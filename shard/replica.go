@@ -100,6 +100,7 @@ type Replica struct {
 	applied uint64
 	// durable is the highest applied index that would survive a power failure. It trails Replica.applied.
 	durable uint64
+	clock   leaderClock
 }
 
 // NewReplica starts a replica from a log and an applied position. Its proposals and read rounds are numbered from
@@ -120,7 +121,8 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fs
 	if err := r.startRaft(); err != nil {
 		return nil, err
 	}
-	r.writes = newWrites(first, c.RoundsInFlight, leaderClock{wall: c.Clock, elapsed: c.Elapsed, latest: c.Latest})
+	r.writes = writes{next: first, maxRounds: c.RoundsInFlight}
+	r.noteVoters()
 	r.spill = Spilling{replica: r}
 	r.catchUps = CatchUps{replica: r}
 	r.fitness = Fitness{replica: r}
@@ -278,7 +280,7 @@ func (r *Replica) Read(q *Read) {
 // engine.
 func (r *Replica) Applied(run *Apply, at raftlog.Position) {
 	r.applied = at.Index
-	r.writes.clock.learn(run.Time)
+	r.clock.shardMs.Store(run.Time)
 	if run.Boundary() {
 		r.splitting = splitting{}
 	}

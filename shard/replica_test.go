@@ -22,13 +22,13 @@ func putProposal() *fsm.Proposal {
 }
 
 func TestABoundaryCommandIsAloneInItsEntryAndItsRun(t *testing.T) {
-	w := writes{clock: leaderClock{elapsed: func() uint64 { return 0 }}}
+	var w writes
 	raise := &fsm.Proposal{Command: command.Command{Kind: command.RaiseLevel, Number: int64(level.Replicated)}}
 	w.queued = []*fsm.Proposal{putProposal(), putProposal(), raise, putProposal(), putProposal()}
 	var entries []raftpb.Entry
 	var formats []byte
 	for len(w.queued) > 0 {
-		proposals, _, bytes := w.nextBatch()
+		proposals, _, bytes := w.nextBatch(0, 0)
 		data := fsm.EncodeEntry(command.Header{Proposer: 1, Count: len(proposals)}, proposals, bytes)
 		entries, formats = append(entries, raftpb.Entry{Data: data}), append(formats, data[0])
 	}

@@ -242,6 +242,7 @@ func (r *Replica) Installed(conf fsm.Configuration, out *Outbox) {
 	r.applied = at.Index
 	r.durable = at.Index
 	r.conf = conf
+	r.noteVoters()
 	hard := raftpb.HardState{Term: m.Term, Vote: m.Vote, Commit: m.Commit}
 	out.Frames = append(out.Frames, r.log.Install(at, conf.ConfState, hard))
 	if len(m.Entries) > 0 {

@@ -44,7 +44,7 @@ func (r *Replica) SyncLag() *SyncLag { return &r.syncLag }
 // Answered must be called when the writes up to the given log index are acknowledged to their clients. It starts
 // measuring how long they remain unsynced.
 func (l *SyncLag) Answered(index uint64) {
-	now := l.replica.writes.clock.elapsed()
+	now := l.replica.config.Elapsed()
 	if n := len(l.answered); n > 0 && now < l.answered[n-1].firstMs+answeredStepMs {
 		l.answered[n-1].index = index
 		return

@@ -11,7 +11,7 @@ func leaderOfFive() *SyncLag {
 	now := uint64(0)
 	r := &Replica{id: 1, leaderTerm: 1}
 	r.conf.Voters = []uint64{1, 2, 3, 4, 5}
-	r.writes.clock.elapsed = func() uint64 { return now }
+	r.config.Elapsed = func() uint64 { return now }
 	r.syncLag = SyncLag{replica: r, synced: map[uint64]uint64{}}
 	r.syncLag.Answered(10)
 	now = 500

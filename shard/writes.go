@@ -21,8 +21,6 @@ type writes struct {
 	maxRounds int
 	// While "paused" is set, writes stay in the queue, and the leader does not propose them to Raft.
 	paused bool
-
-	clock leaderClock
 }
 
 // inLog holds the writes that were proposed together in one log entry. "first" is the ID of the first write. The
@@ -33,10 +31,6 @@ type inLog struct {
 	proposals []*fsm.Proposal
 }
 
-func newWrites(first uint64, maxRounds int, clock leaderClock) writes {
-	return writes{next: first, maxRounds: maxRounds, clock: clock}
-}
-
 // wantEntry reports whether the queued writes may be proposed now. While too many earlier entries are uncommitted,
 // writes collect in the queue and later share one entry.
 func (w *writes) wantEntry(leading uint64) bool {
@@ -44,14 +38,14 @@ func (w *writes) wantEntry(leading uint64) bool {
 }
 
 // nextBatch takes from the queue as many proposals as fit into one log entry. Proposals that have missed their
-// deadline are left out of the entry, and returned in "late".
-func (w *writes) nextBatch() (proposals, late []*fsm.Proposal, bytes int) {
+// deadline are left out of the entry, and returned in "late". So are those that were admitted before the clocks stepped
+// back, because their timestamps would take the floor of the sessions into the future.
+func (w *writes) nextBatch(elapsedMs, nowMs uint64) (proposals, late []*fsm.Proposal, bytes int) {
 	proposals = make([]*fsm.Proposal, 0, min(len(w.queued), command.MaxCommands))
-	now := w.clock.elapsed()
 	n, output := 0, 0
 	for ; n < len(w.queued) && len(proposals) < command.MaxCommands; n++ {
 		p := w.queued[n]
-		if p.Late(now) {
+		if p.Late(elapsedMs) || command.IsFromFuture(p.Command.Session.FirstSent, nowMs) {
 			late = append(late, p)
 			continue
 		}
@@ -95,14 +89,15 @@ func (w *writes) abandon(uncertain, refused *kvpb.ErrorDetail) {
 // proposeEntry packs the queued writes into one entry.
 func (r *Replica) proposeEntry() {
 	for r.writes.wantEntry(r.leaderTerm) {
-		proposals, late, bytes := r.writes.nextBatch()
+		agreedMs := r.AgreedTime()
+		proposals, late, bytes := r.writes.nextBatch(r.config.Elapsed(), max(agreedMs, r.clock.shardMs.Load()))
 		for _, p := range late {
 			p.Fail(r.tooLate())
 		}
 		if len(proposals) == 0 {
 			continue
 		}
-		h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.writes.clock.now(), Count: len(proposals)}
+		h := command.Header{Proposer: r.id, First: r.writes.next, Time: agreedMs, Count: len(proposals)}
 		r.writes.next += uint64(len(proposals))
 		entry := fsm.EncodeEntry(h, proposals, bytes)
 		if err := r.node.Propose(entry); err != nil {

@@ -1,34 +1,54 @@
 package store
 
 import (
-	"math"
 	"slices"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// This file detects stores with skewed clocks. Such a store should not lead, because the leader's clock decides when
-// records expire (R34).
+// This file derives the agreed time, which leaders stamp on their entries, from the clocks of several stores (R85). It
+// also finds the stores with skewed clocks, which should not lead (R34a).
 //
-// Each store sends its time in its heartbeats. The receiver keeps that time as an offset from its own monotonic
-// clock, Config.Raft.Elapsed. Worker 0 compares the offsets, and publishes the result.
+// Each store sends its clock in its heartbeats. Worker 0 compares them, and publishes the result. All clocks are kept as
+// offsets from this store's monotonic clock, Config.Raft.Elapsed, so a step of its own wall clock changes nothing else.
 
 // clockStatus is the result of comparing the clocks of the live stores.
 type clockStatus struct {
-	median int64 // median is the median of all live stores' clocks, as an offset from this store's monotonic clock.
-	own    int64
+	own, median int64
+	// agreed is the store's own clock while that is near the median, because delays do not distort it.
+	agreed int64
+	// disputed is set if two clocks differ, and nothing tells which is right. The lower one then counts.
+	disputed bool
+	// isolated is set if no other store is live. The agreed time then goes on from the last comparison.
+	isolated bool
 	// skewed is set if this store's clock is too far from the median.
 	skewed bool
 	// skewedStores lists the other stores whose clocks are too far from the median.
 	skewedStores []ident.StoreID
 }
 
-// clockSamples holds the latest readings of another store's clock, one per tick. Each is an offset from this store's
-// monotonic clock.
+// clockSamples holds the latest readings of another store's clock, one per tick.
 type clockSamples struct {
 	last   [8]int64
 	n      int
 	newest uint64 // the tick of the newest sample
+	sentMs uint64 // the clock in the newest message
+	// agreed is the other store's agreed time, if hasAgreed is set.
+	agreed    int64
+	hasAgreed bool
+}
+
+// note records the clock in a message that has arrived at elapsedMs.
+func (r *clockSamples) note(m *transport.Envelope, elapsedMs, tick uint64, maxSkew int64) {
+	if m.Clock+uint64(maxSkew) < r.sentMs {
+		r.n = 0 // The clock has stepped back, and the earlier samples would hide that.
+	}
+	r.sentMs = m.Clock
+	r.add(int64(m.Clock)-int64(elapsedMs), tick)
+	r.agreed, r.hasAgreed = int64(m.AgreedTime)-int64(elapsedMs), m.AgreedTime != 0
 }
 
 // add records how far another store's clock is ahead, as measured from one heartbeat. A delayed heartbeat gives a
@@ -54,22 +74,33 @@ func (r *clockSamples) ahead() (int64, bool) {
 	return slices.Max(r.last[:min(r.n, len(r.last))]), true
 }
 
-// compareClocks computes the median of the stores' clocks. A store counts as skewed if its clock is more than maxSkew
-// from the median. Of two middle clocks, the lower is the median, so every store picks the same clock.
-func compareClocks(own int64, others map[ident.StoreID]int64, maxSkew int64) *clockStatus {
-	if len(others)+1 < minClocks {
-		return nil
-	}
+// compareClocks judges this store's clock and at least one other. "last" is the previous result, or nil.
+func compareClocks(own int64, others map[ident.StoreID]*clockSamples, last *clockStatus, maxSkew int64) *clockStatus {
 	all := []int64{own}
-	for _, ahead := range others {
+	var earlier *int64 // the time on which clocks have last agreed
+	for _, other := range others {
+		ahead, _ := other.ahead()
 		all = append(all, ahead)
+		if other.hasAgreed && len(others) == 1 {
+			earlier = &other.agreed
+		}
 	}
-	slices.Sort(all)
-	t := &clockStatus{median: all[(len(all)-1)/2], own: own}
-	near := func(ahead int64) bool { return ahead-t.median <= maxSkew && t.median-ahead <= maxSkew }
-	t.skewed = !near(own)
-	for store, ahead := range others {
-		if !near(ahead) {
+	if last != nil && !last.disputed {
+		earlier = &last.agreed
+	}
+	t := &clockStatus{own: own, agreed: own}
+	t.median, t.disputed = medianClock(all, earlier, maxSkew)
+	if t.disputed {
+		t.agreed = t.median
+		return t
+	}
+	t.skewed = distance(own, t.median) > maxSkew
+	if t.skewed && earlier != nil {
+		t.agreed = *earlier
+	}
+	t.agreed = min(max(t.agreed, t.median-maxSkew), t.median+maxSkew)
+	for store, other := range others {
+		if ahead, _ := other.ahead(); distance(ahead, t.median) > maxSkew {
 			t.skewedStores = append(t.skewedStores, store)
 		}
 	}
@@ -77,28 +108,81 @@ func compareClocks(own int64, others map[ident.StoreID]int64, maxSkew int64) *cl
 	return t
 }
 
+// medianClock returns the middle clock, or the lower of two middle ones. If there are only two and they differ, it takes
+// the one that is nearer to an earlier agreed time.
+func medianClock(all []int64, earlier *int64, maxSkew int64) (median int64, disputed bool) {
+	slices.Sort(all)
+	switch {
+	case len(all) > 2, all[1]-all[0] <= maxSkew:
+		return all[(len(all)-1)/2], false
+	case earlier != nil && distance(all[1], *earlier) < distance(all[0], *earlier):
+		return all[1], false
+	}
+	return all[0], earlier == nil
+}
+
+func distance(a, b int64) int64 { return max(a-b, b-a) }
+
 // updateClockStatus compares the clocks of the live stores and publishes the result.
 func (w *worker) updateClockStatus() {
-	s, others := w.store, map[ident.StoreID]int64{}
+	s, others := w.store, map[ident.StoreID]*clockSamples{}
 	for _, n := range w.liveness.peers {
-		if ahead, ok := n.clock.ahead(); ok && w.isLive(n.store) {
-			others[n.store] = ahead
+		if _, ok := n.clock.ahead(); ok && w.isLive(n.store) {
+			others[n.store] = &n.clock
 		}
 	}
-	own := int64(s.config.Raft.Clock()) - int64(s.config.Raft.Elapsed())
-	if next := compareClocks(own, others, s.config.MaxClockSkew.Milliseconds()); next != nil {
-		s.clocks.Store(next)
+	switch last := s.clocks.Load(); {
+	case len(others) > 0:
+		s.clocks.Store(compareClocks(s.ownClock(), others, last, s.config.MaxClockSkew.Milliseconds()))
+	case last != nil && !last.isolated:
+		s.clocks.Store(&clockStatus{agreed: last.agreed, disputed: last.disputed, isolated: true})
 	}
 }
 
-// maxShardTime bounds how far a leader on this store may advance its shard's replicated time, by which records
-// expire. Without the bound, a clock that runs ahead would expire records early.
-func (s *Store) maxShardTime() uint64 {
-	t := s.clocks.Load()
-	if t == nil {
-		return math.MaxUint64
+// carriesClock reports whether a Raft message is sent with the store's clock. A store can win an election before it has
+// compared any heartbeats, and then needs a second clock at once.
+func carriesClock(m *raftpb.Message) bool { return m.Type == raftpb.MsgVoteResp }
+
+// noteVotersClock makes the store's first comparison, unless it has made one. One sample is too little to call a clock
+// skewed.
+func (s *Store) noteVotersClock(m *transport.Envelope) {
+	if s.clocks.Load() != nil {
+		return
 	}
-	return uint64(max(0, t.median+int64(s.config.Raft.Elapsed())+s.config.MaxClockSkew.Milliseconds()))
+	maxSkew, voter := s.config.MaxClockSkew.Milliseconds(), &clockSamples{}
+	voter.note(m, s.config.Raft.Elapsed(), 0, maxSkew)
+	t := compareClocks(s.ownClock(), map[ident.StoreID]*clockSamples{m.From.Store(): voter}, nil, maxSkew)
+	s.clocks.CompareAndSwap(nil, &clockStatus{agreed: t.agreed, disputed: t.disputed})
+}
+
+func (s *Store) ownClock() int64 {
+	return int64(s.config.Raft.Clock()) - int64(s.config.Raft.Elapsed())
+}
+
+// agreedTime implements shard.Config.AgreedTime.
+func (s *Store) agreedTime(soleVoter bool) uint64 {
+	switch t := s.clocks.Load(); {
+	case soleVoter && (t == nil || t.isolated):
+		return s.config.Raft.Clock()
+	case t == nil:
+		return 0
+	default:
+		return uint64(max(1, t.agreed+int64(s.config.Raft.Elapsed())))
+	}
+}
+
+// clocksToSend returns the values of Envelope.Clock and Envelope.AgreedTime.
+func (s *Store) clocksToSend() (clock, agreed uint64) {
+	if t := s.clocks.Load(); t != nil && !t.disputed {
+		agreed = s.agreedTime(false)
+	}
+	return s.config.Raft.Clock(), agreed
+}
+
+// timeIsDisputed reports whether this store and its only live peer cannot tell which of their clocks is right.
+func (s *Store) timeIsDisputed() bool {
+	t := s.clocks.Load()
+	return t != nil && t.disputed && !t.isolated
 }
 
 // skewed reports whether this store's clock is too far from the others'.

@@ -3,11 +3,14 @@ package store
 import (
 	"math"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 func TestCompareClocksFindsTheSkewedOne(t *testing.T) {
@@ -28,13 +31,55 @@ func TestCompareClocksFindsTheSkewedOne(t *testing.T) {
 		"two against two: slow": {0, map[ident.StoreID]int64{2: 20, 3: 9000, 4: 9000}, 20, false, []ident.StoreID{3, 4}},
 		"no two clocks agree":   {0, map[ident.StoreID]int64{2: 9000, 3: -9000}, 0, false, []ident.StoreID{2, 3}},
 	} {
-		got := compareClocks(c.own, c.others, 500)
+		got := compareClocks(c.own, samplesOf(c.others), nil, 500)
 		if got.median != c.median || got.skewed != c.skewed || !slices.Equal(got.skewedStores, c.skewedStores) {
 			t.Errorf("%s: %+v", name, *got)
 		}
 	}
-	if compareClocks(9000, map[ident.StoreID]int64{2: 0}, 500) != nil {
-		t.Error("two clocks cannot tell which one is wrong")
+}
+
+func samplesOf(clocks map[ident.StoreID]int64) map[ident.StoreID]*clockSamples {
+	all := map[ident.StoreID]*clockSamples{}
+	for id, ahead := range clocks {
+		all[id] = &clockSamples{}
+		all[id].add(ahead, 1)
+	}
+	return all
+}
+
+func TestOfTwoClocksTheOneNearTheEarlierAgreementCounts(t *testing.T) {
+	for name, c := range map[string]struct {
+		own, other int64
+		last       *clockStatus
+		otherKnows bool // that the agreed time is 0
+		agreed     int64
+		disputed   bool
+	}{
+		"they agree":                  {own: 100, agreed: 100},
+		"both have stepped":           {own: 9000, other: 9100, last: &clockStatus{}, agreed: 9000},
+		"the own one steps ahead":     {own: 9000, last: &clockStatus{}},
+		"the own one steps back":      {own: -9000, last: &clockStatus{}},
+		"the other one steps back":    {other: -9000, last: &clockStatus{}},
+		"a start with a fast clock":   {own: 9000, otherKnows: true},
+		"a start with a slow clock":   {own: -9000, otherKnows: true},
+		"a start beside a slow clock": {other: -9000, otherKnows: true},
+		"both start":                  {own: 9000, disputed: true},
+		"a dispute is no agreement":   {own: -9000, last: &clockStatus{agreed: -9000, disputed: true}, agreed: -9000, disputed: true},
+	} {
+		others := samplesOf(map[ident.StoreID]int64{2: c.other})
+		others[2].hasAgreed = c.otherKnows
+		if got := compareClocks(c.own, others, c.last, 500); got.agreed != c.agreed || got.disputed != c.disputed {
+			t.Errorf("%s: got %+v, want the time %d and disputed=%v", name, *got, c.agreed, c.disputed)
+		}
+	}
+}
+
+func TestAClockThatStepsBackIsBelievedAtOnce(t *testing.T) {
+	var r clockSamples
+	r.note(&transport.Envelope{Clock: 9000}, 100, 1, 500)
+	r.note(&transport.Envelope{Clock: 200}, 200, 2, 500)
+	if got, _ := r.ahead(); got != 0 {
+		t.Errorf("%d ms ahead, want 0", got)
 	}
 }
 
@@ -63,14 +108,7 @@ func TestLateHeartbeatDoesNotMakeAClockSlow(t *testing.T) {
 
 // A store with a wrong clock transfers its leaderships, quiesced or not.
 func TestAStoreWithAWrongClockLeadsNothing(t *testing.T) {
-	var ahead [4]atomic.Int64 // of each store, in ms
-	c := newClusterWith(t, 4, func(c *cluster) {
-		c.config = func(cfg *Config) {
-			began, ahead := time.Now(), &ahead[cfg.Store]
-			cfg.Raft.Clock = func() uint64 { return uint64(time.Now().UnixMilli() + ahead.Load()) }
-			cfg.Raft.Elapsed = func() uint64 { return uint64(time.Since(began).Milliseconds()) }
-		}
-	})
+	c, ahead := newSkewableCluster(t, 4)
 	c.write(8)
 	c.eventually("somebody leads", func() bool { return c.leaderOf(1) != 0 })
 	id := c.leaderOf(1)
@@ -88,9 +126,74 @@ func TestAStoreWithAWrongClockLeadsNothing(t *testing.T) {
 	c.expect(8)
 	// The others look slow while their last heartbeats are late.
 	c.eventually("it is 10 s ahead by its own account", func() bool { return math.Abs(wrong.skew()-10) < 1 })
-	if now := wrong.maxShardTime(); now > uint64(time.Now().UnixMilli())+1000 {
+	if now := wrong.agreedTime(false); now > uint64(time.Now().UnixMilli())+1000 {
 		t.Error("it may set any time")
 	}
 	ahead[id].Store(0)
 	c.eventually("its clock is right again", func() bool { return !wrong.skewed() })
+}
+
+// newSkewableCluster also returns how far the clock of each store is ahead, in ms.
+func newSkewableCluster(t *testing.T, shards int) (*cluster, *[4]atomic.Int64) {
+	var ahead [4]atomic.Int64
+	return newClusterWith(t, shards, func(c *cluster) {
+		c.config = func(cfg *Config) {
+			began, ahead := time.Now(), &ahead[cfg.Store]
+			cfg.Raft.Clock = func() uint64 { return uint64(time.Now().UnixMilli() + ahead.Load()) }
+			cfg.Raft.Elapsed = func() uint64 { return uint64(time.Since(began).Milliseconds()) }
+		}
+	}), &ahead
+}
+
+func TestTwoStoresThatStartWithDifferentClocksEndNoTTL(t *testing.T) {
+	for _, wrongMs := range []int64{yearMs, -yearMs} {
+		c, ahead := newSkewableCluster(t, 1)
+		c.ask(1, putWithTTL("lock", time.Hour))
+		first, second, third := c.stop(1), c.stop(2), c.stop(3)
+		ahead[1].Store(wrongMs)
+		c.start(1, first.ProcessCrash())
+		c.start(2, second.ProcessCrash())
+		c.ask(1, putCall("plain", "value"))
+		c.eventually("a new TTL is refused", func() bool {
+			response := c.call(c.leader(), 1, putWithTTL("new", time.Hour))
+			if response.GetError() == nil {
+				t.Fatal("a TTL was accepted while the time is in dispute")
+			}
+			return strings.Contains(response.GetError().Message, "synchronize the clocks")
+		})
+
+		c.start(3, third.ProcessCrash())
+		c.ask(1, putWithTTL("new", time.Hour))
+		for _, key := range []string{"lock", "new"} {
+			wantExpiryNear(t, c.ask(1, getCall(key)), time.Now().Add(time.Hour))
+		}
+	}
+}
+
+func TestALeaderFollowsClocksThatAreCorrectedForward(t *testing.T) {
+	c, ahead := newSkewableCluster(t, 1)
+	c.write(1)
+	leader := c.leader()
+	for id := range c.stores {
+		ahead[id].Store(yearMs)
+	}
+	now := time.Now().Add(yearMs * time.Millisecond)
+	c.eventually("all stores see that their clocks agree", func() bool {
+		for _, s := range c.stores {
+			if status := s.clocks.Load(); status == nil || distance(status.median, s.ownClock()) > 500 {
+				return false
+			}
+		}
+		return true
+	})
+	c.ask(1, putWithTTL("lock", time.Hour))
+	c.stop(leader)
+	wantExpiryNear(t, c.ask(1, getCall("lock")), now.Add(time.Hour))
+}
+
+func wantExpiryNear(t *testing.T, response *kvpb.Response, want time.Time) {
+	t.Helper()
+	if got := time.UnixMilli(int64(response.GetGet().GetExpiryMs())); got.Sub(want).Abs() > 5*time.Minute {
+		t.Errorf("got %v, want a key that expires at about %d", response, want.UnixMilli())
+	}
 }

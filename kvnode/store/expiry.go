@@ -1,8 +1,11 @@
 package store
 
 import (
+	"math"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -26,13 +29,13 @@ func (at readTime) undecided(r *keys.Record) bool {
 //
 // If a key's expiry lies between these times, the read waits for the log to catch up, and is retried. "before" holds
 // the times of the previous try, or zero. A retry reuses before.leader, because the current clock would be ahead of
-// the log again.
+// the log again. If the clock has stepped back meanwhile, the log would never get there, so the lower time counts.
 func (h *replicaHandle) readTime(before readTime) readTime {
-	at := readTime{shard: h.time.Load(), leader: before.leader}
-	if at.leader == 0 {
-		at.leader = max(at.shard, h.raft.Now())
+	shard, now := h.time.Load(), h.raft.Now()
+	if before.leader != 0 {
+		return readTime{shard: shard, leader: min(before.leader, max(shard, now))}
 	}
-	return at
+	return readTime{shard: shard, leader: max(shard, now)}
 }
 
 // publishApplied makes the applied position and time visible to other goroutines.
@@ -42,6 +45,9 @@ func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 	h.version.Store(s.Version())
 	h.nextDue.Store(nextDue)
 	h.level.raise(s.Level)
+	if s.LastReset != h.lastReset() {
+		h.reset.Store(new(s.LastReset))
+	}
 }
 
 // expiryPending is a placeholder response for a read that must be retried. The read has found a record that has
@@ -162,8 +168,36 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 	}
 }
 
-// age returns how many milliseconds ago the given time was, by this store's clock.
+// age returns how many milliseconds ago a shard had the given time. A time that is ahead stands still, and so says
+// nothing about the age of the state.
 func (w *worker) age(at uint64) uint64 {
-	now := w.store.config.Raft.Clock()
+	now := w.store.agreedTime(true)
+	if w.store.leadOf(at, now) > 0 {
+		return math.MaxUint32 + 1
+	}
 	return now - min(now, at)
+}
+
+// checkExpiries refuses a write whose key would expire early because the leader's time is in doubt (R85).
+func (s *Store) checkExpiries(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
+	for i := range c.Writes {
+		if d := s.checkExpiries(h, &c.Writes[i]); d != nil {
+			return d
+		}
+	}
+	if !c.Expiry.Timed() && (c.Kind != command.Collection || !collection.ExpiresFields(c.Value)) || !h.raft.Leads() {
+		return nil
+	}
+	switch agreed, at := h.raft.AgreedTime(), h.time.Load(); {
+	case agreed == 0, s.timeIsDisputed():
+		return s.timeUnknown(h)
+	case c.Expiry.Lifetime == command.Until && agreed < c.Expiry.Ms && c.Expiry.Ms <= at && s.leadOf(at, agreed) > 0:
+		return busy(h.shard, 1000, "the key would expire at once, because the time of shard %v is %v ahead: see miructl cluster health",
+			h.shard, s.leadOf(at, agreed))
+	}
+	return nil
+}
+
+func (s *Store) timeUnknown(h *replicaHandle) *kvpb.ErrorDetail {
+	return busy(h.shard, 50, "no other store confirms the clock of store %v: synchronize the clocks, or start another store", s.config.Store)
 }

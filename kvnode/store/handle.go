@@ -72,7 +72,8 @@ type replicaHandle struct {
 	version      atomic.Uint64 // the version of the newest write
 	nextDue      atomic.Uint64 // no record expires before this time
 	level        risingLevel
-	end          atomic.Pointer[shardEnd] // nil until the shard has ended in a split
+	reset        atomic.Pointer[fsm.TimeReset] // nil if the time was never reset
+	end          atomic.Pointer[shardEnd]      // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
 	// reportedBytes is the size of the replica's data as of the last report to the placement driver. The worker uses

@@ -53,11 +53,10 @@ const (
 	maxUrgentBytes = 256 << 10
 )
 
-// Limits on comparing the stores' clocks (clocks.go).
+// Limits on resetting a shard's time (time_reset.go).
 const (
-	// minClocks is the number of stores' clocks that must be compared to tell which clock is wrong. With fewer
-	// clocks, the result of the previous comparison stays in force.
-	minClocks = 3
+	// resetAllowedMs is how long the placement driver's instruction holds. It is repeated each second while it is wanted.
+	resetAllowedMs = 3000
 )
 
 // Limits on sending parts of a collection to a router (collection_fetch.go).

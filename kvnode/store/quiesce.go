@@ -264,8 +264,8 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 	n.silent = 0
 	n.checksTerms = m.ChecksTerms
 	n.disk = m.Disk
-	if m.Clock != 0 { // older releases do not send their clock
-		n.clock.add(int64(m.Clock)-int64(w.store.config.Raft.Elapsed()), w.ticks)
+	if m.Clock != 0 {
+		n.clock.note(m, w.store.config.Raft.Elapsed(), w.ticks, w.store.config.MaxClockSkew.Milliseconds())
 	}
 }
 
@@ -317,10 +317,11 @@ func (s *Store) sendHeartbeats() {
 		return
 	}
 	from := ident.NewPeerID(s.config.Store, s.config.Boot, 1) // Only the store and the boot in this replica ID matter.
+	clock, agreed := s.clocksToSend()
 	for _, store := range s.PeerStores() {
 		to := ident.NewPeerID(store, 1, 1)
 		s.config.Network.Send(store, []transport.Envelope{{
-			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: s.config.Raft.Clock(), ChecksTerms: true,
+			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: clock, AgreedTime: agreed, ChecksTerms: true,
 			Synced:  s.config.Engine.SyncedSequence(),
 			Disk:    s.watchdog.Warning(),
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},

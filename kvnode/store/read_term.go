@@ -28,15 +28,20 @@ func showsState(response *kvpb.Response) bool {
 }
 
 // outlastedItsTerm reports whether a linearizable read may have seen an entry from a later term than the term in
-// which the read was confirmed.
+// which the read was confirmed. A reset of the shard's time ends a read in the same way.
 func (r *Request) outlastedItsTerm() bool {
 	if r.merged != nil {
-		return slices.ContainsFunc(r.merged.shards, func(p pageShard) bool { return p.term != 0 && p.replica.term.Load() > p.term })
+		return slices.ContainsFunc(r.merged.shards, func(p pageShard) bool {
+			return p.term != 0 && (p.replica.term.Load() > p.term || p.replica.wasResetSince(p.at))
+		})
 	}
 	// Only the request that confirms a cut has no replica. The shard's snapshot for the cut was taken before this
 	// request arrived, so it cannot contain entries of a later term.
 	if r.replica == nil {
 		return false
+	}
+	if r.pin == nil && r.replica.wasResetSince(r.at) {
+		return true
 	}
 	return r.read.Term != 0 && r.replica.term.Load() > r.read.Term
 }

@@ -31,7 +31,10 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 	for _, l := range s.replicas {
 		switch {
 		case l.running != nil:
-			report := l.running.report(s.config.Raft.Clock())
+			report := l.running.report()
+			if report.Leader == report.Peer {
+				report.TimeAheadS = uint64(s.timeAhead(l.running).Seconds())
+			}
 			l.reportSnapshots(report)
 			s.reportSplit(l, report)
 			report.RoomNeeded = l.roomNeeded(s.config.Raft.Elapsed())
@@ -74,7 +77,7 @@ func (s *Store) Generations() map[uint64]uint32 {
 	return generations
 }
 
-func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
+func (h *replicaHandle) report() *pdpb.ReplicaReport {
 	st, size := h.status.Load(), h.view.Size()
 	h.reportedBytes.Store(size.Bytes)
 	r := &pdpb.ReplicaReport{
@@ -88,7 +91,7 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	}
 	if st.Leader == st.Peer {
 		r.ReadsServed, r.WritesServed = h.served.reads.Load(), h.served.writes.Load()
-		r.Txns = h.reportTxns(nowMs)
+		r.Txns = h.reportTxns()
 		r.SyncLagWaived = st.syncLagWaived
 	}
 	r.Peers = peers(&st.Conf)

@@ -26,6 +26,9 @@ func (h *replicaHandle) checkStamp(r *Request) *kvpb.ErrorDetail {
 	if s.FirstSentMs <= now+maxAhead && s.FirstSentMs+fsm.SessionRetention/2 >= now {
 		return nil
 	}
+	if h.raft.AgreedTime() == 0 {
+		return r.store.timeUnknown(h)
+	}
 	d := refused(kvpb.Reason_REASON_CLOCK_SKEW, h.shard,
 		"the write was first sent at %d, and it is %d now on store %v: compare the clocks", s.FirstSentMs, now, r.store.config.Store)
 	d.NowMs = now

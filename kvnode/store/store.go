@@ -95,6 +95,7 @@ type Store struct {
 	faulted       atomic.Bool
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
+	resetUntilMs  atomic.Uint64 // until when shards may be set back in time, on the monotonic clock
 	runs          atomic.Uint64 // counts applied batches
 	// syncedRuns is the value of "runs" at the last sync. If the two fields differ, some applied batches are not
 	// synced yet. They also differ at startup, because the state from the previous boot may be unsynced. The
@@ -146,7 +147,7 @@ func Open(c Config) (*Store, error) {
 		stop:     func() {},
 		splits:   map[ident.ShardID]*split{}, refusedSplits: map[ident.ShardID]*pdpb.SplitReport{},
 	}
-	s.config.Raft.Latest = s.maxShardTime
+	s.config.Raft.AgreedTime = s.agreedTime
 	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.quiescedCount.Load()) }, s.skew)
 	s.metrics.splits = newSplitMetrics(c.Metrics, s.splitBacklog)
 	s.copier = &copier{store: s, jobs: newMailbox[*copyJob]()}

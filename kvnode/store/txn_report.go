@@ -1,6 +1,9 @@
 package store
 
 import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
@@ -23,7 +26,8 @@ func (wt *workerTxns) announceAbandoned() {
 		if !h.hasOpenTxns() {
 			continue
 		}
-		list := h.locks.List(h.shard, h.raft.Now(), &kvpb.OpenTxnsRequest{MinAgeMs: minAgeMs, Skip: h.txns.announced})
+		// The time of a shard that is ahead stands still, so nothing would grow old by it.
+		list := h.locks.List(h.shard, cmp.Or(h.raft.AgreedTime(), h.raft.Now()), &kvpb.OpenTxnsRequest{MinAgeMs: minAgeMs, Skip: h.txns.announced})
 		if len(list.Txns) == 0 {
 			continue
 		}
@@ -62,14 +66,14 @@ func (h *replicaHandle) oldestPart() *fsm.Part {
 
 // reportTxns describes a leader's transactions for the placement driver. It returns nil if all figures are zero.
 // The caller holds Store.mu.
-func (h *replicaHandle) reportTxns(nowMs uint64) *pdpb.TxnReport {
+func (h *replicaHandle) reportTxns() *pdpb.TxnReport {
 	counts := h.txnCounts()
 	r := &pdpb.TxnReport{
 		Open: uint32(counts.Parts), OpenBytes: uint64(counts.PartBytes), Decisions: uint32(counts.Commits),
 		Waiting: uint32(h.txns.waiters.Load()), Conflicts: h.txns.conflicts.Load(), LockWaits: h.txns.lockWaits.Load(),
 	}
 	if oldest := h.oldestPart(); oldest != nil {
-		r.OldestAgeMs, r.OldestHome = nowMs-min(nowMs, oldest.PreparedMs), uint32(oldest.Home)
+		r.OldestAgeMs, r.OldestHome = command.AgeMs(oldest.PreparedMs, h.raft.Now()), uint32(oldest.Home)
 	}
 	if r.SizeVT() == 0 {
 		return nil
@@ -82,7 +86,6 @@ func (h *replicaHandle) reportTxns(nowMs uint64) *pdpb.TxnReport {
 type txnTotals struct{ parts, decisions, oldestSeconds float64 }
 
 func (s *Store) txnTotals() (total txnTotals) {
-	now := s.config.Raft.Clock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.replicas {
@@ -92,7 +95,7 @@ func (s *Store) txnTotals() (total txnTotals) {
 		if status := l.running.status.Load(); status.Leader != status.Peer {
 			continue
 		}
-		r := l.running.reportTxns(now)
+		r := l.running.reportTxns()
 		total.parts += float64(r.GetOpen())
 		total.decisions += float64(r.GetDecisions())
 		total.oldestSeconds = max(total.oldestSeconds, float64(r.GetOldestAgeMs())/1000)

@@ -196,6 +196,9 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.handleHeartbeat(m)
 			continue
 		}
+		if m.Clock != 0 {
+			w.store.noteVotersClock(m)
+		}
 		if m.TermCheck != nil {
 			w.termChecks.receive(m)
 			continue
@@ -321,6 +324,10 @@ func (w *worker) dispatch() {
 			Shard: m.Shard, Generation: m.Generation,
 			From: ident.PeerID(m.From), To: to, Message: m.Message,
 		})
+		if carriesClock(&m.Message) {
+			e := &o.envelopes[len(o.envelopes)-1]
+			e.Clock, e.AgreedTime = w.store.clocksToSend()
+		}
 	}
 	w.flushMessages()
 	for _, v := range w.out.Votes {

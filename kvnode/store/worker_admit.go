@@ -98,5 +98,5 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkLevel(&r.proposal.Command); d != nil {
 		return h.ifLeading(d)
 	}
-	return nil
+	return w.store.checkExpiries(h, &r.proposal.Command)
 }

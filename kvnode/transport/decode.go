@@ -74,6 +74,8 @@ func readEnvelope(from []byte, e *Envelope) error {
 			e.Want = v.number != 0
 		case envelopeClock:
 			e.Clock = v.number
+		case envelopeAgreedTime:
+			e.AgreedTime = v.number
 		case envelopeTermCheck:
 			e.TermCheck = &peerpb.TermCheck{}
 			return readTermCheck(v.bytes, e.TermCheck)

@@ -33,8 +33,9 @@ const (
 
 // These protobuf tags take two bytes, because their field numbers are above 15.
 const (
-	envelopeRoom    = 16<<3 | uint64(protowire.VarintType)
-	envelopeJournal = 20<<3 | uint64(protowire.BytesType)
+	envelopeRoom       = 16<<3 | uint64(protowire.VarintType)
+	envelopeAgreedTime = 34<<3 | uint64(protowire.VarintType)
+	envelopeJournal    = 20<<3 | uint64(protowire.BytesType)
 )
 
 // frameOverhead is the most bytes that are added by wrapping a single envelope in a frame.
@@ -95,6 +96,10 @@ func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
 	at = putNumber(to, at, envelopeSynced, e.Synced)
 	if e.ChecksTerms {
 		at = putNumber(to, at, envelopeChecksTerms, 1)
+	}
+	if e.AgreedTime != 0 {
+		at = protohelpers.EncodeVarint(to, at, e.AgreedTime)
+		at = protohelpers.EncodeVarint(to, at, envelopeAgreedTime)
 	}
 	if e.Room != 0 {
 		at = protohelpers.EncodeVarint(to, at, uint64(e.Room))
@@ -170,6 +175,9 @@ func sizeOf(e *Envelope) int {
 	}
 	if e.Quiesce {
 		inner += sizeNumber(1)
+	}
+	if e.AgreedTime != 0 {
+		inner += sizeVarint(envelopeAgreedTime) + sizeVarint(e.AgreedTime)
 	}
 	if e.Room != 0 {
 		inner += sizeVarint(envelopeRoom) + sizeVarint(uint64(e.Room))

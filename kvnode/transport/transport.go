@@ -41,8 +41,9 @@ type Envelope struct {
 	// Disk is set in a heartbeat. It is the worst state, such as slow or hung, that the sender's disk has had lately
 	// (R50).
 	Disk peerpb.DiskState
-	// Clock is the wall clock of a heartbeat's sender, in ms since 1970.
-	Clock uint64
+	// Clock is the sender's wall clock, and AgreedTime the time on which it has seen clocks agree, if any (R85). Heartbeats
+	// and votes carry them, in ms since 1970.
+	Clock, AgreedTime uint64
 	// Room is set in a heartbeat. It says whether the sender's data disk is running out of space.
 	Room peerpb.DiskRoom
 	// Want is set if the sender asks for a snapshot, for example because it lacks the initial data of a new

@@ -81,6 +81,11 @@ func (p Placement) RaiseLevel(ctx context.Context) error {
 	return err
 }
 
+// ResetTime asks to set back the shards whose time is far ahead. Repeat it until none is pending.
+func (p Placement) ResetTime(ctx context.Context) (*pdpb.ResetTimeResponse, error) {
+	return placement(ctx, p, "reset time", pdpb.PlacementClient.ResetTime, &pdpb.ResetTimeRequest{})
+}
+
 // GrantStop asks for permission to stop a store.
 func (p Placement) GrantStop(ctx context.Context, store uint64) (*pdpb.GrantStopResponse, error) {
 	return placement(ctx, p, "grant stop", pdpb.PlacementClient.GrantStop, &pdpb.GrantStopRequest{Store: store})

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // The methods in this file accept only the IDs of shards that serve requests. That excludes a parent shard after its
@@ -43,9 +44,14 @@ type ShardFacts struct {
 	// decides the transaction's outcome. It is zero if no transaction is open.
 	TxnHome ident.ShardID
 	TxnAge  time.Duration
+	// TimeAhead is how far the shard's time is ahead of the stores' clocks.
+	TimeAhead time.Duration
 	// CatchUps are the members that need log entries which the leader no longer has in memory.
 	CatchUps []CatchUpFacts
 }
+
+// NeedsTimeReset reports whether the shard's time is far enough ahead to be set back (R86).
+func (f ShardFacts) NeedsTimeReset() bool { return f.TimeAhead.Milliseconds() >= command.MinResetMs }
 
 // CatchUpFacts describes the progress of a replica that is catching up.
 type CatchUpFacts struct {
@@ -89,6 +95,7 @@ func (in Inspector) Shard(id ident.ShardID) ShardFacts {
 		return f
 	}
 	f.Leader = sh.leaderView.leader.Store()
+	f.TimeAhead = time.Duration(v.leaderReport(sh).GetTimeAheadS()) * time.Second
 	txns := v.leaderReport(sh).GetTxns()
 	if home := v.homeOfOldest(txns); home != nil {
 		f.TxnHome, f.TxnAge = home.id(), oldestAge(txns)

@@ -42,6 +42,7 @@ func (c *check) findAll() []Issue {
 		c.findUnrecorded(),
 		c.findLeaderless(),
 		c.findStuckTransactions(),
+		c.findTimeAhead(),
 		c.findOrphans(),
 		c.findUnreadyVoters(),
 		c.findRebuilds(),

@@ -116,6 +116,8 @@ const (
 	// Evict removes a key to make room in a namespace that is used as a cache. It does so only if the key still has
 	// the version in Command.Condition (R58).
 	Evict
+	// ResetTime sets the shard's time back to Command.Number (R86). It has no key.
+	ResetTime
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -163,6 +165,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Verify:         {level: level.Verify, operands: valueOnly},
 	Count:          {level: level.Counters, operands: signedNumber},
 	Evict:          {level: level.Eviction},
+	ResetTime:      {level: level.Clocks, operands: signedNumber},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.

@@ -59,6 +59,8 @@ func (c *Command) checkKey() error {
 		return c.checkVerify()
 	case Count:
 		return c.checkCount()
+	case ResetTime:
+		return c.checkResetTime()
 	case Mark, EndShard:
 		return c.checkSplit()
 	case RaiseFence:

@@ -327,6 +327,9 @@ func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
 		if err != nil {
 			return Trim{}, err
 		}
+		if reset := m.state.LastReset; r.last <= reset.Version {
+			r.time = min(r.time, reset.ToMs)
+		}
 		if fromHere := f.recordedBytes - r.recordedBytes + uint64(len(r.changes)); r.time < beforeMs || fromHere > keepBytes {
 			low = middle + 1
 		} else {

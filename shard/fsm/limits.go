@@ -84,6 +84,14 @@ const (
 	MaxEffects = 16 << 20
 )
 
+// These limits apply to the expiry times that are set back with the shard's time (time_reset.go).
+const (
+	// maxRedatedTTLMs is long enough for locks and rate limits.
+	maxRedatedTTLMs = 60 * 60 * 1000
+	// maxRedatedBytes bounds the values that one command rewrites, apart from its last one.
+	maxRedatedBytes = 256 << 10
+)
+
 // These limits apply to the outcomes that are stored to answer retries (sessions.go).
 const (
 	// SessionRetention is how long the outcome of a write is stored at most, in ms.

@@ -355,6 +355,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out.Applied = true
 	case command.SetMode:
 		out, err = m.setMode(c)
+	case command.ResetTime:
+		out.Applied, err = m.resetTime(uint64(c.Number))
 	case command.FeedSet:
 		m.setFeed(c)
 		out.Applied = true

@@ -343,7 +343,7 @@ func (m *Machine) applyOnce(c *command.Command, index uint64) (effect.Outcome, e
 	if c.Session.Client == 0 {
 		return m.apply(c)
 	}
-	if out, known := m.sessions.lookup(c, m.state.Time); known {
+	if out, known := m.lookupRetry(c); known {
 		return out, nil
 	}
 	out, err := m.apply(c)
@@ -351,6 +351,17 @@ func (m *Machine) applyOnce(c *command.Command, index uint64) (effect.Outcome, e
 		m.sessions.record(c, &out, index, m.state.Time)
 	}
 	return out, err
+}
+
+// lookupRetry is [sessions.lookup] for any command, with or without a session.
+func (m *Machine) lookupRetry(c *command.Command) (out effect.Outcome, known bool) {
+	switch {
+	case c.Session.Client == 0:
+		return effect.Outcome{}, false
+	case m.predatesReset(c.Session.FirstSent):
+		return effect.Outcome{Refusal: effect.SessionExpired}, true
+	}
+	return m.sessions.lookup(c, m.state.Time)
 }
 
 // flushSessions adds the session table's changes to the engine batch. A session record that was both created and

@@ -30,6 +30,7 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 		// generation. The child has a higher generation, and would get a different offset.
 		VersionBase: m.state.Version() - m.state.Sequence,
 		Mode:        m.state.Mode,
+		LastReset:   m.state.LastReset,
 	}
 	if end := m.conf.End; end != nil {
 		state.Applied = end.At

@@ -22,11 +22,13 @@ const (
 	//   - 1: Generation (u32), then Applied.Index, Applied.Term, Sequence and Time (each u64).
 	//   - 2: LastLeader.Term and LastLeader.Leader (each u64). This format is written at the first feature level.
 	//   - 3: VersionBase (u64) and Level (u16). This format is written if Mode has never been set.
-	//   - 4: Mode.
-	StateFormat = 4
+	//   - 4: Mode. This format is written if the time has never been reset.
+	//   - 5: the fields of LastReset (each u64), which come before Mode.
+	StateFormat = 5
 	// confFormat is the first byte of an encoded Configuration. These uvarints follow: Index, Fence.Term,
 	// Fence.Number, len(Departed), and each replica ID in Departed. The raftpb.ConfState comes last.
 	confFormat  = 1
+	stateBytes5 = stateBytes + 3*8
 	stateBytes  = stateBytes2 + 8 + 2
 	stateBytes2 = 1 + 4 + 6*8
 	stateBytes1 = 1 + 4 + 4*8
@@ -38,7 +40,7 @@ type State struct {
 	Generation uint32
 	Applied    raftlog.Position
 	Sequence   uint64     // the number of writes so far, from which versions are computed
-	Time       uint64     // the highest time in the header of any applied entry, in ms
+	Time       uint64     // the highest time in the header of any entry applied since LastReset, in ms
 	LastLeader LastLeader // the last known leader in this generation
 	// Level is the shard's feature level. A command's effect depends on it, never on the binary's version (L3).
 	Level level.Level
@@ -46,7 +48,8 @@ type State struct {
 	// shard that was created at the first feature level. Such a shard derives the offset from its generation instead.
 	VersionBase uint64
 	// Mode says whether the shard is read-write, read-only or a standby (B12).
-	Mode command.Mode
+	Mode      command.Mode
+	LastReset TimeReset
 }
 
 // LastLeader names the leader that proposed the most recently applied entry, and that leader's term. The ID comes
@@ -72,9 +75,16 @@ func (s State) encode() []byte {
 	}
 	b = binary.LittleEndian.AppendUint64(b, s.VersionBase)
 	b = binary.LittleEndian.AppendUint16(b, uint16(s.Level))
-	if s.Mode == (command.Mode{}) {
+	switch r := s.LastReset; {
+	case r != TimeReset{}:
+		for _, v := range []uint64{r.FromMs, r.ToMs, r.Version} {
+			b = binary.LittleEndian.AppendUint64(b, v)
+		}
+	case s.Mode == command.Mode{}:
 		b[0] = 3
 		return b
+	default:
+		b[0] = 4
 	}
 	return s.Mode.AppendTo(b)
 }
@@ -83,7 +93,7 @@ func parseState(b []byte) (State, error) {
 	if err := keys.CheckFormat(b, StateFormat); err != nil {
 		return State{}, fmt.Errorf("state: %w", err)
 	}
-	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes}[b[0]]
+	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes, 5: stateBytes5}[b[0]]
 	if len(b) < want || len(b) > want && b[0] < 4 {
 		return State{}, fmt.Errorf("state: %d bytes instead of %d", len(b), want)
 	}
@@ -104,9 +114,13 @@ func parseState(b []byte) (State, error) {
 			return State{}, fmt.Errorf("state: level %d in format %d", s.Level, b[0])
 		}
 	}
+	if b[0] > 4 {
+		r := parser{rest: b[stateBytes:]}
+		s.LastReset = TimeReset{FromMs: r.uint64(), ToMs: r.uint64(), Version: r.uint64()}
+	}
 	if b[0] > 3 {
 		var err error
-		if s.Mode, err = command.ParseMode(b[stateBytes:]); err != nil {
+		if s.Mode, err = command.ParseMode(b[want:]); err != nil {
 			return State{}, fmt.Errorf("state: %w", err)
 		}
 	}

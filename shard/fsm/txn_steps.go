@@ -103,7 +103,7 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if p := t.table.prepared[c.Step.ID]; p != nil {
 		return m.evaluatePart(p, (*effect.Evaluator).Prepare)
 	}
-	if stored, known := m.lookupStep(c); known {
+	if stored, known := m.lookupRetry(c); known {
 		return effect.Outcome{Refusal: cmp.Or(stored.Refusal, effect.PartGone)}, nil
 	}
 	if why := m.refusalByMode(c); why != 0 {
@@ -153,7 +153,7 @@ func (m *Machine) try(c *command.Command) (effect.Outcome, error) {
 // decide applies a TxnDecide, which settles whether a transaction over several shards commits or aborts (X4).
 func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, error) {
 	decided, known := m.recall(c)
-	if known || c.Step.Limit <= m.state.Time {
+	if known || c.Step.Limit <= m.state.Time || m.predatesReset(c.Step.Limit) {
 		return m.abortUnlessCommitted(c, decided), nil
 	}
 	if why := m.refusalByMode(c); why != 0 {
@@ -220,7 +220,7 @@ func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 // "known" is true if a decision or an outcome was found, or if the client's session has expired. The attempt must
 // then not run.
 func (m *Machine) recall(c *command.Command) (decided *effect.StepOutcome, known bool) {
-	stored, known := m.lookupStep(c)
+	stored, known := m.lookupRetry(c)
 	decided = stored.Step
 	if decided == nil {
 		decided = &effect.StepOutcome{SessionExpired: known}
@@ -233,13 +233,6 @@ func (m *Machine) recall(c *command.Command) (decided *effect.StepOutcome, known
 		decided.Committed, decided.Else, decided.Participants = true, d.Else, d.Participants
 	}
 	return decided, known || d != nil
-}
-
-func (m *Machine) lookupStep(c *command.Command) (stored effect.Outcome, known bool) {
-	if c.Session.Client == 0 {
-		return effect.Outcome{}, false
-	}
-	return m.sessions.lookup(c, m.state.Time)
 }
 
 // abortUnlessCommitted aborts a transaction attempt unless it has committed. It returns the outcome for the TxnDecide

@@ -196,12 +196,12 @@ func (t *Txns) Parts() []*Part {
 	return slices.Clone(t.parts)
 }
 
-// commitsUntil returns the stored decisions of the transactions that committed at or before the given time. The
-// oldest comes first.
-func (t *Txns) commitsUntil(ms uint64) (found []*Decision) {
+// commitsAged returns the stored decisions of the transactions that committed at least minAgeMs ago. The oldest comes
+// first.
+func (t *Txns) commitsAged(minAgeMs, nowMs uint64) (found []*Decision) {
 	t.mu.RLock()
 	for _, d := range t.commits {
-		if d.DecidedMs <= ms {
+		if command.AgeMs(d.DecidedMs, nowMs) >= minAgeMs {
 			found = append(found, d)
 		}
 	}
@@ -227,17 +227,13 @@ func (t *Txns) Counts() TxnCounts {
 func (t *Txns) List(shard ident.ShardID, nowMs uint64, r *kvpb.OpenTxnsRequest) *kvpb.OpenTxnsResponse {
 	counts := t.Counts()
 	list := &kvpb.OpenTxnsResponse{Parts: uint32(counts.Parts), Commits: uint32(counts.Commits)}
-	until := uint64(command.MaxTime)
-	if r.GetMinAgeMs() > 0 {
-		until = nowMs - min(nowMs, r.MinAgeMs)
-	}
 	var open []listed
 	for _, p := range t.Parts() {
-		if p.PreparedMs <= until {
+		if command.AgeMs(p.PreparedMs, nowMs) >= r.GetMinAgeMs() {
 			open = append(open, listed{sinceMs: p.PreparedMs, part: p})
 		}
 	}
-	for _, d := range t.commitsUntil(until) {
+	for _, d := range t.commitsAged(r.GetMinAgeMs(), nowMs) {
 		open = append(open, listed{sinceMs: d.DecidedMs, commit: d})
 	}
 	slices.SortStableFunc(open, func(a, b listed) int { return cmp.Compare(a.sinceMs, b.sinceMs) })
@@ -256,7 +252,7 @@ type listed struct {
 }
 
 func (l listed) message(shard ident.ShardID, nowMs uint64) *kvpb.OpenTxn {
-	m := &kvpb.OpenTxn{Shard: uint64(shard), AgeMs: nowMs - min(nowMs, l.sinceMs)}
+	m := &kvpb.OpenTxn{Shard: uint64(shard), AgeMs: command.AgeMs(l.sinceMs, nowMs)}
 	var a command.Attempt
 	if p := l.part; p != nil {
 		a = p.Attempt

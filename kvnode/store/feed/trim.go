@@ -23,7 +23,8 @@ func (t *trim) Due() bool {
 	if history == nil || history.TrimLimit() == history.First {
 		return false
 	}
-	return !history.Recording || r.host.Now() >= t.dueMs || history.Bytes() > r.worker.shardBytes
+	now := r.host.Now()
+	return !history.Recording || now >= t.dueMs || command.IsFromFuture(t.plan.OldestMs, now) || history.Bytes() > r.worker.shardBytes
 }
 
 func (t *trim) Begin() upkeep.Search {

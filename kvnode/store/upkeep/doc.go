@@ -16,5 +16,6 @@
 //	when the nodes of deleted collections go     reclaim.go
 //	counting the keys of older shards            count.go
 //	when a shard follows the cluster's level     raise.go
+//	setting a shard's time and its TTLs back     time_reset.go
 //	when the history of changes is trimmed       see package kvnode/store/feed
 package upkeep

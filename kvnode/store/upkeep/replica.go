@@ -57,6 +57,10 @@ type Shard interface {
 	Level() level.Level
 	// MembersSupport reports whether the stores of all the shard's replicas support the given feature level.
 	MembersSupport(l level.Level) bool
+	// ResetTarget returns the time to which the shard is to be set back now, or zero.
+	ResetTarget() uint64
+	// LastReset is zero if the shard's time was never set back.
+	LastReset() fsm.TimeReset
 }
 
 type kind int
@@ -67,6 +71,8 @@ const (
 	trimming
 	counting
 	raising
+	resetting
+	redating
 	kinds
 )
 
@@ -89,6 +95,7 @@ var rules = [kinds]struct {
 	trimming:   {doing: "read the history of changes"},
 	counting:   {exclusive: true},
 	raising:    {readsNoData: true},
+	redating:   {doing: "read the index of expiries"},
 }
 
 // Replica holds the background tasks of one replica, such as the removal of expired keys.
@@ -112,6 +119,7 @@ func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task)
 	}
 	r.tasks = [kinds]Task{
 		expiring: &expiry{shard: shard}, reclaiming: &r.reclaim, trimming: trim, counting: &r.count, raising: raise{u, shard},
+		resetting: reset{shard}, redating: &redate{shard: shard},
 	}
 	return r
 }

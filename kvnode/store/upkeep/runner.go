@@ -51,13 +51,15 @@ type Runner struct {
 // NewRunner returns a Runner, which schedules the background tasks of one worker's replicas.
 func NewRunner(c Config) *Runner { return &Runner{config: c} }
 
-// Tick starts the background tasks that even idle replicas need: raising the feature level, counting keys, and
-// trimming the history of changes. The argument is the worker's tick count.
+// Tick starts the background tasks that even idle replicas need: raising the feature level, counting keys, resetting
+// the time, and trimming the history of changes. The argument is the worker's tick count.
 func (u *Runner) Tick(ticks uint64) {
 	if ticks%sweepTicks == 0 {
 		u.targetLevel = u.config.TargetLevel()
 		u.sweep(raising, max(1, maxRaises/u.config.Workers))
 		u.sweep(trimming, math.MaxInt)
+		u.sweep(resetting, math.MaxInt)
+		u.sweep(redating, math.MaxInt)
 		u.measureGarbage()
 	}
 	if u.countsDue && !u.taken[counting] {

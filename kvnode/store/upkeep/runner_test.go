@@ -27,6 +27,8 @@ func (f *fakeReplica) Conditions() fitness.Conditions  { return f.conditions }
 func (f *fakeReplica) Now() uint64                     { return 1 }
 func (f *fakeReplica) NextExpiry() uint64              { return fsm.NoneDue }
 func (f *fakeReplica) CountExpired(*fsm.Proposal)      {}
+func (f *fakeReplica) ResetTarget() uint64             { return 0 }
+func (f *fakeReplica) LastReset() fsm.TimeReset        { return fsm.TimeReset{} }
 func (f *fakeReplica) Level() level.Level              { return level.Watch }
 func (f *fakeReplica) MembersSupport(level.Level) bool { return !f.oldMember }
 
@@ -79,7 +81,7 @@ func TestAllKindsOfWorkHaveTheSameGuards(t *testing.T) {
 		conditions     fitness.Conditions
 		want           []kind
 	}{
-		"leader":   {want: []kind{expiring, reclaiming, trimming, counting, raising}},
+		"leader":   {want: []kind{expiring, reclaiming, trimming, counting, raising, resetting, redating}},
 		"follower": {follows: true},
 		"split":    {ended: true},
 		"stopping": {conditions: fitness.Stopping},

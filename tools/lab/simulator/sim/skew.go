@@ -31,7 +31,11 @@ func skewedClock(w *World) {
 		return
 	}
 	leader.crash()
+	hearsNoClocks := w.odds(0.5) // The store then knows only the clock of its first voter when it begins to lead.
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
+		if hearsNoClocks && m.Nonce != 0 && l.to == leader.id {
+			return drop
+		}
 		if m.Shard == targetShard && l.from != leader.id && m.Message.Type == raftpb.MsgPreVote {
 			return drop
 		}

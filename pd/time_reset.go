@@ -1,0 +1,51 @@
+package pd
+
+import (
+	"context"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// timeResetLasts is how long the stores are told of a call of ResetTime. The request is not stored, because it is right
+// only for the clocks that the administrator has just seen.
+const timeResetLasts = 2 * time.Second
+
+// ResetTime implements pdpb.PlacementServer (R86).
+func (a *admin) ResetTime(context.Context, *pdpb.ResetTimeRequest) (*pdpb.ResetTimeResponse, error) {
+	t, err := a.service.leading()
+	if err != nil {
+		return nil, err
+	}
+	var at level.Level
+	var shards []cluster.ShardFacts
+	t.withView(func(v *cluster.View) { at, shards = v.Level(), v.Inspect(time.Now()).Shards() })
+	resp := &pdpb.ResetTimeResponse{}
+	for _, sh := range shards {
+		switch {
+		case sh.Leader == 0:
+			resp.Leaderless++
+		case sh.NeedsTimeReset():
+			resp.Pending++
+		default:
+			resp.WaitS = max(resp.WaitS, uint64(sh.TimeAhead.Seconds()))
+		}
+	}
+	if resp.Pending == 0 {
+		return resp, nil
+	}
+	if at < level.Clocks {
+		return nil, a.service.statusOf(t, meta.Refuse("setting the time back needs feature level %d, and the cluster is at level %d: "+
+			"upgrade all processes, and run `miructl cluster level raise`", level.Clocks, at))
+	}
+	t.timeResetAsked.Store(new(time.Now()))
+	return resp, nil
+}
+
+func (t *term) resetsTime() bool {
+	asked := t.timeResetAsked.Load()
+	return asked != nil && time.Since(*asked) < timeResetLasts
+}
