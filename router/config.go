@@ -13,6 +13,8 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/net/address"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
@@ -214,6 +216,9 @@ type Config struct {
 	Placement Placement
 	// LocalStore is the store in this process, or nil.
 	LocalStore LocalStore
+	// Listen and Dial let the simulator supply its own network for gRPC clients, metrics, stores and placement drivers.
+	Listen listen.Func
+	Dial   dial.Func
 }
 
 // DefaultConfig returns the values that unset fields get. The flags take their defaults from it.

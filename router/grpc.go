@@ -15,7 +15,7 @@ func (r *Router) openGRPC(registry *prometheus.Registry) error {
 		UnreadResponses: r.unread, Gathered: r.gathered, MaxClients: r.config.MaxClients, MaxWatches: r.config.MaxWatches,
 		MaxInflightBytes: r.config.MaxInflightBytes, MaxInflightPerStream: r.config.MaxInflightPerStream,
 		ScanSendTimeout: r.config.ScanSendTimeout, AdminActions: r.config.AdminActions, TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,
-		Tracer: r.tracer, Memory: r.accounts,
+		Tracer: r.tracer, Memory: r.accounts, Listen: r.config.Listen,
 	})
 	if err != nil {
 		return err

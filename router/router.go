@@ -220,7 +220,7 @@ func (r *Router) connectPD(*prometheus.Registry) error {
 		return err
 	}
 	member := "router at " + cmp.Or(r.config.Advertise, r.config.Addr)
-	r.placement, err = pd.Open(r.config.PD, pd.Options{Credentials: creds, Log: r.config.Log, Member: member, TLS: r.config.TLS})
+	r.placement, err = pd.Open(r.config.PD, pd.Options{Credentials: creds, Dial: r.config.Dial, Log: r.config.Log, Member: member, TLS: r.config.TLS})
 	return err
 }
 
@@ -235,6 +235,7 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 		MaxInflight:   r.config.MaxInflightPerStore,
 		MaxQueueDelay: r.config.MaxQueueDelay,
 		Credentials:   creds,
+		Dial:          r.config.Dial,
 		Local:         r.config.LocalStore,
 		Cluster:       r.cache.Cluster,
 		Sent:          registerBatches(registry),
@@ -295,7 +296,7 @@ func (r *Router) listen(registry *prometheus.Registry) error {
 	}
 	var err error
 	r.telemetry, err = telemetry.Listen(r.config.MetricsAddr,
-		telemetry.Options{Registry: registry, Ready: r.Ready, Log: r.config.Log, Reach: r.config.MetricsReach, TLS: r.config.TLS})
+		telemetry.Options{Registry: registry, Ready: r.Ready, Log: r.config.Log, Reach: r.config.MetricsReach, TLS: r.config.TLS, Listen: r.config.Listen})
 	return err
 }
 

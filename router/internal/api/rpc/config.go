@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/net/untrusted"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
@@ -51,6 +52,7 @@ type Config struct {
 	ScanSendTimeout      time.Duration
 	AdminActions         bool
 	TLS                  tlsconfig.Files
+	Listen               listen.Func
 
 	Log     *slog.Logger
 	Metrics prometheus.Registerer

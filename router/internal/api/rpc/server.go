@@ -76,7 +76,7 @@ func Listen(addr string, c Config) (*Server, error) {
 		return nil, err
 	}
 	f.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)
-	l, err := listen.TCP(addr, "addr")
+	l, err := c.Listen.On(addr, "addr")
 	if err != nil {
 		return nil, err
 	}

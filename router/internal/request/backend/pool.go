@@ -14,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -29,6 +30,8 @@ type Config struct {
 	MaxQueueDelay time.Duration
 	// Credentials secure the connections. Nil means none: plain text.
 	Credentials credentials.TransportCredentials
+	// Dial, if not nil, opens connections in place of the TCP dialer.
+	Dial dial.Func
 	// Cluster returns the ID of the router's cluster. It is called when the pool first connects to a store. Stores of
 	// other clusters refuse the connection. Nil means no check.
 	Cluster func() ident.ClusterID

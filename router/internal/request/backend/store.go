@@ -25,7 +25,7 @@ type store struct {
 func (p *Pool) newStore(id ident.StoreID, addr string) (*store, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &store{id: id, addr: addr, stopWatching: cancel}
-	s.caller = hop.Caller{Address: addr, Credentials: p.config.Credentials, Cluster: p.config.Cluster()}
+	s.caller = hop.Caller{Address: addr, Credentials: p.config.Credentials, Cluster: p.config.Cluster(), Dial: p.config.Dial}
 	config := p.config.streamConfig()
 	config.Open = func(ctx context.Context) (callstream.Wire, error) { return s.open(ctx, p.config.Local) }
 	config.MaxBackoff = callstream.MaxRedial

@@ -67,13 +67,14 @@ type localAddr struct {
 	conn *conn
 }
 
-// Track wraps l, so that each accepted connection appears in the router's list of clients until it is closed. l must
-// come from net.Listen. A nil Connections tracks nothing.
+// Track wraps l, so that each accepted connection appears in the router's list of clients until it is closed. It
+// tracks nothing if l is not a TCP listener, or if Connections is nil.
 func (all *Connections) Track(l net.Listener, protocol string) net.Listener {
-	if all == nil {
+	tcp, isTCP := l.(*net.TCPListener)
+	if all == nil || !isTCP {
 		return l
 	}
-	return trackedListener{l.(*net.TCPListener), all, protocol}
+	return trackedListener{tcp, all, protocol}
 }
 
 type trackedListener struct {
