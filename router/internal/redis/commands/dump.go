@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
@@ -190,7 +189,7 @@ func (k *composer) loadCollection(key []byte, v rdb.Value) error {
 			return k.exceed(errTooLargeToRestore)
 		}
 	}
-	if first := v.FirstFieldExpiry(); first != 0 && first <= uint64(time.Now().UnixMilli()) {
+	if v.FirstFieldExpiry() != 0 {
 		return k.removeExpiredFields(key)
 	}
 	return nil

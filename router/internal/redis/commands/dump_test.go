@@ -133,11 +133,13 @@ func TestDumpAndRestoreCheckPermissionsAndQuotas(t *testing.T) {
 
 func TestRestoreDropsFieldsThatHaveExpiredByTheShardsClock(t *testing.T) {
 	const script = "redis.call('restore', 'k', 0, ARGV[1]) return redis.call('hlen', 'k')"
-	for skew, want := range map[time.Duration]string{0: ":1", -2 * time.Hour: ":2"} {
-		m := resptest.NewStore()
-		m.Skew = skew
-		c := resptest.Dial(t, m, nil)
-		expectReply(t, c, want, "eval", script, "0", expiringHash(time.Now().Add(-time.Hour)))
-		expectReply(t, c, want, "hlen", "k")
+	for _, skew := range []time.Duration{0, -2 * time.Hour, 2 * time.Hour} {
+		for ttl, want := range map[time.Duration]string{-time.Hour: ":1", time.Hour: ":2"} {
+			m := resptest.NewStore()
+			m.Skew = skew
+			c := resptest.Dial(t, m, nil)
+			expectReply(t, c, want, "eval", script, "0", expiringHash(time.Now().Add(skew+ttl)))
+			expectReply(t, c, want, "hlen", "k")
+		}
 	}
 }

@@ -51,7 +51,6 @@ func TestATTLStartsAtTheCommitUnlessTheScriptHasReadOne(t *testing.T) {
 		"redis.call('get', 'a')",
 		"redis.call('get', 'a') redis.call('pttl', KEYS[1])",
 		"redis.call('expire', 'a', 9) redis.call('pttl', 'a')",
-		"redis.call('set', KEYS[1], 1, 'exat', 9e9) redis.call('pttl', KEYS[1])", // by the router's clock
 	} {
 		c := dialSlowShard(t)
 		resptest.Exchange(t, c, "set a 0 ex 360000", "+OK")

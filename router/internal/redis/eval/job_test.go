@@ -29,6 +29,24 @@ func TestRenameKeepsTheTTLWhateverTheClockOfTheRouter(t *testing.T) {
 	}
 }
 
+func TestJobsFollowTheShardsTimeWhateverTheClockOfTheRouter(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	for _, skew := range []time.Duration{-year, year} {
+		t.Run(skew.String(), func(t *testing.T) {
+			m := resptest.NewStore()
+			m.Skew = skew
+			c, now := resptest.Dial(t, m, nil), time.Now().Add(skew)
+			past, future := now.Add(-time.Hour).UnixMilli(), now.Add(time.Hour).UnixMilli()
+			// The script overwrites its key, so no read has told it the shard's time.
+			const expire = "eval redis.call('set','a','v')redis.call('pexpireat','a',%d)return(redis.call('exists','a')) 0; get a"
+			resptest.Exchange(t, c, fmt.Sprintf(expire, future), ":1 v")
+			resptest.Exchange(t, c, fmt.Sprintf(expire, past), ":0 $-1")
+			resptest.Exchange(t, c, fmt.Sprintf("eval return(redis.call('set','b','v','pxat',%d)) 1 b; get b", future), "+OK v")
+			resptest.Exchange(t, c, fmt.Sprintf("eval redis.call('xadd','s','*','f','v') 1 s; xtrim s minid %d; xtrim s minid %d", past, future), "$-1 :0 :1")
+		})
+	}
+}
+
 func TestTheRepliesThatAScriptReadsAreCharged(t *testing.T) {
 	m := resptest.NewStore()
 	m.Data.Put("a", strings.Repeat("x", 1<<20))

@@ -20,8 +20,8 @@ import (
 // sent its command, and a client can rely on nothing more. The start time must come from the key's own shard, because
 // any other clock could lag and shorten the TTL.
 type clock struct {
-	// routerMs is the router's Unix time at the start of the attempt.
-	routerMs uint64
+	// began is the router's time at the start of the attempt.
+	began time.Time
 	// firstHash is the first partition hash whose shard has reported its time. Further hashes go into the map
 	// othersMs. Most rounds use only one hash, and so never allocate that map.
 	firstHash partition.Hash
@@ -32,7 +32,9 @@ type clock struct {
 	othersMs map[partition.Hash]uint64
 }
 
-func newClock() clock { return clock{routerMs: uint64(time.Now().UnixMilli())} }
+func newClock() clock { return clock{began: time.Now()} }
+
+func (c *clock) routerMs() uint64 { return uint64(c.began.UnixMilli()) }
 
 // learn derives a shard's current time from the response r, and records it for the given partition hash. The time is
 // the key's expiry time minus its remaining TTL. learn does nothing if the key has no expiry, or if the shard's time
@@ -64,7 +66,7 @@ func (c *clock) shardMs(hash partition.Hash) uint64 {
 
 // nowMs returns the Unix time on the shard that owns a partition hash. If that time is not known, it returns the
 // router's time.
-func (c *clock) nowMs(hash partition.Hash) uint64 { return cmp.Or(c.shardMs(hash), c.routerMs) }
+func (c *clock) nowMs(hash partition.Hash) uint64 { return cmp.Or(c.shardMs(hash), c.routerMs()) }
 
 // expiryOf returns the Unix time at which the key e.key expires, or zero if it never does.
 func (c *clock) expiryOf(e entry) uint64 {
@@ -104,14 +106,28 @@ func needsTime(c *command.Command) bool {
 		slices.ContainsFunc(c.Writes, func(part command.Command) bool { return needsTime(&part) })
 }
 
-// ensureShardTime asks a key's shard for its current time, which is needed to compute the key's remaining TTL. It
-// asks only if the key has an expiry and the attempt has made speculative reads. A real read returns the shard's
+// ensureShardTimeForTTL asks a key's shard for its current time, which is needed to compute the key's remaining TTL.
+// It asks only if the key has an expiry and the attempt has made speculative reads. A real read returns the shard's
 // time, but a speculative one does not.
-func (tx *Tx) ensureShardTime(e *entry) error {
+func (tx *Tx) ensureShardTimeForTTL(e *entry) error {
 	if !tx.speculative || e.expiryMs == 0 || e.newExpiry.GetTtlMs() != 0 || tx.clock.shardMs(e.hash) != 0 {
 		return nil
 	}
 	return tx.fetchShardTime(e)
+}
+
+// ensureShardTime makes sure that tx.clock has the time of the key's shard.
+func (tx *Tx) ensureShardTime(e *entry) error {
+	if tx.clock.shardMs(e.hash) != 0 {
+		return nil
+	}
+	nowMs := tx.reads[string(e.key)].GetNowMs()
+	// nowMs is zero if the key came from the router's cache, or was overwritten without being read.
+	if nowMs == 0 {
+		return tx.fetchShardTime(e)
+	}
+	tx.clock.set(e.hash, nowMs)
+	return nil
 }
 
 // fetchShardTime learns the current time on the shard that holds e.key. It reads the key, and uses only the
@@ -120,12 +136,13 @@ func (tx *Tx) fetchShardTime(e *entry) error {
 	var response *kvpb.Response
 	tx.Blocked(func() { response = tx.runner.call(lookup{key: e.key}.request(tx.unconfirmed), tx.options()) })
 	tx.job.chargeRead(response)
-	nowMs := response.GetGet().GetNowMs()
+	got := response.GetGet()
 	// If the read has failed, report a conflict. The next attempt then reads the key in the ordinary manner, which
 	// handles failures.
-	if nowMs == 0 {
+	if got == nil {
 		return &conflict{hash: e.hash}
 	}
-	tx.clock.set(e.hash, nowMs)
+	tx.runner.clockCheck.compare(got.NowMs, time.Now())
+	tx.clock.set(e.hash, got.NowMs)
 	return nil
 }

@@ -28,23 +28,6 @@ func usesFieldTTL(c *command.Command) bool {
 	return slices.ContainsFunc(c.Writes, func(part command.Command) bool { return usesFieldTTL(&part) })
 }
 
-// ensureShardTimeForFields makes sure that tx.clock has the time of the key's shard. It is called before an op uses
-// the TTL of a hash field. The shard counts that TTL from a timestamp that the router puts into the op, so the
-// timestamp must come from the shard's clock.
-func (tx *Tx) ensureShardTimeForFields(e *entry) error {
-	if tx.clock.shardMs(e.hash) != 0 {
-		return nil
-	}
-	nowMs := tx.reads[string(e.key)].GetNowMs()
-	// nowMs is zero if the key came from the router's cache, or was overwritten without being read. In that case, ask
-	// the shard for its time.
-	if nowMs == 0 {
-		return tx.fetchShardTime(e)
-	}
-	tx.clock.set(e.hash, nowMs)
-	return nil
-}
-
 // checkFieldExpiry returns a conflict if a field of a Redis hash may have expired before the transaction's last read.
 // A job could otherwise see that field together with a value that was written after the field expired. The commit
 // would not detect this, because it does not check for expired fields (C29).
@@ -95,7 +78,7 @@ func (tx *Tx) compares(key string) bool {
 // The estimate is the time at which e.key was read, plus the duration of the attempt so far.
 func (tx *Tx) lastReadMs(e *entry) (lastMs uint64) {
 	readMs := cmp.Or(tx.reads[string(e.key)].GetNowMs(), tx.clock.nowMs(e.hash))
-	boundAt := func(t time.Time) uint64 { return readMs + uint64(t.UnixMilli()) + 1 - tx.clock.routerMs }
+	boundAt := func(t time.Time) uint64 { return readMs + uint64(t.Sub(tx.clock.began).Milliseconds()) + 1 }
 	nowMs := boundAt(time.Now())
 	if tx.pages.used {
 		lastMs = nowMs

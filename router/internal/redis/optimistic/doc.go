@@ -38,6 +38,7 @@
 //	what a commit holds, and how it is sent         changes.go, commit.go
 //	when reads are validated before the commit      validate.go
 //	from which moment a TTL counts                  clock.go
+//	when a job may use the router's clock           clock_check.go
 //	what a round does after repeated conflicts      claims*.go, backoff.go
 //	deadlines, and shards without a leader          deadline.go, parked.go
 //	jobs with too many keys or bytes                size.go, wide.go

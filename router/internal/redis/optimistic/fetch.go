@@ -223,8 +223,9 @@ func (tx *Tx) addFetched(result fetched) error {
 	if got := result.response.GetFetchNodes(); got != nil {
 		return tx.addNodes(result.key, got)
 	}
+	tx.runner.clockCheck.compare(result.response.GetGet().GetNowMs(), time.Now())
 	if tx.usesCacheFor(result.key) {
-		tx.runner.cache.Score(result.job.reader(), result.key, tx.clock.routerMs, result.response.GetGet())
+		tx.runner.cache.Score(result.job.reader(), result.key, tx.clock.routerMs(), result.response.GetGet())
 	}
 	return tx.addRead(result.key, read{GetResponse: result.response.GetGet()})
 }

@@ -235,3 +235,11 @@ const (
 // maxReusedKeys is the most keys that the maps of a Tx may have held, if a later round is to reuse them. The value is
 // the initial capacity of a Go map, so maps that have grown are never reused.
 const maxReusedKeys = 8
+
+// These limits apply to [clockCheck].
+const (
+	// maxClockSkew equals the default of the stores' --max-clock-skew.
+	maxClockSkew = 500 * time.Millisecond
+	// clockTrustedFor is short enough that a clock cannot drift far meanwhile.
+	clockTrustedFor = time.Minute
+)

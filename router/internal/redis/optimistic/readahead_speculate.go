@@ -35,7 +35,7 @@ func (tx *Tx) speculate(j *Job, key []byte) bool {
 	if tx.restarted {
 		return false
 	}
-	record := tx.runner.cache.Speculate(j.reader(), key, tx.clock.routerMs)
+	record := tx.runner.cache.Speculate(j.reader(), key, tx.clock.routerMs())
 	return record != nil && tx.addRead(key, read{GetResponse: record, speculative: true}) == nil
 }
 

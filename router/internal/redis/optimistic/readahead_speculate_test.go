@@ -171,7 +171,8 @@ func TestACachedRecordExpiresByTheTimeOfItsShard(t *testing.T) {
 	inMs := func(ms uint64) *kvpb.Expiry { return &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: ms}} }
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		c, got := newCluster(t), &kvpb.Response{}
-		c.data = fsmtest.NewStore(fsmtest.Options{Now: func() time.Time { return time.Now().Add(time.Hour) }})
+		// The skew is so small that the router trusts its own clock.
+		c.data = fsmtest.NewStore(fsmtest.Options{Now: func() time.Time { return time.Now().Add(maxClockSkew / 2) }})
 		do := func(r *kvpb.Request) {
 			c.must(func(tx *Tx) (err error) {
 				got, err = tx.Do(r)

@@ -27,8 +27,11 @@ type records struct {
 	// needsTime is true if the command's result can depend on a key's TTL. Computing a TTL requires the shard's
 	// current time, which a cached record lacks. So records.Get asks the shard for its time if necessary.
 	needsTime bool
-	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash.
+	// usesFieldTTL is true if the command sets or reads the TTL of a field of a hash. The shard counts that TTL from
+	// a timestamp that the router puts into the op, so the timestamp must come from the shard's clock.
 	usesFieldTTL bool
+	// usesStream is true if the command has an op on a stream, whose IDs and idle times come from the clock.
+	usesStream bool
 	// sharesValues is true if the job may keep a reference to a value that the command returns. A later command, such
 	// as SETBIT, must then copy that value before editing it.
 	sharesValues bool
@@ -39,16 +42,19 @@ type records struct {
 func (s *records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	e, err := s.tx.load(key)
 	s.hash = e.hash
+	if err == nil && (s.needsTime || s.usesStream) && !s.tx.runner.clockCheck.trusts(s.tx.clock.began) {
+		err = s.tx.ensureShardTime(&e)
+	}
 	if err != nil || !e.exists {
 		return nil, false, err
 	}
 	if s.needsTime {
-		if err := s.tx.ensureShardTime(&e); err != nil {
+		if err := s.tx.ensureShardTimeForTTL(&e); err != nil {
 			return nil, false, err
 		}
 	}
 	if s.usesFieldTTL {
-		if err := s.tx.ensureShardTimeForFields(&e); err != nil {
+		if err := s.tx.ensureShardTime(&e); err != nil {
 			return nil, false, err
 		}
 	}

@@ -86,7 +86,7 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 // evaluate executes a command on the Tx, with the same code that a shard uses. The bytes that the command processes
 // (its work) count towards the job's CPU use, and towards the estimated cost of the commit.
 func (tx *Tx) evaluate(c *command.Command, sharesValues bool) (effect.Outcome, error) {
-	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c), sharesValues: sharesValues}
+	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c), usesStream: usesStream(c), sharesValues: sharesValues}
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}

@@ -87,6 +87,8 @@ type Runner struct {
 	// noRenamesUntil is set when a shard refuses to rename a collection because it lacks that feature. Until this
 	// time, jobs copy a collection's elements to the new key instead (fallback.go).
 	noRenamesUntil atomic.Pointer[time.Time]
+	// clockCheck says whether jobs may use the router's clock.
+	clockCheck clockCheck
 
 	// mu guards the fields below.
 	mu sync.Mutex
