@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -54,6 +55,7 @@ type Caller struct {
 // access policy changes.
 type view struct {
 	state    *state
+	fromMs   int64 // Unix time before which a refusal does not hold, in case the clock steps back
 	untilMs  int64 // Unix time at which these permissions expire; zero means never
 	err      error // if not nil, all the caller's requests are refused with this error
 	name     string
@@ -157,7 +159,7 @@ func (c *Caller) Name() string {
 
 func (c *Caller) current() *view {
 	v := c.view.Load()
-	if c.guard == nil || v != nil && v.state == c.guard.state.Load() && (v.untilMs == 0 || c.guard.now().UnixMilli() < v.untilMs) {
+	if c.guard == nil || v != nil && v.state == c.guard.state.Load() && v.inForce(c.guard.now) {
 		return v
 	}
 	c.mu.Lock()
@@ -168,6 +170,11 @@ func (c *Caller) current() *view {
 		c.reportTo.Store(&v.name)
 	}
 	return v
+}
+
+// inForce runs for every request, so it reads the clock only for a view that depends on the time.
+func (v *view) inForce(now func() time.Time) bool {
+	return (v.fromMs == 0 || v.fromMs <= now().UnixMilli()) && (v.untilMs == 0 || now().UnixMilli() < v.untilMs)
 }
 
 // resolve checks the client's credentials, and returns what the client may do under the current policy. The lock c.mu
@@ -214,8 +221,9 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 			v.name = credentials.User
 		}
 	}
+	now := g.now()
 	if v.err == nil {
-		v.user, v.err = s.policy.Resolve(id, g.now())
+		v.user, v.err = s.policy.Resolve(id, now)
 	}
 	switch {
 	case v.err == nil:
@@ -224,7 +232,10 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 		v.namespace = v.user.Namespace()
 		v.accounts = s.accountsFor(v.accountNames()...)
 	case errors.Is(v.err, access.ErrBusy):
-		v.untilMs = g.now().Add(busyPause).UnixMilli()
+		v.fromMs = now.UnixMilli()
+		v.untilMs = v.fromMs + busyPause.Milliseconds()
+	case id.ExpiresAtMs != 0:
+		v.fromMs = min(id.ExpiresAtMs, now.UnixMilli())
 	}
 	return v
 }

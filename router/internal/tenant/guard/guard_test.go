@@ -171,6 +171,20 @@ func TestAnOpenConnectionFollowsThePolicy(t *testing.T) {
 	})
 }
 
+func TestCredentialsWorkAgainOnceTheClockIsRight(t *testing.T) {
+	now := time.Now()
+	audit, _ := access.OpenAudit("", slog.New(slog.DiscardHandler))
+	g, p := guard.New(audit, func() time.Time { return now }), policy("secret", nil)
+	p.Users[0].Passwords[0].ExpiresAtMs = now.AddDate(0, 1, 0).UnixMilli()
+	g.Enforce(p)
+	now = now.AddDate(1, 0, 0)
+	open := connect(g)
+	expect(t, open, unauthenticated, get("a"))
+	now = now.AddDate(-1, 0, 0)
+	expect(t, open, allowed, get("a"))
+	expect(t, connect(g), allowed, get("a"))
+}
+
 func TestAPoolWithAnOutdatedPasswordCostsOneHash(t *testing.T) {
 	g, _ := enforcing(policy("changed", nil))
 	var pool sync.WaitGroup

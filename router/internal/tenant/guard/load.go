@@ -175,5 +175,5 @@ func (g *Guard) QuotaUsage() map[string]QuotaUsage {
 }
 
 func (g *Guard) throttles(a *account) bool {
-	return g.now().Sub(time.Unix(a.auditedAt.Load(), 0)) < throttledFor
+	return g.now().Sub(time.Unix(a.auditedAt.Load(), 0)).Abs() < throttledFor
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 )
@@ -23,6 +24,8 @@ type loginKey struct {
 }
 
 // authenticate checks credentials. Concurrent calls with the same credentials share one check.
+//
+// The caller must check the expiry, with Policy.Resolve. A cached verdict on it would outlast a wrong clock.
 func (g *Guard) authenticate(s *state, c access.Credentials) (access.Identity, error) {
 	if len(c.User) > maxNameBytes || len(c.Secret) > access.MaxPasswordBytes {
 		return access.Identity{}, access.ErrBadCredentials
@@ -36,7 +39,7 @@ func (g *Guard) authenticate(s *state, c access.Credentials) (access.Identity, e
 		}
 		outcome = sync.OnceValues(func() (access.Identity, error) {
 			// The context needs no deadline, because Authenticate bounds its own wait.
-			return g.authenticator.Authenticate(context.Background(), s.policy, c, g.now())
+			return g.authenticator.Authenticate(context.Background(), s.policy, c, time.Time{})
 		})
 		l.outcomes[key] = outcome
 	}
