@@ -100,10 +100,13 @@ func (c *conn) recordCommand(cmd *command) {
 	c.meter.replying = cmd
 	c.last.Store(cmd)
 	now := time.Now()
-	c.active.Store(now.UnixMilli())
+	c.active.Store(int64(now.Sub(c.created)))
 	c.meter.beginSecond(now.Unix())
 	c.server.stats.commands.Add(1)
 }
+
+// idleFor returns the time since the connection's last command.
+func (c *conn) idleFor() time.Duration { return time.Since(c.created) - time.Duration(c.active.Load()) }
 
 // recordTransaction stores how many commands are queued since MULTI, so that CLIENT LIST can show the number.
 func (c *conn) recordTransaction() {

@@ -382,7 +382,7 @@ func (c *conn) describe() string {
 	}
 	return fmt.Sprintf("id=%d addr=%s laddr=%s fd=-1 name=%s age=%d idle=%d flags=%s db=%d sub=%d psub=%d ssub=%d multi=%d "+
 		"qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=0 tot-mem=0 events=r cmd=%s user=%s redir=%d lib-name=%s lib-ver=%s resp=%d",
-		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), (now.UnixMilli()-c.active.Load())/1000,
+		c.id, c.net.RemoteAddr(), c.net.LocalAddr(), a.name, int(now.Sub(c.created).Seconds()), int(c.idleFor().Seconds()),
 		cmp.Or(flags, "N"), a.db, a.channels, a.patterns, a.shardChannels, queued, cmd, c.caller.Name(), a.tracking.redirectID(), a.libName, a.libVersion, a.proto)
 }
 

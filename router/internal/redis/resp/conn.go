@@ -116,7 +116,7 @@ type conn struct {
 	// Other connections use the following fields for CLIENT LIST and CLIENT KILL.
 	killed     atomic.Bool
 	queued     atomic.Int64 // commands since MULTI; -1 outside a transaction
-	active     atomic.Int64 // when the last command came, unix ms
+	active     atomic.Int64 // the connection's age at its last command, as a time.Duration
 	last       atomic.Pointer[command]
 	blocked    atomic.Pointer[blockedCall] // nil unless the connection waits in a blocking command
 	mu         sync.Mutex
@@ -152,7 +152,6 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.batch.meter = &c.meter
 	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined}
 	c.enter(guard.Namespace{})
-	c.active.Store(c.created.UnixMilli())
 	c.queued.Store(-1)
 	load.AttachSession(nc.LocalAddr(), c)
 	return c

@@ -2,7 +2,6 @@ package resp
 
 import (
 	"fmt"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -152,8 +151,7 @@ func (c *conn) releaseIdleMemory() {
 	c.reader.Trim()
 	c.batch.trim()
 	c.planner.Requests = nil
-	idle := time.Since(time.UnixMilli(c.active.Load()))
-	if budget.Cost(c.tx.bytes) > 0 && idle >= c.server.config.CommandTimeout && c.server.budget.Scarce() {
+	if budget.Cost(c.tx.bytes) > 0 && c.idleFor() >= c.server.config.CommandTimeout && c.server.budget.Scarce() {
 		c.expireTransaction()
 	}
 }

@@ -110,7 +110,7 @@ func (s *eventSetting) encode() []byte {
 
 // adopt compares another router's value of notify-keyspace-events with the local value, and keeps the newer one. It
 // returns true if local subscribers may have missed events. This is the case if the adopted value enables further
-// events, and was set more than maxSettingDelay ago.
+// events, and its timestamp is more than maxSettingDelay from this router's clock.
 func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	if len(encoded) < encodedSettingBytes {
 		return false
@@ -121,7 +121,7 @@ func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	if stamp == 0 || stamp < s.stamp || stamp == s.stamp && value <= s.value {
 		return false
 	}
-	missed = value&^s.value != 0 && time.Since(time.Unix(0, int64(stamp))) > maxSettingDelay
+	missed = value&^s.value != 0 && time.Since(time.Unix(0, int64(stamp))).Abs() > maxSettingDelay
 	s.stamp, s.value = stamp, value
 	return missed
 }
