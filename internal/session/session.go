@@ -57,16 +57,17 @@ func (w *Write) Fork() *Write { return &Write{session: w.session, sequence: w.se
 // later calls reuse it, so that every attempt sends the same one.
 func (w *Write) Stamp() *kvpb.Session {
 	if w.stamped == nil {
-		s := w.session
-		s.mu.Lock()
-		low := s.low
-		s.mu.Unlock()
-		w.stamped = &kvpb.Session{
-			Client: s.client, Sequence: w.sequence, AnsweredBelow: low,
-			FirstSentMs: uint64(time.Now().UnixMilli() + s.ahead.Load()),
-		}
+		w.stampAt(uint64(time.Now().UnixMilli() + w.session.ahead.Load()))
 	}
 	return w.stamped
+}
+
+func (w *Write) stampAt(ms uint64) {
+	s := w.session
+	s.mu.Lock()
+	low := s.low
+	s.mu.Unlock()
+	w.stamped = &kvpb.Session{Client: s.client, Sequence: w.sequence, AnsweredBelow: low, FirstSentMs: ms}
 }
 
 // Restamp gives the write a new timestamp after a store has refused it for clock skew. The argument is that store's
@@ -74,7 +75,8 @@ func (w *Write) Stamp() *kvpb.Session {
 // refused, and so had no effect.
 func (w *Write) Restamp(nowMs uint64) {
 	w.session.SyncClock(nowMs)
-	w.stamped = nil
+	// The session's offset would not do: before the retry, a shard with another time may change it again.
+	w.stampAt(nowMs)
 }
 
 // SyncClock records how far the local clock is off, given a store's current time. The timestamps of later writes are

@@ -39,3 +39,16 @@ func TestStamps(t *testing.T) {
 		}
 	}
 }
+
+func TestARestampedWriteKeepsTheTimeOfItsOwnShard(t *testing.T) {
+	s, now := New(7), time.Now()
+	times := map[*Write]uint64{s.Begin(): uint64(now.UnixMilli()), s.Begin(): uint64(now.AddDate(1, 0, 0).UnixMilli())}
+	for w, ms := range times {
+		w.Restamp(ms)
+	}
+	for w, ms := range times {
+		if got := w.Stamp().FirstSentMs; got != ms {
+			t.Errorf("stamped %d, the shard's time was %d", got, ms)
+		}
+	}
+}

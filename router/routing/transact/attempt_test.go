@@ -240,9 +240,11 @@ func TestACanceledTransactionReleasesItsLocks(t *testing.T) {
 }
 
 func TestOneAttemptPaysForAWrongClock(t *testing.T) {
-	for _, ahead := range []time.Duration{time.Hour, -time.Hour} {
+	const year = 365 * 24 * time.Hour
+	coordinator := newWorld(t).coordinator // keeps its estimate from each step to the next
+	for _, ahead := range []time.Duration{year, 0, -year, 0} {
 		w := newWorld(t)
-		w.storesAhead = ahead
+		w.coordinator, w.storesAhead = coordinator, ahead
 		for _, want := range []int{2, 1} {
 			if r := w.beginTransfer().run(); !r.txn().Applied || r.result.Attempts != want {
 				t.Errorf("stores %v ahead: %+v", ahead, r.result)
