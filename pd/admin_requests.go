@@ -52,13 +52,13 @@ func requestOf(r *pdpb.AdminRequest) schedule.AdminRequest {
 func (c *coordinator) dropFinishedRequests(ctx context.Context, now time.Time) error {
 	settled := func(r *pdpb.AdminRequest) bool {
 		sh := c.placing.snapshot.Shard(ident.ShardID(r.Shard))
-		return sh == nil || requestOf(r).Granted(sh) || expired(r, now)
+		return sh == nil || requestOf(r).Granted(sh) || expired(r, c.placing.dates.Age(r.SinceMs, now))
 	}
 	if !slices.ContainsFunc(c.placing.config.GetWishes(), settled) {
 		return nil
 	}
 	for _, r := range c.placing.config.Wishes {
-		if expired(r, now) {
+		if expired(r, c.placing.dates.Age(r.SinceMs, now)) {
 			c.log.Warn("a requested shard change expired before it could be completed", "shard", r.Shard, "asked", requestOf(r), "since", time.UnixMilli(r.SinceMs))
 		}
 	}
@@ -68,12 +68,12 @@ func (c *coordinator) dropFinishedRequests(ctx context.Context, now time.Time) e
 	})
 }
 
-func expired(r *pdpb.AdminRequest, now time.Time) bool {
+func expired(r *pdpb.AdminRequest, age time.Duration) bool {
 	life := requestLife
 	if r.Action == pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER {
 		life = transferLife
 	}
-	return now.Sub(time.UnixMilli(r.SinceMs)) > life
+	return age > life
 }
 
 // dropRequests removes the administrators' pending requests to change the given shard.
@@ -93,7 +93,7 @@ func (c *coordinator) dropRequests(ctx context.Context, shard uint64) error {
 func (c *coordinator) requestIssues(now time.Time) []health.Issue {
 	var idle []*pdpb.AdminRequest
 	for _, r := range c.placing.config.GetWishes() {
-		if now.Sub(time.UnixMilli(r.SinceMs)) > requestStuckAfter && c.placing.controller.On(ident.ShardID(r.Shard)) == nil {
+		if c.placing.dates.Age(r.SinceMs, now) > requestStuckAfter && c.placing.controller.On(ident.ShardID(r.Shard)) == nil {
 			idle = append(idle, r)
 		}
 	}

@@ -280,7 +280,7 @@ func TestAnAdminRequestExpires(t *testing.T) {
 		{request(pdpb.ShardAction_SHARD_ACTION_ADD_REPLICA, 23*time.Hour), false},
 		{request(0, 25*time.Hour), true},
 	} {
-		if got := expired(c.request, now); got != c.want {
+		if got := expired(c.request, now.Sub(time.UnixMilli(c.request.SinceMs))); got != c.want {
 			t.Errorf("%v: expired %v", c.request, got)
 		}
 	}

@@ -22,6 +22,8 @@ type placing struct {
 	numbered uint64
 	config   meta.SchedulerConfig
 	rules    placement.Rules
+	// dates interprets the times in config.
+	dates cluster.Dates
 	// ignored holds the stored settings that are unknown or invalid. It maps each setting's name to the error.
 	ignored map[string]error
 	// snapshot is the latest snapshot of the cluster.
@@ -217,6 +219,9 @@ func (c *coordinator) dropHosts(ctx context.Context, sh *cluster.ShardInfo, f pe
 
 // pass runs the schedulers once and starts their operations.
 func (c *coordinator) pass(ctx context.Context, now time.Time) error {
+	othersAhead := c.processes.medianAhead(now)
+	c.placing.dates.OthersAhead = othersAhead
+	c.withView(func(v *cluster.View) { v.PinDates(othersAhead, now) })
 	if c.paused(schedule.LocalityScheduler) {
 		c.placing.locality = schedule.Locality{}
 	} else {
@@ -294,5 +299,5 @@ const everything = "all"
 
 func (c *coordinator) paused(name string) bool {
 	until, paused := c.placing.config.GetPaused()[name]
-	return paused && (until == 0 || c.placing.snapshot.At.UnixMilli() < until)
+	return paused && (until == 0 || c.placing.dates.Until(until, c.placing.snapshot.At) > 0)
 }

@@ -76,6 +76,24 @@ func (p *processReports) list(own *pdpb.DiscoverRequest, now time.Time) []*pdpb.
 	return all
 }
 
+// medianAhead returns how far the median clock of the other processes is ahead of this driver's clock, or zero if
+// none has reported.
+func (p *processReports) medianAhead(now time.Time) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.expire(now)
+	if len(p.all) == 0 {
+		return 0
+	}
+	var ahead []time.Duration
+	for _, r := range p.all {
+		// r.aheadMs would be wrong if this driver's clock has stepped since the report.
+		ahead = append(ahead, time.UnixMilli(r.status.Report.ClockMs).Add(now.Sub(r.at)).Sub(now))
+	}
+	slices.Sort(ahead)
+	return ahead[len(ahead)/2]
+}
+
 // reportedSince reports whether a status report from the named process has arrived after the given time.
 func (p *processReports) reportedSince(name string, since time.Time) bool {
 	p.mu.Lock()

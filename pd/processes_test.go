@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -31,6 +32,24 @@ func TestOneDelayedReportDoesNotMakeAClockLookSlow(t *testing.T) {
 	}
 	if left := reports.list(own, now.Add(time.Minute)); len(left) != 1 {
 		t.Errorf("a minute later the list is %v, want only the leader", left)
+	}
+}
+
+func TestAPauseFollowsTheMedianClockIfTheDriversIsWrong(t *testing.T) {
+	var reports processReports
+	now := time.Now()
+	for _, years := range []int{-2, 0, 2} {
+		reports.note(&pdpb.DiscoverRequest{Process: &pdpb.ProcessReport{Name: fmt.Sprint(years), ClockMs: now.AddDate(years, 0, 0).UnixMilli()}}, now)
+	}
+	c := &coordinator{placing: newPlacing()}
+	c.placing.config.SchedulerRecord = &pdpb.SchedulerRecord{Paused: map[string]int64{everything: now.Add(time.Hour).UnixMilli()}}
+	now = waittest.StepWallClock(t, now, 365*24*time.Hour)
+	c.placing.dates.OthersAhead = reports.medianAhead(now)
+	for after, want := range map[time.Duration]bool{59 * time.Minute: true, 61 * time.Minute: false} {
+		c.placing.snapshot = &cluster.Snapshot{At: now.Add(after)}
+		if got := c.paused(everything); got != want {
+			t.Errorf("%v into a pause of an hour, paused is %v", after, got)
+		}
 	}
 }
 

@@ -262,7 +262,7 @@ func (c *coordinator) pauseIssues(now time.Time) []health.Issue {
 			what, remedy = "all schedulers are halted", "miructl unhalt"
 		}
 		if until := pauses[name]; until > 0 {
-			what += " for another " + time.UnixMilli(until).Sub(now).Round(time.Second).String()
+			what += " for another " + c.placing.dates.Until(until, now).Round(time.Second).String()
 		}
 		issues = append(issues, health.Issue{What: what, Todo: "resume scheduling with `" + remedy + "`"})
 	}

@@ -31,6 +31,7 @@ type term struct {
 	relocation meta.Relocation
 	log        *slog.Logger
 	metrics    *metrics
+	processes  *processReports
 
 	// registry is the lock that must be held while changing the record of a store. It makes etcd and the in-memory
 	// copy (term.view) get the changes in the same order. Waiting for it can take as long as a write to etcd. So the
@@ -90,16 +91,17 @@ func openTerm(ctx context.Context, end context.CancelCauseFunc, s *Server, metaT
 		return nil, err
 	}
 	t := &term{
-		ctx:      ctx,
-		end:      end,
-		metaTerm: metaTerm,
-		cluster:  c,
-		log:      s.log.With("term", metaTerm.Number()),
-		metrics:  s.metrics,
-		registry: make(chan struct{}, 1),
-		work:     make(chan struct{}, 1),
-		calls:    make(chan func(*coordinator)),
-		view:     cluster.New(c.ID, c.Settings, metaTerm.Number(), time.Now()),
+		ctx:       ctx,
+		end:       end,
+		metaTerm:  metaTerm,
+		cluster:   c,
+		log:       s.log.With("term", metaTerm.Number()),
+		metrics:   s.metrics,
+		processes: &s.processes,
+		registry:  make(chan struct{}, 1),
+		work:      make(chan struct{}, 1),
+		calls:     make(chan func(*coordinator)),
+		view:      cluster.New(c.ID, c.Settings, metaTerm.Number(), time.Now()),
 	}
 	if err := t.copies.load(ctx, metaTerm); err != nil {
 		return nil, err

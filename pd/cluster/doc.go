@@ -37,6 +37,7 @@
 //	whether a store's /readyz passes                stopping_probe.go
 //	a new store at the address of a silent one      succession.go; pd/meta/succession.go
 //	for how long lost writes are reported           limits.go, loss.go
+//	how a stored time is read under wrong clocks    dates.go
 //	broken links; members of other clusters         links.go; foreign.go
 //	when a store; a router finds a link broken      kvnode/links.go; router/internal/request/backend/links.go
 //	the counts of cluster status; the lists         status.go

@@ -237,7 +237,7 @@ func (in Inspector) Losses() (all []LossFacts) {
 	shards := maps.Clone(in.view.shards)
 	maps.Copy(shards, in.view.dormant)
 	for _, sh := range sortShards(shards) {
-		if losses := recentLosses(sh.record, in.now); len(losses) > 0 {
+		if losses := in.view.recentLosses(sh.record, in.now); len(losses) > 0 {
 			all = append(all, LossFacts{sh.record, losses})
 		}
 	}

@@ -25,6 +25,8 @@ const (
 	// LossShown is how long the driver warns that a recovery may have lost writes. The shard's record in etcd keeps a
 	// note of the loss for this time.
 	LossShown = 24 * time.Hour
+	// nearDate must cover the periods that [Dates] protects from wrong clocks, of which LossShown is the longest.
+	nearDate = LossShown
 	// maxEarlierLosses limits how many past recoveries with possible data loss are listed in a shard's etcd record.
 	// The record must stay small, because it is sent with every instruction.
 	maxEarlierLosses = 8

@@ -97,9 +97,9 @@ func (r Replacements) checkRecent(s *store, now time.Time) error {
 		return nil
 	}
 	for _, other := range slices.Backward(r.view.sortedStores()) {
-		ago := now.Sub(time.UnixMilli(other.record.ReplacedAtMs))
+		ago := r.view.dates.Age(other.record.ReplacedAtMs, now)
 		if other.record.ReplacedAtMs != 0 && ago < replacementPause {
-			return fmt.Errorf("store %v was replaced %s ago, and %w", other.id(), phrase.Duration(max(0, ago)), errNeedsApproval)
+			return fmt.Errorf("store %v was replaced %s ago, and %w", other.id(), phrase.Duration(ago), errNeedsApproval)
 		}
 	}
 	return nil

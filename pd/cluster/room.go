@@ -149,7 +149,8 @@ func (m roomMaker) verify(state *verification) {
 		return
 	}
 	_, err := m.heldWithout(short)
-	if room.since.IsZero() || room.pass != nil && err != nil && m.now.Sub(room.since) > roomVerifyAgainAfter {
+	clockSteppedBack := m.now.UnixMilli() < room.since.UnixMilli()
+	if room.since.IsZero() || clockSteppedBack || room.pass != nil && err != nil && m.now.Sub(room.since) > roomVerifyAgainAfter {
 		*room = roomVerification{since: m.now}
 	}
 	state.request(room.since.UnixMilli(), m.now)

@@ -104,7 +104,7 @@ func (v *View) shardInfo(sh *shard, links BrokenLinks, now time.Time) ShardInfo 
 		Blocked:    sh.whyBlocked(),
 		Reads:      sh.traffic.reads,
 		Writes:     sh.traffic.writes,
-		Split:      v.splitInfo(sh),
+		Split:      v.splitInfo(sh, now),
 	}
 	info.Hosts = make([]ident.StoreID, len(sh.record.Stores))
 	for i, id := range sh.record.Stores {

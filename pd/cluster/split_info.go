@@ -34,13 +34,13 @@ type SplitInfo struct {
 	Namespaces []NamespaceInfo
 }
 
-func (v *View) splitInfo(sh *shard) SplitInfo {
+func (v *View) splitInfo(sh *shard, now time.Time) SplitInfo {
 	split := sh.record.GetSplit()
 	info := SplitInfo{Range: RangeOf(sh.record.GetRange()), Running: split.Pending()}
 	info.LacksTransactions = v.shardLevel(sh) < level.Transactions
 	if split.GetState() == metapb.SplitState_SPLIT_STATE_VOID {
 		info.Failures = int(split.Attempt)
-		info.FailedAt = time.UnixMilli(split.EndedMs)
+		info.FailedAt = now.Add(-v.dates.Age(split.EndedMs, now))
 		info.Failure = split.CancelReason
 		info.Diverged = split.Diverged
 	}

@@ -133,6 +133,8 @@ func (x *Verifier) stateOf(sh *shard, now time.Time) *verification {
 		x.shards[sh.id()] = s
 		x.unsaved[sh.id()] = true
 	}
+	// After the clock has stepped back, every new pass would seem older than the request, and would start over.
+	s.requestedMs = min(s.requestedMs, now.UnixMilli())
 	return s
 }
 

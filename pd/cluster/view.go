@@ -52,6 +52,7 @@ type View struct {
 	// version.
 	revision uint64
 	began    time.Time
+	dates    Dates
 	timing   Timing
 	// downAfter is how long a store may be silent before it counts as down.
 	downAfter time.Duration

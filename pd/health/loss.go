@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/miruvor/miruvor/pd/phrase"
 )
@@ -13,7 +12,7 @@ func (c *check) findLosses() (all []Issue) {
 	for _, sh := range c.in.Losses() {
 		var texts []string
 		for _, l := range sh.Losses {
-			age := c.in.Now().Sub(time.UnixMilli(int64(l.AtMs)))
+			age := c.in.Age(int64(l.AtMs))
 			texts = append(texts, fmt.Sprintf("%s ago, in generation %d from index %d: %s", phrase.Duration(age), l.Generation, l.BaseIndex, l.What))
 		}
 		issue := issuef("shard %v was recovered %s", sh.Record.Id, strings.Join(texts, "; and "))

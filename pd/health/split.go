@@ -1,8 +1,6 @@
 package health
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
 )
@@ -14,7 +12,7 @@ import (
 //   - etcd was restored from an old copy that lacks the shards which a split has created.
 func (c *check) findSplits() (all []Issue) {
 	for _, sh := range c.shards {
-		if split := sh.Record.Split; split.GetDiverged() && c.in.Now().Sub(time.UnixMilli(split.EndedMs)) <= cluster.LossShown {
+		if split := sh.Record.Split; split.GetDiverged() && c.in.Age(split.EndedMs) <= cluster.LossShown {
 			all = append(all, issuef("the split of shard %v was given up, because %s", sh.ID, split.CancelReason).
 				do("one replica is damaged: take a backup, check the disks and logs of these stores, and move the shard off the damaged one"))
 		}
