@@ -138,7 +138,7 @@ func TestEditedFilesFollowAMove(t *testing.T) {
 	must(other.install(bundleOf(dir, "10.0.0.1")))
 
 	for _, m := range []*machine{other, moved} {
-		m.expect(t, config, "9s # slow disks", `"kv2.test:7510", "10.0.0.3:7510", "lb.test:7510"`, "pd-2=kv2.test:7512", "!10.0.0.2")
+		m.expect(t, config, "9s # slow disks", `"kv2.test:7510", "10.0.0.3:7510", 'lb.test:7510'`, "pd-2=kv2.test:7512", "!10.0.0.2")
 		m.expect(t, profile, "user: ann", "kv2.test:7400", "!10.0.0.2")
 	}
 	moved.expect(t, config, `metrics-addr: "0.0.0.0:9000"`, `advertise-addr: "kv2.test:7610"`)

@@ -97,16 +97,27 @@ func (m Mapping) Set(key, value string) {
 	}
 }
 
-// SetList sets a key to a list of strings.
+// SetList sets a key to a list of strings. An existing list keeps its style and comments, and so does each item that
+// stays. The comments of a removed item go with it.
 func (m Mapping) SetList(key string, items []string) {
 	if slices.Equal(m.List(key), items) {
 		return
 	}
-	list := &yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
-	for _, item := range items {
-		list.Content = append(list.Content, quoted(item))
+	list := yaml.Node{Kind: yaml.SequenceNode, Style: yaml.FlowStyle}
+	n := m.node()
+	if i := indexOf(n, key); i >= 0 && n.Content[i+1].Kind == yaml.SequenceNode && len(items) > 0 {
+		list = *n.Content[i+1]
 	}
-	m.put(key, list)
+	former := list.Content
+	list.Content = nil
+	for _, item := range items {
+		node := quoted(item)
+		if i := slices.IndexFunc(former, func(n *yaml.Node) bool { return resolve(n).Value == item }); i >= 0 {
+			node = former[i]
+		}
+		list.Content = append(list.Content, node)
+	}
+	m.put(key, &list)
 }
 
 // Delete removes a key, unless it is inherited through a YAML merge key (<<).
@@ -148,6 +159,11 @@ func (m Mapping) put(key string, value *yaml.Node) {
 	}
 	former := n.Content[i+1]
 	value.Anchor, value.LineComment = former.Anchor, former.LineComment
+	// The parser gives the comment after "key:" to the key if a block follows. Unless a block still does, the encoder
+	// would move that comment to the next line.
+	if name := n.Content[i]; value.Style != 0 && name.LineComment != "" {
+		value.LineComment, name.LineComment = strings.TrimSpace(name.LineComment+" "+value.LineComment), ""
+	}
 	*former = *value
 }
 
