@@ -152,7 +152,7 @@ const driverPrefix = "placement driver at "
 
 // ownReport describes this driver.
 func (s *Server) ownReport() *pdpb.DiscoverRequest {
-	report := client.DescribeProcess(driverPrefix+s.Addr(), s.share, s.config.TLS, s.started)
+	report := client.DescribeProcess(driverPrefix+s.Addr(), s.share, s.flags, s.config.TLS, s.started)
 	report.DriverLinks = s.links.report.Load()
 	return &pdpb.DiscoverRequest{Process: report, CertificateIssues: client.CertificateIssues(s.config.TLS)}
 }

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/process/flagconfig"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -62,6 +63,7 @@ type Server struct {
 	// The next two fields are for the driver's status report. They hold this process's share of the machine's memory,
 	// and its start time. Server.Run sets both before the server answers calls.
 	share   memory.Share
+	flags   flagconfig.Settings
 	started time.Time
 	drivers driverCount
 	links   driverLinks
@@ -127,7 +129,7 @@ func (s *Server) MetricsAddr() string { return s.telemetry.Addr() }
 
 // Run serves until ctx ends, and then stops within 5 s. It returns earlier if etcd fails permanently.
 func (s *Server) Run(ctx context.Context) error {
-	s.share, s.started = memory.ShareFrom(ctx), time.Now()
+	s.share, s.flags, s.started = memory.ShareFrom(ctx), flagconfig.SettingsFrom(ctx), time.Now()
 	// Start the gRPC and metrics servers before etcd. With an empty data directory, etcd may wait a long time for its
 	// peers. The driver should answer calls and health checks during that wait.
 	group, ctx := errgroup.WithContext(ctx)

@@ -2,7 +2,9 @@ package client
 
 import (
 	"context"
+	"path/filepath"
 
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -12,8 +14,11 @@ func (p Placement) ReportBackup(ctx context.Context, status *pdpb.BackupStatus) 
 }
 
 // ReportBackupProcess tells the placement driver that a backup process is running, and how far its backup has got.
-// The status is nil if the process has no progress to report.
+// The status is nil if the process has no progress to report. The method fills in process.OnOwnDisk.
 func (p Placement) ReportBackupProcess(ctx context.Context, process *pdpb.BackupProcess, status *pdpb.BackupStatus) error {
+	if filepath.IsAbs(process.GetLocation()) {
+		process.OnOwnDisk = diskspace.IsOnOwnDisk("", process.Location)
+	}
 	_, err := placement(ctx, p, "report backup", pdpb.PlacementClient.ReportBackup, &pdpb.ReportBackupRequest{Backup: status, Process: process})
 	return err
 }

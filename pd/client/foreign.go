@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/process/flagconfig"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -135,7 +136,7 @@ func (c *Client) identify(ctx context.Context, at endpoint, req *pdpb.DiscoverRe
 	defer cancel()
 	req.CertificateIssues = CertificateIssues(c.options.TLS)
 	if c.options.Member != "" {
-		req.Process = DescribeProcess(c.options.Member, memory.ShareFrom(ctx), c.options.TLS, c.opened)
+		req.Process = DescribeProcess(c.options.Member, memory.ShareFrom(ctx), flagconfig.SettingsFrom(ctx), c.options.TLS, c.opened)
 	}
 	// Set the caller's metadata again. The metadata in ctx may date from before the client knew its cluster ID.
 	caller := c.caller()

@@ -7,14 +7,15 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/process/flagconfig"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// DescribeProcess describes the memory, clock, machine and certificates of a store, router or placement driver. The
-// command "miructl cluster check" uses this report.
-func DescribeProcess(name string, share memory.Share, files tlsconfig.Files, started time.Time) *pdpb.ProcessReport {
+// DescribeProcess describes the memory, clock, machine, certificates and settings of a store, router or placement
+// driver. The command "miructl cluster check" uses this report.
+func DescribeProcess(name string, share memory.Share, settings flagconfig.Settings, files tlsconfig.Files, started time.Time) *pdpb.ProcessReport {
 	report := &pdpb.ProcessReport{
 		Name:               name,
 		UptimeMs:           uint64(time.Since(started).Milliseconds()),
@@ -24,6 +25,7 @@ func DescribeProcess(name string, share memory.Share, files tlsconfig.Files, sta
 		CgroupMemoryBytes:  uint64(share.CgroupLimit),
 		Cgroup:             strings.ToValidUTF8(share.Cgroup, "?"),
 		RequiresRole:       files.RequireRole,
+		Settings:           &pdpb.DaemonSettings{Values: settings},
 	}
 	report.Kernel, report.Machine = machineIDs()
 	if tls := files.Report(); tls.Cert != nil {

@@ -30,6 +30,7 @@ func (o *instance) load() (err error) {
 		return o.config.Locate(err)
 	}
 	o.common.MetricsReach.AlsoLoopback = d.Addresses.placeMetrics(flags)
+	o.settings = o.config.Settings()
 	return nil
 }
 

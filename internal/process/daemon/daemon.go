@@ -113,6 +113,7 @@ type instance struct {
 
 	common              Common
 	config              *flagconfig.Loader
+	settings            flagconfig.Settings
 	printConfig         bool
 	tlsClientAuth       string
 	pidFile             string
@@ -238,6 +239,7 @@ func (o *instance) serve(ctx context.Context) error {
 		}
 		defer os.Remove(o.pidFile)
 	}
+	ctx = flagconfig.WithSettings(ctx, o.settings)
 	if err := o.runner.Run(memory.WithShare(ctx, o.share)); err != nil {
 		return err
 	}

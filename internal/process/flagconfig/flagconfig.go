@@ -5,7 +5,7 @@
 // daemons share, the daemon's name may be left out.
 //
 // The command line overrides the environment, which overrides the file. Values from different sources are never
-// merged. print.go prints the resulting configuration.
+// merged. print.go prints the resulting configuration, and settings.go selects the part that peers should share.
 package flagconfig
 
 import (
