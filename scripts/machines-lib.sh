@@ -30,6 +30,7 @@ begin() {
 	mount -t tmpfs tmpfs /run
 	ip link add lan up type bridge
 	mkdir "$work"/{running,backups,ssh}
+	mount -t tmpfs -o mode=755 tmpfs "$work/backups" # The check refuses a backup on a machine's own file system.
 	ssh-keygen -q -N '' -t ed25519 -f "$work/ssh/id_ed25519"
 	cp "$work"/ssh/{id_ed25519.pub,authorized_keys}
 	echo "* $(<"$debian/etc/ssh/ssh_host_ed25519_key.pub")" >"$work/ssh/known_hosts"
@@ -43,6 +44,7 @@ finish() {
 	done
 	for n in $(running); do cut_power "$n"; done
 	for dir in $cgroups; do find "$dir" -type d -delete; done
+	umount "$work/backups"
 	rm -rf --one-file-system "$work"
 }
 

@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
@@ -30,6 +31,7 @@ func TestEndToEndAProtectedClusterIsCheckedAndItsStoresStopInTurn(t *testing.T) 
 	}
 	c.startAll()
 	c.expect("kv put k v", 0, "") // The follower gives up if its first login is slow.
+	c.mountBackup()
 	c.newFollower("@backup").start()
 
 	// These cannot pass on one machine. The command itself waits for the others.
@@ -50,6 +52,7 @@ func TestEndToEndTheCheckNeedsABackupThatRunsAndItsKey(t *testing.T) {
 	c, _ := planProtectedStores(t, tlstest.NewAuthority(t), 1)
 	c.startAll()
 	c.expect("kv put k v", 0, "")
+	c.mountBackup()
 	c.save("old.pub", "backup keygen @old.key")
 	c.save("new.pub", "backup keygen @new.key")
 	follower, spare := c.newFollower("@backup --recipients-file @old.pub"), c.newFollower("@backup --recipients-file @old.pub")
@@ -101,31 +104,57 @@ func TestEndToEndTheCheckFindsACertificateThatOutlivesItsCA(t *testing.T) {
 	c.expect("cluster check --wait=0", 6, "stops working on "+ca.Leaf.NotAfter.Format(time.DateOnly))
 }
 
+func TestEndToEndTheCheckFindsDifferentSettingsALocalBackupAndAnotherPlan(t *testing.T) {
+	skipIfShort(t)
+	c, _ := planProtectedStores(t, tlstest.NewAuthority(t), 3)
+	odd := c.stores[1]
+	odd.spec.Args = append(odd.spec.Args, "--feed-retain=1h")
+	c.startAll()
+	c.expect("kv put k v", 0, "")
+	c.newFollower("@backup").start()
+	c.run("cluster init a.invalid b.invalid c.invalid --dir @plan")
+
+	want := map[string]string{"settings": `failed: feed-retain is "1h0m0s" for the store at ` + odd.addr, "plan": "failed: store 1 at "}
+	if diskspace.IsOnOwnDisk("", c.dir) {
+		want["backup"] = "failed: the backup process"
+	}
+	c.expectVerdicts("cluster check -o json --wait=0 --dir @plan", 6, want)
+}
+
+// mountBackup puts @backup on another file system, as the check requires.
+func (c console) mountBackup() {
+	volume, err := os.MkdirTemp("/dev/shm", "miruvor-test-")
+	if err == nil {
+		c.t.Cleanup(func() { os.RemoveAll(volume) })
+		err = os.Symlink(volume, c.dir+"/backup")
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
 func (c console) expectVerdicts(line string, code int, want map[string]string) {
 	c.t.Helper()
-	var got answer
 	// On starved cores a slow disk or a late report can come when the command no longer waits for them.
 	eventually(c.t, 3*time.Minute, "miructl "+line, func() error {
-		if got = miructl(c.t, "", c.pd.addr, c.words(line)...); got.code != code {
+		got := miructl(c.t, "", c.pd.addr, c.words(line)...)
+		var report struct {
+			Checks []struct{ Name, Verdict, What string }
+		}
+		if got.code != code || json.Unmarshal([]byte(got.out), &report) != nil {
 			return fmt.Errorf("%+v", got)
+		}
+		verdicts := map[string]string{}
+		for _, r := range report.Checks {
+			verdicts[r.Name] = r.Verdict + ": " + r.What
+		}
+		for name, prefix := range want {
+			if !strings.HasPrefix(verdicts[name], prefix) {
+				return fmt.Errorf("%s is %q, want %q", name, verdicts[name], prefix)
+			}
 		}
 		return nil
 	})
-	var report struct {
-		Checks []struct{ Name, Verdict, What string }
-	}
-	if err := json.Unmarshal([]byte(got.out), &report); err != nil {
-		c.t.Fatalf("miructl %s: %v, %+v", line, err, got)
-	}
-	verdicts := map[string]string{}
-	for _, r := range report.Checks {
-		verdicts[r.Name] = r.Verdict + ": " + r.What
-	}
-	for name, prefix := range want {
-		if !strings.HasPrefix(verdicts[name], prefix) {
-			c.t.Errorf("%s is %q, want %q", name, verdicts[name], prefix)
-		}
-	}
 }
 
 func (c console) expectStoresToStopInTurn() {

@@ -35,6 +35,9 @@ type Bundle struct {
 	Retired bool `json:"retired,omitempty"`
 	// Stage is the current step of a CA rotation. It is empty if no rotation is under way.
 	Stage Stage `json:"stage,omitempty"`
+	// MovedFrom is the machine's former host, while its move is unfinished.
+	MovedFrom string   `json:"moved_from,omitempty"`
+	Handover  Handover `json:"handover,omitzero"`
 
 	CA            string  `json:"ca"`
 	Node          KeyPair `json:"node"`
@@ -95,7 +98,7 @@ func (b *Bundle) validate() error {
 	if b.Backup != nil {
 		err = errors.Join(err, b.Backup.validate())
 	}
-	return errors.Join(err, b.Plan.validate())
+	return errors.Join(err, b.Plan.validate(), b.Handover.validate())
 }
 
 func (b *Bundle) machine() Machine {

@@ -99,6 +99,20 @@ func (s State) Hosts() []string {
 	return hosts
 }
 
+// movedFrom returns the former host of a machine whose latest unfinished departure is a move, or else "".
+func (s State) movedFrom(host string) (former string) {
+	for _, d := range s.Unfinished {
+		switch {
+		case d.To != host:
+		case d.Kind == Move:
+			former = d.Host
+		default:
+			former = ""
+		}
+	}
+	return former
+}
+
 // After returns a copy of s with the departure d applied, so that d's machine is moved, replaced or removed.
 func (s State) After(d Departure) (State, error) {
 	if s.Has(d) {
@@ -164,10 +178,10 @@ func (p *Plan) retire(at int) error {
 	return nil
 }
 
-// leadsTo reports whether a data disk from the machine at address "from" may now be at address "to". That is possible
+// LeadsTo reports whether a data disk from the machine at address "from" may now be at address "to". That is possible
 // if the machine was moved or replaced, perhaps several times. Even a replacement machine may have been given the old
 // machine's disk.
-func (p *Plan) leadsTo(from, to string) bool {
+func (p *Plan) LeadsTo(from, to string) bool {
 	hosts := []string{from}
 	for _, d := range p.Departures {
 		if d.Kind != Retire && slices.Contains(hosts, d.Host) {

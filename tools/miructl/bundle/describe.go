@@ -26,6 +26,14 @@ type Description struct {
 	// HasDriver is true if `cluster install` has started a placement driver on the machine.
 	HasDriver bool      `json:"has_driver"`
 	Mode      ModeState `json:"mode"`
+	// Installing is true while an installation runs, which may change the other fields at any moment.
+	Installing bool `json:"installing,omitempty"`
+	// Empty is true if the machine has neither had a bundle nor holds a store's data.
+	Empty bool `json:"empty,omitempty"`
+	// BackupFlags is the machine's value for the [Handover]. It is nil if that is unknown.
+	BackupFlags []string `json:"backup_flags,omitzero"`
+	// LacksBackup is true if Query.BackupDir is missing or empty.
+	LacksBackup bool `json:"lacks_backup,omitempty"`
 	// Setup holds the machine's settings, from which `cluster adopt` rebuilds cluster.json. They include secrets, so
 	// Describe fills the field in only on request.
 	Setup *Setup `json:"setup,omitempty"`
@@ -47,15 +55,27 @@ type Setup struct {
 	Backup      *Backup  `json:"backup,omitempty"`
 }
 
-// Describe reports what is installed on the machine, and changes nothing. If "setup" is true, it includes the
-// settings that `cluster adopt` needs to rebuild cluster.json. In that case, it is an error if cluster.json cannot
-// express the machine's configuration.
-func (t *Target) Describe(ctx context.Context, setup bool) (Description, error) {
+// Query asks for the optional parts of a [Description].
+type Query struct {
+	// Setup asks for the [Setup]. It is then an error if a plan cannot express the machine's configuration.
+	Setup bool
+	// BackupDir is a directory in which to look for a backup.
+	BackupDir string
+}
+
+// Describe reports what is installed on the machine, and changes nothing.
+func (t *Target) Describe(ctx context.Context, q Query) (Description, error) {
+	held, lockErr := lock(t.Root + configDir)
+	if lockErr == nil {
+		held.Close()
+	}
 	r, err := t.readRecord(recordFile)
 	d := Description{Cluster: r.Cluster, Host: r.Host, Revisions: r.Revisions, HasHost: r.Host != "" && t.Has(ctx, r.Host) == nil}
 	d.HasDriver = slices.Contains(r.Started, driverUnit)
 	d.Mode = t.describeMode(ctx, r)
-	if err == nil && setup {
+	d.Installing, d.Empty, d.BackupFlags = errors.Is(lockErr, errLocked), t.isEmpty(), t.backupFlags()
+	d.LacksBackup = q.BackupDir != "" && t.lacksBackup(q.BackupDir)
+	if err == nil && q.Setup {
 		d.Setup, err = t.readSetup(ctx, r)
 	}
 	return d, err

@@ -25,6 +25,7 @@ const (
 // Dir is the directory from which an administrator sets up a cluster:
 //
 //	cluster.json                      the plan and the backup
+//	handover.json                     the [Handover]
 //	ca.pem, ca.key                    the CA's certificate and private key
 //	admin-password, backup.key        secrets
 //	node-HOST.*, backup-client.*      certificates and their keys

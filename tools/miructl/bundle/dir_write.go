@@ -2,7 +2,6 @@ package bundle
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -46,8 +45,12 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 			return Result{}, err
 		}
 	}
+	handover, err := d.handover()
+	if err != nil {
+		return Result{}, err
+	}
 	s.revise(a)
-	bundles, err := s.bundles(a, certs)
+	bundles, err := s.bundles(a, certs, handover)
 	if err != nil {
 		return Result{}, err
 	}
@@ -72,7 +75,7 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 //  1. Machines that are being removed. Their placement drivers must stop before the replacement drivers start.
 //  2. Machines with a new address. They are out of service until their bundles are installed.
 //  3. All other machines.
-func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
+func (s State) bundles(a Access, certs issuer, handover Handover) (all []Bundle, err error) {
 	common := Bundle{Format: format, Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
 	if len(s.Plan.Departures) == 0 && common.Stage == "" {
 		common.Format = firstFormat
@@ -83,7 +86,7 @@ func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 			all = append(all, b)
 		}
 	}
-	common.CA, common.AdminPassword = a.CA, a.Password
+	common.CA, common.AdminPassword, common.Handover = a.CA, a.Password, handover
 	var backupClient KeyPair
 	if s.Backup != nil {
 		common.Recipient = s.Backup.Recipient
@@ -94,7 +97,7 @@ func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 	var others []Bundle
 	for _, m := range s.Plan.Machines {
 		b := common
-		b.Host = m.Host
+		b.Host, b.MovedFrom = m.Host, s.movedFrom(m.Host)
 		if m.Mode != "" {
 			b.Format = format
 		}
@@ -104,7 +107,7 @@ func (s State) bundles(a Access, certs issuer) (all []Bundle, err error) {
 		if b.Node, err = certs.node(m.Host, s.Plan.CertHosts); err != nil {
 			return nil, err
 		}
-		if slices.ContainsFunc(s.Unfinished, func(d Departure) bool { return d.Kind == Move && d.To == m.Host }) {
+		if b.MovedFrom != "" {
 			all = append(all, b)
 		} else {
 			others = append(others, b)

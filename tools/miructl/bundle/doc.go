@@ -12,11 +12,13 @@
 //	record      the file in which a machine remembers its last bundle
 //	departure   a machine leaves its host, because it moves, is replaced or is retired
 //	mode        whether a machine's router is a separate process, or is combined with its store
+//	handover    what a new daemon or backup process takes over from the running cluster
 //	adoption    a new plan is derived from the machines of a running cluster
 //
 //	to change                                       edit
 //	hosts, zones, where placement drivers run       plan.go
 //	moving, replacing and retiring a machine        departure.go
+//	the settings that a new machine gets            handover.go
 //	combining and separating router and store       mode.go, mode_config.go
 //	the continuous backup; its keys                 backup.go; backup_key.go
 //	init, add-machine, renew; what they write       dir.go; dir_write.go, issuer.go

@@ -37,6 +37,9 @@ func (in *installation) keepEdits(files []file) (texts map[string]string, confli
 }
 
 func (in *installation) withEdits(f file) (string, error) {
+	if f.path == backupEnvFile && (in.first || !exists(in.Root+f.path)) {
+		return in.bundle.Handover.withBackupFlags(f.text), nil
+	}
 	if in.first || !f.editable {
 		return f.text, nil
 	}

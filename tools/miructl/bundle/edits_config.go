@@ -12,6 +12,21 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/yamledit"
 )
 
+// newConfig returns miruvor.yaml for a machine that has none of this cluster.
+func (in *installation) newConfig() (string, error) {
+	shares, err := divide(in.Memory, in.bundle.machine().Driver != "")
+	if err != nil {
+		return "", err
+	}
+	in.result.Memory = &shares
+	config, err := yamledit.Parse(in.bundle.config(in.listenAddress(), shares, in.mode))
+	if err != nil {
+		return "", err
+	}
+	in.copySettings(config, "pd", "kvnode", "router")
+	return config.Encode()
+}
+
 // updatedConfig returns the new text for the machine's existing miruvor.yaml. Three things can change:
 //   - The machine's address.
 //   - Whether the router runs in the store's process.
@@ -116,6 +131,7 @@ func (in *installation) addDriver(config *yamledit.File) error {
 		return err
 	}
 	config.CopySection(fresh, "pd")
+	in.copySettings(config, "pd")
 	if share := shares.storeProcess(in.mode); store.Text("memory") == fmt.Sprint(share+shares.Driver) {
 		store.Set("memory", fmt.Sprint(share))
 	}

@@ -38,6 +38,8 @@ type Installed struct {
 	Written []string  `json:"written"`
 	// Edited lists the files in which the installation has kept an administrator's edits.
 	Edited []string `json:"edited,omitempty"`
+	// Copied lists the settings that a new daemon has got from its peers, as SECTION.KEY.
+	Copied []string `json:"copied,omitempty"`
 	// Switched is Combined if the installation has moved the router into the store's process, and Separate if it has
 	// moved the router out. Otherwise it is empty.
 	Switched Mode `json:"switched,omitempty"`
@@ -210,12 +212,8 @@ func (in *installation) files(ctx context.Context) ([]file, error) {
 		}
 		return append(files, file{path: configFile, text: text, mode: 0o644}), nil
 	}
-	shares, err := divide(in.Memory, b.machine().Driver != "")
-	if err != nil {
-		return nil, err
-	}
-	in.result.Memory = &shares
-	return append(files, file{path: configFile, text: b.config(in.listenAddress(), shares, in.mode), mode: 0o644}), nil
+	text, err := in.newConfig()
+	return append(files, file{path: configFile, text: text, mode: 0o644}), err
 }
 
 func (k KeyPair) files(certPath, keyPath string) []file {

@@ -4,10 +4,34 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"syscall"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
+
+// checkExistingBackup keeps a machine that takes over the backup from starting another one under the same path.
+func (in *installation) checkExistingBackup() error {
+	b := in.bundle
+	takesOver := b.Backup != nil && b.Backup.Location == b.Handover.ExistingBackup && (in.first || !slices.Contains(in.record.Started, backupUnit))
+	if takesOver && in.lacksBackup(b.Backup.Location) {
+		return b.Backup.MissingOn(b.Host)
+	}
+	return nil
+}
+
+// lacksBackup reports whether a directory is missing or empty. One that cannot be read counts as present, because a
+// network file system may refuse root.
+func (t *Target) lacksBackup(dir string) bool {
+	used, err := diskspace.HoldsFiles(t.Root + dir)
+	return !used && err == nil
+}
+
+// MissingOn returns the error for a machine that must take over the backup, but does not find it.
+func (b *Backup) MissingOn(host string) error {
+	return fmt.Errorf("%s must take over the backup, but has none in %s: mount the backup's volume there. "+
+		"If the backup is lost, give replace-machine or retire-machine the flag --new-backup", host, b.Location)
+}
 
 // prepareBackupDir creates the backup's directory, and gives it to the user that runs the daemons. If the directory
 // already has files, its owner is not changed, because those files may be unrelated to the backup.
@@ -56,7 +80,7 @@ func (in *installation) backupIsLocal() bool {
 	if backup == nil || backup.S3 != nil {
 		return false
 	}
-	return sameDevice(in.Root+backup.Location, in.Root+dataDir) || sameDevice(in.Root+backup.Location, in.Root+"/")
+	return diskspace.IsOnOwnDisk(in.Root, backup.Location)
 }
 
 // backupOwnerHint returns advice to run chown if the backup's directory has the wrong owner, which can make the

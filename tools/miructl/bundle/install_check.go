@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -39,7 +40,7 @@ func (in *installation) check(ctx context.Context) error {
 	if err := in.checkHost(ctx); err != nil {
 		return err
 	}
-	if err := in.checkData(); err != nil {
+	if err := cmp.Or(in.checkData(), in.checkMoved(), in.checkExistingBackup()); err != nil {
 		return err
 	}
 	switch {
@@ -116,6 +117,24 @@ func (in *installation) checkData() error {
 		}
 	}
 	return nil
+}
+
+// checkMoved refuses the bundle of a machine that moves on an empty one, which would join beside the real machine.
+func (in *installation) checkMoved() error {
+	if b := in.bundle; b.MovedFrom != "" && in.isEmpty() {
+		return fmt.Errorf("the bundle moves %s here, but this machine has none of its data: mount its data disk at %s, or undo the move with %v. %s",
+			b.MovedFrom, dataDir, Departure{Kind: Move, Host: b.Host, To: b.MovedFrom}, InsteadOfMove)
+	}
+	return nil
+}
+
+// InsteadOfMove is the advice for an administrator who has tried to move a machine to another one.
+const InsteadOfMove = "To put another machine in its place, use add-machine and retire-machine, or replace-machine if it is lost"
+
+// isEmpty reports whether the machine has neither had a bundle nor holds a store's data.
+func (t *Target) isEmpty() bool {
+	used, err := diskspace.HoldsFiles(t.Root + dataDir + "/kvnode")
+	return !used && err == nil && !exists(t.Root+recordFile) && !exists(t.Root+dataOwnerFile)
 }
 
 // checkUnused fails if any Miruvor service already runs on the machine, or if environment variables would override

@@ -270,14 +270,17 @@ func (p *Plan) initialMachines() []Machine {
 // The method "arguments" returns the machines as they are written for `miructl cluster init`, such as "a=east
 // b=west". The list is sorted.
 func (p *Plan) arguments(machines []Machine) string {
-	args := each(machines, func(m Machine) string {
-		if p.NamedZones {
-			return m.Host + "=" + m.Zone
-		}
-		return m.Host
-	})
+	args := each(machines, p.Argument)
 	slices.Sort(args)
 	return strings.Join(args, " ")
+}
+
+// Argument returns a machine as the commands take it: HOST, or HOST=ZONE if the zones are named.
+func (p *Plan) Argument(m Machine) string {
+	if p.NamedZones {
+		return m.Host + "=" + m.Zone
+	}
+	return m.Host
 }
 
 // SurvivesZone reports whether a majority of the placement drivers outlasts the loss of any zone.

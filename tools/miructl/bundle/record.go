@@ -46,7 +46,7 @@ type record struct {
 }
 
 func (r record) isFor(b *Bundle) bool {
-	return r.Cluster == b.Plan.ID && b.Plan.leadsTo(r.Host, b.Host) && (!r.Retired || b.Retired)
+	return r.Cluster == b.Plan.ID && b.Plan.LeadsTo(r.Host, b.Host) && (!r.Retired || b.Retired)
 }
 
 // readRecord reads a file that describes the last run of `cluster install` on this machine. It returns a zero record

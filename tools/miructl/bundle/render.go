@@ -65,7 +65,7 @@ func (b *Bundle) config(listen string, shares Shares, mode Mode) string {
 		addr("7510")
 		line("  memory: %v", shares.Driver)
 		line("  initial-cluster: %s", yamlList(each(b.Plan.drivers(), Machine.member)))
-		line("  # The remaining keys apply only when the cluster is created.")
+		line("  # admin-password-file, shards, raft-log and reads-lease apply only when the cluster is created.")
 		line("  admin-password-file: %s", passwordFile)
 		line("  shards: %d", min(max(16, 4*len(b.Plan.initialMachines())), 256))
 		if b.Plan.Creation.RaftLog != "" {

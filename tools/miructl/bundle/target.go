@@ -212,6 +212,8 @@ func makeReadableDir(dir string) error {
 	return os.Chmod(dir, 0o755)
 }
 
+var errLocked = errors.New("another miructl is working")
+
 // lock locks a directory against other miructl commands until the returned file is closed.
 func lock(dir string) (*os.File, error) {
 	held, err := os.Open(dir)
@@ -222,14 +224,9 @@ func lock(dir string) (*os.File, error) {
 	// no locks.
 	if err := syscall.Flock(int(held.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); errors.Is(err, syscall.EWOULDBLOCK) {
 		held.Close()
-		return nil, fmt.Errorf("another miructl is working in %s: wait until it has ended", dir)
+		return nil, fmt.Errorf("%w in %s: wait until it has ended", errLocked, dir)
 	}
 	return held, nil
-}
-
-func sameDevice(a, b string) bool {
-	var first, second syscall.Stat_t
-	return syscall.Stat(a, &first) == nil && syscall.Stat(b, &second) == nil && first.Dev == second.Dev
 }
 
 func removeIfPresent(path string) error {

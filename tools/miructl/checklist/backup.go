@@ -59,7 +59,10 @@ func checkBackup(f Facts) Result {
 }
 
 func checkBackupRuns(f Facts, b *pdpb.BackupStatus) Result {
-	switch {
+	switch local := slices.IndexFunc(b.Processes, (*pdpb.BackupProcess).GetOnOwnDisk); {
+	case local >= 0:
+		return fail("the backup process %s writes to %s on its machine's own disk, which would be lost with that machine", b.Processes[local].Name, b.Location).
+			do("mount the backup's volume there and restart the process, or back up to S3").pendingIf(len(b.Processes) > 1)
 	case b.Late:
 		return fail("the backup to %s has had no delta for %v", b.Location, ageOf(b)).do(readLog).pendingIf(f.starting() || len(b.Processes) > 0)
 	case b.LacksBase, b.NewestMs == 0:

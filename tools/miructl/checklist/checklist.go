@@ -8,6 +8,7 @@
 //	zones, drivers, routers                redundancy.go
 //	TLS, clocks, memory                    processes.go
 //	certificates; the backup               certificates.go; backup.go
+//	daemons that differ; the plan          settings.go; plan.go
 //	a threshold                            limits.go
 package checklist
 
@@ -22,7 +23,7 @@ import (
 )
 
 // Facts are the input of the checks: the placement driver's responses, and what the administrator expects of the
-// backup.
+// backup and the machines.
 type Facts struct {
 	Status   *pdpb.ClusterStatusResponse
 	Stores   []*pdpb.StoreStatus
@@ -30,8 +31,9 @@ type Facts struct {
 	Settings []*pdpb.Setting
 	// Began is the cluster's status at the start of `cluster check`. A process counts as running only if it has
 	// reported to the placement driver since then.
-	Began *pdpb.ClusterStatusResponse
-	Plan  BackupPlan
+	Began    *pdpb.ClusterStatusResponse
+	Plan     BackupPlan
+	Machines MachinePlan
 
 	// The function Judge fills in these two fields.
 	//
@@ -92,6 +94,8 @@ var checks = []struct {
 	{"clocks", checkClocks},
 	{"memory", checkMemory},
 	{"backup", checkBackup},
+	{"settings", checkSettings},
+	{"plan", checkPlan},
 }
 
 // Names lists the checks.
@@ -112,6 +116,7 @@ func Judge(f Facts, accepted []string) Report {
 	for _, c := range checks {
 		r := c.judge(f)
 		r.Name = c.name
+		r = f.Machines.advise(r)
 		if !r.OK() && slices.Contains(accepted, c.name) {
 			r.Verdict = Accepted
 			r.Pending, r.AwaitsReport = false, false

@@ -46,7 +46,7 @@ func sound() *scene {
 				Report: &pdpb.ProcessReport{
 					Name: role + " at " + host, Machine: host, Kernel: "kernel of " + host, UptimeMs: 3600_000, ClockMs: 2,
 					Authorities: &pdpb.Authorities{ExpiresMs: 2e12, Chain: []uint64{10 + id, 1}, Trusted: []uint64{1}}, DriverLinks: &pdpb.DriverLinks{Members: 3},
-					MemoryBytes: gib, MachineMemoryBytes: 4 * gib, CertificateExpiresMs: 2e12, RequiresRole: true,
+					MemoryBytes: gib, MachineMemoryBytes: 4 * gib, CertificateExpiresMs: 2e12, RequiresRole: true, Settings: &pdpb.DaemonSettings{},
 				},
 			})
 			s.Began.Processes = append(s.Began.Processes, &pdpb.ProcessStatus{Report: &pdpb.ProcessReport{Name: role + " at " + host, Machine: host, ClockMs: 1}})
@@ -197,7 +197,7 @@ func TestASoundClusterPasses(t *testing.T) {
 
 func TestEveryCheckFindsItsFaultsAndNamesARemedy(t *testing.T) {
 	neverFailed := checklist.Names()
-	for _, c := range slices.Concat(cases, hiddenFaults) {
+	for _, c := range slices.Concat(cases, hiddenFaults, machineCases) {
 		s := sound()
 		c.change(s)
 		got := s.result(c.check)
@@ -232,7 +232,7 @@ func TestWhatAnOlderDriverDoesNotReportIsUnknown(t *testing.T) {
 }
 
 func TestAnEmptyStatusPassesNoCheck(t *testing.T) {
-	for _, got := range checklist.Judge(checklist.Facts{Status: &pdpb.ClusterStatusResponse{}}, nil).Checks {
+	for _, got := range checklist.Judge(checklist.Facts{Status: &pdpb.ClusterStatusResponse{}, Machines: *sound().plan()}, nil).Checks {
 		if got.OK() {
 			t.Errorf("got %+v", got)
 		}

@@ -112,9 +112,11 @@ func (f Facts) ifMachinesKnown(r Result) Result {
 	return r
 }
 
-func (f Facts) routerReports() []*pdpb.ProcessStatus {
+func (f Facts) routerReports() []*pdpb.ProcessStatus { return f.reportsOfKind(routerPrefix) }
+
+func (f Facts) reportsOfKind(prefix string) []*pdpb.ProcessStatus {
 	return slices.DeleteFunc(slices.Clone(f.processes), func(p *pdpb.ProcessStatus) bool {
-		return !strings.HasPrefix(p.Report.GetName(), routerPrefix)
+		return !strings.HasPrefix(p.Report.GetName(), prefix)
 	})
 }
 

@@ -63,6 +63,7 @@ func newDescribeMachine(e *env) *cobra.Command {
 		Args:  cobra.NoArgs,
 	}
 	secrets := cmd.Flags().Bool("secrets", false, "with -o json, add what cluster adopt needs, including the administrator's password and the keys for S3")
+	backup := cmd.Flags().String("backup", "", "with -o json, add whether this `directory` lacks a backup")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *secrets && e.output != outputJSON {
 			return exit.Misuse(errors.New("--secrets needs -o json"))
@@ -71,7 +72,7 @@ func newDescribeMachine(e *env) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		d, err := machine.Describe(cmd.Context(), *secrets)
+		d, err := machine.Describe(cmd.Context(), bundle.Query{Setup: *secrets, BackupDir: *backup})
 		if err != nil {
 			return err
 		}

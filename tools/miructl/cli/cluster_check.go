@@ -23,6 +23,7 @@ const checkProgressInterval = 15 * time.Second
 // checkRequest holds the options of `cluster check`.
 type checkRequest struct {
 	plan     checklist.BackupPlan
+	machines checklist.MachinePlan
 	accepted []string
 	wait     time.Duration
 }
@@ -37,7 +38,8 @@ failure. Exit code 6: a check has failed, or its result is unknown.
 Only what the processes and the backup report after the check has begun counts, so
 it takes about 10 seconds. It also waits for a cluster that is still starting.
 The key in --dir or --identity must open the backup. Without either, the result
-says that the key was not tested.
+says that the key was not tested. The cluster must have the machines of the plan
+in --dir, and no change of them may be unfinished.
 
 The checks: ` + strings.Join(checklist.Names(), ", ") + ".",
 		Args: cobra.NoArgs,
@@ -53,6 +55,7 @@ The checks: ` + strings.Join(checklist.Names(), ", ") + ".",
 		if r.plan, err = findBackupPlan(*dir, cmd.Flags().Changed("dir"), keys); err != nil {
 			return err
 		}
+		r.machines = findMachinePlan(*dir)
 		report, err := e.awaitChecks(cmd, r)
 		if err != nil {
 			return err
@@ -100,7 +103,7 @@ func (e *env) awaitChecks(cmd *cobra.Command, r checkRequest) (checklist.Report,
 			if began == nil {
 				began, reportsDue = facts.Status, time.Now().Add(checklist.ReportPeriod)
 			}
-			facts.Began, facts.Plan = began, r.plan
+			facts.Began, facts.Plan, facts.Machines = began, r.plan, r.machines
 			report = checklist.Judge(facts, r.accepted)
 			return nil
 		})

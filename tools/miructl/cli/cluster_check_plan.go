@@ -12,6 +12,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
+// findMachinePlan ignores a directory that is missing or belongs to another user. If --dir has named it,
+// findBackupPlan refuses that.
+func findMachinePlan(dir bundle.Dir) checklist.MachinePlan {
+	s, err := dir.State()
+	if !dir.HasPlan() || errors.Is(err, fs.ErrPermission) {
+		return checklist.MachinePlan{}
+	}
+	return checklist.MachinePlan{State: s, Dir: dir, Err: err}
+}
+
 // findBackupPlan returns the location and encryption keys that the backup is expected to have. It uses the first
 // available source:
 //  1. The flags --dir and --identity.

@@ -6,7 +6,7 @@ import (
 )
 
 func TestClusterCheckTellsByItsExitCode(t *testing.T) {
-	const allButBackup = "health,durability,zones,drivers,routers,TLS,certificates,users,clocks,memory"
+	const allButBackup = "health,durability,zones,drivers,routers,TLS,certificates,users,clocks,memory,settings"
 	for _, c := range []struct {
 		phase, args string
 		code        int

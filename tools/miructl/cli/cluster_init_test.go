@@ -14,6 +14,8 @@ func TestBundlesFromInitToRenewal(t *testing.T) {
 		t.Setenv(name, "")
 	}
 	t.Setenv("AWS_CONFIG_FILE", os.DevNull)
+	// add-machine asks the cluster for its settings. This driver has no TLS, so that fails.
+	unreachable := " --timeout 100ms --endpoints " + twoShards().start(t).addr
 	for _, step := range []struct {
 		line string
 		code int
@@ -30,7 +32,8 @@ func TestBundlesFromInitToRenewal(t *testing.T) {
 		{"init a b c", 0, "has no backup"},
 		{"init a b c --backup /mnt/backups/", 0, "/mnt/backups cannot be restored without miruvor-cluster/backup.key"},
 		{"init a b d", 1, "belongs to the cluster of a b c"},
-		{"add-machine d -o json", 0, `"zone": "z4"`},
+		{"add-machine d -o json" + unreachable, 0, `"zone": "z4"`},
+		{"add-machine d" + unreachable, 0, "may lack its peers' settings"},
 		{"renew --days 0", 2, "give 1 to"},
 		{"renew", 0, "miruvor-cluster/d.bundle"},
 		{"init d c b a", 0, "miruvor-cluster/d.bundle"},
@@ -41,7 +44,7 @@ func TestBundlesFromInitToRenewal(t *testing.T) {
 		{"init a b c --combined", 1, "miructl cluster combine"},
 		{"separate --all -o json", 0, `"next": "install"`},
 		{"init a b c --combined --dir combined", 0, "pd kvnode+router"},
-		{"add-machine d --dir combined -o json", 0, `"combined": true`},
+		{"add-machine d --dir combined -o json" + unreachable, 0, `"combined": true`},
 		{"move-machine a A.", 2, "are both a"},
 		{"move-machine a b", 2, "b is in the cluster already"},
 		{"move-machine a e=x", 2, "keeps its zone"},

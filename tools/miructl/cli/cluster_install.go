@@ -91,6 +91,7 @@ func showInstalled(out io.Writer, v bundle.Installed, hasSystemd bool) {
 		}
 	}
 	showList("changed", viewEach(v.Written, filepath.Base))
+	showList("settings copied from the other machines", v.Copied)
 	showList("your edits are kept in", v.Edited)
 	if v.Replaced != "" {
 		fmt.Fprintf(out, "former files: %s\n", v.Replaced)

@@ -28,7 +28,8 @@ func newMoveMachine(e *env) *cobra.Command {
 		Use:   "move-machine OLD NEW",
 		Short: "Follow a machine to a new address or name, with its data",
 		Long: `Give a machine a certificate and settings for its new address, restart its services,
-and update the lists on the other machines. The machine must have the address already.`,
+and update the lists on the other machines. The machine must have the address already.
+The command copies no data: for another machine, use add-machine and retire-machine.`,
 		Args: cobra.ExactArgs(2),
 	})
 }
@@ -57,6 +58,9 @@ to other machines, and remove the store for good.`,
 func departureCommand(e *env, kind bundle.DepartureKind, cmd *cobra.Command) *cobra.Command {
 	c := newPlanChange(e, cmd)
 	cmd.Long += planChangeHelp
+	if kind != bundle.Move {
+		cmd.Flags().BoolVar(&c.newBackup, "new-backup", false, "the backup's directory is lost: let the machine that takes over begin a new backup")
+	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		d, err := bundle.ParseDeparture(kind, args...)
 		if err != nil {

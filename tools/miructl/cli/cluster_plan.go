@@ -28,10 +28,11 @@ install, and when to repeat it. If it is interrupted, run it again.`
 // planChange holds the flags and helpers that are shared by the commands that change cluster.json, such as `cluster
 // add-machine`.
 type planChange struct {
-	env *env
-	cmd *cobra.Command
-	dir *bundle.Dir
-	ssh bool
+	env       *env
+	cmd       *cobra.Command
+	dir       *bundle.Dir
+	ssh       bool
+	newBackup bool
 }
 
 func newPlanChange(e *env, cmd *cobra.Command) *planChange {
@@ -41,7 +42,7 @@ func newPlanChange(e *env, cmd *cobra.Command) *planChange {
 }
 
 func (c *planChange) rollout() *rollout.Rollout {
-	r := &rollout.Rollout{Dir: *c.dir, Connect: c.connect, Probe: bundle.Probe, Progress: c.cmd.ErrOrStderr()}
+	r := &rollout.Rollout{Dir: *c.dir, Connect: c.connect, Probe: bundle.Probe, Progress: c.cmd.ErrOrStderr(), NewBackup: c.newBackup}
 	if c.ssh {
 		r.Machines = rollout.Shell{Progress: r.Progress}
 	}

@@ -87,7 +87,7 @@ func (r *Rollout) discover(ctx context.Context, a Adoption) (found []bundle.Foun
 
 func (r *Rollout) firstDescriptions(ctx context.Context, a Adoption) (all []bundle.Description, err error) {
 	if len(a.Files) == 0 {
-		d, err := r.Machines.Describe(ctx, a.Host, true)
+		d, err := r.Machines.Describe(ctx, a.Host, bundle.Query{Setup: true})
 		return []bundle.Description{d}, err
 	}
 	for _, file := range a.Files {
@@ -111,7 +111,7 @@ func (r *Rollout) describeSetup(ctx context.Context, known []bundle.Description,
 	if r.Machines == nil {
 		return bundle.Description{}, fmt.Errorf("%s belongs to the cluster: add its --description", host)
 	}
-	return r.Machines.Describe(ctx, host, true)
+	return r.Machines.Describe(ctx, host, bundle.Query{Setup: true})
 }
 
 // machinesOf returns the host and zone of each store's machine, sorted by host.

@@ -27,6 +27,12 @@ func (r *Rollout) Depart(ctx context.Context, d bundle.Departure) (o Outcome, er
 	if err := r.checkSuccessors(before, after, d); err != nil {
 		return o, err
 	}
+	if err := r.checkMoved(before, d); err != nil {
+		return o, err
+	}
+	if err := r.handOver(ctx, before, after, d); err != nil {
+		return o, err
+	}
 	if err := r.prepare(ctx, before, d); err != nil {
 		return o, err
 	}
@@ -57,6 +63,19 @@ func (r *Rollout) checkSuccessors(before, after bundle.State, d bundle.Departure
 	return nil
 }
 
+// checkMoved refuses a move whose new host is evidently another machine. Without ssh, the installation does that.
+func (r *Rollout) checkMoved(s bundle.State, d bundle.Departure) error {
+	if d.Kind != bundle.Move || s.Has(d) {
+		return nil
+	}
+	to := r.described[d.To]
+	isOther := to.Cluster != "" && (to.Cluster != s.Plan.ID || !s.Plan.LeadsTo(to.Host, d.Host))
+	if to.Empty || isOther {
+		return fmt.Errorf("%s does not have the data of %s, and move-machine only follows a machine to its new address. %s", d.To, d.Host, bundle.InsteadOfMove)
+	}
+	return nil
+}
+
 // prepare waits until it is safe to move, replace or remove a machine. For a removal, it drains the machine's store.
 func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departure) error {
 	c, err := r.cluster(s)
@@ -72,7 +91,8 @@ func (r *Rollout) prepare(ctx context.Context, s bundle.State, d bundle.Departur
 		return nil
 	case d.Kind == bundle.Retire:
 		return r.drain(ctx, c, s.Plan, old)
-	case d.Kind == bundle.Replace:
+	// A host that has had no bundle is another machine, even if it holds a copy of the data.
+	case d.Kind == bundle.Replace, r.Machines != nil && r.described[d.To].Cluster == "":
 		return check(func(v View) error {
 			if err := v.checkStopped(old); err != nil && d.To != d.Host {
 				return fmt.Errorf("%w, so that machine is not lost: use add-machine and retire-machine, which keep all replicas", err)

@@ -33,6 +33,11 @@ func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	if err := r.await(ctx, looking(ctx, c, View.checkRebuilt)); err != nil {
 		return err
 	}
+	// A machine that has missed its bundle still lists the former addresses. The departures then stay unfinished, so
+	// that `cluster check` names them.
+	if err := r.missed(o.State); err != nil {
+		return err
+	}
 	for _, d := range unfinished {
 		if o.Result, err = r.Dir.FinishDeparture(d); err != nil {
 			return err

@@ -12,6 +12,7 @@
 //	ssh                                        shell.go
 //	the calls to the placement drivers         cluster.go
 //	move, replace and retire: before; after    departure.go; departure_finish.go
+//	what a new machine takes over              handover.go
 //	rotations of the CA; of the backup's key   rotation.go; backup_key.go
 //	combining and separating router and store  mode.go
 //	adoption                                   adopt.go

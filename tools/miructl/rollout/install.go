@@ -26,7 +26,7 @@ func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
 		if _, known := r.described[host]; known || r.skipped[host] != nil {
 			continue
 		}
-		switch d, err := r.Machines.Describe(ctx, host, false); {
+		switch d, err := r.describeIdle(ctx, host); {
 		case errors.Is(err, errOlderRelease), ctx.Err() != nil:
 			return cmp.Or(ctx.Err(), err)
 		case err != nil:
@@ -42,6 +42,19 @@ func (r *Rollout) inspect(ctx context.Context, s bundle.State) error {
 		return errors.New("no machine answers: install the package, and set the user and the key in ~/.ssh/config, or leave out --ssh")
 	}
 	return nil
+}
+
+// describeIdle describes a machine once no installation runs there. An installation outlives an interrupted command.
+// Before it ends, the machine still seems to need a restart. The grant for that restart would go unused, and keep all
+// other stores from stopping until it expires.
+func (r *Rollout) describeIdle(ctx context.Context, host string) (d bundle.Description, err error) {
+	busy := r.retry(ctx, commandTimeout, func() error {
+		if d, err = r.Machines.Describe(ctx, host, bundle.Query{}); d.Installing {
+			return fmt.Errorf("an earlier installation still runs on %s", host)
+		}
+		return nil
+	})
+	return d, cmp.Or(busy, err)
 }
 
 // install installs each machine's bundle (its file of settings and secrets), one machine at a time. It stops at the

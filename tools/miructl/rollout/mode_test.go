@@ -4,7 +4,9 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 	"github.com/miruvor/miruvor/tools/miructl/rollout"
@@ -38,6 +40,28 @@ func TestEachSwitchNeedsOneGrant(t *testing.T) {
 		w.grants = 1
 		must(w.beginRotation(w.overSSH()))
 		w.expectCombined("a", "c")
+	})
+}
+
+func TestASwitchTakesNoGrantForAnInstallationThatStillRuns(t *testing.T) {
+	inWorld(t, "a b c", func(w *world) {
+		w.grants = 3
+		must(w.switchTo(bundle.Combined, "a")(w.overSSH()))
+		// The installation has restarted the store, and watches it while the command is repeated.
+		const record, switching = "/etc/miruvor/bundle.json", `{"switching": true,`
+		a := w.machines["a"]
+		held := must(os.Open(a.Root + "/etc/miruvor"))
+		check(syscall.Flock(int(held.Fd()), syscall.LOCK_EX))
+		a.edit(record, "{", switching)
+		time.AfterFunc(4500*time.Millisecond, func() {
+			a.edit(record, switching, "{")
+			held.Close()
+		})
+
+		if _, err := w.switchTo(bundle.Combined)(w.overSSH()); err != nil {
+			w.t.Error(err)
+		}
+		w.expectCombined("a", "b", "c")
 	})
 }
 

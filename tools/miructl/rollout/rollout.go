@@ -35,6 +35,8 @@ type Rollout struct {
 	Connect  func(bundle.Access) Cluster
 	Probe    func(ctx context.Context, addr string) (bundle.Handshake, error)
 	Progress io.Writer
+	// NewBackup lets a machine take over the backup although it does not find the existing one.
+	NewBackup bool
 
 	// Both maps are keyed by host. The map "described" says which configuration is installed on each machine. The map
 	// "skipped" says why the current command leaves a machine out, for example because it is unreachable.
@@ -82,10 +84,13 @@ func (r *Rollout) Add(ctx context.Context, machines []string) (Outcome, error) {
 		for _, arg := range machines {
 			text, _, _ := strings.Cut(arg, "=")
 			if host, err := bundle.ParseHost(text); err == nil && r.Machines != nil {
-				if _, err := r.Machines.Describe(ctx, host, false); err != nil {
+				if _, err := r.Machines.Describe(ctx, host, bundle.Query{}); err != nil {
 					return bundle.Result{}, err
 				}
 			}
+		}
+		if err := r.learnSettings(ctx); err != nil {
+			return bundle.Result{}, err
 		}
 		return r.Dir.Add(machines)
 	})

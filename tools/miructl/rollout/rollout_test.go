@@ -73,6 +73,14 @@ func (w *world) expectRefusal(c command, want string) {
 	}
 }
 
+func (w *world) expectRefusedBundle(o rollout.Outcome, host, want string) {
+	w.t.Helper()
+	b := o.Bundles[slices.IndexFunc(o.Bundles, func(b bundle.Written) bool { return b.Host == host })]
+	if err := w.Install(w.t.Context(), b); err == nil || !strings.Contains(err.Error(), want) {
+		w.t.Fatalf("the installation on %s has the error %v, want one with %q", host, err, want)
+	}
+}
+
 // expectMachines checks that these are the cluster: each has a store, a placement driver and the list of all.
 func (w *world) expectMachines(hosts ...string) {
 	w.t.Helper()
@@ -165,10 +173,44 @@ func TestAnUnfinishedRetirementWaitsForTheRepairOfAnotherMachine(t *testing.T) {
 	})
 }
 
+func TestAMoveToAnotherMachineIsRefused(t *testing.T) {
+	inWorld(t, "a b c d", func(w *world) {
+		must(w.depart(bundle.Retire, "d")(w.overSSH()))
+		w.expectRefusal(w.depart(bundle.Move, "c", "d"), "d does not have the data of c")
+		w.boot("e")
+		w.expectRefusal(w.depart(bundle.Move, "c", "e"), "e does not have the data of c")
+
+		w.expectRefusedBundle(must(w.depart(bundle.Move, "c", "e")(w.byHand())), "e", "undo the move with miructl cluster move-machine e c")
+		must(w.depart(bundle.Move, "e", "c")(w.overSSH()))
+		w.expectMachines("a", "b", "c")
+
+		check(os.MkdirAll(w.machines["e"].Root+"/var/lib/miruvor/kvnode/db", 0o700))
+		w.expectRefusal(w.depart(bundle.Move, "c", "e"), "the store of c still runs")
+	})
+}
+
+func TestAMoveIsUnfinishedWhileAMachineListsTheOldAddress(t *testing.T) {
+	inWorld(t, "a b c d", func(w *world) {
+		away, move := w.machines["d"], w.depart(bundle.Move, "c", "e")
+		w.machines["e"] = w.machines["c"]
+		delete(w.machines, "c")
+		delete(w.machines, "d")
+		w.expectFailure(move, "has not reached all machines")
+		if len(must(w.dir.State()).Unfinished) == 0 {
+			w.t.Error("the move counts as finished")
+		}
+		w.machines["d"] = away
+		if left := must(move(w.overSSH())).Unfinished; len(left) > 0 {
+			w.t.Errorf("%v is still unfinished", left)
+		}
+	})
+}
+
 func TestAMoveWithoutTheDataRemovesNoStore(t *testing.T) {
 	inWorld(t, "a b c", func(w *world) {
+		w.machines["d"] = w.machines["c"]
+		w.machines["d"].store = nil
 		delete(w.machines, "c")
-		w.boot("d")
 		w.expectFailure(w.depart(bundle.Move, "c", "d"), "has not moved to d: mount its data disk")
 	})
 }
@@ -205,7 +247,6 @@ func TestADirectoryIsRebuiltWhileAMachineIsLost(t *testing.T) {
 
 func TestAClusterThatWasSetUpByHandIsAdopted(t *testing.T) {
 	inWorld(t, "a b c", func(w *world) {
-		const backupEnv = "/etc/miruvor/backup.env"
 		a, c := w.machines["a"], w.machines["c"]
 		w.machines["b"].edit("/etc/miruvor/bundle.json", `"host": "b"`, `"host": "before-a-move-by-hand"`)
 		for _, m := range []*machine{a, c} {

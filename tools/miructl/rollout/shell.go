@@ -27,6 +27,8 @@ const (
 	// asRoot is the prefix that runs a shell command as root. The flag -n keeps sudo from asking for a password. A
 	// password could not be entered, because standard input carries the file that is being installed.
 	asRoot = `$([ "$(id -u)" = 0 ] || echo sudo -n) `
+	// miructl finds the program in the user's PATH. On Red Hat's family, that of sudo lacks /usr/local/bin.
+	miructl = `"$(command -v miructl || echo miructl)" `
 	// codeUsage is miructl's exit code for a usage error. If `cluster describe-machine` exits with this code, the
 	// machine's miructl is too old to know that command.
 	codeUsage = 2
@@ -36,9 +38,8 @@ var errOlderRelease = errors.New("upgrade that machine to the release of this mi
 
 // Machines is an interface for running miructl on the machines of a cluster.
 type Machines interface {
-	// Describe reports what is installed on a host. An empty host means the local machine. If "setup" is true, the
-	// result also has the machine's settings, including secrets.
-	Describe(ctx context.Context, host string, setup bool) (bundle.Description, error)
+	// Describe reports what is installed on a host. An empty host means the local machine.
+	Describe(ctx context.Context, host string, q bundle.Query) (bundle.Description, error)
 	Install(ctx context.Context, b bundle.Written) error
 }
 
@@ -49,10 +50,14 @@ type Shell struct {
 }
 
 // Describe implements Machines.
-func (s Shell) Describe(ctx context.Context, host string, setup bool) (bundle.Description, error) {
+func (s Shell) Describe(ctx context.Context, host string, q bundle.Query) (bundle.Description, error) {
 	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
 	defer cancel()
-	out, _, err := s.run(ctx, host, fmt.Sprintf("cluster describe-machine --secrets=%t -o json", setup), nil)
+	args := fmt.Sprintf("cluster describe-machine --secrets=%t -o json", q.Setup)
+	if q.BackupDir != "" {
+		args += " --backup='" + q.BackupDir + "'" // A plan's location has no quotes.
+	}
+	out, _, err := s.run(ctx, host, args, nil)
 	if exit := new(exec.ExitError); errors.As(err, &exit) && exit.ExitCode() == codeUsage {
 		err = fmt.Errorf("%w: %w", err, errOlderRelease)
 	}
@@ -90,7 +95,7 @@ func (s Shell) Install(ctx context.Context, b bundle.Written) error {
 func (Shell) run(ctx context.Context, host, args string, in io.Reader) (out []byte, warnings string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "ssh", "-o", "RequestTTY=no", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15", host, asRoot+"miructl "+args)
+	cmd := exec.CommandContext(ctx, "ssh", "-o", "RequestTTY=no", "-o", "ConnectTimeout=10", "-o", "ServerAliveInterval=15", host, asRoot+miructl+args)
 	if host == "" || bundle.IsLocal(ctx, host) == nil {
 		self, err := os.Executable()
 		if err != nil {

@@ -25,6 +25,7 @@ import (
 const (
 	configFile = "/etc/miruvor/miruvor.yaml"
 	caFile     = "/etc/miruvor/certs/ca.pem"
+	backupEnv  = "/etc/miruvor/backup.env"
 	certFile   = "/etc/miruvor/certs/node.pem"
 )
 
@@ -60,6 +61,8 @@ type machine struct {
 	bundle.Target
 	running map[string]bool
 	store   *pdpb.StoreStatus
+	// settings is what the daemons report, by their kind.
+	settings map[string]map[string]string
 }
 
 // inWorld runs a test on a cluster with a backup, in simulated time.
@@ -91,6 +94,7 @@ func (w *world) boot(host string) {
 		},
 	}
 	check(os.MkdirAll(m.Root+"/etc/miruvor", 0o755))
+	m.mountBackup()
 	w.machines[host] = m
 }
 
@@ -111,11 +115,11 @@ func (w *world) overSSH() *rollout.Rollout {
 
 func (w *world) updateClients() { w.clientCA = string(must(os.ReadFile(w.dir.CA()))) }
 
-func (w *world) Describe(ctx context.Context, host string, setup bool) (bundle.Description, error) {
+func (w *world) Describe(ctx context.Context, host string, q bundle.Query) (bundle.Description, error) {
 	if w.machines[host] == nil {
 		return bundle.Description{}, fmt.Errorf("no route to %s", host)
 	}
-	return w.machines[host].Describe(ctx, setup)
+	return w.machines[host].Describe(ctx, q)
 }
 
 func (w *world) Install(ctx context.Context, written bundle.Written) error {
@@ -173,6 +177,12 @@ func (w *world) Look(context.Context) (rollout.View, error) {
 		if addr := host + ":7510"; m.running["miruvor-pd"] && m.setting("pd", "advertise-addr") == addr {
 			v.Status.Pds = append(v.Status.Pds, addr)
 		}
+		for kind, name := range map[string]string{"pd": "placement driver at %s:7510", "kvnode": "store at %s:7610", "router": "router at %s:7400"} {
+			report := &pdpb.ProcessReport{Name: fmt.Sprintf(name, host), Settings: &pdpb.DaemonSettings{Values: m.settings[kind]}}
+			if m.running["miruvor-kvnode"] {
+				v.Status.Processes = append(v.Status.Processes, &pdpb.ProcessStatus{Report: report})
+			}
+		}
 	}
 	for _, s := range w.stores {
 		switch m := w.machines[strings.TrimSuffix(s.Store.Addr, ":7610")]; {
@@ -229,6 +239,10 @@ func (m *machine) probe(context.Context, string) (bundle.Handshake, error) {
 	}
 	return h, nil
 }
+
+func (m *machine) mountBackup() { check(os.MkdirAll(m.Root+"/mnt/backup/chain", 0o700)) }
+
+func (m *machine) unmountBackup() { check(os.RemoveAll(m.Root + "/mnt/backup/chain")) }
 
 func (m *machine) text(path string) string { return string(must(os.ReadFile(m.Root + path))) }
 
