@@ -168,7 +168,7 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 	}
 }
 
-// age returns how many milliseconds ago a shard had the given time. A time that is ahead stands still, and so says
+// age returns how many milliseconds ago a shard had the given time. A time that is ahead does not advance, and so says
 // nothing about the age of the state.
 func (w *worker) age(at uint64) uint64 {
 	now := w.store.agreedTime(true)

@@ -26,7 +26,7 @@ func (wt *workerTxns) announceAbandoned() {
 		if !h.hasOpenTxns() {
 			continue
 		}
-		// The time of a shard that is ahead stands still, so nothing would grow old by it.
+		// The time of a shard that is ahead does not advance, so nothing would grow old by it.
 		list := h.locks.List(h.shard, cmp.Or(h.raft.AgreedTime(), h.raft.Now()), &kvpb.OpenTxnsRequest{MinAgeMs: minAgeMs, Skip: h.txns.announced})
 		if len(list.Txns) == 0 {
 			continue

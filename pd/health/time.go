@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findTimeAhead reports the shards whose time stands still because the stores' clocks are behind it (R86).
+// findTimeAhead reports the shards whose time does not advance because the stores' clocks are behind it (R86).
 func (c *check) findTimeAhead() []Issue {
 	var worst cluster.ShardFacts
 	ahead := 0

@@ -45,7 +45,7 @@ func TestEveryFieldThatCouldHoldDataHasARule(t *testing.T) {
 			case listed:
 			case needsRule(field):
 				t.Errorf("%s is left out of reports: give it a rule in allow_fields.go", nameOf(field))
-			case field.Message() != nil:
+			case field.Message() != nil && field.Message() != m:
 				walk(field.Message())
 			}
 		}
@@ -86,7 +86,7 @@ func plant(m protoreflect.Message) {
 			value = protoreflect.ValueOf([]byte(marker))
 		}
 		switch {
-		case allowedFields[nameOf(field)] == keep:
+		case allowedFields[nameOf(field)] == keep, field.Message() == m.Descriptor():
 		case field.IsMap() && field.MapKey().Kind() != protoreflect.StringKind: // the rates of shards
 		case field.IsMap():
 			m.Mutable(field).Map().Set(value.MapKey(), value)
