@@ -47,7 +47,7 @@ type monitor struct {
 // startMonitor checks the store for problems once, and then periodically in the background until ctx ends.
 func (n *Node) startMonitor(ctx context.Context) {
 	n.monitor = &monitor{
-		store: withConflicts{n.store, &n.refusals}, log: n.config.Log, changed: func() { signal(n.reportNow) },
+		store: withNodeProblems{n.store, n}, log: n.config.Log, changed: func() { signal(n.reportNow) },
 		disk:   diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.log.dir, measure: diskspace.Of},
 		kernel: client.KernelID(),
 	}

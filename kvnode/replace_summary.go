@@ -11,6 +11,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // The summary file describes a data directory's boots and shards. It consists of a CRC-32 of the rest of the file,
@@ -47,8 +49,8 @@ type summaryWriter struct {
 	mu sync.Mutex // serializes the methods "update" and addShard
 	// current is what the SUMMARY file should say. It is nil until the begin method has run.
 	current *metapb.DirectorySummary
-	// failed is true if the last attempt to write the file has failed.
-	failed bool
+	// failure is set while the last attempt to write the file has failed.
+	failure atomic.Pointer[error]
 	// passive is a version of the SUMMARY file whose list of boots omits the current boot. It is written at shutdown
 	// if no replica has taken part in Raft, because such a boot has added no writes.
 	passive *metapb.DirectorySummary
@@ -144,15 +146,17 @@ func fillGenerations(s *metapb.DirectorySummary, listed map[uint64]uint32) {
 // If the write fails, it removes the file, because an outdated summary could get the directory deleted. A directory
 // without a summary is always kept. An error means that the outdated file may still be there.
 func (w *summaryWriter) replace(s *metapb.DirectorySummary) error {
-	failedBefore := w.failed
+	failedBefore := w.failure.Load() != nil
 	if !failedBefore && proto.Equal(s, w.current) {
 		return nil
 	}
 	cause := w.write(s)
-	w.current, w.failed = s, cause != nil
+	w.current = s
 	if cause == nil {
+		w.failure.Store(nil)
 		return nil
 	}
+	w.failure.Store(&cause)
 	if !failedBefore {
 		w.log.Warn("removing the outdated summary of the data directory", "cause", cause)
 	}
@@ -160,6 +164,19 @@ func (w *summaryWriter) replace(s *metapb.DirectorySummary) error {
 		return errors.Join(cause, err)
 	}
 	return nil
+}
+
+// problems does not take w.mu, which a hung disk can hold.
+func (w *summaryWriter) problems() []*pdpb.StoreProblem {
+	cause := w.failure.Load()
+	if cause == nil {
+		return nil
+	}
+	return []*pdpb.StoreProblem{{
+		Kind: pdpb.ProblemSummaryError,
+		What: strings.ToValidUTF8(fmt.Sprintf("it cannot %v", *cause), "?"),
+		Todo: "make its file SUMMARY writable before you restart the store, which cannot start without writing it",
+	}}
 }
 
 // end is called at shutdown, after all replicas have stopped. If no replica has taken part in Raft, it removes this

@@ -180,7 +180,11 @@ func TestASummaryIsAbsentWhileItCannotBeUpdated(t *testing.T) {
 	if err := errors.Join(os.Mkdir(obstacle, 0o700), w.addShard(7, 1)); err != nil || w.dir.summary() != nil {
 		t.Fatalf("after a failed write the summary is %v, with the error %v", w.dir.summary(), err)
 	}
+	during := w.problems()
 	err := errors.Join(os.Remove(obstacle), w.update(generationsByShard{7: 0}.summary))
+	if len(during) != 1 || len(w.problems()) != 0 {
+		t.Errorf("the problems are %v during the failure, and %v after it", during, w.problems())
+	}
 	if got := w.dir.summary().GetGenerations(); err != nil || !maps.Equal(got, generationsByShard{7: 1}) {
 		t.Errorf("once writes work again the summary lists %v, with the error %v", got, err)
 	}

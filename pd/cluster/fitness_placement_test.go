@@ -14,6 +14,7 @@ func TestTheBalancerGivesNoLeaderToAStoreThatCannotLead(t *testing.T) {
 		pdpb.ProblemWritesStalled: "writes",
 		pdpb.ProblemDiskHung:      "slow",
 		pdpb.ProblemLogMissing:    "log",
+		pdpb.ProblemSummaryError:  "",
 		pdpb.ProblemGarbageStuck:  "",
 	} {
 		pc := placement.NewPlanContext(cluster.SnapshotWithProblem(t, kind), placement.Rules{}.WithDefaults())

@@ -13,6 +13,7 @@ const (
 	ProblemDiskSlow      = "disk_slow"
 	ProblemDataMissing   = "data_missing"
 	ProblemDataDamaged   = "data_damaged"
+	ProblemSummaryError  = "summary_error"
 	ProblemNoCompactions = "no_compactions"
 	ProblemWritesSlow    = "writes_slow"
 	ProblemWritesStalled = "writes_stalled"
@@ -26,7 +27,7 @@ const (
 func ProblemKinds() []string {
 	return []string{
 		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow, ProblemDiskHung, ProblemDiskSlow,
-		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemNoCompactions,
+		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemSummaryError, ProblemNoCompactions,
 		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemConflict, ProblemFailed,
 	}
 }
