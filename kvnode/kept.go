@@ -18,10 +18,8 @@ const (
 	keptAnswerTimeout = 10 * time.Second
 )
 
-// keptSources returns the two components that manage kept copies. A kept copy is old data that the store could not
-// prove safe to delete. n.store.Kept manages the data of former replicas. n.aside manages the data directories of
-// replaced stores.
-func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside} }
+// keptSources returns the owners of the kept replicas, directories and log files.
+func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside, &n.oldLogs} }
 
 // keptCalls is the queue of an administrator's requests to read or discard kept copies. A kept copy is old data that
 // the store could not prove safe to delete.

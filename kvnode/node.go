@@ -40,6 +40,7 @@ type Node struct {
 	dir       dataDir
 	summary   summaryWriter
 	aside     *asideDirs
+	oldLogs   unreadableLogs
 	telemetry *telemetry.Server
 	listener  net.Listener
 	server    *grpc.Server
@@ -220,6 +221,9 @@ func (n *Node) serve(ctx context.Context) error {
 	n.startMonitor(ctx)
 	n.readiness.start(time.Now())
 	n.openAsideDirs()
+	n.oldLogs.logDir = n.log.dir
+	_ = n.oldLogs.refresh() // The first heartbeat needs the list, and run retries a failure.
+	n.loops.Go(func() { n.oldLogs.run(ctx) })
 	n.listenAndServe()
 	n.loops.Go(func() { n.report(ctx) })
 	n.loops.Go(func() { n.aside.run(ctx) })

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/kvnode/kept"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -40,23 +41,22 @@ func (r *asideReader) open(dir dataDir) (err error) {
 	if err != nil {
 		return err
 	}
-	// Sort the copies of shard data by priority, because a key is read from the first copy that has it. Data that may
-	// hold writes unknown to the cluster (c.Kept) comes first. The parent of a finished split (c.Ended) comes last,
-	// because its children have newer data.
-	rank := func(c localspace.Copy) int {
-		switch {
-		case c.Kept:
+	// A key is read from the first copy that has it, so the newest comes first. Replicas overlap only around a split,
+	// where the later generation has the newer data. Kept replicas were replaced by those, and come last.
+	rank := func(c localspace.Copy) uint32 {
+		if c.Kept {
 			return 0
-		case c.Ended:
-			return 2
 		}
-		return 1
+		return c.State.GetGeneration()
 	}
-	slices.SortStableFunc(copies, func(a, b localspace.Copy) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(copies, func(a, b localspace.Copy) int { return cmp.Compare(rank(b), rank(a)) })
 	for _, c := range copies {
 		view, err := r.engine.View(c.Space)
 		if err != nil {
 			return err
+		}
+		if c.Kept {
+			view = kept.Nested{View: view, Name: localspace.KeptName(c.State.GetShard(), c.Space)}
 		}
 		r.views = append(r.views, view)
 	}

@@ -31,6 +31,14 @@ type Source interface {
 	Discard(name string) error
 }
 
+// Nested is a view of a kept replica inside a kept directory. It holds another history than the directory's replicas,
+// and a backup has only one value for a key. So pages count the values that they hide of it, and it can be read alone
+// as "DIRECTORY/Name".
+type Nested struct {
+	engine.View
+	Name string
+}
+
 // Sources gives access to all of a store's kept copies (old data that the store no longer serves). No two copies have
 // the same name, even in different sources.
 type Sources []Source
@@ -66,11 +74,22 @@ func (all Sources) Answer(call *pdpb.KeptCall) *pdpb.AnswerKeptCallRequest {
 }
 
 func (all Sources) read(req *pdpb.ReadKeptCopyRequest) (page *pdpb.ReadKeptCopyResponse, err error) {
-	s := all.holderOf(req.Name)
+	name, nested, alone := strings.Cut(req.Name, "/")
+	s := all.holderOf(name)
 	if s == nil {
 		return nil, fmt.Errorf("it keeps no copy %q: see miructl kept ls", req.Name)
 	}
-	err = s.Read(req.Name, func(views []engine.View) (err error) {
+	err = s.Read(name, func(views []engine.View) (err error) {
+		if alone {
+			i := slices.IndexFunc(views, func(v engine.View) bool {
+				n, ok := v.(Nested)
+				return ok && n.Name == nested
+			})
+			if i < 0 {
+				return fmt.Errorf("%s contains no kept replica %q: a backup of %[1]s names those that it leaves out", name, nested)
+			}
+			views = views[i : i+1]
+		}
 		page, err = readPage(views, req.From)
 		return err
 	})

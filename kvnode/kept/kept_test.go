@@ -79,11 +79,14 @@ func TestAHalfLoadedCollectionIsLeftOutAndNamed(t *testing.T) {
 	}
 }
 
-func TestAnUnreadableRecordFailsItsPage(t *testing.T) {
+func TestAnUndecodableRecordIsNamedAndSkipped(t *testing.T) {
 	c := &oneCopy{}
-	c.addSpace(t, []byte{0xff}, "broken")
-	if answer := c.read("only", nil); !strings.Contains(answer.Failure, `"broken"`) {
-		t.Errorf("got %v", answer)
+	c.addSpace(t, []byte{0xff}, "bad record")
+	c.addSpace(t, keys.AppendRecord(nil, keys.Record{Version: 1, Type: collection.List, Collection: 1, Value: []byte{0xff}}), "bad list")
+	c.addSpace(t, keys.AppendRecord(nil, keys.Record{Version: 1}), "a", "z")
+	answer := c.read("only", nil)
+	if len(answer.Page.GetRecords()) != 2 || fmt.Sprintf("%q", answer.Page.GetIncomplete()) != `["bad list" "bad record"]` {
+		t.Errorf("got %v, want the keys a and z, and the names of the others", answer)
 	}
 }
 

@@ -40,10 +40,10 @@ type pageBuilder struct {
 // merges the keys of all views in ascending order. A kept copy never changes, so successive pages are consistent
 // without a snapshot.
 //
-// Expired keys are included. They are filtered out later, when the data is restored. Corrupt blocks are skipped
-// instead of failing the read, because this may be the last copy of the data.
+// Expired keys are included. They are filtered out later, when the data is restored. Corrupt blocks and records
+// that cannot be decoded are named and skipped, because this may be the last copy of the data.
 func readPage(views []engine.View, from *pdpb.KeptCursor) (*pdpb.ReadKeptCopyResponse, error) {
-	b := &pageBuilder{page: &pdpb.ReadKeptCopyResponse{}}
+	b := &pageBuilder{page: &pdpb.ReadKeptCopyResponse{Hidden: map[string]uint64{}}}
 	defer b.close()
 	for _, view := range views {
 		rows, err := seek(view, from.GetKey())
@@ -66,10 +66,10 @@ func readPage(views []engine.View, from *pdpb.KeptCursor) (*pdpb.ReadKeptCopyRes
 			return b.page, nil
 		}
 		if offset, err = b.add(s, key, offset); err != nil {
-			return nil, fmt.Errorf("read key %.80q: %w", key, err)
+			b.page.Incomplete = append(b.page.Incomplete, key)
 		}
 		if offset == 0 {
-			b.pass(key)
+			b.pass(s)
 		}
 	}
 }
@@ -118,20 +118,16 @@ func (b *pageBuilder) skipDamage(s *space, reached []byte) error {
 }
 
 // add appends a key and its value to the response. A collection is added in pieces: each call adds the piece that
-// starts at the given offset. The result is the offset of the next piece, or zero if the value is complete.
+// starts at the given offset. The result is the offset of the next piece, or zero if no more can follow.
 func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err error) {
+	b.bytes += recordOverheadBytes + len(key)
 	head, err := keys.ParseRecord(s.rows.Value())
 	if err != nil {
 		return 0, err
 	}
-	b.bytes += recordOverheadBytes + len(key)
 	value := head.Value
 	if head.Type != collection.String {
 		value, err = dumpPiece(s.view, key, &head, offset)
-		if errors.Is(err, engine.ErrDamaged) || errors.Is(err, errLoading) {
-			b.page.Incomplete = append(b.page.Incomplete, key)
-			return 0, nil
-		}
 		if err != nil {
 			return 0, err
 		}
@@ -146,17 +142,26 @@ func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err
 	return next, nil
 }
 
-// pass moves past a user key once it has been handled. Several spaces may hold the key, so pass advances every
-// iterator that is at this key.
-func (b *pageBuilder) pass(key []byte) {
-	for _, s := range b.spaces {
-		if s.rows.Valid() && bytes.Equal(keys.UserKey(s.rows.Key()), key) {
-			s.rows.Next()
+// pass moves all spaces past the key that was taken from one of them, and counts the values that this hides.
+func (b *pageBuilder) pass(taken *space) {
+	for i := range b.spaces {
+		s := &b.spaces[i]
+		if s == taken || !s.rows.Valid() || !bytes.Equal(s.rows.Key(), taken.rows.Key()) {
+			continue
 		}
+		if nested, ok := s.view.(Nested); ok && !sameString(s.rows.Value(), taken.rows.Value()) {
+			b.page.Hidden[nested.Name]++
+		}
+		s.rows.Next()
 	}
+	taken.rows.Next()
 }
 
-var errLoading = errors.New("the collection was still being loaded")
+// sameString reports whether two records are the same string. Collections with equal records can differ in their nodes.
+func sameString(a, b []byte) bool {
+	head, err := keys.ParseRecord(a)
+	return err == nil && head.Type == collection.String && bytes.Equal(a, b)
+}
 
 // dumpPiece serializes one piece of a collection, such as a Redis hash. The offset says where the piece starts.
 func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) ([]byte, error) {
@@ -167,14 +172,11 @@ func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) (
 	if err != nil {
 		return nil, err
 	}
-	switch reply := result.Reply.Decode(); {
-	case reply.Kind != collection.KindError:
-		return reply.Bytes, nil
-	case string(reply.Bytes) == collection.LoadingText:
-		return nil, errLoading
-	default:
+	reply := result.Reply.Decode()
+	if reply.Kind == collection.KindError {
 		return nil, fmt.Errorf("dump its elements: %s", reply.Bytes)
 	}
+	return reply.Bytes, nil
 }
 
 // nodes reads the parts of one collection, such as a Redis hash. A collection is stored as a tree, and each tree node

@@ -105,6 +105,11 @@ func (l *Records) acknowledgedIndex(row *localpb.Replica, state *fsm.State) (uin
 	return record.Index, nil
 }
 
+// KeptName names a kept replica. The name is unique in its database, because space numbers are never reused.
+func KeptName(shard uint64, space engine.Space) string {
+	return fmt.Sprintf("shard-%d.%d", shard, space)
+}
+
 // PutKept marks a space as a kept copy: no replica uses it, but it must stay until an administrator discards it
 // (R63).
 func PutKept(b engine.Batch, r *localpb.Kept) {

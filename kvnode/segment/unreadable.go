@@ -7,10 +7,24 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
 )
+
+const unreadablePrefix = "unreadable-"
+
+// UnreadableDirs lists the subdirectories of a log's directory in which [MoveFiles] has left unreadable files.
+func UnreadableDirs(path string) (dirs []string, err error) {
+	entries, err := os.ReadDir(path)
+	for _, entry := range entries {
+		if entry.IsDir() && strings.HasPrefix(entry.Name(), unreadablePrefix) {
+			dirs = append(dirs, filepath.Join(path, entry.Name()))
+		}
+	}
+	return dirs, err
+}
 
 // keepUnreadable moves each segment file that the disk cannot read into a new subdirectory of the log's directory.
 // Such a file cannot be copied to another disk. It is not deleted either, because a later read may succeed.
@@ -28,7 +42,7 @@ func (d *Dir) keepUnreadable(log *slog.Logger) error {
 		if err != nil {
 			return fmt.Errorf("%w; move that file aside: %w", readErr, err)
 		}
-		log.Warn("left an unreadable Raft log file on its disk; check the disk, and delete the file if no data is missing", "file", moved, "cause", readErr)
+		log.Warn("left an unreadable Raft log file on its disk; check the disk, and see miructl kept ls", "file", moved, "cause", readErr)
 	}
 	return nil
 }
@@ -46,7 +60,7 @@ func checkReadable(path string) error {
 
 func moveToNewSubdirectory(path string) (moved string, err error) {
 	parent := filepath.Dir(path)
-	subdirectory, err := os.MkdirTemp(parent, "unreadable-")
+	subdirectory, err := os.MkdirTemp(parent, unreadablePrefix)
 	if err != nil {
 		return "", err
 	}

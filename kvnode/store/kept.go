@@ -108,9 +108,9 @@ func (k *KeptCopies) keep(b engine.Batch, c localspace.Copy, reason string) erro
 	return nil
 }
 
-// keptName returns the name of a kept copy (data preserved from a former replica). The name is unique on its store,
-// because space numbers are never reused.
-func keptName(r *localpb.Kept) string { return fmt.Sprintf("shard-%d.%d", r.State.GetShard(), r.Space) }
+func keptName(r *localpb.Kept) string {
+	return localspace.KeptName(r.State.GetShard(), engine.Space(r.Space))
+}
 
 // holds reports whether a space is a kept copy: data preserved from a former replica.
 func (k *KeptCopies) holds(space engine.Space) bool {

@@ -9,11 +9,22 @@ import (
 )
 
 // findKeptCopies reports the stores that have kept copies (R65). A kept copy is old shard data that may hold writes
-// missing from the cluster. One incident can affect all shards of a store, so each store gets only one issue.
+// missing from the cluster. One incident can affect all shards of a store, so each store gets only one issue for its data,
+// and one for unreadable log files, which cannot be backed up.
 func (c *check) findKeptCopies() (all []Issue) {
 	for _, s := range c.stores {
-		copies := s.Stats.GetKept()
-		if len(copies) == 0 || s.Removed() {
+		if s.Removed() {
+			continue
+		}
+		kept := s.Stats.GetKept()
+		if i := slices.IndexFunc(kept, (*pdpb.KeptCopy).GetUnreadableLog); i >= 0 {
+			issue := issuef("store %v keeps %s, because %s", s.ID, kept[i].Name, kept[i].Reason).
+				do("check the disk of its Raft log, and if no data is missing, run `miructl kept discard %v %s` (docs/operations/kept-copies.md)", s.ID, kept[i].Name)
+			issue.Kind, issue.Store = pdpb.FindingKeptCopy, s.ID
+			all = append(all, issue)
+		}
+		copies := slices.DeleteFunc(slices.Clone(kept), (*pdpb.KeptCopy).GetUnreadableLog)
+		if len(copies) == 0 {
 			continue
 		}
 		first := copies[0]

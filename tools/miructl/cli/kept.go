@@ -28,7 +28,7 @@ func newKeptLs(e *env) *cobra.Command {
 		Short: "List the kept copies",
 		Long: `List the former replicas and data directories that stores keep, because no proof
 exists that the cluster has all their writes. Such a copy never serves, and stays
-until it is discarded.`,
+until it is discarded. Unreadable files of a former Raft log are listed too.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {

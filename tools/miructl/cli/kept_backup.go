@@ -3,6 +3,9 @@ package cli
 import (
 	"fmt"
 	"io"
+	"maps"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -20,14 +23,16 @@ cluster's namespaces as an ordinary backup. miructl backup restore --merge then 
 the keys that the cluster lacks, and lists those that differ.
 
 The copy stays on its store. A failed or interrupted backup removes its files.
-Exit code 7: the backup was made, but lacks what the copy holds in damaged blocks.` + locationHelp,
+Exit code 7: the backup was made, but lacks what the copy holds in damaged blocks or
+records, or the other values of a kept replica inside a directory. Save such a
+replica separately, with a COPY such as set-aside.1/shard-1.7.` + locationHelp,
 		Example: "  miructl kept backup 2 shard-1.7 /backups/kept",
 		Args: cobra.MatchAll(cobra.ExactArgs(3), func(cmd *cobra.Command, args []string) error {
 			return noPipe(cmd, args[2:])
 		}),
 	}
 	s3, recipients := addS3Flags(cmd), addRecipientFlags(cmd)
-	lacks := addShortfallFlag(cmd, "parts of the copy are unreadable")
+	lacks := addShortfallFlag(cmd, "parts of the copy are left out")
 	rate := cmd.Flags().String("rate", "", "maximum `bytes` of keys and values to read per second, such as 20MiB (default unlimited)")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		b := &job.SaveKept{Cluster: &e.Cluster, Terminal: dialog{cmd}}
@@ -40,11 +45,12 @@ Exit code 7: the backup was made, but lacks what the copy holds in damaged block
 		if b.To, err = e.locate(args[2], *s3); err != nil {
 			return err
 		}
-		found, err := findKept(cmd.Context(), e, args[0], args[1])
+		listed, _, _ := strings.Cut(args[1], "/")
+		found, err := findKept(cmd.Context(), e, args[0], listed)
 		if err != nil {
 			return err
 		}
-		b.Store, b.Name, b.Options.Shards = found[0].Store, found[0].Name, len(found[0].Shards)
+		b.Store, b.Name, b.Options.Shards = found[0].Store, args[1], len(found[0].Shards)
 		view, err := b.Run(cmd.Context())
 		if err != nil {
 			return err
@@ -58,6 +64,10 @@ Exit code 7: the backup was made, but lacks what the copy holds in damaged block
 		}
 		if b.Incomplete() {
 			lacks.Addf("the backup lacks the unreadable parts of the copy")
+		}
+		for _, name := range slices.Sorted(maps.Keys(b.Hidden())) {
+			lacks.Addf("a kept replica in the directory may have other values for %s: before you discard it, also run `miructl kept backup %d %s/%s LOCATION`",
+				plural.Of(b.Hidden()[name], "key"), b.Store, b.Name, name)
 		}
 		return lacks.Err("the readable keys are saved")
 	}

@@ -33,6 +33,7 @@ type SaveKept struct {
 
 	pd         *pdclient.Client
 	incomplete bool
+	hidden     map[string]uint64
 }
 
 // Run writes the backup.
@@ -60,6 +61,10 @@ func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
 // The backup then lacks the rest.
 func (b *SaveKept) Incomplete() bool { return b.incomplete }
 
+// Hidden counts the values that Run left out because their keys had another value too. The map's keys name the kept
+// replicas inside the directory that hold them.
+func (b *SaveKept) Hidden() map[string]uint64 { return b.hidden }
+
 // describeOrigin adds the cluster's ID and its namespaces to the backup's options.
 func (b *SaveKept) describeOrigin(ctx context.Context) error {
 	namespaces, err := saveNamespaces(ctx, b.Cluster)
@@ -82,6 +87,7 @@ func (b *SaveKept) describeOrigin(ctx context.Context) error {
 // records yields each record of the kept copy (replica data that a store retains but no longer serves). It fetches
 // one page at a time.
 func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) bool) {
+	b.hidden = map[string]uint64{}
 	for from := new(pdpb.KeptCursor); from != nil; {
 		ctx, cancel := context.WithTimeout(ctx, max(keptPageTimeout, b.Cluster.Timeout))
 		page, err := b.pd.Placement().ReadKeptCopy(ctx, &pdpb.ReadKeptCopyRequest{Store: b.Store, Name: b.Name, From: from})
@@ -93,6 +99,9 @@ func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) 
 		for _, key := range page.Incomplete {
 			b.Terminal.Warnf("data is left out at or behind key %.80q, because the copy is damaged there or had loaded only a part of that key", key)
 			b.incomplete = true
+		}
+		for name, values := range page.Hidden {
+			b.hidden[name] += values
 		}
 		for _, r := range page.Records {
 			if !yield(&kvpb.Record{Key: r.Key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: kvpb.ValueType(r.Type)}, nil) {
