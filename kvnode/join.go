@@ -214,7 +214,7 @@ func (n *Node) openTransport() error {
 	n.transport, err = transport.New(transport.Config{
 		Cluster: ident.ClusterID(n.local.Identity.Cluster), Store: ident.StoreID(n.local.Identity.Store),
 		Life:      transport.Life{Boot: ident.Boot(n.local.Boot.Boot), Nonce: n.local.Boot.Nonce},
-		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence, Addr: n.Addr(),
+		Ancestors: n.local.Boot.Ancestors, Synced: n.engine.SyncedSequence, Uncontested: n.uncontested, Addr: n.Addr(),
 		// n.store is still nil here. That is safe, because the transport calls this function only for handshakes,
 		// which begin after n.store is set.
 		ClusterLevel: func() level.Level { return n.store.ClusterLevel() },
@@ -231,6 +231,7 @@ func (n *Node) setPeerAddresses(stores []*metapb.Store) {
 			addresses[ident.StoreID(s.Id)] = s.Addr
 		}
 	}
+	n.refusals.setWitnesses(stores, n.local.Identity.Store)
 	n.transport.SetStores(addresses)
 }
 

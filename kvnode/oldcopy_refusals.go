@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
@@ -25,12 +25,18 @@ import (
 //
 // Once this store serves, it reports a refusal and continues without that peer. It stops only if most peers (at least
 // two) refuse it, or if a peer proves that this store has lost data during the current boot.
+//
+// A provisional refusal never stops the store. The peer withdraws it once this boot is uncontested (R91).
 type peerRefusals struct {
 	mu sync.Mutex
 	// accepted is when the placement driver or enough peers first allowed this boot of the store to serve. It is zero
 	// until then.
 	accepted time.Time
 	byPeer   map[ident.StoreID]peerRefusal
+	// witnesses are the other stores that have not been removed.
+	witnesses []ident.StoreID
+	// cleared is true for each peer whose last answer was an acceptance or a provisional refusal.
+	cleared map[ident.StoreID]bool
 }
 
 type peerRefusal struct {
@@ -38,7 +44,8 @@ type peerRefusal struct {
 	at   time.Time
 	// mutual is true if the suspicion goes both ways: the peer refuses this store, and this store believes that the
 	// peer's data directory is an outdated copy.
-	mutual bool
+	mutual      bool
+	provisional bool
 }
 
 func (p *peerRefusals) noteServing(now time.Time) {
@@ -54,15 +61,20 @@ func (p *peerRefusals) noteServing(now time.Time) {
 func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot uint64, peers int, now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.byPeer == nil {
+		p.byPeer, p.cleared = map[ident.StoreID]peerRefusal{}, map[ident.StoreID]bool{}
+	}
+	provisional := r != nil && r.OldCopy.GetProvisional()
+	p.cleared[from] = r == nil || provisional
 	if r == nil || verdictOfPeer(r) == nil && r.Reason != peerpb.Refusal_REFUSAL_TOO_OLD {
 		delete(p.byPeer, from)
 		return false
 	}
-	if p.byPeer == nil {
-		p.byPeer = map[ident.StoreID]peerRefusal{}
-	}
-	p.byPeer[from] = peerRefusal{r.Text, now, r.Mutual}
+	p.byPeer[from] = peerRefusal{r.Text, now, r.Mutual, provisional}
 	p.expire(now)
+	if provisional {
+		return false
+	}
 
 	starting := p.accepted.IsZero() || now.Sub(p.accepted) < servingAfter
 	outvoted := p.credible() > max(1, peers/2)
@@ -78,11 +90,44 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 // The caller holds mu.
 func (p *peerRefusals) credible() (n int) {
 	for _, r := range p.byPeer {
-		if !r.mutual {
+		if !r.mutual && !r.provisional {
 			n++
 		}
 	}
 	return n
+}
+
+func (p *peerRefusals) setWitnesses(stores []*metapb.Store, own uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.witnesses = nil
+	for _, s := range stores {
+		if s.Id != own && s.State != metapb.StoreState_STORE_STATE_REMOVED {
+			p.witnesses = append(p.witnesses, ident.StoreID(s.Id))
+		}
+	}
+}
+
+// awaited returns a witness that may have proof against this boot, or zero. The caller holds mu.
+func (p *peerRefusals) awaited() ident.StoreID {
+	for _, id := range p.witnesses {
+		if !p.cleared[id] {
+			return id
+		}
+	}
+	return 0
+}
+
+// uncontested implements [transport.Config.Uncontested].
+func (n *Node) uncontested() bool {
+	select {
+	case <-n.admitted:
+	default:
+		return false
+	}
+	n.refusals.mu.Lock()
+	defer n.refusals.mu.Unlock()
+	return n.refusals.awaited() == 0
 }
 
 // expire forgets each refused handshake that is older than refusalLifetime. The caller holds mu.
@@ -91,7 +136,7 @@ func (p *peerRefusals) expire(now time.Time) {
 }
 
 // problems returns one problem if any peer refuses this store's handshake. The problem names the refusing peer with
-// the lowest ID.
+// the lowest ID, and prefers a refusal that is not provisional.
 func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,23 +144,21 @@ func (p *peerRefusals) problems(now time.Time) []*pdpb.StoreProblem {
 	if len(p.byPeer) == 0 {
 		return nil
 	}
-	peer := slices.Min(slices.Collect(maps.Keys(p.byPeer)))
+	peers := slices.Sorted(maps.Keys(p.byPeer))
+	final := slices.IndexFunc(peers, func(id ident.StoreID) bool { return !p.byPeer[id].provisional })
+	peer := peers[max(0, final)]
+	if p.byPeer[peer].provisional {
+		todo := "keep the placement driver and all stores running, and the conflict ends by itself"
+		if id := p.awaited(); id != 0 {
+			todo = fmt.Sprintf("start store %v, which must confirm that, or remove it if it is lost (docs/operations/volume-snapshots.md)", id)
+		}
+		what := fmt.Sprintf("store %v refuses it, because it has met another copy of its directory, which seems never to have served", peer)
+		return []*pdpb.StoreProblem{{Kind: pdpb.ProblemConflict, What: what, Todo: todo}}
+	}
 	return []*pdpb.StoreProblem{{
 		Kind: pdpb.ProblemConflict,
 		What: fmt.Sprintf("it serves without store %v, which has seen another history of it: %.300q", peer, p.byPeer[peer].text),
 		Todo: fmt.Sprintf("stop store %v and keep its directory, which may hold writes that the others lack; "+
 			"to get those as kept copies, delete only its file witnessed, and start it (docs/operations/volume-snapshots.md)", peer),
 	}}
-}
-
-// withConflicts wraps a store to extend its list of problems. It adds a problem while a peer refuses the store's
-// handshake.
-type withConflicts struct {
-	*store.Store
-	refusals *peerRefusals
-}
-
-// Problems returns the store's own problems, and adds a problem if peers refuse the store's handshake.
-func (s withConflicts) Problems() []*pdpb.StoreProblem {
-	return append(s.Store.Problems(), s.refusals.problems(time.Now())...)
 }

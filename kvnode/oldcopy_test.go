@@ -3,6 +3,7 @@ package kvnode
 import (
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -17,6 +18,8 @@ func TestOnePeerStopsOnlyAStoreThatIsStarting(t *testing.T) {
 	stale := func(seen uint64, mutual bool) *transport.Refused {
 		return &transport.Refused{Reason: peerpb.Refusal_REFUSAL_STALE_BOOT, OldCopy: &metapb.OldCopy{SeenBoot: seen}, Mutual: mutual}
 	}
+	provisional := stale(boot, false)
+	provisional.OldCopy.Provisional = true
 	tooOld := &transport.Refused{Reason: peerpb.Refusal_REFUSAL_TOO_OLD}
 	for name, c := range map[string]struct {
 		served          time.Duration
@@ -27,6 +30,7 @@ func TestOnePeerStopsOnlyAStoreThatIsStarting(t *testing.T) {
 		"starting":                          {time.Second, stale(5, false), 1, 2, true},
 		"starting, and the peer is a copy":  {time.Second, stale(5, true), 1, 2, false},
 		"starting below the level":          {time.Second, tooOld, 1, 2, true},
+		"starting, refused provisionally":   {time.Second, provisional, 2, 2, false},
 		"serving":                           {time.Minute, stale(5, false), 1, 2, false},
 		"serving with one peer":             {time.Minute, stale(5, false), 1, 1, false},
 		"serving below the peer's level":    {time.Minute, tooOld, 1, 2, false},
@@ -48,6 +52,31 @@ func TestOnePeerStopsOnlyAStoreThatIsStarting(t *testing.T) {
 			t.Errorf("%s: the conflict must be reported until the peer falls silent", name)
 		}
 	}
+}
+
+func TestABootIsUncontestedOnceEveryWitnessHasAnswered(t *testing.T) {
+	n, now := &Node{admitted: make(chan struct{})}, time.Now()
+	refusal := func(provisional bool) *transport.Refused {
+		return &transport.Refused{Reason: peerpb.Refusal_REFUSAL_STALE_BOOT, OldCopy: &metapb.OldCopy{Provisional: provisional}}
+	}
+	expect := func(when string, want bool) {
+		t.Helper()
+		if got := n.uncontested(); got != want {
+			t.Errorf("%s: uncontested is %v", when, got)
+		}
+	}
+	expect("without the placement driver", false)
+	close(n.admitted)
+	n.refusals.setWitnesses([]*metapb.Store{{Id: 1}, {Id: 2}, {Id: 3}, {Id: 4, State: metapb.StoreState_STORE_STATE_REMOVED}}, 1)
+	n.refusals.mustStop(2, refusal(true), 4, 3, now)
+	expect("while store 3 is silent", false)
+	if todo := n.refusals.problems(now)[0].Todo; !strings.Contains(todo, "start store 3") {
+		t.Errorf("the remedy is %q", todo)
+	}
+	n.refusals.mustStop(3, refusal(false), 4, 3, now)
+	expect("while store 3 refuses", false)
+	n.refusals.mustStop(3, nil, 4, 3, now)
+	expect("once store 3 accepts", true)
 }
 
 func TestAWitnessRemembersOnlyWhatItHasSavedItself(t *testing.T) {

@@ -39,6 +39,8 @@ type Claim struct {
 	// Ancestors lists the store's earlier boots on this data directory, oldest first. Each entry holds the engine
 	// sequence number of that boot's last surviving write. Stores of releases up to 0.4 send an empty list.
 	Ancestors []*metapb.BootMark
+	// Uncontested says that no witness has proof against this boot (R91). [Check] ignores it.
+	Uncontested bool
 }
 
 // OldCopyError says that a store is running on an old copy of its data directory. The placement driver or another

@@ -134,7 +134,7 @@ func (l *Records) Addresses() (*localpb.Addresses, error) {
 
 // SaveLife persists the newest known boot of another store.
 func (l *Records) SaveLife(store ident.StoreID, seen *metapb.BootMark) error {
-	life := &localpb.Life{Format: Format, Boot: seen.Boot, Nonce: seen.Nonce, Sequence: seen.Sequence}
+	life := &localpb.Life{Format: Format, Boot: seen.Boot, Nonce: seen.Nonce, Sequence: seen.Sequence, LastActive: seen.LastActive}
 	return l.save(numberedKey(lifePrefix, uint64(store)), life, true)
 }
 
@@ -146,7 +146,7 @@ func (l *Records) Lives() (map[ident.StoreID]*metapb.BootMark, error) {
 		if err := parse(value, life); err != nil {
 			return err
 		}
-		lives[ident.StoreID(number)] = &metapb.BootMark{Boot: life.Boot, Nonce: life.Nonce, Sequence: life.Sequence}
+		lives[ident.StoreID(number)] = &metapb.BootMark{Boot: life.Boot, Nonce: life.Nonce, Sequence: life.Sequence, LastActive: life.LastActive}
 		return nil
 	})
 	return lives, err

@@ -250,8 +250,8 @@ func (w *worker) handleHeartbeat(m *transport.Envelope) {
 		n = &peerStore{store: store, life: life, silent: w.store.config.Raft.ElectionTicks}
 		w.liveness.peers = append(w.liveness.peers, n)
 	}
-	if life.Boot < n.life.Boot {
-		return // this is a delayed heartbeat from an earlier boot
+	if life.Boot < n.life.Boot && w.isLive(store) {
+		return // This heartbeat is delayed. A higher boot that has fallen silent may have been an old copy (R91).
 	}
 	if life != n.life {
 		w.wakeIf(func(s *quiescence) bool { return s.leader == store })

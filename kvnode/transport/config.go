@@ -49,6 +49,9 @@ type Config struct {
 	// Synced returns the engine's sequence number as of the last sync. Peers remember the number, to detect a data
 	// directory that has gone back to an older state. The function may be nil.
 	Synced func() uint64
+	// Uncontested reports whether the placement driver has admitted this boot, and every other store has accepted it or
+	// refused it only provisionally (R91). The function may be nil.
+	Uncontested func() bool
 
 	// Newest is the highest feature level that this store reports. The default is level.Newest.
 	Newest level.Level

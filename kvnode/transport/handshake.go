@@ -72,7 +72,7 @@ func (c *Config) hello(to ident.StoreID) *peerpb.Hello {
 	return &peerpb.Hello{
 		Format: format, Cluster: uint64(c.Cluster),
 		Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, Ancestors: c.Ancestors,
-		Addr: c.Addr, ToStore: uint64(to), NewestLevel: uint32(c.Newest),
+		Addr: c.Addr, ToStore: uint64(to), NewestLevel: uint32(c.Newest), Uncontested: c.Uncontested != nil && c.Uncontested(),
 	}
 }
 
@@ -137,7 +137,7 @@ func validLife(store ident.StoreID, l Life) error {
 func lifeOf(boot, nonce uint64) Life { return Life{Boot: ident.Boot(boot), Nonce: nonce} }
 
 func claimOf(h *peerpb.Hello) lineage.Claim {
-	return lineage.Claim{Boot: h.GetBoot(), Nonce: h.GetNonce(), Synced: h.GetSyncedSequence(), Ancestors: h.GetAncestors()}
+	return lineage.Claim{Boot: h.GetBoot(), Nonce: h.GetNonce(), Synced: h.GetSyncedSequence(), Ancestors: h.GetAncestors(), Uncontested: h.GetUncontested()}
 }
 
 func claimOfWelcome(w *peerpb.Welcome) lineage.Claim {

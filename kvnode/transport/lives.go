@@ -1,6 +1,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,13 @@ import (
 // The type "lives" detects a peer that has restarted from an old copy of its data directory (R1). It remembers two
 // numbers for each peer: the newest boot, and the last synced sequence number of the peer's engine. If either number
 // goes backwards, the peer is using an old copy.
+//
+// A store that was away can accept a copy, and would then take the original for one. So a boot counts as passive until
+// it sends more than heartbeats, and a passive boot is no proof against another one (R91):
+//
+//   - A boot that contradicts only passive ones is refused provisionally, which does not stop it.
+//   - It is accepted once it is uncontested ([Config.Uncontested]). No store has then heard from a replica of the
+//     passive boots, so no vote or entry depends on them.
 type lives struct {
 	remember func(ident.StoreID, *metapb.BootMark) error
 
@@ -31,12 +39,22 @@ type knownLife struct {
 	// synced is the highest sequence number that the peer's engine has synced, according to the peer's heartbeats.
 	// The goroutine that reads the peer's stream updates it.
 	synced atomic.Uint64
+	// passive mirrors whether persisted.LastActive is set, for readers without the lock.
+	passive atomic.Bool
+	// order grows with each accepted boot of the peer. Boot numbers fall if a passive boot is given up.
+	order int
+}
+
+func newKnownLife(persisted *metapb.BootMark, order int) *knownLife {
+	k := &knownLife{persisted: persisted, order: order}
+	k.passive.Store(persisted.LastActive != nil)
+	return k
 }
 
 func newLives(known map[ident.StoreID]*metapb.BootMark, remember func(ident.StoreID, *metapb.BootMark) error) *lives {
 	l := &lives{remember: remember, lock: make(chan struct{}, 1), known: map[ident.StoreID]*knownLife{}}
 	for store, mark := range known {
-		l.known[store] = &knownLife{persisted: mark}
+		l.known[store] = newKnownLife(mark, 0)
 	}
 	l.lock <- struct{}{}
 	return l
@@ -51,20 +69,57 @@ func (l *lives) admit(ctx context.Context, store ident.StoreID, claim lineage.Cl
 		return nil, ctx.Err()
 	}
 	defer func() { l.lock <- struct{}{} }()
-	if known := l.known[store]; known != nil {
-		if err := checkLineage(store, known.mark(), claim); err != nil {
-			return nil, err
-		}
-		if known.persisted.Boot == claim.Boot {
-			return known, nil
-		}
+	known := cmp.Or(l.known[store], newKnownLife(&metapb.BootMark{}, 0))
+	if err := known.check(store, claim); err != nil {
+		return nil, err
 	}
-	mark := &metapb.BootMark{Boot: claim.Boot, Nonce: claim.Nonce, Sequence: claim.Synced}
+	mark := &metapb.BootMark{Boot: claim.Boot, Nonce: claim.Nonce, Sequence: claim.Synced, LastActive: known.lastActive()}
+	if lineage.SameBoot(known.persisted, mark) {
+		return known, nil
+	}
 	if err := l.remember(store, mark); err != nil {
 		return nil, fmt.Errorf("remember boot %d of store %d: %w", claim.Boot, store, err)
 	}
-	l.known[store] = &knownLife{persisted: mark}
+	l.known[store] = newKnownLife(mark, known.order+1)
 	return l.known[store], nil
+}
+
+// check returns a *Refused unless the claim may continue or replace this boot.
+func (k *knownLife) check(store ident.StoreID, claim lineage.Claim) error {
+	err := checkLineage(store, k.mark(), claim)
+	refused, ok := errors.AsType[*Refused](err)
+	sameProcess := claim.Boot == k.persisted.Boot && claim.Nonce == k.persisted.Nonce
+	if !ok || sameProcess || lineage.Check(k.lastActive(), claim) != nil {
+		return err
+	}
+	if claim.Uncontested {
+		return nil
+	}
+	refused.OldCopy.Provisional = true
+	return refused
+}
+
+func (k *knownLife) lastActive() *metapb.BootMark { return cmp.Or(k.persisted.LastActive, k.mark()) }
+
+var errSuperseded = errors.New("another boot of the store has been accepted since")
+
+// activate persists that a boot is not passive. It must succeed before any message of its replicas is delivered.
+func (l *lives) activate(store ident.StoreID, known *knownLife) error {
+	if !known.passive.Load() {
+		return nil
+	}
+	<-l.lock
+	defer func() { l.lock <- struct{}{} }()
+	if l.known[store] != known {
+		return errSuperseded
+	}
+	mark := known.mark()
+	if err := l.remember(store, mark); err != nil {
+		return fmt.Errorf("remember boot %d of store %d: %w", mark.Boot, store, err)
+	}
+	known.persisted = mark
+	known.passive.Store(false)
+	return nil
 }
 
 // persist saves the highest engine sequence number that a peer has reported as synced. If the peer later reports a
@@ -77,6 +132,7 @@ func (l *lives) persist(store ident.StoreID) error {
 	defer func() { l.lock <- struct{}{} }()
 	known := l.known[store]
 	mark := known.mark()
+	mark.LastActive = known.persisted.LastActive
 	if mark.Sequence == known.persisted.Sequence {
 		return nil
 	}

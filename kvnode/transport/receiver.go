@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -12,8 +13,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/lineage"
-	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
@@ -26,7 +25,6 @@ type receiver struct {
 // incoming is a stream from another store whose handshake has succeeded.
 type incoming struct {
 	from   ident.StoreID
-	life   Life
 	known  *knownLife
 	frames atomic.Uint64
 
@@ -90,7 +88,6 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 	}
 	in := &incoming{
 		from: ident.StoreID(hello.GetStore()),
-		life: lifeOf(hello.GetBoot(), hello.GetNonce()),
 		cut:  make(chan struct{}), done: make(chan struct{}),
 	}
 	if err := t.admit(stream, hello, in); err != nil {
@@ -186,14 +183,14 @@ func (t *Transport) noteRefusal(from ident.StoreID, err error) {
 }
 
 // replaceStream makes "in" the current stream from its peer. It ends the peer's previous stream, and waits until that
-// stream delivers no more messages. If the previous stream has a higher boot number, replaceStream refuses the new
-// stream instead.
+// stream delivers no more messages. If the previous stream is of a boot that was accepted later, replaceStream refuses
+// the new stream instead.
 func (t *Transport) replaceStream(in *incoming) error {
 	t.mu.Lock()
 	former := t.inbound[in.from]
-	if former != nil && former.life.Boot > in.life.Boot {
+	if former != nil && former.known.order > in.known.order {
 		t.mu.Unlock()
-		return checkLineage(in.from, &metapb.BootMark{Boot: uint64(former.life.Boot)}, lineage.Claim{Boot: uint64(in.life.Boot)})
+		return errSuperseded
 	}
 	t.inbound[in.from] = in
 	if former != nil {
@@ -222,7 +219,13 @@ func (t *Transport) read(stream serverStream, in *incoming) error {
 			return nil
 		default:
 		}
-		if admitted := t.filter(in.from, frame.envelopes); len(admitted) > 0 {
+		admitted := t.filter(in.from, frame.envelopes)
+		if in.known.passive.Load() && slices.ContainsFunc(admitted, func(e Envelope) bool { return e.Nonce == 0 }) {
+			if err := t.lives.activate(in.from, in.known); err != nil {
+				return err
+			}
+		}
+		if len(admitted) > 0 {
 			in.known.noteHeartbeats(admitted)
 			t.config.Host.Deliver(in.from, admitted)
 		}

@@ -135,7 +135,10 @@ func (t *Transport) receiveSnapshot(stream snapshotServerStream, chunks *atomic.
 		return status.Error(codes.InvalidArgument, "a snapshot begins with a header and nothing else")
 	}
 	from := ident.StoreID(header.Hello.GetStore())
-	_, err = t.admitHello(stream.Context(), header.Hello)
+	known, err := t.admitHello(stream.Context(), header.Hello)
+	if err == nil {
+		err = t.lives.activate(from, known)
+	}
 	t.noteRefusal(from, err)
 	if err != nil {
 		return err
