@@ -69,6 +69,17 @@ func (r *Replica) Tail(applied raftlog.Position) (raftpb.HardState, []raftpb.Ent
 	return r.log.Tail(applied)
 }
 
+// Unapplied returns the entries that the replica has not seen applied, committed or not, and the position that they
+// follow. The slice is valid until the log changes.
+func (r *Replica) Unapplied() (after raftlog.Position, entries []raftpb.Entry) {
+	after = r.log.Base()
+	_, entries = r.log.Tail(after)
+	for len(entries) > 0 && entries[0].Index <= r.applied {
+		after, entries = raftlog.Position{Index: entries[0].Index, Term: entries[0].Term}, entries[1:]
+	}
+	return after, entries
+}
+
 // Perishable reports whether some applied entries are not durable yet.
 func (r *Replica) Perishable() bool { return r.applied > r.durable }
 

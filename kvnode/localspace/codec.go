@@ -32,6 +32,7 @@ const (
 	votePrefix         = "vote/"
 	lifePrefix         = "life/"
 	tailPrefix         = "tail/"
+	sealedTailPrefix   = "sealed-tail/"
 	damagePrefix       = "damage/"
 	splitPrefix        = "split/"
 	suspensionPrefix   = "suspension/"

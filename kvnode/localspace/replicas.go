@@ -42,7 +42,7 @@ func PutReplica(b engine.Batch, row *localpb.Replica) {
 // DropReplica removes a replica from the store's persisted list of replicas. It also deletes the replica's vote,
 // saved log entries and acknowledged index.
 func DropReplica(b engine.Batch, shard ident.ShardID) {
-	for _, prefix := range []string{replicaPrefix, votePrefix, tailPrefix, acknowledgedPrefix} {
+	for _, prefix := range []string{replicaPrefix, votePrefix, tailPrefix, sealedTailPrefix, acknowledgedPrefix} {
 		b.Delete(engine.Local, numberedKey(prefix, uint64(shard)))
 	}
 }
@@ -93,6 +93,24 @@ func (l *Records) DropTails(b engine.Batch) error {
 		b.Delete(engine.Local, numberedKey(tailPrefix, number))
 		return nil
 	})
+}
+
+// PutSealedTail saves the tail of a replica that is being sealed (R90).
+func PutSealedTail(b engine.Batch, shard ident.ShardID, t *localpb.Tail) {
+	t.Format = Format
+	put(b, numberedKey(sealedTailPrefix, uint64(shard)), t)
+}
+
+// SealedTail reads what [PutSealedTail] has saved. The result is empty if there is no such record.
+func (l *Records) SealedTail(shard ident.ShardID) (*localpb.Tail, error) {
+	t := &localpb.Tail{}
+	_, err := l.read(numberedKey(sealedTailPrefix, uint64(shard)), t)
+	return t, err
+}
+
+// DropSealedTail deletes what [PutSealedTail] has saved.
+func DropSealedTail(b engine.Batch, shard ident.ShardID) {
+	b.Delete(engine.Local, numberedKey(sealedTailPrefix, uint64(shard)))
 }
 
 // PutSuspension records that this store's replica of a shard is suspended, and so must not serve its data.

@@ -76,6 +76,7 @@
 //	a snapshot that does not fit beside its copy    room_rebuild.go
 //	which entries are spilled; how they are sent    shard/spill.go, spill.go; shard/catchup.go
 //	accepting snapshots, and how many at once       snapshots.go, limits.go
+//	the log that a forced recovery uses             lifecycle_tail.go
 //	the entries that a recovery fetches             journal_fetch.go, shard/fsm/journal.go
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go

@@ -115,8 +115,8 @@ func (wj *workerJournal) receive(m *transport.Envelope) {
 	wj.worker.applier.jobs.post(job{task: t})
 }
 
-// excerptApply applies entries from another store's journal to a sealed replica. It passes from the worker to the
-// applier and back.
+// excerptApply applies entries from another store's journal, or from its own [logTail], to a sealed replica. It passes
+// from the worker to the applier and back.
 type excerptApply struct {
 	request *snapshotRequest
 	source  ident.PeerID
@@ -199,7 +199,9 @@ func (t *excerptApply) commit(a *applier, m *fsm.Machine) error {
 		return err
 	}
 	m.Committed()
-	a.store.journal.appliedEntries.Add(float64(m.State().Applied.Index - t.next.state.Applied.Index))
+	if t.source.Store() != a.store.config.Store {
+		a.store.journal.appliedEntries.Add(float64(m.State().Applied.Index - t.next.state.Applied.Index))
+	}
 	t.next.state, t.next.conf = m.State(), m.Configuration()
 	return nil
 }
@@ -209,9 +211,17 @@ func (t *excerptApply) handle(w *worker) {
 	w.journal.queuedBytes -= t.bytes
 	reached := d.state.Applied == basePosition(promised.Formation)
 	log := s.log.With("shard", d.shard(), "from", t.source.Store(), "applied", d.state.Applied.Index)
-	if t.refusal != nil {
+	ownTail := t.source.Store() == s.config.Store
+	d.setTail(d.tail)
+	switch {
+	case t.refusal != nil && ownTail:
+		log.Warn("cannot apply the tail of the log", "cause", t.refusal)
+		d.tail = logTail{} // The placement driver then stops waiting for it.
+	case t.refusal != nil:
 		log.Warn("cannot use the entries of another store; requesting a snapshot", "cause", t.refusal)
-	} else if reached {
+	case ownTail:
+		log.Info("a sealed replica has applied the tail of its log")
+	case reached:
 		log.Info("a sealed replica has caught up from the journal")
 		s.journal.catchUps.Inc()
 	}
@@ -223,7 +233,9 @@ func (t *excerptApply) handle(w *worker) {
 		switch {
 		case !reached:
 			s.setRequest(l, &snapshotRequest{sealed: &d, promised: promised, ticks: 1, entriesFailed: t.refusal != nil})
-			l.request.send(w, t.source)
+			if !ownTail {
+				l.request.send(w, t.source)
+			}
 		case !t.request.endsParent() && !s.stopping:
 			s.adopt(l, promised)
 		}

@@ -41,8 +41,11 @@ func newSnapshotRequest(d *sealedReplica, promised *metapb.Shard) *snapshotReque
 }
 
 // adopt starts a generation from a sealed replica's state. If that state is not at the generation's base, adopt
-// requests the missing entries or a snapshot.
+// applies the replica's tail, or requests the missing entries or a snapshot.
 func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
+	if s.applyTail(l, promised) {
+		return
+	}
 	f, d := promised.Formation, l.sealed
 	if d.state.Applied != basePosition(f) || d.row.Space == 0 && f.BaseIndex > 0 {
 		if l.request == nil || l.request.promised.Generation < promised.Generation {

@@ -242,6 +242,9 @@ func (a *applier) commitCreation(f *creation, space engine.Space) error {
 			return err
 		}
 	}
+	if f.writeState || f.former != 0 {
+		localspace.DropSealedTail(b, f.identity().Shard)
+	}
 	if f.damage == nil {
 		localspace.DropDamage(b, f.identity().Shard)
 	}

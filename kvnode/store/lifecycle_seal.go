@@ -34,6 +34,7 @@ type sealedReplica struct {
 	row    *localpb.Replica
 	state  fsm.State // zero if the replica has no data
 	conf   fsm.Configuration
+	tail   logTail
 	damage *localpb.Damage
 	// caughtUp is set once the replica has reached the next generation's base by fetching missing entries. Such a
 	// replica starts late, and has probably missed the first election. So it campaigns when it starts.
@@ -89,6 +90,7 @@ type sealRequest struct {
 	replica *replicaHandle
 	row     *localpb.Replica
 	damage  *localpb.Damage
+	tail    logTail
 }
 
 // handle stops the replica permanently.
@@ -98,7 +100,9 @@ func (e *sealRequest) handle(w *worker) {
 	if w.replicas[h.shard] != h {
 		return
 	}
-	w.submitCommitted(h) // Apply the committed entries first, because a recovery keeps only what some replica has applied.
+	w.submitCommitted(h) // Apply the committed entries first, because only a forced recovery uses others.
+	after, entries := h.raft.Unapplied()
+	e.tail = logTail{after, slices.Clone(entries)}
 	e.damage = h.damage
 	e.row.Seal.MaxTerm = max(h.maxVote, h.raft.Term())
 	w.retire(h, refused(kvpb.Reason_REASON_NO_SHARD, h.shard, "shard %v is being recovered", h.shard))
@@ -147,10 +151,16 @@ func (e *writeSeal) execute(a *applier) bool {
 	d := &sealedReplica{row: e.row, state: h.machine.State(), conf: h.machine.Configuration(), damage: e.damage}
 	d.row.Space = uint32(h.machine.Space())
 	h.release()
-	b := a.store.config.Engine.NewBatch()
-	defer b.Release()
-	localspace.PutReplica(b, d.row)
-	if err := a.store.config.Engine.Commit(b, true); err != nil {
+	d.setTail(e.tail)
+	err := a.commit(true, func(b engine.Batch) error {
+		localspace.PutReplica(b, d.row)
+		if len(d.tail.entries) == 0 {
+			return a.store.loadTail(d) // A canceled attempt may have emptied the log.
+		}
+		localspace.PutSealedTail(b, d.shard(), d.tail.encode())
+		return nil
+	})
+	if err != nil {
 		a.store.fault("seal a replica", err)
 		return false
 	}
@@ -234,5 +244,8 @@ func (s *Store) loadSealed(row *localpb.Replica, damage *localpb.Damage) (*seale
 		d.damage = &localpb.Damage{PowerLost: damage.GetPowerLost(), Suspect: "its applied state is unreadable: " + err.Error()}
 		return d, nil
 	}
-	return d, err
+	if err != nil {
+		return nil, err
+	}
+	return d, s.loadTail(d)
 }

@@ -143,17 +143,11 @@ func logFromTail(row *localpb.Replica, tail *localpb.Tail, state fsm.State) (raf
 	case at != state.Applied:
 		return raftlog.Persisted{}, fmt.Errorf("the saved log tail starts after %v, but the applied state is at %v", at, state.Applied)
 	}
-	kept := raftlog.Persisted{
+	return raftlog.Persisted{
 		Shard: ident.ShardID(row.Shard.Id), Generation: tail.Generation, Peer: ident.PeerID(tail.Peer),
-		Base:      at,
+		Base: at, Entries: decodeTail(tail).entries,
 		HardState: raftpb.HardState{Term: tail.Term, Vote: tail.Vote, Commit: tail.Commit},
-	}
-	for i, e := range tail.Entries {
-		kept.Entries = append(kept.Entries, raftpb.Entry{
-			Index: at.Index + 1 + uint64(i), Term: e.Term, Type: raftpb.EntryType(e.Type), Data: e.Data,
-		})
-	}
-	return kept, nil
+	}, nil
 }
 
 // addTails restores the logs of the replicas whose segments are gone, from the unapplied entries that the last clean

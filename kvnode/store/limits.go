@@ -121,7 +121,7 @@ const (
 const (
 	// A clean stop saves each replica's tail (its unapplied log entries) in the database. maxTailBytes limits one
 	// tail, and maxTailsBytes limits all tails of the store. A tail that does not fit is not saved. If a reboot then
-	// wipes the log from memory, the replica must rejoin with a new ID.
+	// wipes the log from memory, the replica must rejoin with a new ID. A seal saves the first maxTailBytes of a tail.
 	maxTailBytes  = 16 << 20
 	maxTailsBytes = 64 << 20
 )

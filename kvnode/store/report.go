@@ -131,7 +131,7 @@ func (d *sealedReplica) report() *pdpb.ReplicaReport {
 			Generation: seal.Generation, Attempt: seal.Attempt,
 			AppliedTerm: state.Applied.Term, MaxTerm: seal.MaxTerm, SomeVotesLost: d.damage.GetPowerLost(),
 			EpochTerm: state.LastLeader.Term, EpochLeader: uint64(state.LastLeader.Leader),
-			PowerLost: d.damage.GetPowerLost(), Suspect: d.damage.GetSuspect(),
+			PowerLost: d.damage.GetPowerLost(), Suspect: d.damage.GetSuspect(), Tail: d.tail.report(),
 		},
 	}
 }

@@ -159,7 +159,7 @@ func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 			return false
 		}
 	}
-	return known
+	return known || v.tailFailed(sh)
 }
 
 // mayCampaign reports whether some voter could start an election with the Raft configuration in report r. Two kinds

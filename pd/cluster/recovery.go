@@ -18,7 +18,7 @@ import (
 
 // chooseAccepted plans the next generation in a forced recovery, where an administrator has accepted a loss of
 // writes. The old generation must be unable to continue: either a majority of the stores is sealed, or all unsealed
-// stores are declared dead. Writes that only the unsealed stores have applied are lost.
+// stores are declared dead. Writes that only the unsealed stores hold are lost.
 func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.StoreID, now time.Time) choice {
 	dead := storeIDs(sh.record.Seal.Recovery.DeadStores)
 	if why := v.whyNotForced(sh, sealed, missing, dead, now); why != "" {
@@ -28,11 +28,11 @@ func (v *View) chooseAccepted(sh *shard, sealed []sealReport, missing []ident.St
 		// Prefer any replica that has data, even of an earlier generation, to a replica that is empty or unreadable.
 		return cmp.Or(cmp.Compare(min(a.Applied, 1), min(b.Applied, 1)), a.compare(b))
 	})
-	f, why := v.formAt(sh, base, sealed, dead, now)
+	f, why := v.formAt(sh, v.withBestTail(base, sealed, now), sealed, dead, now)
 	if f != nil {
 		f.Loss = "an administrator forced the recovery although writes may be missing"
 		if len(missing) > 0 {
-			f.Loss += fmt.Sprintf(": what only %s had applied", phrase.Stores(missing))
+			f.Loss += fmt.Sprintf(": what only %s had applied, unless a surviving log held it", phrase.Stores(missing))
 		}
 		if v.hasTransactions() {
 			f.Loss += halfTransactions
@@ -87,7 +87,8 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 			continue
 		}
 		held := s.replicas[id]
-		r.Statement = append(r.Statement, fmt.Sprintf("store %v: has applied up to %d in generation %d", store, held.Applied, held.Epoch.Generation))
+		r.Statement = append(r.Statement, fmt.Sprintf("store %v: has applied up to %d in generation %d, and its log ends at %d",
+			store, held.Applied, held.Epoch.Generation, lastIndex(held)))
 		if base.GetApplied() == 0 || held.Applied > 0 && base.GetEpoch().GetGeneration() < held.Epoch.Generation ||
 			base.GetEpoch().GetGeneration() == held.Epoch.Generation && base.GetApplied() < held.Applied {
 			base = held
@@ -97,7 +98,8 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		}
 	}
 	if base.GetApplied() > 0 {
-		r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d", sh.nextGeneration(), base.Applied))
+		r.Statement = append(r.Statement, fmt.Sprintf("generation %d would begin with what is applied up to %d, and what follows that in the best of these logs",
+			sh.nextGeneration(), base.Applied))
 	} else if !v.describeRescue(sh, r, now) {
 		r.Obstacle = "no store that answers has any state of the shard"
 		return r
@@ -106,7 +108,7 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		r.Loss = append(r.Loss, fmt.Sprintf("every write to %s, if the shard's split had ended on the dead stores", phrase.Children(sh.record.Split)))
 	}
 	if len(absent) > 0 {
-		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied, and what was read of it", phrase.Stores(absent)))
+		r.Loss = append(r.Loss, fmt.Sprintf("every acknowledged write that only %s had applied and these logs lack, and what was read of it", phrase.Stores(absent)))
 	}
 	if len(r.Loss) > 0 && v.hasTransactions() {
 		r.Loss = append(r.Loss, "half of a transaction over several shards: this shard's writes, or those that other shards have yet to apply")
