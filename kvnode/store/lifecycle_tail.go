@@ -64,13 +64,14 @@ func (t logTail) report() (ends []*pdpb.LogPosition) {
 	return ends
 }
 
-// setTail keeps the entries of t that a recovery can apply to the replica's state, up to maxTailBytes.
+// setTail keeps the entries of t that a recovery can apply to the replica's state, up to maxTailBytes. A state that
+// may have lost synced data takes none (R20).
 //
-// They stop before the end of a split. The recovery cancels the split (S18), and the leader may have told the clients
-// of later entries that these had no effect (S12).
+// The entries stop before the end of a split. The recovery cancels the split (S18), and the leader may have told the
+// clients of later entries that these had no effect (S12).
 func (d *sealedReplica) setTail(t logTail) {
 	d.tail = logTail{after: d.state.Applied}
-	if d.conf.End != nil {
+	if d.conf.End != nil || d.damage.GetSuspect() != "" {
 		return
 	}
 	_, entries := t.cut(d.state.Applied)

@@ -28,7 +28,7 @@ func TestEndToEndAForcedRecoveryUsesTheLogOfTheSurvivor(t *testing.T) {
 	c.stores[2].start()
 
 	eventually(t, time.Minute, "the recovery to be accepted", func() error {
-		return c.queryJSON(new(any), "shard", "recover", "1", "--dead=1,2", "--commit", "--confirm=lose writes of shard 1")
+		return c.queryJSON(new(any), "shard", "recover", "1", "--dead=1,2", "--commit", "--confirm=lose writes of shard 1 and ban stores 1,2")
 	})
 	c.awaitReadable("a")
 	c.expect("kv get b", 0, "last")
@@ -97,7 +97,7 @@ func TestEndToEndAKeptDirectoryYieldsBothOfItsHistories(t *testing.T) {
 	c.expect("kept backup 4 set-aside.1 @new", 7, "miructl kept backup 4 "+nested)
 	c.run("kept backup 4 " + nested + " @old")
 	for _, history := range []string{"old", "new"} {
-		c.run("backup restore --merge --existing overwrite @" + history)
+		c.run("backup restore --merge --existing overwrite --yes @" + history)
 		c.expect("kv get balance", 0, history)
 	}
 }
