@@ -318,11 +318,15 @@ func (s *Store) sendHeartbeats() {
 	}
 	from := ident.NewPeerID(s.config.Store, s.config.Boot, 1) // Only the store and the boot in this replica ID matter.
 	clock, agreed := s.clocksToSend()
+	var synced uint64
+	if s.active.Load() {
+		synced = s.config.Engine.SyncedSequence()
+	}
 	for _, store := range s.PeerStores() {
 		to := ident.NewPeerID(store, 1, 1)
 		s.config.Network.Send(store, []transport.Envelope{{
 			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: clock, AgreedTime: agreed, ChecksTerms: true,
-			Synced:  s.config.Engine.SyncedSequence(),
+			Synced:  synced,
 			Disk:    s.watchdog.Warning(),
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},
 			Room:    s.diskRoom(),

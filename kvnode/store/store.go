@@ -91,8 +91,10 @@ type Store struct {
 	commits  latencyAverage // the latency of commits to the engine
 	// syncs is the latency of the syncs that writes wait for. These are the syncs of Raft logs on disk and, with
 	// SyncAlways, those of the engine.
-	syncs         latencyAverage
-	faulted       atomic.Bool
+	syncs   latencyAverage
+	faulted atomic.Bool
+	// active is set once a replica of this boot may take part in Raft (R91).
+	active        atomic.Bool
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
 	resetUntilMs  atomic.Uint64 // until when shards may be set back in time, on the monotonic clock

@@ -185,6 +185,9 @@ func (w *worker) tick() {
 // wait until the store is sure that no other process uses the same store ID (R1).
 func (w *worker) checkPermit(h *replicaHandle) bool {
 	h.permitted = w.store.config.Permit(h.otherVoterStores())
+	if h.permitted {
+		w.store.active.Store(true)
+	}
 	return h.permitted
 }
 

@@ -18,7 +18,7 @@ import (
 // goes backwards, the peer is using an old copy.
 //
 // A store that was away can accept a copy, and would then take the original for one. So a boot counts as passive until
-// it sends more than heartbeats, and a passive boot is no proof against another one (R91):
+// it shows that its replicas may act, and a passive boot is no proof against another one (R91):
 //
 //   - A boot that contradicts only passive ones is refused provisionally, which does not stop it.
 //   - It is accepted once it is uncontested ([Config.Uncontested]). No store has then heard from a replica of the
@@ -101,6 +101,10 @@ func (k *knownLife) check(store ident.StoreID, claim lineage.Claim) error {
 
 func (k *knownLife) lastActive() *metapb.BootMark { return cmp.Or(k.persisted.LastActive, k.mark()) }
 
+// showsActivity is false only for the heartbeats of a store whose replicas may not act yet. Other heartbeats must
+// count, because two followers exchange nothing else.
+func showsActivity(e Envelope) bool { return e.Nonce == 0 || e.Synced != 0 }
+
 var errSuperseded = errors.New("another boot of the store has been accepted since")
 
 // activate persists that a boot is not passive. It must succeed before any message of its replicas is delivered.
@@ -113,7 +117,8 @@ func (l *lives) activate(store ident.StoreID, known *knownLife) error {
 	if l.known[store] != known {
 		return errSuperseded
 	}
-	mark := known.mark()
+	// The sequence number stays as it was, because a clone must not inherit a newer one (R69).
+	mark := &metapb.BootMark{Boot: known.persisted.Boot, Nonce: known.persisted.Nonce, Sequence: known.persisted.Sequence}
 	if err := l.remember(store, mark); err != nil {
 		return fmt.Errorf("remember boot %d of store %d: %w", mark.Boot, store, err)
 	}

@@ -49,10 +49,14 @@ func TestAWitnessGivesUpAPassiveBootForAnUncontestedOne(t *testing.T) {
 }
 
 func TestAWitnessNeverGivesUpABootThatHasActed(t *testing.T) {
-	one, two := start(t, 1, boot(2, 200)), start(t, 2)
-	one.knows(two)
-	one.welcomed(t, two)
-	one.Send(2, []transport.Envelope{appending(1, 2, 1, 1)})
-	two.host.messages(t, 1)
-	wantAnswer(t, two, descendant(3, 300, true), "refused")
+	ofFollower := heartbeat(1, 2, 1)
+	ofFollower.Nonce, ofFollower.Synced = 200, 70
+	for _, sign := range []transport.Envelope{appending(1, 2, 1, 1), ofFollower} {
+		one, two := start(t, 1, boot(2, 200)), start(t, 2)
+		one.knows(two)
+		one.welcomed(t, two)
+		one.Send(2, []transport.Envelope{sign})
+		two.host.messages(t, 1)
+		wantAnswer(t, two, descendant(3, 300, true), "refused")
+	}
 }

@@ -220,7 +220,7 @@ func (t *Transport) read(stream serverStream, in *incoming) error {
 		default:
 		}
 		admitted := t.filter(in.from, frame.envelopes)
-		if in.known.passive.Load() && slices.ContainsFunc(admitted, func(e Envelope) bool { return e.Nonce == 0 }) {
+		if in.known.passive.Load() && slices.ContainsFunc(admitted, showsActivity) {
 			if err := t.lives.activate(in.from, in.known); err != nil {
 				return err
 			}

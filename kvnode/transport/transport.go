@@ -36,7 +36,8 @@ type Envelope struct {
 	// heartbeat, Envelope.From identifies a store and its boot instead of a replica.
 	Nonce uint64
 	// Synced is set in a heartbeat. It is the last sequence number that the sender's engine has synced. The receiver
-	// remembers it, to detect a restart from an old copy of the data directory (R1).
+	// remembers it, to detect a restart from an old copy of the data directory (R1). It is zero until a replica of the
+	// sender may act (R91).
 	Synced uint64
 	// Disk is set in a heartbeat. It is the worst state, such as slow or hung, that the sender's disk has had lately
 	// (R50).
