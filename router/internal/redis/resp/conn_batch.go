@@ -349,8 +349,8 @@ func (b *batch) start(upTo int) {
 	b.missing.Add(int64(upTo - b.begun))
 	for ; b.begun < upTo; b.begun++ {
 		s := b.slots[b.begun]
-		if s.job != nil && b.dropsJobs {
-			s.job.Prepare(s.respond).Done(errClientGone)
+		if s.job != nil {
+			b.startJob(s.job.Prepare(s.respond))
 		} else if s.group == nil || s == s.group.slots[0] {
 			b.executor.Start(b.client, s.command(b.observe != nil))
 		}

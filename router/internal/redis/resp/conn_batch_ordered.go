@@ -1,12 +1,15 @@
 package resp
 
 import (
+	"context"
 	"slices"
+	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -42,6 +45,9 @@ type totalOrder struct {
 	shardOf  func(key []byte) ident.ShardID
 	confined func() bool // reports whether the cluster's feature level limits a Txn to one partition hash
 	inDoubt  bool        // a write has had an unknown outcome
+	// jobInDoubt is set by the runner's goroutine as soon as a job ends with an unknown outcome. inDoubt follows only
+	// with that job's reply, which is too late for the jobs that are queued behind it.
+	jobInDoubt atomic.Bool
 
 	run    run
 	closed bool // the batch takes no further requests
@@ -59,6 +65,8 @@ type run struct {
 // notRun is the error for a request that is skipped to keep a pipeline in order (PipelinesOrdered). Requests are
 // skipped after a write with an unknown outcome, because they could overtake that write.
 var notRun = commands.Refused(kvpb.Reason_REASON_BUSY, "the outcome of an earlier command is unknown, so this one did not run: connect again")
+
+var errNotRun = kvpb.Error(notRun.GetError())
 
 // addInOrder implements batch.add when commands must take effect in the order sent (PipelinesOrdered). It does not
 // merge requests for the same key, except for a read that repeats the previous read.
@@ -92,6 +100,9 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	b.reserve(min(len(p.requests), maxBatchRequests))
 	if p.job != nil {
 		c.describeTo(p.job)
+		if b.used > 0 {
+			p.job.RunAfter(b.slots[b.used-1].job)
+		}
 	}
 	for i := range p.requests {
 		req := p.request(i)
@@ -124,7 +135,7 @@ func withoutRunning(p commandPlan, c call) (commandPlan, call) {
 	// If the command is a job, complete the job with an error. This frees any memory that the job still holds from an
 	// earlier attempt in chain.run.
 	if p.job != nil {
-		p.job.Prepare(func(*kvpb.Response) {}).Done(kvpb.Error(notRun.GetError()))
+		p.job.Prepare(func(*kvpb.Response) {}).Done(errNotRun)
 		c.refs = 0
 		return commandPlan{}, c
 	}
@@ -139,6 +150,24 @@ func withoutRunning(p commandPlan, c call) (commandPlan, call) {
 func (b *batch) followsJobs(p *commandPlan) bool {
 	first, req := b.slots[0], p.request(0)
 	return first.job != nil && b.tags.admits(b.slots[:b.used], &req) && (req.exclusive() || partition.Of(req.Key) == partition.Of(first.Key))
+}
+
+// fence makes a job fail without running if an earlier job has an unknown outcome. The batch's jobs share a queue, so
+// the runner reports the outcome of one commit before it runs the jobs of the next.
+func (o *totalOrder) fence(j *optimistic.Job) {
+	body, done := j.Run, j.Done
+	j.Run = func(ctx context.Context, tx *optimistic.Tx) error {
+		if o.jobInDoubt.Load() {
+			return errNotRun
+		}
+		return body(ctx, tx)
+	}
+	j.Done = func(err error) {
+		if mayHaveEffect(kvpb.DetailOf(err)) {
+			o.jobInDoubt.Store(true)
+		}
+		done(err)
+	}
 }
 
 // An ordered pipeline sends consecutive commands as one Txn. extend reports whether the command p fits into this Txn
@@ -316,9 +345,12 @@ func (o *totalOrder) beginReply(c *call, refs []ref) {
 }
 
 func (s *slot) inDoubt() bool {
-	d := s.response.Load().GetError()
 	if s.job != nil {
-		d = kvpb.DetailOf(s.job.Err())
+		return mayHaveEffect(kvpb.DetailOf(s.job.Err()))
 	}
-	return d != nil && d.Kind != kvpb.Kind_KIND_REFUSED && (s.Write || s.job != nil)
+	return s.Write && mayHaveEffect(s.response.Load().GetError())
+}
+
+func mayHaveEffect(failure *kvpb.ErrorDetail) bool {
+	return failure != nil && failure.Kind != kvpb.Kind_KIND_REFUSED
 }

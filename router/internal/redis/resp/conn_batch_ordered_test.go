@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+	"github.com/miruvor/miruvor/shard/request"
 )
 
 // orderedShards keeps the order in a cluster in which the first letter of a key names its shard.
@@ -126,5 +127,33 @@ func TestNoCommandFollowsAWriteInDoubt(t *testing.T) {
 				t.Errorf("%s; %s writes %q", first, later, got)
 			}
 		}
+	}
+}
+
+// The first call runs for so long that it commits alone. By then, the later ones are queued or wait to be started.
+func TestNoScriptFollowsAScriptInDoubt(t *testing.T) {
+	const script = "local began = os.clock() repeat until os.clock() >= began + ARGV[1] return redis.call('incr', KEYS[1])"
+	for _, later := range []int{6, 300} {
+		var failing atomic.Bool
+		_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+			if request.Writes(r) && failing.Swap(false) {
+				return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
+			}
+			return nil
+		}), orderedShards)
+		c := redistest.Dial(t, addr)
+		call := "evalsha " + resptest.Brief(c.Do("script", "load", script)) + " 1 a "
+		resptest.Exchange(t, c, call+"0", ":1")
+		failing.Store(true)
+		c.Send(resptest.Commands(call + "0.1" + strings.Repeat("; "+call+"0", later)))
+		if got := resptest.Brief(c.Answer() + c.Answer()); got != "-UNKNOWN -TRYAGAIN" {
+			t.Fatalf("the first two of %d calls: %s", 1+later, got)
+		}
+		for reply, err := c.Read(); err == nil; reply, err = c.Read() {
+			if resptest.Brief(reply) != "-TRYAGAIN" {
+				t.Fatalf("a later one of %d calls: %q", 1+later, reply)
+			}
+		}
+		resptest.Exchange(t, redistest.Dial(t, addr), "get a", "1")
 	}
 }

@@ -5,6 +5,8 @@ import (
 
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
+	"github.com/miruvor/miruvor/router/internal/redis/execute"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -23,6 +25,20 @@ func (c *call) describeTo(j *eval.Job) {
 	j.SetCommandBytes(c.held)
 	if c.cmd != nil {
 		j.SetName(c.cmd.Name)
+	}
+}
+
+func (b *batch) startJob(j *optimistic.Job) {
+	switch {
+	case b.dropsJobs:
+		j.Done(errClientGone)
+	case b.order.jobInDoubt.Load():
+		j.Done(errNotRun)
+	default:
+		if b.order.on && b.used > 1 {
+			b.order.fence(j)
+		}
+		b.executor.Start(b.client, execute.Command{Function: j})
 	}
 }
 

@@ -68,10 +68,7 @@ func (p *commandPlan) request(i int) batchRequest { return batchRequest{p.reques
 // command converts the request in s to an execute.Command. If the request is part of an atomic command such as MSET,
 // the result includes all requests of that command.
 func (s *slot) command(needsVersions bool) execute.Command {
-	switch {
-	case s.job != nil:
-		return execute.Command{Function: s.job.Prepare(s.respond)}
-	case s.group != nil:
+	if s.group != nil {
 		requests := make([]execute.Request, len(s.group.slots))
 		for i, member := range s.group.slots {
 			requests[i] = member.request()
