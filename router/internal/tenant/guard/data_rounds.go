@@ -70,9 +70,7 @@ func (r *countRounds) begin() (end func(countResult)) {
 		defer r.mu.Unlock()
 		r.last, r.lastBegan = result, r.began
 		r.began = time.Time{}
-		if ended != nil {
-			close(ended)
-		}
+		close(ended)
 	}
 }
 
