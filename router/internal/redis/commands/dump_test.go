@@ -82,7 +82,7 @@ func TestARefusedRestoreWritesNothing(t *testing.T) {
 		{"\x03" + rdbLength(3001) + members.String() + "\x02m0\x011", `-ERR the member "m0" occurs twice`, "*2 -ERR :1"},
 		{list[:len(list)-11], "-ERR Bad data format", "*2 -ERR :1"},
 		{"\x01\x00", "-ERR Bad data format", "*2 -ERR :1"},
-		{"\x07module", "-ERR Bad data format: type 7", "*2 -ERR :1"},
+		{"\x07module", "-ERR Bad data format: the value of a module", "*2 -ERR :1"},
 		{"\x00" + compressedRun(5<<20), "-ERR the value has more than", "-EXECABORT"},
 		{"\x02\x01" + compressedRun(70000), "-ERR a field, member or name has", "-EXECABORT"},
 		{"\x01\x03" + strings.Repeat(compressedRun(3<<20), 3), "-ERR the value is too large for RESTORE", "-EXECABORT"},

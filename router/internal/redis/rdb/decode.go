@@ -1,7 +1,6 @@
 package rdb
 
 import (
-	"fmt"
 	"math"
 
 	"github.com/miruvor/miruvor/shard/collection"
@@ -36,7 +35,7 @@ func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 		v = Value{Type: layout.typ, Pieces: d.out.finish()}
 		v.Pieces = d.inStoredOrder(v)
 	default:
-		d.fail(Refusal(fmt.Sprintf("%s: type %d of RDB version %d is not supported; copy the key with the commands of its type", errMalformed, d.format, version)))
+		d.fail(d.format.unsupported(version))
 	}
 	if !d.require(len(d.rest) == 0) {
 		return Value{}, d.err

@@ -1,7 +1,7 @@
 // Package rdb encodes and decodes the payloads of Redis's DUMP and RESTORE. A payload consists of one value in RDB
 // format, a version and a checksum. A decoded value is a string, or a collection in chunks called pieces.
 //
-// Decode reads what Redis 6 to 8 and Valkey write for strings, lists, sets, sorted sets, hashes and streams. Encode
+// Decode reads what Redis 6 to 8.8 and Valkey write for strings, lists, sets, sorted sets, hashes and streams. Encode
 // writes the oldest format that holds the value, because a server refuses any version above its own.
 //
 // A payload is untrusted, since anyone can compute its checksum. So Decode checks each size against its limits, and

@@ -3,6 +3,7 @@ package rdb
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc64"
 )
 
@@ -38,6 +39,14 @@ const (
 	// streamReleased extends the format streamProducers with pending entries that have no consumer. Redis's XNACK
 	// command creates such entries.
 	streamReleased format = 27
+)
+
+// Decode refuses these formats by name.
+const (
+	moduleValue        format = 7
+	sparseArray        format = 28
+	hashTemplatePacked format = 29
+	hashTemplate       format = 31
 )
 
 // These are the RDB versions in the footer of a payload. Each is named after the first release that reads it.
@@ -95,6 +104,20 @@ func (f format) isAmbiguous(version uint16) bool {
 		return f > valkeyHashExpiry
 	}
 	return version >= redis74 && f == valkeyHashExpiry
+}
+
+func (f format) unsupported(version uint16) Refusal {
+	name, remedy := "an unknown format", "RESTORE knows those of Redis up to 8.8 and Valkey up to 9.1: copy the key with the commands of its type"
+	switch {
+	case f.isAmbiguous(version):
+	case f == moduleValue:
+		name, remedy = "the value of a module", "leave the key out"
+	case f == sparseArray:
+		name, remedy = "an array", "leave the key out"
+	case f == hashTemplatePacked, f == hashTemplate:
+		name, remedy = "a hash with a template", "copy the key with HSCAN and HSET"
+	}
+	return Refusal(fmt.Sprintf("%s: %s (type %d of RDB version %d) is not supported; %s", errMalformed, name, f, version, remedy))
 }
 
 func appendFooter(body []byte, version uint16) []byte {
