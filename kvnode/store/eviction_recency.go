@@ -93,7 +93,11 @@ func (r *recency) noteUses(request *Request, nowMs uint64) {
 // measures reports whether an op only asks for the size of a collection. Such ops are sent, for example, to count
 // usage for a quota.
 func measures(op []byte) bool {
-	return len(op) > 0 && (collection.CodeOf(op) == collection.Size || collection.CodeOf(op) == collection.Usage)
+	if len(op) == 0 {
+		return false
+	}
+	code := collection.CodeOf(op)
+	return code == collection.Size || code == collection.Usage || code == collection.Footprint
 }
 
 func (c *trackedCaches) touch(key []byte, nowMs uint64) {

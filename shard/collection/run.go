@@ -28,6 +28,9 @@ type Stored struct {
 	// NoFieldExpiry makes the op Load refuse hash fields that have an expiry time. It is set while the shard's
 	// feature level is below level.FieldExpiry.
 	NoFieldExpiry bool
+	// FootprintAsUsage makes the op Footprint estimate a collection as Usage does. All replicas must reply alike, so it
+	// is set while the shard's feature level is below level.Clocks.
+	FootprintAsUsage bool
 }
 
 // Effect is what an op does to its key.
@@ -82,7 +85,7 @@ type call struct {
 	seed  uint64
 	reply Builder
 
-	noFieldExpiry bool
+	noFieldExpiry, footprintAsUsage bool
 }
 
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
@@ -94,7 +97,8 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	}
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)
-	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, noFieldExpiry: s.NoFieldExpiry}
+	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed}
+	c.noFieldExpiry, c.footprintAsUsage = s.NoFieldExpiry, s.FootprintAsUsage
 	c.reply.bounded = true
 	var err error
 	switch {

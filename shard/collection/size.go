@@ -27,15 +27,9 @@ const (
 var sizeOps = []spec{{code: Size, name: "size", does: reads, ints: 1, run: measure}}
 
 func measure(c *call, op *Op) error {
-	var bytes uint64
-	next := uint64(max(0, op.Int(0)))
-	for e := range c.tree.Ascend(next, c.tree.Len()) {
-		bytes += uint64(lengthBytes + len(e.Key) + e.Size())
-		next++
-		if c.tree.Work() >= sizeWork {
-			break
-		}
-	}
+	from := uint64(max(0, op.Int(0)))
+	entries, bytes := c.measureUntil(from, c.tree.Len(), sizeWork)
+	next := from + entries
 	if next >= c.tree.Len() {
 		next = 0
 	}
@@ -44,6 +38,18 @@ func measure(c *call, op *Op) error {
 	c.reply.Count(next)
 	c.reply.End()
 	return nil
+}
+
+// measureUntil adds up the tree's entries at the positions [from, to). It stops once the op's work has reached limit.
+func (c *call) measureUntil(from, to uint64, limit int) (entries, bytes uint64) {
+	for e := range c.tree.Ascend(from, to) {
+		bytes += uint64(lengthBytes + len(e.Key) + e.Size())
+		entries++
+		if c.tree.Work() >= limit {
+			break
+		}
+	}
+	return entries, bytes
 }
 
 // IsWhole reports whether a collection is stored entirely in the record under its key, without separate B+tree nodes.

@@ -4,15 +4,23 @@ package collection
 // absent.
 const Usage Code = 3
 
-// Footprint is the op that estimates the size of a key's value, in bytes. For a collection, the estimate is based on
-// a sample of the elements. For a string, the op returns the length. For an absent key, it returns null.
+// Footprint estimates the bytes of a key's value: a string's length, or what [Size] would report for a whole
+// collection. For an absent key, it returns null.
 const Footprint Code = 7
 
-// A collection's size is estimated from a sample of its elements. These constants limit the sample: usageSample
-// limits the number of elements, and usageSampleBytes limits their total size.
+// FootprintThorough is the flag that lets Footprint read more of a large collection.
+const FootprintThorough = 1
+
 const (
+	// Usage reads up to usageSample elements, and up to usageSampleBytes.
 	usageSample      = 128
 	usageSampleBytes = 64 << 10
+
+	// Footprint divides a collection into footprintParts, because the size of elements often follows their position.
+	footprintParts = 64
+	// These bound its work, without and with FootprintThorough. Both are well within MaxWork and MaxNodes.
+	footprintWork         = 1 << 20
+	thoroughFootprintWork = 32 << 20
 )
 
 var usageOps = []spec{
@@ -21,11 +29,34 @@ var usageOps = []spec{
 }
 
 func estimateFootprint(c *call, op *Op) error {
-	if !c.exists {
+	switch {
+	case !c.exists:
 		c.reply.Null()
-		return nil
+	case c.footprintAsUsage:
+		return estimateUsage(c, op)
+	case op.Has(FootprintThorough):
+		c.reply.Count(c.sampleParts(thoroughFootprintWork))
+	default:
+		c.reply.Count(c.sampleParts(footprintWork))
 	}
-	return estimateUsage(c, op)
+	return nil
+}
+
+// sampleParts estimates the size of the tree. It reads each part from its start until the part's share of maxWork is
+// spent, and extrapolates the rest. If earlier parts have spent that share, the last sample stands for the part.
+func (c *call) sampleParts(maxWork int) (total uint64) {
+	entries, workBefore := c.tree.Len(), c.tree.Work()
+	parts := min(footprintParts, entries)
+	var sampled, bytes uint64
+	for i := range parts {
+		from, to := entries*i/parts, entries*(i+1)/parts
+		limit := workBefore + maxWork/int(parts)*int(i+1)
+		if c.tree.Work() < limit {
+			sampled, bytes = c.measureUntil(from, to, limit)
+		}
+		total += bytes * (to - from) / max(1, sampled)
+	}
+	return total
 }
 
 // footprintOfString returns a string's length as the reply to the Footprint op, which asks for the size of a value.

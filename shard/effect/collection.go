@@ -129,7 +129,8 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 // expiry by e.Store.Now, never by the timestamp in the op. Otherwise an op with an older timestamp would revive an
 // expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
-	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, NoFieldExpiry: e.Store.Level() < level.FieldExpiry}
+	at := e.Store.Level()
+	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, NoFieldExpiry: at < level.FieldExpiry, FootprintAsUsage: at < level.Clocks}
 	if r != nil {
 		s.Exists, s.Type, s.Body = true, r.Type, r.Value
 	}

@@ -19,22 +19,29 @@ func memoryCommand() Row {
 	return parent("memory", "server", "4.0.0", "Commands about the size of keys", usage, help)
 }
 
+// fewSamples is about how many elements the op Footprint reads in any case.
+const fewSamples = 1000
+
 func planMemoryUsage(p *Planner, args [][]byte) Reply {
+	op := collection.Op{Code: collection.Footprint}
 	for options := args[3:]; len(options) > 0; options = options[2:] {
 		if len(options) < 2 || wire.Lower(options[0]) != "samples" {
 			return Fails(ErrSyntax)
 		}
-		if n, ok := wire.ParseInt(options[1]); !ok {
+		switch n, ok := wire.ParseInt(options[1]); {
+		case !ok:
 			return Fails(ErrNotInteger)
-		} else if n < 0 {
+		case n < 0:
 			return Fails(ErrSyntax)
+		case n == 0, n > fewSamples:
+			op.Flags = collection.FootprintThorough
 		}
 	}
 	key := args[2]
 	if !p.Database.HasOthers() {
 		return planUsageOfOlderStores(p, key)
 	}
-	p.op(key, collection.Op{Code: collection.Footprint})
+	p.op(key, op)
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		reply, d := write.ReplyOf(responses[0])
 		if d != nil {

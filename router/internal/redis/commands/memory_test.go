@@ -1,6 +1,8 @@
 package commands_test
 
 import (
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
@@ -17,18 +19,25 @@ func TestMemoryUsageCountsTheKeyAndItsElements(t *testing.T) {
 	if n := store.Count(); n != 1 {
 		t.Errorf("it takes %d requests", n)
 	}
-	checkMemoryUsage(t, c)
+	checkMemoryUsage(t, c, ":28 :15 :36", ":12001")
+}
+
+func TestMemoryUsageWithAllSamplesFindsOneLargeElement(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	c.Do(append([]string{"rpush", "l"}, slices.Repeat([]string{"12345678"}, 50_000)...)...)
+	c.Do("rpush", "l", strings.Repeat("x", 3_000_000))
+	resptest.Exchange(t, c, "memory usage l samples 0", ":3500003")
 }
 
 func TestMemoryUsageWorksBeforeTheLevelOfNamespaces(t *testing.T) {
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{})
-	checkMemoryUsage(t, resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g }))
+	checkMemoryUsage(t, resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g }), ":8 :5 :6", ":10001")
 }
 
-func checkMemoryUsage(t *testing.T, c *redistest.Conn) {
-	resptest.Exchange(t, c, "memory usage none; set s abcd; memory usage s; hset h ab cde f g; memory usage h samples 0; "+
-		"sadd set ab; memory usage set; zadd z 10 abc; memory usage z", "$-1 +OK :5 :2 :8 :1 :5 :1 :6")
+func checkMemoryUsage(t *testing.T, c *redistest.Conn, ofSmallKeys, ofList string) {
+	resptest.Exchange(t, c, "memory usage none; set s abcd; memory usage s; hset h ab cde f g; sadd set ab; zadd z 10 abc", "$-1 +OK :5 :2 :1 :1")
+	resptest.Exchange(t, c, "memory usage h samples 0; memory usage set; memory usage z", ofSmallKeys)
 	resptest.Exchange(t, c, "multi; append s ef; memory usage s; memory usage none; exec", "+OK +QUEUED +QUEUED +QUEUED *3 :6 :7 $-1")
 	resptest.Exchange(t, c, resptest.CallArgs+"memory usage s", ":7")
 
@@ -37,7 +46,7 @@ func checkMemoryUsage(t *testing.T, c *redistest.Conn) {
 		push = append(push, "0123456789")
 	}
 	c.Do(push...)
-	if got := c.Do("eval", "return redis.call('memory', 'usage', 'l')", "0"); got != ":10001\r\n" {
+	if got := c.Do("eval", "return redis.call('memory', 'usage', 'l')", "0"); got != ofList+"\r\n" {
 		t.Errorf("a script gets %q for a list of 10,000 bytes", got)
 	}
 	resptest.Exchange(t, c, "memory usage l samples; memory usage l samples x; memory usage l samples -1; memory usage l other 1", "-ERR -ERR -ERR -ERR")
