@@ -92,6 +92,8 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 		return p, nil
 	}
 	switch err := s.authenticate(ctx, policy, &p); {
+	case !policy.Enabled() && wanted == client.ForAdministrators && p.ofNamespace():
+		return p, s.refuse(p, errOfNamespace)
 	case !policy.Enabled(), p.owner:
 		return p, nil
 	case errors.Is(err, access.ErrBusy):
@@ -110,6 +112,15 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 // Unavailable, so that stores retry instead of exiting. They should not exit, because the mistake may be in the
 // driver's own TLS flags.
 var errUntrusted = status.Error(codes.Unavailable, "this cluster has users, and the caller is not known to be one of its processes: "+needsRoles)
+
+// errOfNamespace refuses administrative calls, because some of them read or delete the keys of any namespace.
+var errOfNamespace = status.Error(codes.PermissionDenied,
+	"these credentials belong to a namespace, and cannot administer the cluster, also while authentication is off: use others, or none")
+
+// ofNamespace reports whether the sender has presented the credentials of a namespace.
+func (p principal) ofNamespace() bool {
+	return p.user != nil && p.user.Confined() && p.identity.Method != access.Anonymous
+}
 
 func (p principal) lacks(role string) error {
 	return status.Errorf(codes.PermissionDenied, "user %s may not call %s: it needs the role %s", p.user.Name(), path.Base(p.method), role)

@@ -40,6 +40,23 @@ func addTenant(p *pdpb.AccessPolicy) error {
 	return err
 }
 
+func TestAUserOfANamespaceCannotAdministerAnOpenCluster(t *testing.T) {
+	t.Parallel()
+	p, admin, _, _ := startAt(t, level.Newest)
+	editAccess(t, admin, addTenant)
+	editAccess(t, admin, setEnabled(false))
+	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	defer conn.Close()
+	ctx := metadata.AppendToOutgoingContext(t.Context(), client.AuthorizationKey, dial.Header("ann", "ann-secret", ""))
+	for _, method := range ownMethods(p) {
+		if audience := client.AudienceOf(method); audience == client.ForAdministrators || audience == client.ForMonitors {
+			if want := audience == client.ForMonitors; admitted(ctx, conn, method) != want {
+				t.Errorf("%s is admitted: %v", method, !want)
+			}
+		}
+	}
+}
+
 func TestAUserOfANamespaceLearnsNothingOfTheCluster(t *testing.T) {
 	t.Parallel()
 	p, admin, _, _ := startAt(t, level.Newest)

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -32,10 +33,24 @@ var foreignKeys = []string{"k", "__db:3__:k", "{__ns:wiki__}3:k", "__ns:shop__:3
 
 // openTenants returns a router, the token of a user with every role in shop, and that of an administrator.
 func openTenants(t *testing.T) (h *livetest.Fixture, tenant, admin string) {
+	return openTenantsWith(t, true)
+}
+
+// withAndWithoutAuthentication runs a test twice on the result of openTenants.
+func withAndWithoutAuthentication(t *testing.T, test func(t *testing.T, h *livetest.Fixture, tenant, admin string)) {
+	for _, enabled := range []bool{true, false} {
+		t.Run(fmt.Sprint("authentication=", enabled), func(t *testing.T) {
+			h, tenant, admin := openTenantsWith(t, enabled)
+			test(t, h, tenant, admin)
+		})
+	}
+}
+
+func openTenantsWith(t *testing.T, authentication bool) (h *livetest.Fixture, tenant, admin string) {
 	tenant, tenantSecret := access.NewToken("t")
 	admin, adminSecret := access.NewToken("t")
 	h = livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
-		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
+		Enabled: authentication, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
 		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2}},
 		Users: []*pdpb.User{
 			{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin, access.RoleMonitor}, Tokens: []*pdpb.Secret{tenantSecret}},
@@ -79,7 +94,6 @@ var borderCalls = map[string]string{
 	"ReleaseCut":     `token: CUT`,
 	"ListClients":    ``,
 	"KillClients":    `filter { user: "admin" }`,
-	"CountNamespace": `name: "wiki"`,
 }
 
 // isDenied sends one request, and looks for a refusal in the status or in the first response.
@@ -108,7 +122,10 @@ func isDenied(ctx context.Context, t *testing.T, h *livetest.Fixture, method, te
 }
 
 func TestNoCallCrossesTheBorderOfANamespace(t *testing.T) {
-	h, tenant, admin := openTenants(t)
+	withAndWithoutAuthentication(t, checkBorderCalls)
+}
+
+func checkBorderCalls(t *testing.T, h *livetest.Fixture, tenant, admin string) {
 	cut, err := h.KV.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +141,7 @@ func TestNoCallCrossesTheBorderOfANamespace(t *testing.T) {
 		for _, name := range names {
 			text, listed := borderCalls[name]
 			if !listed {
-				if name != "GetLoad" { // it filters, and has a test of its own
+				if name != "GetLoad" && name != "CountNamespace" { // these views have tests of their own
 					t.Errorf("%s is missing from borderCalls", name)
 				}
 				continue
@@ -166,7 +183,10 @@ var borderRoutes = map[string][2]string{
 }
 
 func TestNoRouteCrossesTheBorderOfANamespace(t *testing.T) {
-	h, tenant, _ := openTenants(t)
+	withAndWithoutAuthentication(t, checkBorderRoutes)
+}
+
+func checkBorderRoutes(t *testing.T, h *livetest.Fixture, tenant, _ string) {
 	send := func(method, target, body string) *http.Response {
 		request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, "http://"+h.Router.HTTPAddr()+target, strings.NewReader(body))
 		request.Header.Set("Authorization", "Bearer "+tenant)
@@ -216,6 +236,9 @@ func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
 	if text := prototext.Format(load); err != nil || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") || strings.Contains(text, "admin") {
 		t.Errorf("the tenant sees %s, %v", text, err)
 	}
+	if !isDenied(withToken(t, tenant), t, h, loadpb.Load_CountNamespace_FullMethodName, `name: "wiki"`) {
+		t.Error("the tenant may count the keys of wiki")
+	}
 	waittest.UntilNil(t, "the keys are counted", func() error {
 		size, err := router.CountNamespace(withToken(t, tenant), &loadpb.CountNamespaceRequest{Name: "shop"})
 		want := &loadpb.DatabaseSize{Database: 3, Keys: 1, StorageBytes: uint64(len(ownKey) + 5)}
@@ -224,4 +247,39 @@ func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestATenantOfAnOpenClusterSeesTheLoadButNotTheKeysOfOthers(t *testing.T) {
+	h, tenant, _ := openTenantsWith(t, false)
+	h.Put(t, "secret", "1")
+	h.Put(t, ownKey, "1")
+	load, err := loadpb.NewLoadClient(h.Conn).GetLoad(withToken(t, tenant), &loadpb.GetLoadRequest{})
+	if text := prototext.Format(load); err != nil || len(load.Shards) == 0 || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") {
+		t.Errorf("the tenant sees %s, %v", text, err)
+	}
+}
+
+func TestAFailedLoginToANamespaceDoesNotEndInTheRoot(t *testing.T) {
+	h, tenant, _ := openTenantsWith(t, false)
+	revoked, _ := access.NewToken("t")
+	for _, login := range []string{"auth " + revoked, "auth default " + revoked, "hello 2 auth default " + revoked, "auth tenant wrong"} {
+		c := redistest.Dial(t, h.Router.RedisAddr())
+		if got := c.Do(strings.Fields(login)...) + c.Do("set", "k", "1"); !strings.HasPrefix(got, "-WRONGPASS") || !strings.Contains(got, "\n-NOAUTH") {
+			t.Errorf("%s, and a write: %q", login, got)
+		}
+	}
+	if _, err := h.KV.Put(withToken(t, revoked), &kvpb.PutRequest{Key: []byte("k")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
+		t.Errorf("a put with a revoked token: %v", err)
+	}
+	if got, err := h.KV.Get(withToken(t, "meant-for-a-proxy"), &kvpb.GetRequest{Key: []byte("k")}); err != nil || got.Found {
+		t.Errorf("a get with credentials of another kind: %v, %v", got, err)
+	}
+
+	c := redistest.Dial(t, h.Router.RedisAddr())
+	for _, token := range []string{revoked, tenant, revoked} {
+		c.Do("auth", token)
+	}
+	if got := c.Do("set", "k", "1") + c.Do("script", "flush"); got != "+OK\r\n+OK\r\n" || h.Get(t, "{__ns:shop__}0:k") != "1" {
+		t.Errorf("after one login of three has succeeded: %q", got)
+	}
 }

@@ -163,13 +163,13 @@ func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
 	}
 }
 
-func TestAUserOfANamespaceCanUseAllKeysWhileAuthenticationIsOff(t *testing.T) {
+func TestAUserOfANamespaceNeedsNoRoleForItsOwnKeysWhileAuthenticationIsOff(t *testing.T) {
 	token, secret := access.NewToken("t")
 	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
 		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
 	})
-	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("root")}); err != nil {
+	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("root")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
 		t.Errorf("a key of the root: %v", err)
 	}
 	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
@@ -178,7 +178,7 @@ func TestAUserOfANamespaceCanUseAllKeysWhileAuthenticationIsOff(t *testing.T) {
 	if got := scannedKeys(t, h.Client(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {
 		t.Errorf("database 3 has %q", got)
 	}
-	if got := scannedKeys(t, h.Client(t, client.Options{Token: token}), client.Range{}); !slices.Equal(got, []string{"root", ownKey}) {
+	if got := scannedKeys(t, h.Client(t, client.Options{}), client.Range{}); !slices.Equal(got, []string{ownKey}) {
 		t.Errorf("the cluster has %q", got)
 	}
 }
@@ -198,10 +198,11 @@ func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T
 		allowed := map[string]context.Context{
 			"a right token and a database": selecting(withToken(t, root), "", "0"),
 			"only a database":              selecting(t.Context(), "", "0"),
-			"only a wrong token":           withToken(t, removed),
 		}
 		if namespaces != nil {
 			allowed["a wrong token and a namespace"] = selecting(withToken(t, removed), "shop", "0")
+		} else {
+			allowed["only a wrong token"] = withToken(t, removed)
 		}
 		for name, ctx := range allowed {
 			if _, err := h.KV.Get(ctx, get); err != nil {

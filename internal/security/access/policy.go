@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
@@ -140,6 +141,17 @@ func (p *Policy) Resolve(id Identity, now time.Time) (*User, error) {
 		return nil, ErrBadCredentials
 	}
 	return u, nil
+}
+
+// MayBelongToNamespace reports whether credentials that are wrong, expired or revoked could be meant for a namespace.
+// Their client must not be served as anonymous, because it would then use the keys of the root.
+func (p *Policy) MayBelongToNamespace(c Credentials) bool {
+	if IsToken(c.Secret) {
+		// An unknown token does not say whose it was. The WatchKey is created with the first namespace, and stays.
+		return len(p.record.Namespaces)+len(p.record.WatchKey) > 0
+	}
+	u := p.users[cmp.Or(c.User, DefaultUser)]
+	return c != Credentials{} && u != nil && u.confined && !u.record.Anonymous
 }
 
 // Certificate returns the identity of the user to whom a verified client certificate belongs. It first looks for a

@@ -16,6 +16,16 @@ import (
 // Namespace returns the namespace in which the user's grants apply. Nil means the root namespace.
 func (u *User) Namespace() *pdpb.Namespace { return u.namespace }
 
+// Confined reports whether the caller's user or token belongs to a namespace, even one that is being removed.
+func (u *User) Confined() bool { return u.confined }
+
+// WithEveryRole returns u's rights while authentication is off: all keys and channels of its namespace, and the
+// cluster's state. u must have a namespace.
+func (u *User) WithEveryRole() *User {
+	admin := Find(BuiltinRoles(), RoleAdmin)
+	return &User{record: u.record, grants: [][]*pdpb.Grant{admin.Grants}, namespace: u.namespace, hasKeyspaces: u.hasKeyspaces}
+}
+
 // ConfinedByToken reports whether the caller's token restricts it to one namespace, although the user itself has no
 // such restriction. The same user would have more rights with other credentials.
 func (u *User) ConfinedByToken() bool { return u.confined && u.record.Namespace == "" }

@@ -211,8 +211,9 @@ func runAuth(c *conn, w *wire.Writer, args [][]byte) {
 	errText := commands.ErrSyntax
 	switch len(args) {
 	case 2:
-		errText = c.login("auth", access.Credentials{Secret: string(args[1])})
-		if errText == errWrongPass && c.server.needsNoPassword() {
+		credentials := access.Credentials{Secret: string(args[1])}
+		errText = c.login("auth", credentials)
+		if errText == errWrongPass && c.server.ignores(credentials) {
 			errText = errNoPassword
 		}
 	case 3:
@@ -225,7 +226,7 @@ func runAuth(c *conn, w *wire.Writer, args [][]byte) {
 	w.OK()
 }
 
-// login changes the connection's user. After a failure the connection keeps its previous user.
+// login changes the connection's user. After a failure, a connection that has a user keeps it.
 func (c *conn) login(action string, credentials access.Credentials) string {
 	defer c.checkTrackingRights()
 	defer c.recordNamespace()
@@ -237,7 +238,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 		c.caller.LoginLater(credentials)
 		return ""
 	}
-	if p == nil || len(p.Record().Users) > 0 {
+	if p == nil || len(p.Record().Users) > 0 || p.MayBelongToNamespace(credentials) {
 		restore := c.caller.SaveLogin()
 		d := c.caller.Login(action, credentials)
 		// If the credentials are valid, check the connection limit of the user's namespace. If the namespace is full,
@@ -254,17 +255,20 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	if namesUser && p != nil && p.Record().UsersWithheld {
 		return errUsersWithheld
 	}
-	if credentials.User != access.DefaultUser || !c.server.needsNoPassword() {
+	if credentials.User != access.DefaultUser || !c.server.ignores(credentials) {
 		return errWrongPass
 	}
 	c.caller.Logout() // Become the anonymous default user. As in Redis, a user without a password accepts any password.
 	return ""
 }
 
-// needsNoPassword reports whether clients without credentials are served. The router must already have received the
-// access policy.
-func (s *Server) needsNoPassword() bool {
+// ignores reports whether a client with these wrong credentials is served like one without any. The router must
+// already have received the access policy.
+func (s *Server) ignores(wrong access.Credentials) bool {
 	p := s.config.Guard.Policy()
+	if p.MayBelongToNamespace(wrong) {
+		return false
+	}
 	u := p.User(access.DefaultUser)
 	return !p.Enabled() || u != nil && u.Record().Anonymous && !u.Record().Disabled
 }

@@ -102,6 +102,7 @@ func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.Erro
 		v = c.guard.identify(s, &credentials, nil)
 	}
 	if v.err != nil {
+		c.keepFailedLogin(s.policy, credentials)
 		return c.refuseCaller(v, action, "")
 	}
 	c.setCredentials(&credentials)

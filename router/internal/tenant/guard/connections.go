@@ -30,7 +30,7 @@ func (c *Caller) ClaimConnection(slot *listen.Slot) *kvpb.ErrorDetail {
 	// Decide whether the client may use the connections that are reserved for administrators. Without authentication,
 	// every client has an administrator's rights. In that case only clients in the root namespace qualify, because
 	// real administrators connect there.
-	administers := v.allows((*access.User).Administers) && (v.user != nil || v.namespace == nil)
+	administers := v.allows((*access.User).Administers) && (v.authenticated() || v.namespace == nil)
 	return c.claim(slot, v, administers)
 }
 

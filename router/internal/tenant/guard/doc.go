@@ -20,6 +20,7 @@
 //	the repeated check of a watch                   watch.go
 //	login, logout; credentials or certificate       caller.go
 //	a caller's namespace; whether there are any     namespace.go
+//	what credentials mean in an open cluster        open.go
 //	the namespace that gRPC and HTTP clients select selection.go
 //	what the removal of a namespace waits for       namespace_hold.go
 //	who may view the cluster in the console         standing.go

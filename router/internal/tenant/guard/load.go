@@ -14,7 +14,7 @@ import (
 
 // Viewer decides which parts of the traffic statistics a caller may see.
 type Viewer struct {
-	user *access.User // nil if authentication is off
+	user *access.User // nil if the caller may see everything
 }
 
 // View returns what the caller may currently see in load reports. It refuses a caller that has no access at all.
@@ -124,11 +124,8 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 // connections needs only a router, and would bypass that firewall.
 func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDetail {
 	k := c.begin(action)
-	switch {
-	case !k.allows((*access.User).Administers):
-		return k.deny(access.Admin, "the cluster")
-	case k.user != nil || allowedIfOpen:
-		return nil
+	if d := c.AuthorizeAdmin(action); d != nil || k.authenticated() || allowedIfOpen {
+		return d
 	}
 	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "in a cluster without users, this router lets no client close the connections of others: "+
 		"add users (miructl auth enable), or start the router with --admin-actions")

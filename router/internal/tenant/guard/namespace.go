@@ -83,35 +83,6 @@ func (g *Guard) Throttles(namespace string) bool {
 	return a != nil && g.throttles(a)
 }
 
-// openView determines a client's namespace and quotas in an open cluster, which is a cluster with authentication off.
-// The lock c.mu must be held.
-//
-// An open cluster enforces no permissions. But credentials still choose the client's namespace, so that the keys of
-// different applications do not mix. With wrong credentials, a client normally gets the root namespace.
-//
-// A client that selects a database but names no namespace relies on its credentials to choose one. Such a client is
-// refused if its credentials are wrong.
-func (c *Caller) openView(s *state) *view {
-	credentialsSelect := c.credentials != nil && c.selection != nil && c.selection.Namespace == ""
-	if len(s.policy.Record().Namespaces) == 0 && !credentialsSelect {
-		return s.open
-	}
-	known := c.guard.identify(s, c.credentials, c.certificate)
-	switch {
-	case errors.Is(known.err, access.ErrBusy):
-		return known
-	case known.err != nil && credentialsSelect:
-		known.err = fmt.Errorf("%w; they choose the namespace of the database, also while authentication is off: "+
-			"correct them, name the namespace, or send none for the root", known.err)
-		return known
-	case known.err != nil || known.namespace == nil:
-		return s.open
-	}
-	v := s.open.in(known.namespace)
-	v.untilMs = known.untilMs
-	return v
-}
-
 // withDefault gives a client the named namespace, unless the client already has one. v holds the client's
 // permissions, and is never modified: any change is made in a copy. An empty name changes nothing.
 func (v *view) withDefault(name string) *view {

@@ -66,7 +66,8 @@ func (c *Caller) AuthorizeSpan(action string, need access.Right, s Span) *kvpb.E
 // AuthorizeAdmin refuses a caller that does not administer the cluster.
 func (c *Caller) AuthorizeAdmin(action string) *kvpb.ErrorDetail {
 	k := c.begin(action)
-	if k.allows((*access.User).Administers) {
+	// Some administrative calls read or write any key. Redis's, such as SCRIPT FLUSH, do not.
+	if k.allows((*access.User).Administers) && (!k.onlyConfined() || c.listener == "redis") {
 		return nil
 	}
 	return k.deny(access.Admin, "the cluster")
@@ -264,7 +265,7 @@ func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
 // Mixing the user's name into the ID would not be safe either. A new access policy can change a client's user between
 // two attempts. The retry would then have another ID, and the write would be applied twice.
 func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
-	if id := s.GetClient(); k.user == nil || id == 0 || id > math.MaxUint32 {
+	if id := s.GetClient(); !k.authenticated() || id == 0 || id > math.MaxUint32 {
 		return nil
 	}
 	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "other users could guess the session's client ID: draw all its 64 bits at random")
@@ -295,6 +296,9 @@ func (k check) deny(need access.Right, target string) *kvpb.ErrorDetail {
 func (k check) denyShowing(need access.Right, target, shown string) *kvpb.ErrorDetail {
 	if k.err != nil {
 		return k.caller.refuseCaller(k.view, k.action, target)
+	}
+	if k.onlyConfined() {
+		return k.refuseOutside(target, shown)
 	}
 	// The message leaves out k.action, which often names an internal step rather than the user's command. The audit
 	// log does record it.

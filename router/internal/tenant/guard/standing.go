@@ -21,7 +21,7 @@ type Standing struct {
 func (c *Caller) Standing() Standing {
 	v := c.current()
 	s := Standing{Monitors: v.allows((*access.User).Monitors), Administers: v.allows((*access.User).Administers)}
-	if v.err != nil || v.user == nil {
+	if v.err != nil || !v.authenticated() {
 		return s
 	}
 	anonymous, err := v.state.policy.Resolve(access.Identity{}, c.guard.now())

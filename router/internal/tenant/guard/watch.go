@@ -42,12 +42,12 @@ func (r *Reading) Authorize() *kvpb.ErrorDetail {
 }
 
 // NamespaceMAC returns the HMAC that signs the resume tokens of watches in the caller's namespace. It returns nil if
-// the caller is not confined to a namespace. Call it only after Authorize has succeeded.
+// the caller has no namespace, or the cluster is open. Call it only after Authorize has succeeded.
 //
 // The HMAC's key is the same on all routers. It changes if the namespace is removed and created again.
 func (r *Reading) NamespaceMAC() hash.Hash {
 	v := r.allowed
-	if v.user == nil || v.namespace == nil {
+	if !v.authenticated() || v.namespace == nil {
 		return nil
 	}
 	return hmac.New(sha256.New, binary.BigEndian.AppendUint64(slices.Clone(v.state.policy.Record().WatchKey), v.namespace.Id))
