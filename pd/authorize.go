@@ -1,6 +1,7 @@
 package pd
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -176,7 +177,7 @@ func (s *Server) record(p principal, target string, err error) {
 
 func (p principal) event(outcome, target string, err error) access.Event {
 	return access.Event{
-		User: p.identity.User, Remote: p.Remote, Listener: "admin", Action: path.Base(p.method),
+		User: p.identity.User, TokenName: cmp.Or(p.identity.TokenName, p.TokenName), Remote: p.Remote, Listener: "admin", Action: path.Base(p.method),
 		Target: target, Outcome: outcome, Cause: status.Convert(err).Message(),
 	}
 }

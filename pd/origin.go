@@ -28,7 +28,7 @@ func (s *Server) originOf(ctx context.Context) client.Origin {
 	// Apply --tls-require-role to the original caller here, because the driver that forwarded the call may run
 	// without that flag.
 	if s.config.TLS.RequireRole && !o.Node {
-		o.Trusted, o.User = false, ""
+		o.Trusted, o.User, o.TokenName = false, "", ""
 	}
 	return o
 }
@@ -49,6 +49,7 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 		// A router is calling on behalf of a client, so use the client's identity. If the client has no user name,
 		// use the placeholder noUser. An empty name would give the call the router's own rights.
 		o.User, o.Remote = cmp.Or(users[0], noUser), header(ctx, client.RemoteKey)+" via "+o.Remote
+		o.TokenName = header(ctx, client.TokenNameKey)
 	}
 	return o
 }

@@ -86,6 +86,9 @@ func (r *Router) editAccess(ctx context.Context, user, remote string, edit func(
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.config.DefaultTimeout)
 	defer cancel()
+	if login, _ := guard.From(ctx).LoggedIn(); login.User == user {
+		ctx = pd.WithTokenName(ctx, login.TokenName)
+	}
 	revision, err := p.EditAccess(pd.OnBehalfOf(ctx, user, remote), edit)
 	if err == nil {
 		r.guard.Await(ctx, revision)

@@ -6,14 +6,20 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
@@ -101,6 +107,9 @@ func TestTheSlowLogIsBounded(t *testing.T) {
 	if n := len(j.slow(t)); n < 20 || n > 21+int(5*took.Seconds()) {
 		t.Errorf("%d lines in %v: 20 may come at once, and 5 every second", n, took)
 	}
+	if newest := slowRequests(t, h); len(newest) != 128 || string(newest[0].Key.GetPrefix()) != fmt.Sprint("key", all-1) {
+		t.Errorf("miructl top lacks what the log leaves out: it has %d requests", len(newest))
+	}
 	status, body := livetest.StatusPage(t, h, "/metrics")
 	if status != http.StatusOK || !strings.Contains(body, fmt.Sprintf("miruvor_router_slow_requests_total %d", all)) {
 		t.Error("the metrics do not count what the log leaves out")
@@ -108,4 +117,57 @@ func TestTheSlowLogIsBounded(t *testing.T) {
 	if !strings.Contains(body, `miruvor_router_stage_seconds_count{stage="store"} 500`) {
 		t.Error("the stages are not counted")
 	}
+}
+
+func slowRequests(t *testing.T, h *livetest.Fixture) []*loadpb.SlowRequest {
+	t.Helper()
+	r, err := loadpb.NewLoadClient(h.Conn).GetLoad(t.Context(), &loadpb.GetLoadRequest{Limit: 256})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r.SlowRequests
+}
+
+func TestTopListsWholeCommands(t *testing.T) {
+	h := livetest.Open(t, 4, router.Config{SlowRequest: 50 * time.Millisecond})
+	h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+		time.Sleep(60 * time.Millisecond) // the store is slow
+		answer := apply()
+		answer.TookUs = 55_000
+		return answer, true
+	})
+	c := redistest.Dial(t, h.Router.RedisAddr())
+	c.Do("set", "a", "1")
+	c.Do("eval", "return redis.call('incr', KEYS[1])", "1", "b")
+	c.Do("eval", "local began = os.clock() repeat until os.clock() > began + 0.06 return {err = 'SECRET value'}", "0")
+	c.Do("keys", "*")
+	var got []string
+	for _, s := range slices.Backward(slowRequests(t, h)) {
+		got = append(got, fmt.Sprintf("%s(%s) %s %d", s.Call, s.Key.GetPrefix(), s.Outcome, s.StoreUs))
+		if s.TookUs < 60_000 || s.TookUs != s.RouterUs+s.WireUs+s.StoreUs {
+			t.Errorf("the stages do not make the whole: %v", s)
+		}
+	}
+	if want := []string{"set(a) ok 55000", "eval(b) ok 0", "eval() error 0", "keys() ok 55000"}; !slices.Equal(got, want) {
+		t.Errorf("the slow requests are %q, want %q", got, want)
+	}
+}
+
+// The quota is used up, so each write waits for a new count, and none reaches a store.
+func TestTopListsAWriteThatWaitsForItsQuota(t *testing.T) {
+	cluster := routertest.New(t, 3, 1)
+	h := &livetest.Fixture{Cluster: cluster}
+	h.Serve(t, router.Config{SlowRequest: time.Nanosecond, RedisNamespace: "shop", Placement: livetest.FixedPolicy{
+		Placement: routertest.Placement{Cluster: cluster},
+		Policy: &pdpb.AccessPolicy{
+			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Quota: &pdpb.Quota{StorageBytes: 1000}}},
+		},
+	}})
+	h.Put(t, "{__ns:shop__}0:large", strings.Repeat("x", 2000))
+	c := redistest.Dial(t, h.Router.RedisAddr())
+	waittest.Until(t, "a refused write is listed", func() bool {
+		c.Do("set", "k", "v")
+		s := slowRequests(t, h)[0]
+		return s.Call == "set" && s.Outcome == "oom" && s.Attempts == 0 && string(s.Key.GetPrefix()) == "{__ns:shop__}0:k"
+	})
 }

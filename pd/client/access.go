@@ -20,8 +20,9 @@ import (
 // With these metadata keys, a router or driver names the client on whose behalf it calls. A driver accepts them only
 // from the cluster's own processes.
 const (
-	UserKey   = "miruvor-user"
-	RemoteKey = "miruvor-remote"
+	UserKey      = "miruvor-user"
+	RemoteKey    = "miruvor-remote"
+	TokenNameKey = "miruvor-token-name-bin"
 )
 
 // errNoUsers means that the router requires authentication, but the driver's release is too old to support users. A
@@ -33,6 +34,11 @@ var errNoUsers = errors.New("this cluster has users, and the placement driver is
 // OnBehalfOf returns a context whose calls have the rights of a user that the router has authenticated.
 func OnBehalfOf(ctx context.Context, user, remote string) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, UserKey, user, RemoteKey, remote)
+}
+
+// WithTokenName adds the name of the user's token to a context of OnBehalfOf, for the audit log.
+func WithTokenName(ctx context.Context, name string) context.Context {
+	return metadata.AppendToOutgoingContext(ctx, TokenNameKey, name)
 }
 
 // GetAccess returns the access policy, without the salts and hashes of passwords and tokens.

@@ -37,6 +37,8 @@ type Origin struct {
 	Certificate []byte `json:"certificate"`
 	// User is set if a trusted sender, such as a router, makes the call on behalf of this user.
 	User string `json:"user"`
+	// TokenName names the token with which User has logged in at that sender.
+	TokenName string `json:"token_name,omitempty"`
 }
 
 // PeerOrigin describes the sender of an incoming call from the connection alone: its address and certificate. It

@@ -733,8 +733,10 @@ type KeyUser struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	User              string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	RequestsPerSecond float64                `protobuf:"fixed64,2,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The user's tokens that have requested the key.
+	TokenNames    []string `protobuf:"bytes,3,rep,name=token_names,json=tokenNames,proto3" json:"token_names,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *KeyUser) Reset() {
@@ -781,6 +783,13 @@ func (x *KeyUser) GetRequestsPerSecond() float64 {
 	return 0
 }
 
+func (x *KeyUser) GetTokenNames() []string {
+	if x != nil {
+		return x.TokenNames
+	}
+	return nil
+}
+
 // Usage compares the traffic of a user or the cluster with its quota. A quota of zero is no limit.
 type Usage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -796,7 +805,9 @@ type Usage struct {
 	Throttled         bool   `protobuf:"varint,7,opt,name=throttled,proto3" json:"throttled,omitempty"`
 	QuotaStorageBytes uint64 `protobuf:"varint,8,opt,name=quota_storage_bytes,json=quotaStorageBytes,proto3" json:"quota_storage_bytes,omitempty"`
 	// Counted only under a quota of storage, and only up to twice that.
-	StorageBytes  uint64 `protobuf:"varint,9,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	StorageBytes uint64 `protobuf:"varint,9,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	// The parts of a user's traffic that came with its tokens.
+	Tokens        []*TokenLoad `protobuf:"bytes,10,rep,name=tokens,proto3" json:"tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -894,16 +905,75 @@ func (x *Usage) GetStorageBytes() uint64 {
 	return 0
 }
 
+func (x *Usage) GetTokens() []*TokenLoad {
+	if x != nil {
+		return x.Tokens
+	}
+	return nil
+}
+
+type TokenLoad struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Traffic       *Traffic               `protobuf:"bytes,2,opt,name=traffic,proto3" json:"traffic,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenLoad) Reset() {
+	*x = TokenLoad{}
+	mi := &file_loadpb_load_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenLoad) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenLoad) ProtoMessage() {}
+
+func (x *TokenLoad) ProtoReflect() protoreflect.Message {
+	mi := &file_loadpb_load_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenLoad.ProtoReflect.Descriptor instead.
+func (*TokenLoad) Descriptor() ([]byte, []int) {
+	return file_loadpb_load_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *TokenLoad) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TokenLoad) GetTraffic() *Traffic {
+	if x != nil {
+		return x.Traffic
+	}
+	return nil
+}
+
 type SlowRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unix time of its end.
 	AtMs   int64  `protobuf:"varint,1,opt,name=at_ms,json=atMs,proto3" json:"at_ms,omitempty"`
 	Router string `protobuf:"bytes,2,opt,name=router,proto3" json:"router,omitempty"`
-	// Such as "get" or "txn".
+	// A Redis command, or a call such as "get" or "txn".
 	Call string `protobuf:"bytes,3,opt,name=call,proto3" json:"call,omitempty"`
 	// Unset if it has none, or the caller may not read it.
 	Key *Key `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
-	// Both are empty for the router's own requests, and if the caller may not see them.
+	// Both are empty if the caller may not see them.
 	User       string `protobuf:"bytes,5,opt,name=user,proto3" json:"user,omitempty"`
 	ClientAddr string `protobuf:"bytes,6,opt,name=client_addr,json=clientAddr,proto3" json:"client_addr,omitempty"`
 	Shard      uint64 `protobuf:"varint,7,opt,name=shard,proto3" json:"shard,omitempty"`
@@ -913,17 +983,19 @@ type SlowRequest struct {
 	Attempts uint32 `protobuf:"varint,10,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	// The sum of the three stages below.
 	TookUs int64 `protobuf:"varint,11,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
-	// Queues, backoffs and failed attempts.
-	RouterUs      int64 `protobuf:"varint,12,opt,name=router_us,json=routerUs,proto3" json:"router_us,omitempty"`
-	WireUs        int64 `protobuf:"varint,13,opt,name=wire_us,json=wireUs,proto3" json:"wire_us,omitempty"`
-	StoreUs       int64 `protobuf:"varint,14,opt,name=store_us,json=storeUs,proto3" json:"store_us,omitempty"`
+	// Queues, waits for a quota, backoffs and failed attempts; all the time of a script.
+	RouterUs int64 `protobuf:"varint,12,opt,name=router_us,json=routerUs,proto3" json:"router_us,omitempty"`
+	WireUs   int64 `protobuf:"varint,13,opt,name=wire_us,json=wireUs,proto3" json:"wire_us,omitempty"`
+	StoreUs  int64 `protobuf:"varint,14,opt,name=store_us,json=storeUs,proto3" json:"store_us,omitempty"`
+	// Set if the user has logged in with a token.
+	TokenName     string `protobuf:"bytes,15,opt,name=token_name,json=tokenName,proto3" json:"token_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SlowRequest) Reset() {
 	*x = SlowRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[13]
+	mi := &file_loadpb_load_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1007,7 @@ func (x *SlowRequest) String() string {
 func (*SlowRequest) ProtoMessage() {}
 
 func (x *SlowRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[13]
+	mi := &file_loadpb_load_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1020,7 @@ func (x *SlowRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SlowRequest.ProtoReflect.Descriptor instead.
 func (*SlowRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{13}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SlowRequest) GetAtMs() int64 {
@@ -1049,6 +1121,13 @@ func (x *SlowRequest) GetStoreUs() int64 {
 	return 0
 }
 
+func (x *SlowRequest) GetTokenName() string {
+	if x != nil {
+		return x.TokenName
+	}
+	return ""
+}
+
 // A connection must match every field that is set.
 type ClientFilter struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -1066,7 +1145,7 @@ type ClientFilter struct {
 
 func (x *ClientFilter) Reset() {
 	*x = ClientFilter{}
-	mi := &file_loadpb_load_proto_msgTypes[14]
+	mi := &file_loadpb_load_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1078,7 +1157,7 @@ func (x *ClientFilter) String() string {
 func (*ClientFilter) ProtoMessage() {}
 
 func (x *ClientFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[14]
+	mi := &file_loadpb_load_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1091,7 +1170,7 @@ func (x *ClientFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientFilter.ProtoReflect.Descriptor instead.
 func (*ClientFilter) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{14}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ClientFilter) GetRouter() string {
@@ -1142,7 +1221,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[15]
+	mi := &file_loadpb_load_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1154,7 +1233,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[15]
+	mi := &file_loadpb_load_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1167,7 +1246,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{15}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListClientsRequest) GetFilter() *ClientFilter {
@@ -1204,7 +1283,7 @@ type ListClientsResponse struct {
 
 func (x *ListClientsResponse) Reset() {
 	*x = ListClientsResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[16]
+	mi := &file_loadpb_load_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1216,7 +1295,7 @@ func (x *ListClientsResponse) String() string {
 func (*ListClientsResponse) ProtoMessage() {}
 
 func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[16]
+	mi := &file_loadpb_load_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1229,7 +1308,7 @@ func (x *ListClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsResponse.ProtoReflect.Descriptor instead.
 func (*ListClientsResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{16}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ListClientsResponse) GetCoverage() *Coverage {
@@ -1266,6 +1345,8 @@ type Client struct {
 	IdleMs        int64  `protobuf:"varint,6,opt,name=idle_ms,json=idleMs,proto3" json:"idle_ms,omitempty"`
 	ReceivedBytes uint64 `protobuf:"varint,7,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"`
 	SentBytes     uint64 `protobuf:"varint,8,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
+	// Set if the user has logged in with a token.
+	TokenName string `protobuf:"bytes,13,opt,name=token_name,json=tokenName,proto3" json:"token_name,omitempty"`
 	// The remaining fields are for Redis. Names are cut at 128 bytes. A connection from another router
 	// has the name "miruvor-router".
 	Id            int64  `protobuf:"varint,9,opt,name=id,proto3" json:"id,omitempty"`
@@ -1278,7 +1359,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_loadpb_load_proto_msgTypes[17]
+	mi := &file_loadpb_load_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1290,7 +1371,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[17]
+	mi := &file_loadpb_load_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1303,7 +1384,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{17}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Client) GetRouter() string {
@@ -1362,6 +1443,13 @@ func (x *Client) GetSentBytes() uint64 {
 	return 0
 }
 
+func (x *Client) GetTokenName() string {
+	if x != nil {
+		return x.TokenName
+	}
+	return ""
+}
+
 func (x *Client) GetId() int64 {
 	if x != nil {
 		return x.Id
@@ -1402,7 +1490,7 @@ type KillClientsRequest struct {
 
 func (x *KillClientsRequest) Reset() {
 	*x = KillClientsRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[18]
+	mi := &file_loadpb_load_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1502,7 @@ func (x *KillClientsRequest) String() string {
 func (*KillClientsRequest) ProtoMessage() {}
 
 func (x *KillClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[18]
+	mi := &file_loadpb_load_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1515,7 @@ func (x *KillClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillClientsRequest.ProtoReflect.Descriptor instead.
 func (*KillClientsRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{18}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *KillClientsRequest) GetFilter() *ClientFilter {
@@ -1455,7 +1543,7 @@ type KillClientsResponse struct {
 
 func (x *KillClientsResponse) Reset() {
 	*x = KillClientsResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[19]
+	mi := &file_loadpb_load_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1467,7 +1555,7 @@ func (x *KillClientsResponse) String() string {
 func (*KillClientsResponse) ProtoMessage() {}
 
 func (x *KillClientsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[19]
+	mi := &file_loadpb_load_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1480,7 +1568,7 @@ func (x *KillClientsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KillClientsResponse.ProtoReflect.Descriptor instead.
 func (*KillClientsResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{19}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *KillClientsResponse) GetCoverage() *Coverage {
@@ -1506,7 +1594,7 @@ type CountNamespaceRequest struct {
 
 func (x *CountNamespaceRequest) Reset() {
 	*x = CountNamespaceRequest{}
-	mi := &file_loadpb_load_proto_msgTypes[20]
+	mi := &file_loadpb_load_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1518,7 +1606,7 @@ func (x *CountNamespaceRequest) String() string {
 func (*CountNamespaceRequest) ProtoMessage() {}
 
 func (x *CountNamespaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[20]
+	mi := &file_loadpb_load_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1531,7 +1619,7 @@ func (x *CountNamespaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNamespaceRequest.ProtoReflect.Descriptor instead.
 func (*CountNamespaceRequest) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{20}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *CountNamespaceRequest) GetName() string {
@@ -1558,7 +1646,7 @@ type CountNamespaceResponse struct {
 
 func (x *CountNamespaceResponse) Reset() {
 	*x = CountNamespaceResponse{}
-	mi := &file_loadpb_load_proto_msgTypes[21]
+	mi := &file_loadpb_load_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1658,7 @@ func (x *CountNamespaceResponse) String() string {
 func (*CountNamespaceResponse) ProtoMessage() {}
 
 func (x *CountNamespaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[21]
+	mi := &file_loadpb_load_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1671,7 @@ func (x *CountNamespaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountNamespaceResponse.ProtoReflect.Descriptor instead.
 func (*CountNamespaceResponse) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{21}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CountNamespaceResponse) GetCounted() bool {
@@ -1635,7 +1723,7 @@ type DatabaseSize struct {
 
 func (x *DatabaseSize) Reset() {
 	*x = DatabaseSize{}
-	mi := &file_loadpb_load_proto_msgTypes[22]
+	mi := &file_loadpb_load_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1647,7 +1735,7 @@ func (x *DatabaseSize) String() string {
 func (*DatabaseSize) ProtoMessage() {}
 
 func (x *DatabaseSize) ProtoReflect() protoreflect.Message {
-	mi := &file_loadpb_load_proto_msgTypes[22]
+	mi := &file_loadpb_load_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1660,7 +1748,7 @@ func (x *DatabaseSize) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseSize.ProtoReflect.Descriptor instead.
 func (*DatabaseSize) Descriptor() ([]byte, []int) {
-	return file_loadpb_load_proto_rawDescGZIP(), []int{22}
+	return file_loadpb_load_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DatabaseSize) GetDatabase() uint32 {
@@ -1743,10 +1831,12 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\v2\x14.miruvor.load.v1.KeyR\x03key\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x122\n" +
 	"\atraffic\x18\x03 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\x12.\n" +
-	"\x05users\x18\x04 \x03(\v2\x18.miruvor.load.v1.KeyUserR\x05users\"M\n" +
+	"\x05users\x18\x04 \x03(\v2\x18.miruvor.load.v1.KeyUserR\x05users\"n\n" +
 	"\aKeyUser\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x12.\n" +
-	"\x13requests_per_second\x18\x02 \x01(\x01R\x11requestsPerSecond\"\xe5\x02\n" +
+	"\x13requests_per_second\x18\x02 \x01(\x01R\x11requestsPerSecond\x12\x1f\n" +
+	"\vtoken_names\x18\x03 \x03(\tR\n" +
+	"tokenNames\"\x99\x03\n" +
 	"\x05Usage\x12\x12\n" +
 	"\x04user\x18\x01 \x01(\tR\x04user\x122\n" +
 	"\atraffic\x18\x02 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\x129\n" +
@@ -1757,7 +1847,12 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x04keys\x18\x06 \x01(\x04R\x04keys\x12\x1c\n" +
 	"\tthrottled\x18\a \x01(\bR\tthrottled\x12.\n" +
 	"\x13quota_storage_bytes\x18\b \x01(\x04R\x11quotaStorageBytes\x12#\n" +
-	"\rstorage_bytes\x18\t \x01(\x04R\fstorageBytes\"\xf7\x02\n" +
+	"\rstorage_bytes\x18\t \x01(\x04R\fstorageBytes\x122\n" +
+	"\x06tokens\x18\n" +
+	" \x03(\v2\x1a.miruvor.load.v1.TokenLoadR\x06tokens\"S\n" +
+	"\tTokenLoad\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
+	"\atraffic\x18\x02 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"\x96\x03\n" +
 	"\vSlowRequest\x12\x13\n" +
 	"\x05at_ms\x18\x01 \x01(\x03R\x04atMs\x12\x16\n" +
 	"\x06router\x18\x02 \x01(\tR\x06router\x12\x12\n" +
@@ -1774,7 +1869,9 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\atook_us\x18\v \x01(\x03R\x06tookUs\x12\x1b\n" +
 	"\trouter_us\x18\f \x01(\x03R\brouterUs\x12\x17\n" +
 	"\awire_us\x18\r \x01(\x03R\x06wireUs\x12\x19\n" +
-	"\bstore_us\x18\x0e \x01(\x03R\astoreUs\"~\n" +
+	"\bstore_us\x18\x0e \x01(\x03R\astoreUs\x12\x1d\n" +
+	"\n" +
+	"token_name\x18\x0f \x01(\tR\ttokenName\"~\n" +
 	"\fClientFilter\x12\x16\n" +
 	"\x06router\x18\x01 \x01(\tR\x06router\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
@@ -1788,7 +1885,7 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\x13ListClientsResponse\x125\n" +
 	"\bcoverage\x18\x01 \x01(\v2\x19.miruvor.load.v1.CoverageR\bcoverage\x121\n" +
 	"\aclients\x18\x02 \x03(\v2\x17.miruvor.load.v1.ClientR\aclients\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\rR\x05total\"\xbb\x02\n" +
+	"\x05total\x18\x03 \x01(\rR\x05total\"\xda\x02\n" +
 	"\x06Client\x12\x16\n" +
 	"\x06router\x18\x01 \x01(\tR\x06router\x12\x1a\n" +
 	"\bprotocol\x18\x02 \x01(\tR\bprotocol\x12\x12\n" +
@@ -1798,7 +1895,9 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\aidle_ms\x18\x06 \x01(\x03R\x06idleMs\x12%\n" +
 	"\x0ereceived_bytes\x18\a \x01(\x04R\rreceivedBytes\x12\x1d\n" +
 	"\n" +
-	"sent_bytes\x18\b \x01(\x04R\tsentBytes\x12\x0e\n" +
+	"sent_bytes\x18\b \x01(\x04R\tsentBytes\x12\x1d\n" +
+	"\n" +
+	"token_name\x18\r \x01(\tR\ttokenName\x12\x0e\n" +
 	"\x02id\x18\t \x01(\x03R\x02id\x12\x12\n" +
 	"\x04name\x18\n" +
 	" \x01(\tR\x04name\x12\x18\n" +
@@ -1841,7 +1940,7 @@ func file_loadpb_load_proto_rawDescGZIP() []byte {
 	return file_loadpb_load_proto_rawDescData
 }
 
-var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_loadpb_load_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_loadpb_load_proto_goTypes = []any{
 	(*GetLoadRequest)(nil),         // 0: miruvor.load.v1.GetLoadRequest
 	(*GetLoadResponse)(nil),        // 1: miruvor.load.v1.GetLoadResponse
@@ -1856,16 +1955,17 @@ var file_loadpb_load_proto_goTypes = []any{
 	(*KeyLoad)(nil),                // 10: miruvor.load.v1.KeyLoad
 	(*KeyUser)(nil),                // 11: miruvor.load.v1.KeyUser
 	(*Usage)(nil),                  // 12: miruvor.load.v1.Usage
-	(*SlowRequest)(nil),            // 13: miruvor.load.v1.SlowRequest
-	(*ClientFilter)(nil),           // 14: miruvor.load.v1.ClientFilter
-	(*ListClientsRequest)(nil),     // 15: miruvor.load.v1.ListClientsRequest
-	(*ListClientsResponse)(nil),    // 16: miruvor.load.v1.ListClientsResponse
-	(*Client)(nil),                 // 17: miruvor.load.v1.Client
-	(*KillClientsRequest)(nil),     // 18: miruvor.load.v1.KillClientsRequest
-	(*KillClientsResponse)(nil),    // 19: miruvor.load.v1.KillClientsResponse
-	(*CountNamespaceRequest)(nil),  // 20: miruvor.load.v1.CountNamespaceRequest
-	(*CountNamespaceResponse)(nil), // 21: miruvor.load.v1.CountNamespaceResponse
-	(*DatabaseSize)(nil),           // 22: miruvor.load.v1.DatabaseSize
+	(*TokenLoad)(nil),              // 13: miruvor.load.v1.TokenLoad
+	(*SlowRequest)(nil),            // 14: miruvor.load.v1.SlowRequest
+	(*ClientFilter)(nil),           // 15: miruvor.load.v1.ClientFilter
+	(*ListClientsRequest)(nil),     // 16: miruvor.load.v1.ListClientsRequest
+	(*ListClientsResponse)(nil),    // 17: miruvor.load.v1.ListClientsResponse
+	(*Client)(nil),                 // 18: miruvor.load.v1.Client
+	(*KillClientsRequest)(nil),     // 19: miruvor.load.v1.KillClientsRequest
+	(*KillClientsResponse)(nil),    // 20: miruvor.load.v1.KillClientsResponse
+	(*CountNamespaceRequest)(nil),  // 21: miruvor.load.v1.CountNamespaceRequest
+	(*CountNamespaceResponse)(nil), // 22: miruvor.load.v1.CountNamespaceResponse
+	(*DatabaseSize)(nil),           // 23: miruvor.load.v1.DatabaseSize
 }
 var file_loadpb_load_proto_depIdxs = []int32{
 	2,  // 0: miruvor.load.v1.GetLoadResponse.coverage:type_name -> miruvor.load.v1.Coverage
@@ -1875,7 +1975,7 @@ var file_loadpb_load_proto_depIdxs = []int32{
 	8,  // 4: miruvor.load.v1.GetLoadResponse.shards:type_name -> miruvor.load.v1.ShardLoad
 	10, // 5: miruvor.load.v1.GetLoadResponse.keys:type_name -> miruvor.load.v1.KeyLoad
 	12, // 6: miruvor.load.v1.GetLoadResponse.users:type_name -> miruvor.load.v1.Usage
-	13, // 7: miruvor.load.v1.GetLoadResponse.slow_requests:type_name -> miruvor.load.v1.SlowRequest
+	14, // 7: miruvor.load.v1.GetLoadResponse.slow_requests:type_name -> miruvor.load.v1.SlowRequest
 	3,  // 8: miruvor.load.v1.Coverage.answered:type_name -> miruvor.load.v1.Responder
 	4,  // 9: miruvor.load.v1.Coverage.missing:type_name -> miruvor.load.v1.MissingRouter
 	6,  // 10: miruvor.load.v1.RouterLoad.traffic:type_name -> miruvor.load.v1.Traffic
@@ -1884,26 +1984,28 @@ var file_loadpb_load_proto_depIdxs = []int32{
 	6,  // 13: miruvor.load.v1.KeyLoad.traffic:type_name -> miruvor.load.v1.Traffic
 	11, // 14: miruvor.load.v1.KeyLoad.users:type_name -> miruvor.load.v1.KeyUser
 	6,  // 15: miruvor.load.v1.Usage.traffic:type_name -> miruvor.load.v1.Traffic
-	9,  // 16: miruvor.load.v1.SlowRequest.key:type_name -> miruvor.load.v1.Key
-	14, // 17: miruvor.load.v1.ListClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
-	2,  // 18: miruvor.load.v1.ListClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
-	17, // 19: miruvor.load.v1.ListClientsResponse.clients:type_name -> miruvor.load.v1.Client
-	14, // 20: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
-	2,  // 21: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
-	22, // 22: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
-	0,  // 23: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
-	15, // 24: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
-	18, // 25: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
-	20, // 26: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
-	1,  // 27: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
-	16, // 28: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
-	19, // 29: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
-	21, // 30: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
-	27, // [27:31] is the sub-list for method output_type
-	23, // [23:27] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	13, // 16: miruvor.load.v1.Usage.tokens:type_name -> miruvor.load.v1.TokenLoad
+	6,  // 17: miruvor.load.v1.TokenLoad.traffic:type_name -> miruvor.load.v1.Traffic
+	9,  // 18: miruvor.load.v1.SlowRequest.key:type_name -> miruvor.load.v1.Key
+	15, // 19: miruvor.load.v1.ListClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
+	2,  // 20: miruvor.load.v1.ListClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
+	18, // 21: miruvor.load.v1.ListClientsResponse.clients:type_name -> miruvor.load.v1.Client
+	15, // 22: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
+	2,  // 23: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
+	23, // 24: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
+	0,  // 25: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
+	16, // 26: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
+	19, // 27: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
+	21, // 28: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
+	1,  // 29: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
+	17, // 30: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
+	20, // 31: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
+	22, // 32: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
+	29, // [29:33] is the sub-list for method output_type
+	25, // [25:29] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_loadpb_load_proto_init() }
@@ -1917,7 +2019,7 @@ func file_loadpb_load_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_loadpb_load_proto_rawDesc), len(file_loadpb_load_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -25,6 +25,7 @@ const (
 // name, User stays empty, because that name may be a password typed in the wrong place.
 type Event struct {
 	User, Remote string
+	TokenName    string `json:"token_name"`
 	Listener     string // grpc, http, redis or admin
 	Action       string // the command or call
 	Target       string // the key or channel that the action affects, or a description of what it changes
@@ -74,7 +75,8 @@ func (a *Audit) Record(e Event) {
 	}
 	line := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
 	for _, field := range [][2]string{
-		{"user", e.User}, {"remote", e.Remote}, {"listener", e.Listener}, {"action", e.Action}, {"target", e.Target}, {"outcome", e.Outcome}, {"cause", e.Cause},
+		{"user", e.User}, {"token_name", e.TokenName}, {"remote", e.Remote}, {"listener", e.Listener},
+		{"action", e.Action}, {"target", e.Target}, {"outcome", e.Outcome}, {"cause", e.Cause},
 	} {
 		if name, value := field[0], field[1]; value != "" {
 			line.Add(name, printable(value[:min(len(value), limit)]))

@@ -35,7 +35,7 @@ func TestEveryAuditFieldIsQuotedUnlessItIsPrintable(t *testing.T) {
 		}
 		a.Record(e)
 		line, _ := os.ReadFile(path)
-		if err := json.Unmarshal(line, &got); err != nil || got != (Event{want, want, want, want, want, want, want}) {
+		if err := json.Unmarshal(line, &got); err != nil || got != (Event{want, want, want, want, want, want, want, want}) {
 			t.Errorf("%q is written as %q (%v)", text, line, err)
 		}
 	}

@@ -42,6 +42,8 @@ const (
 type Identity struct {
 	User   string
 	Method Method
+	// TokenName is set if Method is ByToken.
+	TokenName string
 	// ExpiresAtMs is the Unix time from which Policy.Resolve rejects the identity. Zero means never.
 	ExpiresAtMs int64
 
@@ -50,6 +52,9 @@ type Identity struct {
 	// user's list of certificates.
 	proof string
 }
+
+// Login names a client in logs and reports. TokenName is empty unless the client has used a token.
+type Login struct{ User, TokenName string }
 
 // Policy is an immutable snapshot of users and their rights.
 type Policy struct {
@@ -106,6 +111,7 @@ func (p *Policy) addIdentities(u *User) {
 	}
 	for _, s := range u.record.Tokens {
 		id := identityOf(u.Name(), ByToken, s)
+		id.TokenName = s.Id
 		p.identities[id], p.tokens[id.proof] = u, id
 		if s.Namespace != "" && !u.confined {
 			p.identities[id] = u.confinedTo(p.namespaces[s.Namespace])

@@ -126,6 +126,7 @@ type clientView struct {
 	Protocol    string `json:"protocol"`
 	Addr        string `json:"addr"`
 	User        string `json:"user,omitempty"`
+	TokenName   string `json:"token_name,omitempty"`
 	AgeMs       int64  `json:"age_ms"`
 	IdleMs      int64  `json:"idle_ms"`
 	Received    uint64 `json:"received_bytes"`
@@ -137,7 +138,7 @@ type clientView struct {
 }
 
 func viewClient(c *loadpb.Client) clientView {
-	return clientView{c.Router, c.Protocol, c.Addr, c.User, c.AgeMs, c.IdleMs, c.ReceivedBytes, c.SentBytes, c.Id, c.Name, c.Library, c.LastCommand}
+	return clientView{c.Router, c.Protocol, c.Addr, c.User, c.TokenName, c.AgeMs, c.IdleMs, c.ReceivedBytes, c.SentBytes, c.Id, c.Name, c.Library, c.LastCommand}
 }
 
 func (v clientsView) show(out io.Writer) {
@@ -148,7 +149,7 @@ func (v clientsView) show(out io.Writer) {
 	seconds := func(ms int64) string { return (time.Duration(ms/1000) * time.Second).String() }
 	rows := viewEach(v.Clients, func(c clientView) table.Row {
 		return table.Row{
-			c.Router, c.Protocol, c.Addr, cmp.Or(c.User, "-"), seconds(c.AgeMs), seconds(c.IdleMs),
+			c.Router, c.Protocol, c.Addr, loginText(c.User, c.TokenName), seconds(c.AgeMs), seconds(c.IdleMs),
 			bytesText(c.Received), bytesText(c.Sent), cmp.Or(c.Name, "-"), cmp.Or(c.LastCommand, "-"),
 		}
 	})

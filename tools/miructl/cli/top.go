@@ -81,6 +81,8 @@ type keyLoadView struct {
 	Shard uint64 `json:"shard"`
 	ratesView
 	Users []string `json:"users"`
+	// TokenNames is indexed by user.
+	TokenNames map[string][]string `json:"token_names,omitempty"`
 }
 
 type usageView struct {
@@ -93,6 +95,13 @@ type usageView struct {
 	QuotaStorage  uint64 `json:"quota_storage_bytes"`
 	Storage       uint64 `json:"storage_bytes"`
 	Throttled     bool   `json:"throttled"`
+
+	Tokens []tokenLoadView `json:"tokens,omitempty"`
+}
+
+type tokenLoadView struct {
+	Name string `json:"name"`
+	ratesView
 }
 
 type slowRequestView struct {
@@ -101,6 +110,7 @@ type slowRequestView struct {
 	Call   string    `json:"call"`
 	keyNameView
 	User     string `json:"user,omitempty"`
+	Token    string `json:"token_name,omitempty"`
 	Client   string `json:"client_addr,omitempty"`
 	Shard    uint64 `json:"shard,omitempty"`
 	Store    uint64 `json:"store,omitempty"`
@@ -121,13 +131,11 @@ func viewTop(r *loadpb.GetLoadResponse) topView {
 		Shards: viewEach(r.Shards, func(l *loadpb.ShardLoad) shardLoadView {
 			return shardLoadView{l.Shard, l.LeaderStore, viewRates(l.Traffic)}
 		}),
-		Keys: viewEach(r.Keys, func(l *loadpb.KeyLoad) keyLoadView {
-			return keyLoadView{viewKeyName(l.Key), l.Shard, viewRates(l.Traffic), viewEach(l.Users, (*loadpb.KeyUser).GetUser)}
-		}),
+		Keys: viewEach(r.Keys, viewKeyLoad),
 		Slow: viewEach(r.SlowRequests, func(s *loadpb.SlowRequest) slowRequestView {
 			return slowRequestView{
 				At: time.UnixMilli(s.AtMs).UTC(), Router: s.Router, Call: s.Call, keyNameView: viewKeyName(s.Key), User: s.User, Client: s.ClientAddr,
-				Shard: s.Shard, Store: s.Store, Outcome: s.Outcome, Attempts: s.Attempts,
+				Token: s.TokenName, Shard: s.Shard, Store: s.Store, Outcome: s.Outcome, Attempts: s.Attempts,
 				TookUs: s.TookUs, RouterUs: s.RouterUs, WireUs: s.WireUs, StoreUs: s.StoreUs,
 			}
 		}),
@@ -169,10 +177,21 @@ func viewKeyName(k *loadpb.Key) keyNameView {
 	return keyNameView{kvtext.Escape(k.GetPrefix()), int(k.GetLength()) > len(k.GetPrefix())}
 }
 
+func viewKeyLoad(l *loadpb.KeyLoad) keyLoadView {
+	tokens := map[string][]string{}
+	for _, u := range l.Users {
+		if len(u.TokenNames) > 0 {
+			tokens[u.User] = u.TokenNames
+		}
+	}
+	return keyLoadView{viewKeyName(l.Key), l.Shard, viewRates(l.Traffic), viewEach(l.Users, (*loadpb.KeyUser).GetUser), tokens}
+}
+
 func viewUsage(u *loadpb.Usage) usageView {
 	return usageView{
 		u.User, viewRates(u.Traffic), u.QuotaRequestsPerSecond, u.QuotaBytesPerSecond,
 		u.QuotaKeys, u.Keys, u.QuotaStorageBytes, u.StorageBytes, u.Throttled,
+		viewEach(u.Tokens, func(t *loadpb.TokenLoad) tokenLoadView { return tokenLoadView{t.Name, viewRates(t.Traffic)} }),
 	}
 }
 
@@ -196,9 +215,16 @@ func (v topView) show(out io.Writer) {
 		return s.after(s.ID, fmt.Sprintf("store %d", s.Leader))
 	}))
 	section(table.Row{"key", "shard", "reads/s", "writes/s", "bytes/s", "users"}, viewEach(v.Keys, func(k keyLoadView) table.Row {
-		return append(k.after(k.text(), k.Shard), cmp.Or(strings.Join(k.Users, ", "), "-"))
+		logins := viewEach(k.Users, func(user string) string { return loginText(user, strings.Join(k.TokenNames[user], ", ")) })
+		return append(k.after(k.text(), k.Shard), cmp.Or(strings.Join(logins, ", "), "-"))
 	}))
-	users := viewEach(v.Users, usageView.row)
+	var users []table.Row
+	for _, u := range v.Users {
+		users = append(users, u.row())
+		for _, t := range u.Tokens {
+			users = append(users, append(t.after("  token "+t.Name), "-"))
+		}
+	}
 	if v.Cluster != nil {
 		users = append(users, v.Cluster.row())
 	}
@@ -233,6 +259,13 @@ func (k keyNameView) text() string {
 	return cmp.Or(k.Key, "-")
 }
 
+func loginText(user, tokenName string) string {
+	if tokenName == "" {
+		return cmp.Or(user, "-")
+	}
+	return user + " (token " + tokenName + ")"
+}
+
 func (u usageView) row() table.Row {
 	var used []string
 	add := func(amount float64, limit uint64, text string) {
@@ -253,6 +286,6 @@ func (u usageView) row() table.Row {
 func (s slowRequestView) row() table.Row {
 	ms := func(us int64) string { return fmt.Sprint(us/1000, " ms") }
 	return table.Row{
-		s.At.Format(time.DateTime), s.Call, s.text(), cmp.Or(s.User, "-"), s.Shard, s.Outcome, ms(s.TookUs), ms(s.RouterUs), ms(s.WireUs), ms(s.StoreUs),
+		s.At.Format(time.DateTime), s.Call, s.text(), loginText(s.User, s.Token), s.Shard, s.Outcome, ms(s.TookUs), ms(s.RouterUs), ms(s.WireUs), ms(s.StoreUs),
 	}
 }

@@ -142,7 +142,8 @@ func (c *Console) limit(calls *rate.Limiter) *kvpb.ErrorDetail {
 // With authentication off, the user name is empty. If authentication was turned on and the router does not know yet,
 // the driver gives the empty name no rights.
 func (c *call) onBehalf() context.Context {
-	return pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr)
+	login, _ := c.caller.LoggedIn()
+	return pd.WithTokenName(pd.OnBehalfOf(c.r.Context(), c.standing.User, c.r.RemoteAddr), login.TokenName)
 }
 
 // driverError converts the error of a call to the placement driver. If the call changes the cluster and got no

@@ -93,6 +93,7 @@ type meter struct {
 	// INFO counts error replies per command. The field "replying" is the command for which the next error will be
 	// counted. The field is nil if the command is unknown, or has already been counted as rejected.
 	replying *command
+	failure  string // the error code of the reply that is being written, if any
 }
 
 // recordCommand updates the statistics for CLIENT LIST and INFO.
@@ -131,7 +132,7 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 // beginReply records a command's keyspace hits, misses and duration, just before its reply is written. Pipelined
 // commands go to the shards as a batch, so the given duration is measured from the start of the batch.
 func (m *meter) beginReply(c *call, took time.Duration, refs []ref, responses []*kvpb.Response) {
-	m.replying = c.cmd
+	m.replying, m.failure = c.cmd, ""
 	m.lookups.add(lookupsOf(c.cmd, refs, responses))
 	if c.cmd != nil && c.refs > 0 {
 		m.addTime(c.cmd, took)
@@ -165,7 +166,8 @@ func (m *meter) fail(text string) {
 	if !plain || code == "" || len(code) > maxErrorCodeBytes || m.errors[code] == 0 && len(m.errors) >= maxErrorCodes {
 		code = "ERR"
 	}
-	m.errors[strings.Clone(code)]++ // Copy the code, so that the map's key does not keep the whole error text in memory.
+	m.failure = strings.Clone(code) // Copy the code, so that it does not keep the whole error text in memory.
+	m.errors[m.failure]++
 }
 
 func (a *activity) recordSlow(took time.Duration) {

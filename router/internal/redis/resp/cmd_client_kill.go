@@ -195,7 +195,8 @@ func socketOf(nc net.Conn) net.Conn {
 func (c *conn) Describe(d *loadpb.Client) {
 	info := c.getInfo()
 	d.Id, d.Name = c.id, info.name
-	d.User, _ = c.caller.User()
+	login, _ := c.caller.LoggedIn()
+	d.User, d.TokenName = login.User, login.TokenName
 	d.Library = strings.TrimSpace(info.libName + " " + info.libVersion)
 	if last := c.last.Load(); last != nil {
 		d.LastCommand = last.Name

@@ -48,6 +48,8 @@ type Config struct {
 	//     With ShardOf, only the scripts that use this shard fail. Without it, all the scripts fail.
 	Recorder *load.Recorder
 	ShardOf  func(key []byte) ident.ShardID
+	// SlowRequest is the time from which a command is passed to the Recorder as slow. Zero or less means never.
+	SlowRequest time.Duration
 	// Size estimates the number of keys in a namespace, for INFO. If ctx ends before a new count is ready, Size
 	// returns the previous count. If the field is nil, INFO shows no keys.
 	Size func(ctx context.Context, n guard.Namespace) keycount.Size

@@ -73,8 +73,10 @@ type conn struct {
 	// Before the storage quota refuses a write, the router waits for a fresh measurement of the stored data.
 	// quotaWait holds the arrival time of the current batch. Any measurement begun after this time counts as fresh,
 	// so the whole batch can share one measurement.
-	quotaWait guard.Wait
-	role      connRole
+	quotaWait  guard.Wait
+	quotaDelay quotaDelay // of the command that is being planned
+	slowPart   *load.SlowPart
+	role       connRole
 
 	// The fields below belong to the connection's goroutine.
 	ctx       context.Context
@@ -131,8 +133,9 @@ type conn struct {
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
 	caller.SetDefaultNamespace(s.config.Namespace)
-	ctx = guard.With(ctx, caller)
-	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx}
+	slowPart := &load.SlowPart{}
+	ctx = guard.With(load.WithSlowPart(ctx, slowPart), caller)
+	c := &conn{id: id, server: s, net: nc, caller: caller, created: time.Now(), ctx: ctx, slowPart: slowPart}
 	c.chain.conn = c
 	socket, from := wire.InputOf(nc)
 	c.readAhead = readAhead{from: countingReader{from, &s.stats.bytesIn}, budget: &s.budget}
@@ -148,7 +151,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers, OnFail: c.meter.fail}
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
-	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordSlow)
+	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordTime)
 	c.batch.meter = &c.meter
 	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined}
 	c.enter(guard.Namespace{})
@@ -274,7 +277,7 @@ func (c *conn) drain() error {
 		}
 		c.yielder.add(c.server, commandWorkBytes)
 		c.dispatch(q)
-		c.meter.replying = nil
+		c.meter.replying, c.quotaDelay = nil, quotaDelay{}
 		c.advanceReplyMode()
 	}
 	return nil
@@ -352,8 +355,13 @@ func (c *conn) runAlone(in invocation) {
 		return
 	}
 	began := time.Now()
+	c.meter.failure = ""
 	in.run(c, &c.writer)
-	c.meter.addTime(in.cmd, time.Since(began))
+	took := time.Since(began)
+	c.meter.addTime(in.cmd, took)
+	if in.cmd.needs.metered || in.cmd.lists != nil { // the others may wait on purpose
+		c.reportIfSlow(in.cmd, nil, took)
+	}
 }
 
 // isHTTP reports whether a command is really the POST or Host line of an HTTP request. Any web page can make a

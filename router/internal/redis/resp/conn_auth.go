@@ -194,6 +194,9 @@ func (c *conn) permitCommand(cmd *command) string {
 // permitRequests checks the permissions and quotas for all requests of a command before any request starts, so a
 // refused command has no effect.
 func (c *conn) permitRequests(name string, requests []commands.KeyRequest) string {
+	if len(requests) > 0 {
+		c.quotaDelay.key = requests[0].Key
+	}
 	return commands.Authorize(c.caller, name, requests, false, c.batchWait())
 }
 
@@ -202,7 +205,7 @@ func (c *conn) permitRequests(name string, requests []commands.KeyRequest) strin
 // connection's goroutine may call batchWait.
 func (c *conn) batchWait() *guard.Wait {
 	if c.quotaWait.Arrived.IsZero() {
-		c.quotaWait.Arrived = time.Now()
+		c.quotaWait = guard.Wait{Arrived: time.Now(), Pacer: &c.quotaDelay}
 	}
 	return &c.quotaWait
 }

@@ -101,6 +101,7 @@ type call struct {
 	held  int // the size of the command, which is charged to Server.budget
 	// publishes is set for a command such as PUBLISH, whose reply function also sends the Pub/Sub message.
 	publishes bool
+	delay     *quotaDelay
 }
 
 // ref tells a command where to find the response to one of its reads or writes. It points to a slot, which holds one
@@ -316,19 +317,18 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 			responses = append(responses, response)
 			at++
 		}
-		// Record a command in SLOWLOG only if its own response had to be awaited. A command whose reply was merely
-		// held up by an earlier command is not slow.
+		// A command whose reply was merely held up by an earlier command is not slow.
+		var awaited time.Duration
 		if b.waited && c.refs > 0 {
 			b.waited = false
 			took = time.Since(began)
-			if took >= slowAfter && c.cmd != nil {
-				b.slow(c.cmd, b.refs[at-c.refs].slot.Key, took)
-			}
+			awaited = took
 		}
 		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
 		b.meter.beginReply(c, took, b.refs[at-c.refs:at], responses)
 		b.order.beginReply(c, b.refs[at-c.refs:at])
 		c.reply(w, responses)
+		b.endReply(c, b.refs[at-c.refs:at], awaited)
 		b.budget.Release(budget.Cost(c.held))
 		clear(responses)
 		b.responses = responses

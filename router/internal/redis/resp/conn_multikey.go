@@ -56,10 +56,8 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	}
 	took := time.Since(began)
 	c.meter.addTime(cmd, took)
-	if took >= slowAfter {
-		c.recordSlow(cmd, firstKey, took)
-	}
 	cmd.Summarize(&c.writer, *s)
+	c.recordTime(cmd, c.database.Key(firstKey), took+c.quotaDelay.took)
 	c.server.budget.Release(budget.Cost(held))
 }
 

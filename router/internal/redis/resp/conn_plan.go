@@ -27,7 +27,7 @@ func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{repl
 // connection collects commands in order to run them all as jobs. If the command could overtake one that is already
 // queued, the queued commands are executed first.
 func (c *conn) addPlan(p commandPlan, held int) {
-	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held, publishes: p.publishes}
+	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held, publishes: p.publishes, delay: c.quotaDelay.take()}
 	if c.chain.collecting && c.chain.add(p, next) || c.batch.add(p, next) {
 		return
 	}
@@ -44,6 +44,7 @@ func (c *conn) addPlan(p commandPlan, held int) {
 // executeBatch runs all pipelined commands that the connection has collected, and writes their replies. The commands
 // are in c.batch, or in c.chain if they were collected to run as jobs.
 func (c *conn) executeBatch() {
+	c.slowPart.Store(nil)
 	if c.chain.collecting {
 		c.chain.execute()
 	}

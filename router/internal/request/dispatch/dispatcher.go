@@ -283,6 +283,7 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	d.metrics.record(f, r, s)
 	if d.slow.isSlow(s) {
 		d.metrics.slow.Inc()
+		f.keepSlow(r, s)
 		d.slow.record(f, r, s)
 	}
 }

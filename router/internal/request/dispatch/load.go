@@ -1,10 +1,12 @@
 package dispatch
 
 import (
+	"context"
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -24,13 +26,29 @@ func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 
 // keepSlow saves a slow request in the router's load statistics. It leaves out the error message, which may quote
 // keys.
-func (f *flight) keepSlow(outcome string, s stages) {
+func (f *flight) keepSlow(r *kvpb.Response, s stages) {
 	slow := &loadpb.SlowRequest{
-		AtMs: time.Now().UnixMilli(), Call: request.CallOf(f.name).Shown, Outcome: outcome, Attempts: uint32(f.attempts.Count), Store: uint64(f.attempts.Store),
+		Call: request.CallOf(f.name).Shown, Outcome: outcomeOf(r.GetError()), Attempts: uint32(f.attempts.Count), Store: uint64(f.attempts.Store),
 		TookUs: s.total.Microseconds(), RouterUs: s.router.Microseconds(), WireUs: s.wire.Microseconds(), StoreUs: s.store.Microseconds(),
 	}
 	if f.attempts.Route != nil {
 		slow.Shard = uint64(f.attempts.Route.Shard)
 	}
-	f.dispatcher.recorder.AddSlow(f.caller, request.Key(f.req), slow)
+	f.dispatcher.addSlow(f.ctx, f.req, slow)
+}
+
+// keepSlowWait saves a batch that has waited long for its quota. Its flights begin only after that wait.
+func (d *Dispatcher) keepSlowWait(ctx context.Context, req *kvpb.Request, waited time.Duration, denied *kvpb.ErrorDetail) {
+	if d.slow.isSlow(stages{total: waited}) {
+		us := waited.Microseconds()
+		d.addSlow(ctx, req, &loadpb.SlowRequest{Call: request.CallOf(request.Name(req)).Shown, Outcome: outcomeOf(denied), TookUs: us, RouterUs: us})
+	}
+}
+
+func (d *Dispatcher) addSlow(ctx context.Context, req *kvpb.Request, slow *loadpb.SlowRequest) {
+	if part := load.SlowPartOf(ctx); part != nil {
+		part.Store(slow)
+		return
+	}
+	d.recorder.AddSlow(guard.From(ctx), request.Key(req), slow)
 }

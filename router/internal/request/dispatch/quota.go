@@ -71,6 +71,7 @@ func (d *Dispatcher) authorizeBatch(ctx context.Context, req *kvpb.Request, dead
 		denied := caller.AuthorizePart(name, req, guard.Part{Wait: wait})
 		d.admission.endWait(ctx)
 		d.admission.release(memory)
+		d.keepSlowWait(ctx, req, time.Since(wait.Arrived), denied)
 		next(denied)
 	}()
 }

@@ -53,12 +53,7 @@ func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 		l.suppressed.Add(1)
 		return
 	}
-	outcome, cause := "ok", ""
-	if d := r.GetError(); d != nil {
-		outcome = reasonName(d.Reason)
-		cause = d.Message
-	}
-	f.keepSlow(outcome, s)
+	outcome, cause := outcomeOf(r.GetError()), r.GetError().GetMessage()
 	attrs := []slog.Attr{
 		slog.String("call", request.CallOf(f.name).Shown), slog.String("key", excerpt(request.Key(f.req))), slog.String("outcome", outcome),
 		slog.Duration("took", s.total), slog.Duration("router", s.router), slog.Duration("wire", s.wire), slog.Duration("store_took", s.store),
@@ -74,6 +69,13 @@ func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 		attrs = append(attrs, slog.Int64("suppressed", n))
 	}
 	l.log.LogAttrs(context.Background(), slog.LevelWarn, "slow request", attrs...)
+}
+
+func outcomeOf(failure *kvpb.ErrorDetail) string {
+	if failure == nil {
+		return "ok"
+	}
+	return reasonName(failure.Reason)
 }
 
 // excerpt returns the first 64 bytes of a key as a quoted string, for the slow log.

@@ -30,7 +30,7 @@ type Caller struct {
 	listener string
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
-	reportTo *atomic.Pointer[string] // where to store the user's name, as set by ReportUserTo; may be nil
+	reportTo *atomic.Pointer[access.Login] // set by ReportLoginTo; may be nil
 	// ClaimConnection counts a connection towards its namespace's connection limit. "claimed" is the caller's view
 	// (its cached permissions and namespace) at that time. ClaimConnection needs to act again only if a login or a
 	// new policy has replaced the view.
@@ -58,7 +58,7 @@ type view struct {
 	fromMs   int64 // Unix time before which a refusal does not hold, in case the clock steps back
 	untilMs  int64 // Unix time at which these permissions expire; zero means never
 	err      error // if not nil, all the caller's requests are refused with this error
-	name     string
+	login    access.Login
 	user     *access.User // if this field and err are both nil, the caller may do everything
 	accounts []*account   // the quotas that the caller's requests are charged to
 
@@ -152,8 +152,8 @@ func (c *Caller) Err() error { return c.current().err }
 // Name returns the caller's user name, or access.DefaultUser if none is known. It uses the cached result of the last
 // authentication, and so does not block.
 func (c *Caller) Name() string {
-	if v := c.view.Load(); v != nil && v.name != "" {
-		return v.name
+	if v := c.view.Load(); v != nil && v.login.User != "" {
+		return v.login.User
 	}
 	return access.DefaultUser
 }
@@ -168,7 +168,7 @@ func (c *Caller) current() *view {
 	v = c.selection.apply(c.resolve())
 	c.view.Store(v)
 	if c.reportTo != nil && v.err == nil {
-		c.reportTo.Store(&v.name)
+		c.reportTo.Store(&v.login)
 	}
 	return v
 }
@@ -219,7 +219,7 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 		// Record only the name of an existing user. Any other name may be a password that was typed in the wrong
 		// place.
 		if s.policy.User(credentials.User) != nil {
-			v.name = credentials.User
+			v.login.User = credentials.User
 		}
 	}
 	now := g.now()
@@ -228,7 +228,7 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 	}
 	switch {
 	case v.err == nil:
-		v.name = v.user.Name()
+		v.login = access.Login{User: v.user.Name(), TokenName: id.TokenName}
 		v.untilMs = id.ExpiresAtMs
 		v.namespace = v.user.Namespace()
 		v.accounts = s.accountsFor(v.accountNames()...)
@@ -275,7 +275,7 @@ func (c *Caller) AuditRefusal(action, cause string) {
 
 // Audit records an administrative action of a user. The argument err is the action's error, or nil.
 func (c *Caller) Audit(action, target string, err error) {
-	if v := c.current(); v.name != "" {
+	if v := c.current(); v.login.User != "" {
 		c.record(v, actionEvent(action, target, err))
 	}
 }
@@ -288,7 +288,7 @@ func actionEvent(action, target string, err error) access.Event {
 }
 
 func (c *Caller) record(v *view, e access.Event) {
-	e.User = v.name
+	e.User, e.TokenName = v.login.User, v.login.TokenName
 	e.Listener = c.listener
 	e.Remote = c.remote.String()
 	c.guard.audit.Record(e)

@@ -18,8 +18,7 @@ type Wait struct {
 	Arrived  time.Time
 	Context  context.Context
 	Deadline time.Time
-	// Pacer lets other scripts use the CPU while one script's write waits for quota. The quota check wraps each of
-	// its waits in a call of Pacer.Blocked.
+	// Pacer wraps each wait, for example to time it, or to let other scripts use the CPU meanwhile.
 	Pacer interface{ Blocked(wait func()) }
 }
 

@@ -56,11 +56,8 @@ func (v Viewer) SeesKey(key []byte, isPrefix bool) bool {
 // User returns the name of the caller's user, as of the last permission check. The router's own requests have no
 // user. The method does not block.
 func (c *Caller) User() (name string, authenticated bool) {
-	v := c.view.Load()
-	if c.guard == nil || v == nil || v.err != nil {
-		return "", false
-	}
-	return cmp.Or(v.name, access.DefaultUser), true
+	login, authenticated := c.LoggedIn()
+	return login.User, authenticated
 }
 
 // Remote returns the client's address, or "" for the router's own requests.
@@ -71,10 +68,18 @@ func (c *Caller) Remote() string {
 	return c.remote.String()
 }
 
-// ReportUserTo publishes the client's user name to other goroutines. Each time the client authenticates, the name is
-// stored in the given pointer. The name is empty if authentication is off. Call ReportUserTo before the first
-// permission check.
-func (c *Caller) ReportUserTo(name *atomic.Pointer[string]) { c.reportTo = name }
+// LoggedIn is like User, and also names the token.
+func (c *Caller) LoggedIn() (login access.Login, authenticated bool) {
+	v := c.view.Load()
+	if c.guard == nil || v == nil || v.err != nil {
+		return login, false
+	}
+	return access.Login{User: cmp.Or(v.login.User, access.DefaultUser), TokenName: v.login.TokenName}, true
+}
+
+// ReportLoginTo publishes the client's login to other goroutines, each time the client authenticates. The login may be
+// empty in an open cluster. Call ReportLoginTo before the first permission check.
+func (c *Caller) ReportLoginTo(login *atomic.Pointer[access.Login]) { c.reportTo = login }
 
 // Credentials returns the client's identity, for forwarding a call to another router. For a password or a token, it
 // returns an Authorization header. For a client with only a TLS certificate, it returns the certificate's user name.
@@ -87,7 +92,7 @@ func (c *Caller) Credentials() (header, certificateUser string) {
 	case c.credentials != nil:
 		return c.credentials.Header(), ""
 	case v.user != nil && c.certificate != nil && v.state.policy.Certificate(c.certificate).User != "":
-		return "", v.name
+		return "", v.login.User
 	}
 	return "", ""
 }

@@ -91,7 +91,7 @@ func (v *view) withDefault(name string) *view {
 	}
 	namespace := v.state.policy.Namespace(name)
 	if namespace == nil {
-		return &view{state: v.state, name: v.name, err: fmt.Errorf("%w: run miructl namespace create %s", ErrNoNamespace, name)}
+		return &view{state: v.state, login: v.login, err: fmt.Errorf("%w: run miructl namespace create %s", ErrNoNamespace, name)}
 	}
 	return v.in(namespace)
 }

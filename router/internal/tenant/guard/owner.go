@@ -4,7 +4,7 @@ package guard
 // budget.Shared uses this name to track how much of a resource each user holds. Owner does not block.
 func (c *Caller) Owner() string {
 	if v := c.view.Load(); v != nil && v.authenticated() {
-		return v.name
+		return v.login.User
 	}
 	return ""
 }

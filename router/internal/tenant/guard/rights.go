@@ -302,7 +302,7 @@ func (k check) denyShowing(need access.Right, target, shown string) *kvpb.ErrorD
 	}
 	// The message leaves out k.action, which often names an internal step rather than the user's command. The audit
 	// log does record it.
-	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for this request: it needs %v on %s", k.name, need, shown)
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s has no permissions for this request: it needs %v on %s", k.login.User, need, shown)
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }
 

@@ -59,7 +59,7 @@ func (s *selection) apply(v *view) *view {
 	}
 	namespace, err := s.find(v)
 	if err != nil {
-		return &view{state: v.state, untilMs: v.untilMs, name: v.name, err: err}
+		return &view{state: v.state, untilMs: v.untilMs, login: v.login, err: err}
 	}
 	selected := *v
 	// If authentication is off, treat the client as a member of the selected namespace. The namespace's quotas then

@@ -25,8 +25,8 @@ func (c *Caller) Standing() Standing {
 		return s
 	}
 	anonymous, err := v.state.policy.Resolve(access.Identity{}, c.guard.now())
-	s.User = v.name
-	s.Identified = err != nil || anonymous.Name() != v.name
+	s.User = v.login.User
+	s.Identified = err != nil || anonymous.Name() != v.login.User
 	return s
 }
 
@@ -39,7 +39,7 @@ func (c *Caller) AuthorizeMonitor(action string) *kvpb.ErrorDetail {
 	case v.err != nil:
 		return c.refuseCaller(v, action, "")
 	}
-	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s may not view the cluster: it needs the role %s", v.name, access.RoleMonitor)
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "user %s may not view the cluster: it needs the role %s", v.login.User, access.RoleMonitor)
 	return c.refuse(v, causeRights, action, "the cluster", d)
 }
 

@@ -52,7 +52,7 @@ type conn struct {
 	protocol string
 	opened   time.Time
 	local    localAddr
-	user     atomic.Pointer[string] // the user of the last gRPC or HTTP call
+	login    atomic.Pointer[access.Login] // of the last gRPC or HTTP call
 	// "session" is the connection's protocol-specific state, such as that of a Redis client. It is nil for gRPC and
 	// HTTP.
 	session  atomic.Pointer[Session]
@@ -130,7 +130,7 @@ func connOfCall(ctx context.Context) *conn {
 // identify the connection, pass the result of its LocalAddr method as "local".
 func AttachCaller(local any, caller *guard.Caller) {
 	if c := connOf(local); c != nil {
-		caller.ReportUserTo(&c.user)
+		caller.ReportLoginTo(&c.login)
 	}
 }
 
@@ -173,8 +173,8 @@ func (all *Connections) list() []*conn {
 // but not the traffic statistics.
 func (c *conn) describe(router string) *loadpb.Client {
 	d := &loadpb.Client{Router: router, Protocol: c.protocol, Addr: c.RemoteAddr().String(), AgeMs: time.Since(c.opened).Milliseconds()}
-	if user := c.user.Load(); user != nil {
-		d.User = cmp.Or(*user, access.DefaultUser) // without authentication, callers have no name
+	if login := c.login.Load(); login != nil {
+		d.User, d.TokenName = cmp.Or(login.User, access.DefaultUser), login.TokenName
 	}
 	if c.ofRouter.Load() {
 		d.Name = routerName

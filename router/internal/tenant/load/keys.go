@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
 
@@ -39,11 +40,11 @@ func (n *keyName) proto() *loadpb.Key {
 	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum}
 }
 
-// keyID identifies one user's requests for one key. Each user's requests are counted separately, because some users
+// keyID identifies the requests of one login for one key. Logins are counted separately, because some users
 // are allowed to see only their own traffic.
 type keyID struct {
-	name keyName
-	user string
+	name  keyName
+	login access.Login
 }
 
 type keyEntry struct {
@@ -69,8 +70,8 @@ type keyTable struct {
 
 func newKeyTable() keyTable { return keyTable{index: map[uint64]int{}, seed: maphash.MakeSeed()} }
 
-func (t *keyTable) add(key []byte, user string, shard ident.ShardID, c counts) {
-	id := keyID{nameOf(key), user}
+func (t *keyTable) add(key []byte, login access.Login, shard ident.ShardID, c counts) {
+	id := keyID{nameOf(key), login}
 	hash := maphash.Comparable(t.seed, id)
 	i, found := t.index[hash]
 	if !found {

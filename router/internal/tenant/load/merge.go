@@ -29,6 +29,9 @@ func mergeLoad(parts []*loadpb.GetLoadResponse, limit int) *loadpb.GetLoadRespon
 	all.Routers = busiest(all.Routers, len(all.Routers))
 	all.Shards = busiest(combine(all.Shards, compareShards, addShard), limit)
 	all.Users = busiest(combine(all.Users, compareUsers, addUsage), limit)
+	for _, u := range all.Users {
+		u.Tokens = busiest(combine(u.Tokens, compareTokens, addToken), limit)
+	}
 	all.Keys = busiest(combine(all.Keys, compareKeys, addKey), limit)
 	for _, k := range all.Keys {
 		k.Users = mainUsers(k.Users)
@@ -63,15 +66,15 @@ func busiest[T interface{ GetTraffic() *loadpb.Traffic }](rows []T, limit int) [
 }
 
 func mainUsers(users []*loadpb.KeyUser) []*loadpb.KeyUser {
-	users = combine(users,
-		func(a, b *loadpb.KeyUser) int { return cmp.Compare(a.User, b.User) },
-		func(to, from *loadpb.KeyUser) { to.RequestsPerSecond += from.RequestsPerSecond })
+	users = combine(users, func(a, b *loadpb.KeyUser) int { return cmp.Compare(a.User, b.User) }, addKeyUser)
 	return top(users, maxKeyUsers, (*loadpb.KeyUser).GetRequestsPerSecond)
 }
 
 func compareShards(a, b *loadpb.ShardLoad) int { return cmp.Compare(a.Shard, b.Shard) }
 
 func compareUsers(a, b *loadpb.Usage) int { return cmp.Compare(a.User, b.User) }
+
+func compareTokens(a, b *loadpb.TokenLoad) int { return cmp.Compare(a.Name, b.Name) }
 
 func compareKeys(a, b *loadpb.KeyLoad) int {
 	return cmp.Or(
@@ -91,10 +94,20 @@ func addKey(to, from *loadpb.KeyLoad) {
 	to.Users = append(to.Users, from.Users...)
 }
 
+func addKeyUser(to, from *loadpb.KeyUser) {
+	to.RequestsPerSecond += from.RequestsPerSecond
+	to.TokenNames = append(to.TokenNames, from.TokenNames...)
+	slices.Sort(to.TokenNames)
+	to.TokenNames = slices.Compact(to.TokenNames)
+}
+
+func addToken(to, from *loadpb.TokenLoad) { to.Traffic = sumTraffic(to.Traffic, from.Traffic) }
+
 // addUsage merges one router's usage figures into the total "to". It adds up the traffic. For the stored keys and
 // bytes it takes the maximum, because each router's figures already cover the whole cluster.
 func addUsage(to, from *loadpb.Usage) {
 	to.Traffic = sumTraffic(to.Traffic, from.Traffic)
+	to.Tokens = append(to.Tokens, from.Tokens...)
 	to.Keys = max(to.Keys, from.Keys)
 	to.StorageBytes = max(to.StorageBytes, from.StorageBytes)
 	// Take the maximum, because a router of an older release reports zero for this field.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -58,7 +59,7 @@ type window struct {
 	began  time.Time
 	keys   keyTable
 	shards map[ident.ShardID]counts
-	users  map[string]counts
+	logins map[access.Login]counts
 
 	// "namespaces" holds the traffic of each namespace. A requested key is counted for the namespace whose prefix it
 	// has.
@@ -86,7 +87,7 @@ func NewRecorder(now time.Time) *Recorder {
 
 func newWindow(now time.Time) window {
 	return window{
-		began: now, keys: newKeyTable(), shards: map[ident.ShardID]counts{}, users: map[string]counts{}, namespaces: map[keyspace.Namespace]counts{},
+		began: now, keys: newKeyTable(), shards: map[ident.ShardID]counts{}, logins: map[access.Login]counts{}, namespaces: map[keyspace.Namespace]counts{},
 	}
 }
 
@@ -106,7 +107,7 @@ func (r *Recorder) Pick(keys int) (Pick, bool) {
 // Add counts the sampled keys of a client's request. It ignores the router's own requests. It also ignores requests
 // without valid credentials, because their user name is unverified.
 func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
-	user, known := caller.User()
+	login, known := caller.LoggedIn()
 	if !known {
 		return
 	}
@@ -121,19 +122,19 @@ func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
 		if writes {
 			c = counts{writes: weight, bytes: bytes}
 		}
-		r.current.add(user, q.shardOf(key), key, c)
+		r.current.add(login, q.shardOf(key), key, c)
 		r.countSample(weight)
 	}
 }
 
-func (w *window) add(user string, shard ident.ShardID, key []byte, c counts) {
-	w.users[user] = w.users[user].plus(c)
+func (w *window) add(login access.Login, shard ident.ShardID, key []byte, c counts) {
+	w.logins[login] = w.logins[login].plus(c)
 	if shard == 0 {
 		return
 	}
 	w.shards[shard] = w.shards[shard].plus(c)
 	if len(key) > 0 {
-		w.keys.add(key, user, shard, c)
+		w.keys.add(key, login, shard, c)
 		w.addToNamespace(key, c)
 	}
 }
@@ -185,7 +186,7 @@ func (w *window) reset(now time.Time) {
 	w.began, w.longestInterval = now, 0
 	w.keys.reset()
 	clear(w.shards)
-	clear(w.users)
+	clear(w.logins)
 	clear(w.namespaces)
 }
 
@@ -196,11 +197,11 @@ type snapshot struct {
 	interval uint32
 	keys     []keyEntry
 	shards   map[ident.ShardID]counts
-	users    map[string]counts
+	logins   map[access.Login]counts
 }
 
 func (r *Recorder) snapshot(now time.Time) snapshot {
-	s := snapshot{shards: map[ident.ShardID]counts{}, users: map[string]counts{}}
+	s := snapshot{shards: map[ident.ShardID]counts{}, logins: map[access.Login]counts{}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s.seconds = r.seconds(now)
@@ -210,8 +211,8 @@ func (r *Recorder) snapshot(now time.Time) snapshot {
 		for shard, c := range w.shards {
 			s.shards[shard] = s.shards[shard].plus(c)
 		}
-		for user, c := range w.users {
-			s.users[user] = s.users[user].plus(c)
+		for login, c := range w.logins {
+			s.logins[login] = s.logins[login].plus(c)
 		}
 	}
 	return s

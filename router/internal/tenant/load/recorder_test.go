@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -83,7 +84,7 @@ func TestAHotKeyIsFoundAmongManyOthersAtABoundedCost(t *testing.T) {
 			t.Errorf("a key that was read once: %v", k)
 		}
 	}
-	if got := s.snapshot(s.now).users["default"].reads; !near(float64(got), perSecond*seconds, 0.1) {
+	if got := s.snapshot(s.now).logins[access.Login{User: "default"}].reads; !near(float64(got), perSecond*seconds, 0.1) {
 		t.Errorf("%d reads", got)
 	}
 	if s.samples > (seconds+6)*samplesPerTick {
@@ -142,7 +143,7 @@ func TestNothingIsKeptOfPastTraffic(t *testing.T) {
 		t.Error("the key is gone before its window")
 	}
 	s.pass(1)
-	if seen := s.snapshot(s.now); len(seen.keys)+len(seen.shards)+len(seen.users) > 0 || seen.interval != 1 {
+	if seen := s.snapshot(s.now); len(seen.keys)+len(seen.shards)+len(seen.logins) > 0 || seen.interval != 1 {
 		t.Errorf("%+v", seen)
 	}
 }

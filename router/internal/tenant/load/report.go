@@ -1,6 +1,8 @@
 package load
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -25,7 +27,7 @@ func (s *Service) report(v guard.Viewer) *loadpb.GetLoadResponse {
 		return r
 	}
 	var total counts
-	for _, c := range seen.users {
+	for _, c := range seen.logins {
 		total = total.plus(c)
 	}
 	r.Cluster = usageOf("", seen.traffic(total), quotas[""])
@@ -63,15 +65,19 @@ func (s *snapshot) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 	sums := map[keyName]sum{}
 	for i := range s.keys {
 		e := &s.keys[i]
-		if !v.SeesRequestsOf(e.user) || !v.SeesKey(e.name.kept(), e.name.isCut()) {
+		if !v.SeesRequestsOf(e.login.User) || !v.SeesKey(e.name.kept(), e.name.isCut()) {
 			continue
 		}
 		k := sums[e.name]
 		k.counts = k.counts.plus(e.counts)
 		k.samples += e.samples
 		k.shard = e.shard
-		if v.SeesUser(e.user) {
-			k.users = append(k.users, &loadpb.KeyUser{User: e.user, RequestsPerSecond: float64(e.requests()) / s.seconds})
+		if v.SeesUser(e.login.User) {
+			user := &loadpb.KeyUser{User: e.login.User, RequestsPerSecond: float64(e.requests()) / s.seconds}
+			if e.login.TokenName != "" {
+				user.TokenNames = []string{e.login.TokenName}
+			}
+			k.users = append(k.users, user)
 		}
 		sums[e.name] = k
 	}
@@ -83,23 +89,20 @@ func (s *snapshot) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 	return loads
 }
 
-// usages returns one row of the load report for each user who has recent traffic or has a quota. It omits the users
-// that v may not see.
+// usages returns one row for each user who has recent traffic or a quota, unless v may not see the user.
 func (s *snapshot) usages(v guard.Viewer, quotas map[string]guard.QuotaUsage) (usages []*loadpb.Usage) {
-	add := func(user string) {
-		if v.SeesUser(user) {
-			usages = append(usages, usageOf(user, s.traffic(s.users[user]), quotas[user]))
+	for login, c := range s.logins {
+		u := usageOf(login.User, s.traffic(c), quotas[login.User])
+		if login.TokenName != "" {
+			u.Tokens = []*loadpb.TokenLoad{{Name: login.TokenName, Traffic: s.traffic(c)}}
 		}
+		usages = append(usages, u)
 	}
-	for user := range s.users {
-		add(user)
+	for user, quota := range quotas {
+		usages = append(usages, usageOf(user, &loadpb.Traffic{}, quota))
 	}
-	for user := range quotas {
-		if _, added := s.users[user]; !added && user != "" {
-			add(user)
-		}
-	}
-	return usages
+	usages = slices.DeleteFunc(usages, func(u *loadpb.Usage) bool { return u.User == "" || !v.SeesUser(u.User) })
+	return combine(usages, compareUsers, addUsage)
 }
 
 func usageOf(user string, t *loadpb.Traffic, q guard.QuotaUsage) *loadpb.Usage {

@@ -122,9 +122,7 @@ func TestLoadShowsOnlyWhatTheCallerMaySee(t *testing.T) {
 		r := two.Load(user)
 		var slow []string
 		for _, s := range r.SlowRequests {
-			if s.Call == "get" { // the others count keys for a quota
-				slow = append(slow, s.User+":"+string(s.Key.GetPrefix()))
-			}
+			slow = append(slow, s.User+":"+string(s.Key.GetPrefix()))
 		}
 		slices.Sort(slow)
 		if hotKeys(r) != want.keys || fmt.Sprint(slow) != want.slow {

@@ -1,10 +1,14 @@
 package load
 
 import (
+	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -23,16 +27,21 @@ type slowRequests struct {
 type slowRequest struct {
 	// "public" holds the details of the request that are not sensitive: all but the key, the user and the client's
 	// address. It is nil in an unused slot.
-	public       *loadpb.SlowRequest
-	key          keyName
-	user, remote string
+	public *loadpb.SlowRequest
+	key    keyName
+	login  access.Login
+	remote string
 }
 
-// AddSlow records a slow request, replacing the oldest recorded request. It takes ownership of s, whose key, user and
-// client address must be unset.
+// AddSlow records a client's slow request, replacing the oldest one. It ignores the router's own requests, which would
+// displace those of clients. It takes ownership of s, whose key, user and client address must be unset.
 func (r *Recorder) AddSlow(caller *guard.Caller, key []byte, s *loadpb.SlowRequest) {
-	entry := slowRequest{public: s, key: nameOf(key), remote: caller.Remote()}
-	entry.user, _ = caller.User()
+	login, isClient := caller.LoggedIn()
+	if !isClient {
+		return
+	}
+	s.AtMs = time.Now().UnixMilli()
+	entry := slowRequest{public: s, key: nameOf(key), login: login, remote: caller.Remote()}
 	r.slow.mu.Lock()
 	defer r.slow.mu.Unlock()
 	r.slow.ring[r.slow.next] = entry
@@ -47,7 +56,7 @@ func (l *slowRequests) list(v guard.Viewer, router string) (list []*loadpb.SlowR
 	l.mu.Unlock()
 	for age := 1; age <= maxSlowRequests; age++ {
 		e := &ring[(next-age+maxSlowRequests)%maxSlowRequests]
-		if e.public == nil || !v.SeesRequestsOf(e.user) {
+		if e.public == nil || !v.SeesRequestsOf(e.login.User) {
 			continue
 		}
 		s := proto.CloneOf(e.public)
@@ -55,10 +64,29 @@ func (l *slowRequests) list(v guard.Viewer, router string) (list []*loadpb.SlowR
 		if e.key.length > 0 && v.SeesKey(e.key.kept(), e.key.isCut()) {
 			s.Key = e.key.proto()
 		}
-		if v.SeesUser(e.user) {
-			s.User, s.ClientAddr = e.user, e.remote
+		if v.SeesUser(e.login.User) {
+			s.User, s.TokenName, s.ClientAddr = e.login.User, e.login.TokenName, e.remote
 		}
 		list = append(list, s)
 	}
 	return list
+}
+
+// SlowPart holds the last slow request that a connection's commands have sent to a store. It is for a listener whose
+// commands are more than one request. The listener records the whole command, and takes the stages from this part.
+type SlowPart struct {
+	atomic.Pointer[loadpb.SlowRequest]
+}
+
+type slowPartKey struct{}
+
+// WithSlowPart returns a context whose slow requests go to p instead of the Recorder.
+func WithSlowPart(ctx context.Context, p *SlowPart) context.Context {
+	return context.WithValue(ctx, slowPartKey{}, p)
+}
+
+// SlowPartOf returns the argument of WithSlowPart, or nil.
+func SlowPartOf(ctx context.Context) *SlowPart {
+	p, _ := ctx.Value(slowPartKey{}).(*SlowPart)
+	return p
 }
