@@ -74,7 +74,7 @@ func converse(c *redistest.Conn, commands string) (answers []string) {
 }
 
 func TestKeyspaceEventsMatchRedis(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	first, second := twoRedisRouters(t)
 	type server struct{ admin, listener, writer *redistest.Conn }
 	var servers []server
@@ -126,7 +126,7 @@ func splitInvalidations(answers []string) (all []string) {
 }
 
 func TestInvalidationsMatchRedis(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	first, second := twoRedisRouters(t)
 	type server struct{ cache, target, sync, writer *redistest.Conn }
 	random := chooser{rand.New(rand.NewPCG(1, 0))}
@@ -170,7 +170,7 @@ func TestInvalidationsMatchRedis(t *testing.T) {
 }
 
 func TestTrackingOptionsAndTheSettingMatchRedis(t *testing.T) {
-	conns := []*redistest.Conn{redistest.Dial(t, redistest.Redis(t)), redistest.Dial(t, livetest.Open(t, 1, router.Config{}).Router.RedisAddr())}
+	conns := []*redistest.Conn{redistest.Dial(t, redistest.Redis70(t)), redistest.Dial(t, livetest.Open(t, 1, router.Config{}).Router.RedisAddr())}
 	random := chooser{rand.New(rand.NewPCG(1, 0))}
 	flags := regexp.MustCompile(` flags=\w+| redir=-?\d+`)
 	for range 1500 {

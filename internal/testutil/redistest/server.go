@@ -6,11 +6,28 @@ import (
 	"net"
 	"os/exec"
 	"strconv"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/net/listen"
 )
+
+// Redis70 is like Redis, but also skips the test unless the server is Redis 7.0. A test needs it to compare whole
+// replies, because other releases word errors, print numbers and flag commands differently.
+func Redis70(t testing.TB) string {
+	t.Helper()
+	addr := Redis(t)
+	if !isRedis70() {
+		t.Skip("this comparison needs Redis 7.0, as in Debian 12, and the redis-server in PATH is another release")
+	}
+	return addr
+}
+
+var isRedis70 = sync.OnceValue(func() bool {
+	version, _ := exec.Command("redis-server", "--version").Output() // the program has already run once
+	return bytes.Contains(version, []byte(" v=7.0."))
+})
 
 // Redis starts an empty redis-server, and returns its address. The test is skipped if redis-server is not installed.
 // The given flags override the defaults.

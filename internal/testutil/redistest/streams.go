@@ -2,18 +2,9 @@ package redistest
 
 import (
 	"bufio"
-	"os/exec"
 	"slices"
 	"strings"
-	"sync"
 )
-
-// isRedis70 reports whether the installed redis-server is version 7.0.
-var isRedis70 = sync.OnceValue(func() bool {
-	// redis-server has already run, so no error is expected
-	version, _ := exec.Command("redis-server", "--version").Output()
-	return strings.Contains(string(version), " v=7.0.")
-})
 
 // node is a parsed RESP reply. It holds either a single value, or the type and the items of an array, map or set.
 type node struct {

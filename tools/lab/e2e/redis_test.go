@@ -19,7 +19,7 @@ import (
 // redis-server and on a cluster, and compares the answers.
 func TestEndToEndRepliesMatchRedis(t *testing.T) {
 	t.Parallel()
-	theirs := redistest.Redis(t)
+	theirs := redistest.Redis70(t)
 	c := startCluster(t, 3, 8)
 	for seed := range uint64(8) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

@@ -30,7 +30,7 @@ var collectionCategories = []string{"hash", "set", "sortedset", "list", "stream"
 // Each sequence runs one by one, in transactions and in scripts. Every command of the table must
 // succeed in each of these ways, so a new one fails this test until a generator draws it.
 func TestCollectionsMatchRedis(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	var notInScripts []string
 	if strings.Contains(redistest.Dial(t, redis).Do("command", "info", "blpop"), "noscript") {
@@ -90,7 +90,7 @@ func (c comparedCommands) add(steps []redistest.Step, answers []string) {
 func TestEveryCollectionCommandOfRedisIsServed(t *testing.T) {
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	served := collectionCommands(t, addr)
-	for _, name := range collectionCommands(t, redistest.Redis(t)) {
+	for _, name := range collectionCommands(t, redistest.Redis70(t)) {
 		if !slices.Contains(served, name) && name != "pfdebug" && name != "pfselftest" { // those test Redis itself
 			t.Errorf("%s is not served", name)
 		}

@@ -11,7 +11,7 @@ import (
 // Random command sequences run here and on a redis-server. Replies must match byte for byte,
 // except where docs/reference/redis.md lists a difference.
 func TestRepliesMatchRedis(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	seeds, steps := 40, 500
 	if testing.Short() {

@@ -15,7 +15,7 @@ import (
 // The sequences that compare database 0 with Redis also run in the other kinds of keyspaces, and in
 // pipelines. The guard has no users, so only the translation keeps the commands in their namespace.
 func TestEveryKindOfKeyspaceMatchesRedis(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	seeds := 2
 	if testing.Short() {
 		seeds = 1

@@ -45,7 +45,7 @@ func geoGenerator() generator {
 }
 
 func TestGeoSearchesMatchRedisAtThePolesAndTheDateLine(t *testing.T) {
-	theirs, ours := redistest.Dial(t, redistest.Redis(t)), resptest.Dial(t, resptest.NewStore(), resptest.InShop)
+	theirs, ours := redistest.Dial(t, redistest.Redis70(t)), resptest.Dial(t, resptest.NewStore(), resptest.InShop)
 	regions := [][2]float64{{180, 0}, {180, 85}, {30, 85}, {-100, -85}, {0, 0}, {-180, -67}}
 	found := 0
 	for seed := range *geoSeeds {

@@ -87,7 +87,7 @@ func TestClientsAreListed(t *testing.T) {
 // TestCommandOutputMatchesRedis compares the part of COMMAND INFO that
 // clients use to route and to check.
 func TestCommandOutputMatchesRedis(t *testing.T) {
-	theirs := redis.NewClient(&redis.Options{Addr: redistest.Redis(t), Protocol: 2})
+	theirs := redis.NewClient(&redis.Options{Addr: redistest.Redis70(t), Protocol: 2})
 	defer theirs.Close()
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	ours := resptest.GoRedis(t, addr, 2)

@@ -12,7 +12,7 @@ import (
 
 // Four clients on two routers must receive what four clients of one Redis do.
 func TestPublishAndSubscribeMatchRedis(t *testing.T) {
-	redis, routers := redistest.Redis(t), resptest.ServeMesh(t, 2)
+	redis, routers := redistest.Redis70(t), resptest.ServeMesh(t, 2)
 	seeds := uint64(5)
 	if testing.Short() {
 		seeds = 2

@@ -16,7 +16,7 @@ func TestTransactionsThatBecomeJobsMatchRedis(t *testing.T) {
 	m := resptest.NewStore()
 	m.Locked.Store(true)
 	s, addr := resptest.Serve(t, m, nil)
-	theirs, ours := redistest.Dial(t, redistest.Redis(t)), redistest.Dial(t, addr)
+	theirs, ours := redistest.Dial(t, redistest.Redis70(t)), redistest.Dial(t, addr)
 	redistest.Run(t, theirs, ours, redistest.Sequence(1, 1000))
 	if s.Commits() == 0 {
 		t.Error("no command ran as a job")

@@ -240,7 +240,7 @@ func TestShutdownDrainsCommands(t *testing.T) {
 
 // Both servers get the same raw input.
 func TestProtocolErrorsMatchRedis(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	for _, input := range []string{
 		"*1\r\n+PING\r\n", "*x\r\n", "*3000000000\r\n", "*01\r\n$4\r\nPING\r\n", "*1\r\n$x\r\n", "*1\r\n$-1\r\n", "*1\r\n$536870913\r\n",

@@ -51,7 +51,7 @@ func repliesOf(t *testing.T, addr, input string) string {
 }
 
 func TestRepliesMatchRedisForAnyInputSplit(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	for _, commands := range []string{
 		"multi; set a 1; discard; get a",
 		"multi; ping; multi; ping; discard; ping",
