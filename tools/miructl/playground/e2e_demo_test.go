@@ -1,0 +1,117 @@
+package playground_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
+)
+
+// demo is a playground with a Redis connection to its sample namespace.
+type demo struct {
+	*running
+	token, tokenFile string
+	redis            *redistest.Conn
+}
+
+func startDemo(t *testing.T) *demo {
+	dir := t.TempDir()
+	t.Cleanup(func() { removeRaftLogs(dir) })
+	p := startPlayground(t, "--data-dir", dir, "--port-base", freeBase(t), "--stores", "1", "--shards", "2")
+	p.waitSays(t, "demo.token")
+	d := &demo{running: p, tokenFile: filepath.Join(dir, "demo.token"), redis: redistest.Dial(t, p.ready.Routers[0].Redis)}
+	d.token, _ = access.ReadSecretFile(d.tokenFile)
+	expectText(t, d.redis.Do("auth", d.token), "+OK")
+	return d
+}
+
+// try runs miructl with the token, and returns its output and errors.
+func (d *demo) try(line string) string {
+	cmd := d.ctl(append(strings.Fields(line), "--token-file", d.tokenFile)...)
+	out, _ := cmd.Output()
+	return fmt.Sprintf("%s%s", out, cmd.Stderr)
+}
+
+func (d *demo) put(t *testing.T, target string) (status string) {
+	request, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+d.ready.Routers[0].HTTP+"/v1/kv/"+target, strings.NewReader("by-http"))
+	request.Header.Set("Authorization", "Bearer "+d.token)
+	response, err := new(http.Client).Do(request)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer response.Body.Close()
+	return response.Status
+}
+
+func expectText(t *testing.T, got, want string) {
+	t.Helper()
+	if !strings.Contains(strings.Join(strings.Fields(got), " "), want) {
+		t.Errorf("no %q in\n%s", want, got)
+	}
+}
+
+func TestEndToEndTheDemoTokenStaysInItsNamespace(t *testing.T) {
+	d := startDemo(t)
+	expectText(t, d.put(t, "hello"), "403")
+	d.put(t, "a?database=0")
+	expectText(t, d.redis.Do("get", "a"), "by-http")
+	for line, want := range map[string]string{
+		"kv put hello mine":         "miructl kv --namespace demo",
+		"kv scan":                   "belong to namespace demo",
+		"kv get a --namespace demo": "by-http",
+		"kv get {__ns:demo__}0:a":   "by-http",
+		"namespace show demo":       "1 key",
+		"user ls":                   "cannot administer the cluster",
+	} {
+		expectText(t, d.try(line), want)
+	}
+	d.run(t, "namespace", "rm", "demo", "--yes")
+	expectText(t, d.put(t, "hello"), "401")
+	redis := redistest.Dial(t, d.ready.Routers[0].Redis)
+	expectText(t, redis.Do("auth", d.token), "-WRONGPASS")
+	expectText(t, redis.Do("set", "hello", "mine"), "-NOAUTH")
+	expectText(t, d.run(t, "kv", "get", "hello"), "world")
+}
+
+func TestEndToEndASlowScriptItsTokenAndALargeKeyAreFound(t *testing.T) {
+	d := startDemo(t)
+	d.redis.Do(slices.Concat([]string{"rpush", "l"}, slices.Repeat([]string{"x"}, 400), slices.Repeat([]string{strings.Repeat("x", 32_000)}, 100))...)
+	expectText(t, d.redis.Do("memory", "usage", "l")+d.redis.Do("memory", "usage", "l", "samples", "0"), ":3201401 :3201401")
+	d.redis.Do("eval", "local began = os.clock() repeat until os.clock() > began + 1", "1", "k")
+	expectText(t, d.run(t, "top"), "eval {__ns:demo__}0:k demo (token playground)")
+	expectText(t, d.run(t, "client", "ls"), "demo (token playground)")
+}
+
+func TestEndToEndNoScriptFollowsOneInDoubt(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for the timeout of a command")
+	}
+	d := startDemo(t)
+	sha := strings.Fields(d.redis.Do("script", "load", "return redis.call('incr', KEYS[1])"))[1]
+	for range 20 { // until the router commits without reading first
+		d.redis.Do("evalsha", sha, "1", "n")
+	}
+	store := d.ready.Stores[0].PID
+	syscall.Kill(store, syscall.SIGSTOP)
+	defer syscall.Kill(store, syscall.SIGCONT)
+	waittest.Until(t, "the store has stopped", func() bool {
+		stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", store))
+		return strings.Contains(string(stat), ") T ")
+	})
+	d.redis.Send(strings.Repeat(redistest.Encode("evalsha", sha, "1", "n"), 600))
+	expectText(t, d.redis.Answer(), "-UNKNOWN")
+	syscall.Kill(store, syscall.SIGCONT)
+	for reply, err := d.redis.Read(); err == nil; reply, err = d.redis.Read() {
+		if reply[0] != '-' {
+			t.Fatalf("a later script replies %q", reply)
+		}
+	}
+}
