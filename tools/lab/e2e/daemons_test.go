@@ -102,7 +102,7 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
 		"miruvor-pd": {"etcd records format 11", "feature level 11"},
 		"miruvor-kvnode": {
-			"RocksDB ", "log entries format 11", "log files format 1", "store records format 1",
+			"RocksDB ", "log entries format 12", "log files format 1", "store records format 1",
 			"applied state format 4", "database format 2",
 		},
 	} {
