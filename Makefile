@@ -464,6 +464,7 @@ pairs: ## Simulate every ordered pair of faults, or those that match PAIRS, with
 		-pairs '$(or $(PAIRS),.*)' -seeds $(or $(PAIR_SEEDS),4) -from $(or $(FROM),1) -logs '$(CURDIR)/bench/pairs'
 
 real-pairs: build ## Inject the pairs that depend on RocksDB's files, or those that match PAIRS, into real clusters.
+	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
 	bin/miruchaos pairs --only '$(PAIRS)' --seeds $(or $(PAIR_SEEDS),1) --seed $(or $(FROM),1)
 
 ##@ Release

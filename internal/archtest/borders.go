@@ -55,8 +55,8 @@ var borders = []border{
 	{
 		imported: "router",
 		except:   []string{"router/client", "router/coord", "router/routing"},
-		// kvnode/cmd runs a router beside a store, and clustertest runs routers for tests.
-		only: []string{"router", "kvnode/cmd", "tools/internal/clustertest"},
+		// kvnode/cmd runs a router beside a store, and the others run routers for tests.
+		only: []string{"router", "kvnode/cmd", "tools/internal/clustertest", "tools/lab/simulator/daemons"},
 		why:  "services meet in proto, shard/{partition,command,keys,effect,write,request} and pd/client, nowhere else",
 	},
 	{

@@ -25,6 +25,9 @@ func (c Case) Pair() string { return c.first.name + "," + c.second.name }
 
 func (c Case) String() string { return fmt.Sprint(c.Pair(), ",", c.Seed) }
 
+// StepsClocks reports whether the case calls Machine.SetClock.
+func (c Case) StepsClocks() bool { return c.first.stepsClocks || c.second.stepsClocks }
+
 // Campaign runs a series of test cases, each of which injects two faults into a new cluster.
 type Campaign struct {
 	// Only is a regular expression that selects the pairs of faults to test. It must match a pair's whole name, such
@@ -106,10 +109,12 @@ func (c Campaign) Run(ctx context.Context, run func(Case) (Outcome, error)) erro
 	return err
 }
 
-// Sample returns a value for Campaign.Only that selects a few pairs, which together include every kind of fault.
-func Sample() string {
+// Sample returns a value for Campaign.Only that selects a few pairs, which together include every kind of fault
+// that is in none of the given pairs.
+func Sample(besides ...string) string {
 	var names []string
-	all := kinds()
+	covered := strings.Split(strings.Join(besides, ","), ",")
+	all := slices.DeleteFunc(kinds(), func(k kind) bool { return slices.Contains(covered, k.name) })
 	for i := range (len(all) + 1) / 2 {
 		names = append(names, Case{first: all[len(all)-1-i], second: all[i]}.Pair())
 	}

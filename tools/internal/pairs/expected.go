@@ -10,22 +10,35 @@ func expectations() []expectation {
 		// These faults destroy a store's data for good.
 		destroys = []string{"lost-disk", "lost-machine", "unusable-directory", "replacement"}
 		// These faults leave a store's data intact, but on a volume that is no longer mounted.
-		unmounts = []string{"old-copy", "empty-volume", "remount"}
-		losesLog = []string{"power-loss", "power-loss-all", "recovery", "restore-all"}
-		replaces = []string{"unusable-directory", "replacement", "old-copy", "remount"}
+		unmounts  = []string{"old-copy", "empty-volume", "remount"}
+		losesLog  = []string{"power-loss", "power-loss-all", "recovery", "restore-all"}
+		replaces  = []string{"unusable-directory", "replacement", "old-copy", "remount"}
+		oneDriver = []string{"lost-driver", "old-driver"}
 	)
 	return []expectation{
 		{
 			one: []string{"lost-machine"}, remedies: []string{newStore, removeStore},
-			why: "Three replicas need three stores.",
+			why: "Each replica needs a store.",
 		},
 		{
-			one: []string{"lost-driver", "old-driver"}, remedies: []string{recoverDriver},
-			why: "The only placement driver lacks the current records.",
+			one: []string{"lost-drivers", "old-drivers"}, remedies: []string{recoverDriver},
+			why: "Most placement drivers lack the current records.",
 		},
 		{
-			one: []string{"lost-driver", "old-driver"}, other: slices.Concat(destroys, unmounts), remedies: []string{mountVolume, newStore, discardCopy},
+			one: oneDriver, other: oneDriver, remedies: []string{recoverDriver},
+			why: "Two of three placement drivers are a majority.",
+		},
+		{
+			one: []string{"lost-drivers", "old-drivers"}, other: slices.Concat(destroys, unmounts), remedies: []string{mountVolume, newStore, discardCopy},
 			why: "`pd recover` needs every store, or bans it. Old records may not prove that a copy is covered.",
+		},
+		{
+			one: []string{"clocks-ahead"}, remedies: []string{resetTime},
+			why: "The shards' time has followed the clocks, and never goes back by itself. **TTLs end early.**",
+		},
+		{
+			one: []string{"clock-ahead"}, other: []string{"clock-ahead"}, remedies: []string{resetTime},
+			why: "Two of three clocks are a majority. **TTLs end early.**",
 		},
 		{
 			one: replaces, other: replaces, remedies: []string{approveReplace},

@@ -12,8 +12,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
-// host is one machine of the test cluster. It tracks the machine's data volumes, and whether its process may be
-// restarted.
+// host is one process of the test cluster. It tracks its data volumes, and whether it may be restarted.
 type host struct {
 	Machine
 	name string
@@ -26,6 +25,11 @@ type host struct {
 	// A fault can replace a machine's data volume. "remounted" is set once the original volume is mounted again, by a
 	// repair or by another fault.
 	remounted bool
+	// neighbours are the driver and the router that share a store's power and network, but not its volume.
+	neighbours []*host
+
+	clockOffset time.Duration
+	wasFarAhead bool
 
 	down       int  // the number of active faults that prevent a restart of the process
 	gone       bool // the host never starts again
@@ -34,25 +38,31 @@ type host struct {
 	started    time.Time
 }
 
-// newHost adds a host that runs a store, which connects to the placement driver at driverAddr. If that address is
-// empty, the host runs a placement driver instead.
-func (t *trial) newHost(role, driverAddr string) (h *host, err error) {
-	h = &host{name: fmt.Sprint(role, "-", len(t.supervised))}
+// newHost adds a host with an empty volume. The caller must set its Machine.
+func (t *trial) newHost(role string) (*host, error) {
+	h := &host{name: fmt.Sprint(role, "-", len(t.supervised))}
 	h.dir = filepath.Join(t.dir, h.name)
-	if driverAddr == "" {
-		h.Machine, err = t.site.NewDriver(h.name, h.dir)
-	} else {
-		h.Machine, err = t.site.NewStore(h.name, h.dir, driverAddr)
-	}
-	if err != nil {
-		return nil, err
-	}
 	t.supervised = append(t.supervised, h)
 	return h, os.Mkdir(h.dir, 0o700)
 }
 
+func (t *trial) newStore(role string, drivers []*host) (*host, error) {
+	h, err := t.newHost(role)
+	if err == nil {
+		h.Machine, err = t.site.NewStore(h.dir, addrsOf(drivers))
+	}
+	return h, err
+}
+
+func (t *trial) addStoresUpTo(n int) (err error) {
+	for err == nil && len(t.stores) < n {
+		err = t.addStore()
+	}
+	return err
+}
+
 func (t *trial) addStore() error {
-	h, err := t.newHost("machine", t.driver.Addr())
+	h, err := t.newStore("machine", t.drivers)
 	if err != nil {
 		return err
 	}
@@ -62,8 +72,17 @@ func (t *trial) addStore() error {
 	return nil
 }
 
-// hosts lists the placement driver, and then its stores.
-func (t *trial) hosts() []*host { return append([]*host{t.driver}, t.stores...) }
+// hosts lists all processes of the cluster.
+func (t *trial) hosts() []*host { return slices.Concat(t.drivers, t.stores, []*host{t.router}) }
+
+func (h *host) withNeighbours() []*host { return append([]*host{h}, h.neighbours...) }
+
+func addrsOf(hosts []*host) (addrs []string) {
+	for _, h := range hosts {
+		addrs = append(addrs, h.Addr())
+	}
+	return addrs
+}
 
 // supervise restarts the host's process if it has ended, as systemd or Kubernetes does.
 func (h *host) supervise() error {
@@ -119,12 +138,17 @@ func (t *trial) cutPower(hosts ...*host) error {
 	return errors.Join(t.keepDown(hosts...), t.reboot(hosts...))
 }
 
-// wipe destroys the mounted volume.
-func (t *trial) wipe(h *host) error {
-	if err := t.reboot(h); err != nil {
+// wipe destroys the mounted volumes.
+func (t *trial) wipe(hosts ...*host) error {
+	if err := t.reboot(hosts...); err != nil {
 		return err
 	}
-	return t.ledger.destroy(func() error { return errors.Join(os.RemoveAll(h.dir), os.Mkdir(h.dir, 0o700)) })
+	return t.ledger.destroy(func() (err error) {
+		for _, h := range hosts {
+			err = errors.Join(err, os.RemoveAll(h.dir), os.Mkdir(h.dir, 0o700))
+		}
+		return err
+	})
 }
 
 // mount reboots a machine with another volume, or with an empty volume if the name is "". The volume that was mounted

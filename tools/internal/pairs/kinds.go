@@ -27,6 +27,9 @@ type kind struct {
 	onFiles bool
 	// simulatedOnly says that the fault can be injected only into a Simulated machine.
 	simulatedOnly bool
+	stepsClocks   bool
+	// replicasBefore, if set, is the number of replicas and stores with which the cluster must start.
+	replicasBefore int
 }
 
 // kinds lists the faults, administrators' mistakes and normal operations that tests can inject. Each test combines
@@ -35,7 +38,7 @@ func kinds() []kind {
 	return []kind{
 		// Failures of processes, machines, disks and the network.
 		{name: "kill", strike: func(t *trial, h *host) error { return t.keepDown(h) }},
-		{name: "power-loss", strike: func(t *trial, h *host) error { return t.cutPower(h) }},
+		{name: "power-loss", strike: func(t *trial, h *host) error { return t.cutPower(h.withNeighbours()...) }},
 		{name: "power-loss-all", strike: func(t *trial, _ *host) error { return t.cutPower(t.hosts()...) }, onFiles: true},
 		{name: "lost-disk", strike: loseDisk},
 		{name: "lost-machine", strike: loseMachine},
@@ -44,13 +47,21 @@ func kinds() []kind {
 		troubleKind("hung-disk", HungDisk),
 		troubleKind("full-disk", FullDisk),
 		troubleKind("partition", CutOff),
-		troubleKind("clock-skew", SkewedClock),
-		{name: "driver-down", strike: func(t *trial, _ *host) error { return t.keepDown(t.driver) }},
-		{name: "lost-driver", strike: func(t *trial, _ *host) error { return t.wipe(t.driver) }},
+		{name: "driver-down", strike: func(t *trial, _ *host) error { return t.keepDown(t.someDrivers(pick(t, 1, 2, Drivers))...) }},
+		{name: "lost-driver", strike: func(t *trial, _ *host) error { return t.wipe(t.someDrivers(1)...) }},
+		{name: "lost-drivers", strike: loseDrivers},
+
+		// Wrong clocks.
+		{name: "clock-skew", strike: skewClock, stepsClocks: true},
+		clockKind("clock-ahead", clockStep, oneClock),
+		clockKind("clock-back", -clockStep, oneClock),
+		clockKind("clocks-ahead", clockStep, allClocks),
+		clockKind("clocks-back", -clockStep, allClocks),
 
 		// Mistakes that an administrator can make with data volumes.
 		{name: "old-copy", strike: func(t *trial, h *host) error { return t.restore(h) }, onFiles: true},
-		{name: "old-driver", strike: func(t *trial, _ *host) error { return t.restore(t.driver) }},
+		{name: "old-driver", strike: func(t *trial, _ *host) error { return t.restore(t.someDrivers(1)...) }},
+		{name: "old-drivers", strike: func(t *trial, _ *host) error { return t.restore(t.drivers...) }},
 		{name: "restore-all", strike: func(t *trial, _ *host) error { return t.restore(t.hosts()...) }},
 		{name: "empty-volume", strike: func(t *trial, h *host) error { return t.mount(h, "") }},
 		{name: "remount", strike: remount},
@@ -65,12 +76,16 @@ func kinds() []kind {
 		{name: "recovery", strike: func(t *trial, _ *host) error { return t.reboot(t.stores...) }, underWay: isRecovering},
 		{name: "durability", strike: weakenDurability},
 		{name: "leases", strike: enableLeases},
+		{name: "five-replicas", strike: changeReplicas(5), replicasBefore: 3, underWay: hasLearner},
+		{name: "three-replicas", strike: changeReplicas(3), replicasBefore: 5},
 	}
 }
 
 func troubleKind(name string, trouble Trouble) kind {
 	return kind{name: name, simulatedOnly: true, strike: func(t *trial, h *host) error {
-		t.lasts(h.Machine.(Simulated).Begin(trouble))
+		for _, h := range h.withNeighbours() {
+			t.lasts(h.Machine.(Simulated).Begin(trouble))
+		}
 		return nil
 	}}
 }
@@ -117,19 +132,23 @@ func remount(t *trial, victim *host) error {
 	return nil
 }
 
-// startClone copies the data directories of the placement driver and all stores, and starts a second cluster on the
+// startClone copies the data directories of one placement driver and all stores, and starts a second cluster on the
 // copies. That cluster uses other addresses.
 func startClone(t *trial, _ *host) error {
-	var driverAddr string
-	discardLog := pick(t, false, true)
-	for _, original := range t.hosts() {
-		h, err := t.newHost("clone", driverAddr)
+	clones, err := t.newDrivers("clone", 1)
+	if err != nil {
+		return err
+	}
+	for range t.stores {
+		h, err := t.newStore("clone", clones[:1])
 		if err != nil {
 			return err
 		}
-		if original == t.driver {
-			driverAddr = h.Addr()
-		}
+		clones = append(clones, h)
+	}
+	discardLog := pick(t, false, true)
+	for i, original := range slices.Concat(t.drivers[:1], t.stores) {
+		h := clones[i]
 		h.discardLog = discardLog
 		if err := errors.Join(os.Remove(h.dir), original.Snapshot(h.dir)); err != nil {
 			return err
@@ -142,15 +161,20 @@ func startClone(t *trial, _ *host) error {
 	return nil
 }
 
-// restart stops the host's process gracefully, and reboots the machine. It does not first ask the cluster whether
+// restart stops a machine's processes gracefully, and reboots it. It does not first ask the cluster whether
 // stopping that store is safe, as miructl's command ok-to-stop would.
 func restart(t *trial, h *host) error {
 	const gracePeriod = 10 * time.Second
-	h.down++
-	h.Terminate()
-	_ = t.await(gracePeriod, h.ended) // the power is cut even if the process has not ended
-	h.down--
-	return t.cutPower(h)
+	all := h.withNeighbours()
+	for _, h := range all {
+		h.down++
+		defer func() { h.down-- }()
+		h.Terminate()
+	}
+	for _, h := range all {
+		_ = t.await(gracePeriod, h.ended) // the power is cut even if the process has not ended
+	}
+	return t.cutPower(all...)
 }
 
 // move adds a store, and moves a replica from host h to the new store.
@@ -186,6 +210,18 @@ func weakenDurability(t *trial, _ *host) error {
 func enableLeases(t *trial, _ *host) error {
 	t.request(func() error { return t.miructl("config", "set", pdpb.LeaseSetting, "true") })
 	return nil
+}
+
+func changeReplicas(n int) func(*trial, *host) error {
+	return func(t *trial, _ *host) error {
+		t.size = max(t.size, n)
+		t.request(func() error { return t.setReplicas(n) })
+		return t.addStoresUpTo(n)
+	}
+}
+
+func (t *trial) setReplicas(n int) error {
+	return t.miructl("config", "set", "placement.replicas", fmt.Sprint(n), "--yes")
 }
 
 func hasLearner(s *pdpb.ShardStatus) bool {

@@ -10,6 +10,9 @@ const (
 	writeInterval   = 500 * time.Millisecond
 	healthInterval  = 2 * time.Second
 
+	applicationInterval = 2 * time.Second
+	routerTimeout       = 3 * time.Second
+
 	// snapshotAge is how long the test waits between copying the stores' volumes and injecting the first fault. Some
 	// faults restart a store from such a copy. The wait lets the cluster see the store make progress, so that it can
 	// later recognize the copy as outdated (R1).
@@ -32,6 +35,16 @@ const (
 	// successful repair by the simulated administrator.
 	stuckAfter  = 200 * time.Second
 	maxRemedies = 16
+
+	// healthLag is how long health may call a cluster healthy that does not work.
+	healthLag = 30 * time.Second
+
+	clockSkew = 5 * time.Second
+	clockStep = 365 * 24 * time.Hour
+	// longTTL outlasts every trial, but not a clockStep.
+	longTTL, shortTTL = 24 * time.Hour, 1500 * time.Millisecond
+	// expiryTolerance exceeds the default of --max-clock-skew.
+	expiryTolerance = 600 * time.Millisecond
 
 	coldKeys = 32
 )

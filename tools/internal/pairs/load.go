@@ -18,7 +18,6 @@ import (
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 const (
@@ -30,8 +29,8 @@ const (
 	valueBytes = 1 << 10
 )
 
-// load is the test's workload. It keeps writing new keys, and sends them directly to the stores, without a router. It
-// is safe for concurrent use.
+// load is the part of the workload that the [ledger] follows. It sends new keys directly to the stores, so it also
+// writes while the router is down or has no routes. It is safe for concurrent use.
 type load struct {
 	ctx  context.Context
 	dial dial.Func
@@ -129,7 +128,7 @@ func (l *load) nextKey(route *pdpb.Route) string {
 	for {
 		l.begun++
 		key := fmt.Sprintf("%s%0*d", keyPrefix, keyDigits, l.begun)
-		if hash := uint32(partition.Of([]byte(key))); route.Range.GetFirst() <= hash && hash <= route.Range.GetLast() {
+		if holds(route, key) {
 			return key
 		}
 	}

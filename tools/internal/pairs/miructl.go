@@ -24,7 +24,8 @@ func (t *trial) miructlWith(input string, args []string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, remedyTakes)
 	defer cancel()
 	var out strings.Builder
-	err := t.site.Miructl(ctx, slices.Concat(args, []string{"--endpoints", t.driver.Addr()}), strings.NewReader(input), &out)
+	login := []string{"--endpoints", strings.Join(addrsOf(t.drivers), ","), "--token-file", t.tokenFile()}
+	err := t.site.Miructl(ctx, slices.Concat(args, login), strings.NewReader(input), &out)
 	said := fmt.Sprintf("miructl %s: %s", strings.Join(args, " "), strings.TrimSpace(out.String()))
 	t.logf("%s", said)
 	if err != nil {

@@ -10,8 +10,10 @@ import (
 type Outcome struct {
 	// Remedies lists the manual repairs that the test has made on the advice of `miructl cluster health`.
 	Remedies []string
-	// Lost counts the acknowledged writes that the cluster no longer serves.
+	// Lost counts the acknowledged writes that the cluster no longer serves, and the transactions that it serves in part.
 	Lost int
+	// Expired counts the keys whose TTL has ended early.
+	Expired int
 	// Refused is set if the test's second "fault" was a normal operation, such as a split, and the cluster refused to
 	// start it.
 	Refused bool
@@ -40,6 +42,9 @@ func (o *Outcome) String() string {
 	}
 	if len(o.Remedies) > 0 {
 		text += ": " + strings.Join(o.Remedies, ", ")
+	}
+	if o.Expired > 0 {
+		text += fmt.Sprintf("; TTLs that ended early: %d", o.Expired)
 	}
 	if o.Refused {
 		text += "; the operation was refused"

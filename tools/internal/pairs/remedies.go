@@ -23,6 +23,7 @@ const (
 	removeStore    = "store remove"
 	newStore       = "add a store"
 	discardCopy    = "kept discard"
+	resetTime      = "cluster reset-time"
 	checkWrites    = "check the last writes"
 )
 
@@ -44,6 +45,7 @@ func remedies() []remedy {
 		{recoverDriver, "=> .*`miructl (pd recover)`", recoverRecords},
 		{mountVolume, `=> .*start stores? (` + idList + `)`, mountStores},
 		{mountVolume, `^store (\d+) .*=> .*(?:is it running|its current data directory)`, mountStores},
+		{resetTime, "=> .*`miructl (cluster reset-time)`", command},
 		{approveReplace, "=> .*`miructl (store replace \\d+)`", command},
 		{newStore, `=> .*(add a store)`, addMissingStore},
 		{discardLog, `^store (\d+) .*=> .*--copied-raft-log=discard`, startWithoutLog},
@@ -72,7 +74,9 @@ var errMounted = errors.New("a store that the command misses has got its volume 
 func (t *trial) followHealth() (followed bool) {
 	status, err := t.status()
 	if err != nil {
-		return false
+		// Every driver runs, so they have lost their quorum for good. Health cannot answer, and the manual applies.
+		t.outcome.note(recoverDriver)
+		return t.emptyDrivers() == nil
 	}
 	for _, r := range remedies() {
 		pattern := regexp.MustCompile("(?s)" + r.pattern)
@@ -101,18 +105,18 @@ func command(t *trial, line string) error { return t.miructl(strings.Fields(line
 // recoverRecords runs `miructl pd recover`, which restores the placement driver's lost records from the stores.
 //
 // A driver that has lost its data starts a new cluster, which empty stores may join. If a dry run shows that a store
-// has joined, recoverRecords first removes the unwanted cluster. It does so by giving the driver and those stores
-// empty volumes.
+// has joined, recoverRecords first removes the unwanted cluster. It does so by giving the drivers and those stores
+// empty volumes. It also empties the drivers if one of them is not part of the new cluster.
 func recoverRecords(t *trial, line string) error {
 	// Do a dry run, and ignore its error. A dry run fails if something blocks the recovery, but its output still says
 	// what to do.
 	preview, _ := t.miructlWith("", strings.Fields(line))
 	match := newCluster.FindStringSubmatch(preview)
-	if match == nil {
+	if status, _ := t.status(); match == nil && len(status.GetPds()) == Drivers {
 		return commit(t, line)
 	}
 	for _, h := range t.stores {
-		if fmt.Sprintf("%016x", ownerOf(h.dir).Cluster) != match[1] {
+		if match == nil || fmt.Sprintf("%016x", ownerOf(h.dir).Cluster) != match[1] {
 			continue
 		}
 		if err := t.mount(h, ""); err != nil {
@@ -125,7 +129,7 @@ func recoverRecords(t *trial, line string) error {
 		h.parked = true
 		defer func() { h.parked = false }()
 	}
-	if err := t.mount(t.driver, ""); err != nil {
+	if err := t.emptyDrivers(); err != nil {
 		return err
 	}
 	for {
@@ -152,12 +156,6 @@ func commit(t *trial, line string) error {
 			return errMounted
 		}
 		line += " --dead " + ids
-		// Repeat the dry run with the new flag, because its output may now ask for --allow-open. Only the output
-		// matters, so ignore the error.
-		preview, _ = t.miructlWith("", strings.Fields(line))
-	}
-	if strings.Contains(preview, "--allow-open") {
-		line += " --allow-open"
 	}
 	return command(t, line+" --commit")
 }
@@ -207,7 +205,7 @@ func addMissingStore(t *trial, _ string) error {
 			return s.Store.Id == storeOn(h.dir) && s.Store.State == metapb.StoreState_STORE_STATE_REMOVED && !s.Store.Replaced
 		})
 	}
-	if left := slices.DeleteFunc(slices.Clone(t.stores), lost); len(left) >= Stores {
+	if left := slices.DeleteFunc(slices.Clone(t.stores), lost); len(left) >= t.size {
 		return errors.New("no machine is missing")
 	}
 	return t.addStore()

@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/adminview"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // settle waits until the cluster has fully recovered. If that takes long, it makes the repairs that `miructl cluster
@@ -42,43 +43,91 @@ func (t *trial) settle() error {
 	return t.ctx.Err()
 }
 
+// survivesFailover checks that a cluster that has settled needs no remedy after a change of the leading driver.
+func (t *trial) survivesFailover() error {
+	err := t.changeLeadingDriver()
+	if err == nil {
+		err = t.await(patience, func() error {
+			t.pass(healthInterval)
+			err := inOrder(t.trulyHealthy, t.serves, t.countLosses)
+			if errors.As(err, new(Violation)) {
+				return launch.Fatal(err)
+			}
+			return err
+		})
+	}
+	if err != nil {
+		return Violation(fmt.Sprint("the cluster was healthy until its leading driver changed: ", err))
+	}
+	return nil
+}
+
 // The method "whole" checks that the cluster has fully recovered. It returns an error if the cluster is unhealthy, or
-// if a shard's replicas differ or are corrupt. Otherwise it records the number of lost writes in t.outcome.
+// if a shard's replicas differ or are corrupt.
 func (t *trial) whole() error {
 	verify := func() error { return t.miructl("cluster", "verify") }
-	for _, check := range []func() error{t.serves, verify, t.serves} {
+	return inOrder(t.trulyHealthy, t.serves, verify, t.serves, t.countLosses)
+}
+
+func inOrder(checks ...func() error) error {
+	for _, check := range checks {
 		if err := check(); err != nil {
 			return err
 		}
 	}
-	lost, err := t.load.unserved()
-	t.outcome.Lost = len(lost)
-	return err
+	return nil
 }
 
-// The method "serves" checks three things: the cluster reports itself healthy, every shard has three replicas, and
-// every shard accepts a write.
-func (t *trial) serves() error {
-	status, err := t.status()
+// countLosses records in t.outcome what the cluster no longer serves.
+func (t *trial) countLosses() error {
+	keys, err := t.load.unserved()
 	if err != nil {
 		return err
+	}
+	batches, expired, err := t.application.audit()
+	if err != nil {
+		return err
+	}
+	t.outcome.Lost, t.outcome.Expired = max(t.outcome.Lost, len(keys)+batches), expired
+	if expired > 0 && t.clocksAhead() <= 1 {
+		return Violation(fmt.Sprintf("at most one clock was ahead, and TTLs have ended early: %d", expired))
+	}
+	return nil
+}
+
+// The method "serves" checks that the cluster reports itself healthy, has all its drivers and replicas, and accepts a
+// write to every shard.
+func (t *trial) serves() error {
+	status, err := t.healthy()
+	if err != nil {
+		return err
+	}
+	if len(status.Pds) != Drivers {
+		return fmt.Errorf("health says healthy, and the drivers are %v", status.Pds)
+	}
+	for _, route := range t.load.knownRoutes() {
+		if len(route.Peers) != max(Stores, int(status.ReplicasWanted)) {
+			return fmt.Errorf("health says healthy, and shard %d has %d replicas", route.Shard, len(route.Peers))
+		}
+	}
+	return t.load.writeToEveryShard(valueBytes)
+}
+
+// healthy fails unless health says "healthy". It also refreshes the known routes.
+func (t *trial) healthy() (*pdpb.ClusterStatusResponse, error) {
+	status, err := t.status()
+	if err != nil {
+		return nil, err
 	}
 	if health := adminview.HealthOf(status); health.Health != adminview.Healthy {
 		text := "health says " + health.Title()
 		for _, f := range health.Findings {
 			text += fmt.Sprintf("\n\t%s => %s", f.What, f.Todo)
 		}
-		return errors.New(text)
+		return nil, errors.New(text)
 	}
-	if _, err := t.load.shards(); err != nil {
-		return err
-	}
-	for _, route := range t.load.knownRoutes() {
-		if len(route.Peers) != Stores {
-			return fmt.Errorf("health says healthy, and shard %d has %d replicas", route.Shard, len(route.Peers))
-		}
-	}
-	return t.load.writeToEveryShard(valueBytes)
+	_, err = t.load.shards()
+	return status, err
 }
 
 // status returns the cluster's status. It removes any warning that writes may have been lost, and records that

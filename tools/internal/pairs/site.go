@@ -3,21 +3,25 @@ package pairs
 import (
 	"context"
 	"io"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/net/dial"
 )
 
 // The size of a new cluster.
 const (
-	Stores = 3
-	Shards = 2
+	Drivers = 3
+	Stores  = 3
+	Shards  = 2
 )
 
 // Site provides the real or simulated machines on which one test runs its cluster.
 type Site interface {
-	// NewDriver and NewStore return a machine with an address of its own. Its process is not started.
-	NewDriver(name, dataDir string) (Machine, error)
-	NewStore(name, dataDir, driverAddr string) (Machine, error)
+	// NewDrivers, NewStore and NewRouter return machines with addresses of their own, named after their directories.
+	// Their processes are not started. The drivers of one call form one etcd, whatever their directories say.
+	NewDrivers(dirs []string) ([]Machine, error)
+	NewStore(dir string, driverAddrs []string) (Machine, error)
+	NewRouter(dir string, driverAddrs []string) (Machine, error)
 	// Dial returns the function with which clients connect to the machines.
 	Dial() dial.Func
 	// Miructl runs a command, and fails unless it exits with 0.
@@ -42,6 +46,8 @@ type Machine interface {
 	// Reboot simulates a power failure, by discarding the data that would not survive one. The process must have
 	// ended.
 	Reboot() error
+	// SetClock sets how far a store's wall clock is ahead of the true time.
+	SetClock(offset time.Duration) error
 	// Snapshot copies the data directory at one instant.
 	Snapshot(to string) error
 	// DamageCopies corrupts one disk block of old data in each replica on this machine.
@@ -50,15 +56,14 @@ type Machine interface {
 	DamageDatabase() error
 }
 
-// Trouble is a temporary fault of a machine, such as a partition or a wrong clock.
+// Trouble is a temporary fault of a machine, such as a partition or a full disk.
 type Trouble int
 
 // These are the temporary faults that a test can inject into a simulated machine.
 const (
 	HungDisk Trouble = iota
 	FullDisk
-	CutOff // CutOff separates the machine from the other stores and the placement driver, but not from clients.
-	SkewedClock
+	CutOff   // CutOff separates the machine from all others, but not from clients.
 	Troubles // the number of kinds
 )
 

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
@@ -24,6 +23,7 @@ import (
 //  3. Inject the second fault, while the cluster is still dealing with the first.
 //  4. End the temporary faults, and wait for the cluster to recover. If necessary, make the repairs that `miructl
 //     cluster health` advises (settle.go).
+//  5. Change the leading placement driver, and check that the cluster still works.
 type trial struct {
 	ctx    context.Context
 	site   Site
@@ -31,21 +31,23 @@ type trial struct {
 	log    io.Writer
 	random *rand.Rand
 
-	driver *host
-	stores []*host
+	drivers, stores []*host
+	router          *host
+	size            int // how many working stores the administrator wants
 	// "supervised" lists all machines that the test has created. The test restarts their processes when they exit,
 	// unless a fault or a repair keeps them stopped.
 	supervised []*host
 	mounts     int
 
-	load       *load
-	ledger     ledger
-	background sync.WaitGroup
+	load        *load
+	application *application
+	ledger      ledger
+	background  sync.WaitGroup
 
 	ends        []func()       // each function ends one temporary fault
 	requests    []func() error // miructl commands, such as a split, to retry until the cluster accepts them
 	lastRequest time.Time
-	startErr    error
+	siteErr     error // a failure to start a process or to set a clock
 
 	outcome Outcome
 }
@@ -61,61 +63,20 @@ func (v Violation) Error() string { return string(v) }
 func (c Case) Run(ctx context.Context, site Site, dir string, log io.Writer) (Outcome, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	t := &trial{ctx: ctx, site: site, dir: dir, log: log, random: rand.New(rand.NewChaCha8(sha256.Sum256([]byte(c.String()))))}
+	t.size = cmp.Or(c.first.replicasBefore, c.second.replicasBefore, Stores)
 	defer t.background.Wait()
 	defer cancel()
 	if err := t.start(); err != nil {
-		return Outcome{}, fmt.Errorf("start a cluster: %w", err)
+		return Outcome{}, fmt.Errorf("start a cluster: %w", cmp.Or(t.siteErr, err))
 	}
 	err := t.strikeBoth(c)
 	if err == nil {
 		err = t.settle()
 	}
-	return t.outcome, cmp.Or(t.startErr, t.ledger.check(), err, c.judge(t.outcome))
-}
-
-func (t *trial) start() (err error) {
-	if t.driver, err = t.newHost("driver", ""); err != nil {
-		return err
+	if err == nil {
+		err = t.survivesFailover()
 	}
-	pd, err := pdclient.Open([]string{t.driver.Addr()}, pdclient.Options{Dial: t.site.Dial()})
-	if err != nil {
-		return err
-	}
-	context.AfterFunc(t.ctx, func() { _ = pd.Close() })
-	t.load = &load{ctx: t.ctx, dial: t.site.Dial(), pd: pd, idle: map[uint64]*stream{}}
-	t.ledger = ledger{search: t.site.Search, acknowledged: t.load.acknowledged}
-	for range Stores {
-		if err := t.addStore(); err != nil {
-			return err
-		}
-	}
-	configure := func() error { return t.miructl("config", "set", "store.down-after", downAfter.String()) }
-	// Restart all processes after t.writeCold has written the initial data, so that RocksDB flushes that data to
-	// table files.
-	restart := func() error { return t.kill(t.hosts()...) }
-	for _, step := range []func() error{t.serves, configure, t.writeCold, t.serves, restart, t.serves} {
-		if err := t.await(stepTimeout, step); err != nil {
-			return err
-		}
-	}
-	for _, h := range t.hosts() {
-		h.snapshot = h.dir + "-snapshot"
-		if err := h.Snapshot(h.snapshot); err != nil {
-			return err
-		}
-	}
-	t.background.Go(t.load.run)
-	t.pass(snapshotAge)
-	return t.await(stepTimeout, t.serves)
-}
-
-func (t *trial) writeCold() error {
-	for len(t.load.acknowledged()) < coldKeys {
-		if err := t.load.writeToEveryShard(t.site.BallastBytes() / coldKeys); err != nil {
-			return err
-		}
-	}
-	return nil
+	return t.outcome, cmp.Or(t.siteErr, t.ledger.check(), err, c.judge(t.outcome))
 }
 
 func (t *trial) strikeBoth(c Case) error {
@@ -154,14 +115,15 @@ func (t *trial) strikeBoth(c Case) error {
 func (t *trial) victims(seed uint64) (first, second *host) {
 	leads := uint64(ident.PeerID(t.load.knownRoutes()[0].Leader).Store())
 	i := max(0, slices.IndexFunc(t.stores, func(h *host) bool { return storeOn(h.dir) == leads }))
-	leader, follower, other := t.stores[i], t.stores[(i+1)%Stores], t.stores[(i+2)%Stores]
+	leader, follower, other := t.stores[i], t.stores[(i+1)%len(t.stores)], t.stores[(i+2)%len(t.stores)]
 	choice := [][2]*host{{leader, leader}, {leader, follower}, {follower, leader}, {follower, other}}[seed%4]
 	return choice[0], choice[1]
 }
 
 // strike injects one fault. It writes to every shard just before, so that the fault comes while followers have not
-// yet applied the latest writes.
+// yet applied the latest writes. It also begins a transaction, which the fault may interrupt.
 func (t *trial) strike(k kind, victim *host) error {
+	t.background.Go(func() { _ = t.application.transact() })
 	written := make(chan struct{})
 	t.background.Go(func() {
 		defer close(written)
@@ -218,7 +180,7 @@ func (t *trial) accepted() error {
 func (t *trial) await(limit time.Duration, holds func() error) error {
 	return launch.Await(t.ctx, limit, func(context.Context) error {
 		for _, h := range t.supervised {
-			t.startErr = cmp.Or(t.startErr, h.supervise())
+			t.siteErr = cmp.Or(t.siteErr, h.supervise())
 		}
 		if time.Since(t.lastRequest) >= healthInterval {
 			t.requests = slices.DeleteFunc(t.requests, func(command func() error) bool { return command() == nil })

@@ -11,7 +11,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/tools/internal/launch"
@@ -42,7 +44,7 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 		return pairs.Outcome{}, err
 	}
 	defer os.RemoveAll(dir)
-	site := &pairSite{binDir: config.BinDir, logDir: filepath.Join(dir, "logs")}
+	site := &pairSite{binDir: config.BinDir, logDir: filepath.Join(dir, "logs"), stepsClocks: c.StepsClocks()}
 	if err := os.Mkdir(site.logDir, 0o700); err != nil {
 		return pairs.Outcome{}, err
 	}
@@ -65,6 +67,7 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 // pairSite provides real processes for one test of two combined faults. It implements pairs.Site.
 type pairSite struct {
 	binDir, logDir string
+	stepsClocks    bool
 	machines       []*pairMachine
 }
 
@@ -76,34 +79,61 @@ func (s *pairSite) BallastBytes() int { return 4 * slowSnapshots }
 
 func (s *pairSite) Dial() dial.Func { return nil }
 
-func (s *pairSite) NewDriver(name, dataDir string) (pairs.Machine, error) {
-	addrs, err := launch.FreeAddrs(4)
-	if err != nil {
-		return nil, err
+func (s *pairSite) NewDrivers(dirs []string) (drivers []pairs.Machine, err error) {
+	var members []string
+	for _, dir := range dirs {
+		addrs, err := launch.FreeAddrs(4)
+		if err != nil {
+			return nil, err
+		}
+		m := s.newMachine(launch.DriverBinary, addrs[0], dir)
+		driver := launch.Driver{
+			DataDir: dir, Addr: m.addr, MetricsAddr: addrs[1], EtcdClientAddr: addrs[2], EtcdPeerAddr: addrs[3],
+			InitialStores: pairs.Stores, Shards: pairs.Shards,
+		}
+		m.flags(driver.Args("--name=" + m.name)...)
+		drivers, members = append(drivers, m), append(members, m.name+"="+driver.EtcdPeerAddr)
 	}
-	m := s.newMachine(name, launch.DriverBinary, addrs[0], dataDir)
-	driver := launch.Driver{
-		DataDir: dataDir, Addr: m.addr, MetricsAddr: addrs[1], EtcdClientAddr: addrs[2], EtcdPeerAddr: addrs[3],
-		InitialStores: pairs.Stores, Shards: pairs.Shards,
+	membership := "--initial-cluster=" + strings.Join(members, ",")
+	if len(members) == 1 {
+		membership = "--alone"
 	}
-	m.flags(driver.Args()...)
-	return m, nil
+	for _, m := range drivers {
+		m.(*pairMachine).flags(membership)
+	}
+	return drivers, nil
 }
 
-func (s *pairSite) NewStore(name, dataDir, driverAddr string) (pairs.Machine, error) {
+func (s *pairSite) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error) {
 	addrs, err := launch.FreeAddrs(2)
 	if err != nil {
 		return nil, err
 	}
-	m := s.newMachine(name, launch.StoreBinary, addrs[0], dataDir)
+	m := s.newMachine(launch.RouterBinary, addrs[0], dir)
+	router := launch.Router{Addr: m.addr, MetricsAddr: addrs[1], RedisAddr: "off", HTTPAddr: "off", PD: strings.Join(driverAddrs, ",")}
+	m.flags(router.Args()...)
+	return m, nil
+}
+
+func (s *pairSite) NewStore(dataDir string, driverAddrs []string) (pairs.Machine, error) {
+	addrs, err := launch.FreeAddrs(2)
+	if err != nil {
+		return nil, err
+	}
+	m := s.newMachine(launch.StoreBinary, addrs[0], dataDir)
+	if s.stepsClocks {
+		m.spec.Path = filepath.Join(s.binDir, skewedStore)
+		m.flags("--clock-offset-file=" + m.clockFile())
+	}
 	m.logDir = dataDir + "-memory"
-	store := launch.Store{DataDir: dataDir, RaftLogDir: m.logDir, Addr: m.addr, MetricsAddr: addrs[1], PD: driverAddr}
+	store := launch.Store{DataDir: dataDir, RaftLogDir: m.logDir, Addr: m.addr, MetricsAddr: addrs[1], PD: strings.Join(driverAddrs, ",")}
 	m.flags(store.Args("--memory=1GiB", fmt.Sprint("--log-retain-bytes=", 8<<20), fmt.Sprint("--snapshot-bytes-per-second=", slowSnapshots))...)
 	return m, nil
 }
 
-func (s *pairSite) newMachine(name, binary, addr, dataDir string) *pairMachine {
-	m := &pairMachine{process{name: name, addr: addr, dataDir: dataDir, spec: proc.Spec{
+func (s *pairSite) newMachine(binary, addr, dataDir string) *pairMachine {
+	name := filepath.Base(dataDir)
+	m := &pairMachine{process{name: name, addr: addr, home: dataDir, dataDir: dataDir, spec: proc.Spec{
 		Name: name, Path: filepath.Join(s.binDir, binary), Log: filepath.Join(s.logDir, name+".log"), Args: []string{launch.CoresFlag(pairs.Stores)},
 	}}}
 	s.machines = append(s.machines, m)
@@ -162,6 +192,10 @@ func (m *pairMachine) signalIfRunning(s syscall.Signal) { _ = m.signal(s) }
 // Reboot simulates a reboot by deleting the Raft log, which by default is kept in memory. Unlike a real reboot, it
 // keeps unsynced data on disk. The loss of such data is tested in power.go and in the simulator.
 func (m *pairMachine) Reboot() error { return m.loseLog() }
+
+func (m *pairMachine) SetClock(offset time.Duration) error {
+	return setClocks([]*process{&m.process}, offset)
+}
 
 func (m *pairMachine) Snapshot(to string) error {
 	m.signalIfRunning(syscall.SIGSTOP)

@@ -1,136 +1,137 @@
 package daemons
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/tools/internal/pairs"
 )
 
-// etcd is an in-memory fake of one placement driver's etcd. It implements only what pd/meta uses. Every write counts
-// as durable at once.
+// etcd simulates the etcd of a group of placement drivers. It models what Raft and R78 achieve, not how:
+//
+//   - A quorum is a majority of the members that run, are connected, and have disks from one bootstrap.
+//   - It continues its newest history, and each write is at once on all its disks.
+//   - An empty member joins a quorum. A majority of empty members bootstraps, unless a member with data is connected.
 type etcd struct {
-	// addr is the address of the last placement driver that used this fake etcd. Only the test's main goroutine uses
-	// it.
-	addr string
+	size int
 
-	mu sync.Mutex
-	// revisions holds the records of revision r at index r-1. Its maps are immutable.
-	revisions []records
-	changed   chan struct{} // closed and replaced by each revision
+	mu      sync.Mutex
+	members []*etcdClient
+	leases  map[clientv3.LeaseID]lease
+	changed chan struct{} // closed and replaced when a disk changes
 }
 
-type records map[string]*mvccpb.KeyValue
-
-func newEtcd() *etcd { return &etcd{revisions: []records{{}}, changed: make(chan struct{})} }
-
-func (e *etcd) Clone() *etcd {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return &etcd{addr: e.addr, revisions: slices.Clone(e.revisions), changed: make(chan struct{})}
+type lease struct {
+	ttl     time.Duration
+	renewed time.Time
 }
 
-// update passes a copy of the records, and the next revision number, to the callback. If the callback changes the
-// copy, the copy is stored as that revision.
-func (e *etcd) update(edit func(next records, revision int64)) *pb.ResponseHeader {
+func (l lease) expired() bool { return time.Since(l.renewed) > l.ttl }
+
+func newEtcd(size int) *etcd {
+	return &etcd{size: size, leases: map[clientv3.LeaseID]lease{}, changed: make(chan struct{})}
+}
+
+// connect adds the member of a driver that has just started, and returns its client.
+func (e *etcd) connect(life context.Context, m *machine, disk *etcdDisk) *clientv3.Client {
+	c := &etcdClient{etcd: e, life: life, machine: m, disk: disk}
+	client := clientv3.NewCtxClient(life)
+	client.KV, client.Lease, client.Watcher = clientv3.NewKVFromKVClient(c, client), c, c
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	last := e.revisions[len(e.revisions)-1]
-	next := maps.Clone(last)
-	edit(next, int64(len(e.revisions)+1))
-	if !maps.Equal(last, next) {
-		e.revisions = append(e.revisions, next)
-		close(e.changed)
-		e.changed = make(chan struct{})
+	e.members = append(e.members, c)
+	return client
+}
+
+// try runs a request under e.mu, if its member is part of a quorum.
+func (e *etcd) try(member *etcdClient, request func(*history)) (served bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	quorum, h := e.quorum()
+	if !slices.Contains(quorum, member) {
+		return false
 	}
-	return &pb.ResponseHeader{Revision: int64(len(e.revisions))}
-}
-
-func (e *etcd) txn(req *pb.TxnRequest) *pb.TxnResponse {
-	resp := &pb.TxnResponse{}
-	resp.Header = e.update(func(next records, revision int64) {
-		resp.Succeeded = !slices.ContainsFunc(req.Compare, next.contradicts)
-		ops := req.Failure
-		if resp.Succeeded {
-			ops = req.Success
-		}
-		for _, op := range ops {
-			resp.Responses = append(resp.Responses, e.apply(op, next, revision))
-		}
+	request(&h)
+	h.update(func(next records, _ int64) {
+		maps.DeleteFunc(next, func(_ string, kv *mvccpb.KeyValue) bool {
+			return kv.Lease != 0 && e.leases[clientv3.LeaseID(kv.Lease)].expired()
+		})
 	})
-	return resp
-}
-
-func (e *etcd) apply(op *pb.RequestOp, next records, revision int64) *pb.ResponseOp {
-	if get := op.GetRequestRange(); get != nil {
-		if get.Revision > 0 {
-			next = e.revisions[get.Revision-1]
-		}
-		return &pb.ResponseOp{Response: &pb.ResponseOp_ResponseRange{ResponseRange: next.get(get)}}
-	}
-	if put := op.GetRequestPut(); put != nil {
-		kv := &mvccpb.KeyValue{Key: put.Key, Value: put.Value, Lease: put.Lease, CreateRevision: revision, ModRevision: revision}
-		if old := next[string(put.Key)]; old != nil {
-			kv.CreateRevision = old.CreateRevision
-		}
-		next[string(put.Key)] = kv
-		return &pb.ResponseOp{}
-	}
-	del := op.GetRequestDeleteRange()
-	for _, kv := range next.within(del.Key, del.RangeEnd) {
-		delete(next, string(kv.Key))
-	}
-	return &pb.ResponseOp{}
-}
-
-// awaitChange waits until the records in a key range differ from their state just before the given revision, or until
-// ctx ends.
-func (e *etcd) awaitChange(ctx context.Context, key, end []byte, revision int64) {
-	for ctx.Err() == nil {
-		e.mu.Lock()
-		before, now, changed := e.revisions[revision-2], e.revisions[len(e.revisions)-1], e.changed
-		e.mu.Unlock()
-		if !slices.Equal(before.within(key, end), now.within(key, end)) {
-			return
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+	for _, m := range quorum {
+		if former := m.disk.history.Swap(&h); compareHistories(*former, h) != 0 {
+			close(e.changed)
+			e.changed = make(chan struct{})
 		}
 	}
+	return true
 }
 
-func (r records) contradicts(c *pb.Compare) bool {
-	kv := cmp.Or(r[string(c.Key)], &mvccpb.KeyValue{})
-	switch {
-	case c.Result == pb.Compare_EQUAL && c.Target == pb.Compare_CREATE:
-		return kv.CreateRevision != c.GetCreateRevision()
-	case c.Result == pb.Compare_EQUAL && c.Target == pb.Compare_MOD:
-		return kv.ModRevision != c.GetModRevision()
-	}
-	panic("the simulated etcd lacks the comparison " + c.String())
-}
-
-// get serves an etcd range request, but ignores its sort order and limit. These matter only when several placement
-// drivers compete for leadership, and a simulated cluster has only one.
-func (r records) get(req *pb.RangeRequest) *pb.RangeResponse {
-	all := r.within(req.Key, req.RangeEnd)
-	return &pb.RangeResponse{Count: int64(len(all)), Kvs: slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool {
-		return kv.ModRevision < req.MinModRevision || req.MaxCreateRevision > 0 && kv.CreateRevision > req.MaxCreateRevision
-	})}
-}
-
-func (r records) within(key, end []byte) (found []*mvccpb.KeyValue) {
-	for k, kv := range r {
-		if k == string(key) || k > string(key) && k < string(end) {
-			found = append(found, kv)
+func (e *etcd) quorum() ([]*etcdClient, history) {
+	connected := map[uint64][]*etcdClient{} // by bootstrap
+	newest := map[uint64]history{}
+	for _, m := range e.members {
+		if m.life.Err() != nil || m.machine.has(pairs.CutOff) {
+			continue
+		}
+		h := *m.disk.history.Load()
+		connected[h.bootstrap] = append(connected[h.bootstrap], m)
+		if compareHistories(h, newest[h.bootstrap]) > 0 {
+			newest[h.bootstrap] = h
 		}
 	}
-	slices.SortFunc(found, func(a, b *mvccpb.KeyValue) int { return bytes.Compare(a.Key, b.Key) })
-	return found
+	for bootstrap, members := range connected {
+		switch {
+		case len(members) <= e.size/2:
+		case bootstrap != 0:
+			return append(members, connected[0]...), newest[bootstrap]
+		case len(connected) == 1:
+			return members, history{bootstrap: rand.Uint64() | 1, revisions: []records{{}}}
+		}
+	}
+	return nil, history{}
+}
+
+// etcdDisk simulates the files of one member.
+type etcdDisk struct {
+	addr    string // of the last driver that ran on it; only the test's main goroutine uses it
+	history atomic.Pointer[history]
+}
+
+func newEtcdDisk() *etcdDisk {
+	d := &etcdDisk{}
+	d.history.Store(&history{})
+	return d
+}
+
+func (d *etcdDisk) Clone() *etcdDisk {
+	clone := &etcdDisk{addr: d.addr}
+	clone.history.Store(d.history.Load())
+	return clone
+}
+
+// startOn records a change of the driver's address, as a driver with an embedded etcd does at its start (R69).
+func (d *etcdDisk) startOn(life context.Context, m *machine) error {
+	former := d.addr
+	d.addr = m.Addr()
+	if former == "" || former == d.addr {
+		return nil
+	}
+	term, err := meta.Campaign(life, newEtcd(1).connect(life, m, d), meta.Candidate{Addr: d.addr}, time.Second)
+	if err != nil {
+		return err
+	}
+	defer term.Resign()
+	if err := term.Prepare(life); err != nil {
+		return err
+	}
+	return term.Relocate(life)
 }

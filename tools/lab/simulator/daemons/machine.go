@@ -16,30 +16,33 @@ import (
 	"github.com/miruvor/miruvor/kvnode"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/pd"
+	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/tools/internal/pairs"
 )
 
 const (
-	clockSkew = 5 * time.Second
 	// troubleInterval is the polling interval of a call that waits for an injected fault to end.
 	troubleInterval = 200 * time.Millisecond
+	// stopTimeout is short, because even a killed daemon goes through its normal shutdown.
+	stopTimeout = 400 * time.Millisecond
 )
 
-// machine is a simulated machine that runs one store or placement driver. It implements pairs.Machine and
-// pairs.Simulated.
+// machine is a simulated machine that runs one daemon. It implements pairs.Machine and pairs.Simulated.
 type machine struct {
-	site       *Site
-	host       string
-	dir        string
-	driverAddr string // the placement driver's address, or "" if this machine runs the driver itself
-	log        *slog.Logger
+	site        *Site
+	host        string
+	dir         string
+	driverAddrs []string
+	newDaemon   func(life context.Context, discardLog bool) (daemon, error)
+	log         *slog.Logger
 
 	boots           int
 	kill, terminate context.CancelFunc
 
-	running  atomic.Bool
-	troubles [pairs.Troubles]atomic.Int32
+	running     atomic.Bool
+	clockOffset atomic.Int64
+	troubles    [pairs.Troubles]atomic.Int32
 }
 
 type daemon interface{ Run(context.Context) error }
@@ -48,7 +51,7 @@ func (m *machine) Addr() string { return m.host + ":1" }
 
 func (m *machine) Running() bool { return m.running.Load() }
 
-// Start runs the simulated machine's store or placement driver in goroutines. Goroutines cannot be killed, so a kill
+// Start runs the simulated machine's daemon in goroutines. Goroutines cannot be killed, so a kill
 // is simulated by cancelling the daemon's context, "life". The daemon then shuts down normally. But its connections,
 // engine and etcd client fail from that moment on, so it can no longer send or store anything through them.
 func (m *machine) Start(discardLog bool) error {
@@ -69,28 +72,35 @@ func (m *machine) Start(discardLog bool) error {
 	return nil
 }
 
-func (m *machine) newDaemon(life context.Context, discardLog bool) (daemon, error) {
-	network := m.site.network.attach(life, m)
-	if m.driverAddr == "" {
-		records, err := m.site.etcds.open(m.dir)
-		if err == nil {
-			err = records.startAt(life, m.Addr())
-		}
-		if err != nil {
-			return nil, err
-		}
-		return pd.New(pd.Config{
-			DataDir: m.dir, Addr: m.Addr(), InitialStores: pairs.Stores, Shards: pairs.Shards, Log: m.log,
-			Listen: network.listen, Dial: network.dial, Etcd: records.connect(life),
-		})
+func (m *machine) newDriver(life context.Context, shared *etcd) (daemon, error) {
+	disk, err := m.site.etcds.open(m.dir)
+	if err == nil {
+		err = disk.startOn(life, m)
 	}
+	if err != nil {
+		return nil, err
+	}
+	network := m.site.network.attach(life, m)
+	return pd.New(pd.Config{
+		Name: filepath.Base(m.dir), DataDir: m.dir, Addr: m.Addr(), InitialStores: pairs.Stores, Shards: pairs.Shards, Log: m.log,
+		Listen: network.listen, Dial: network.dial, Etcd: shared.connect(life, m, disk),
+	})
+}
+
+func (m *machine) newRouter(life context.Context, _ bool) (daemon, error) {
+	network := m.site.network.attach(life, m)
+	return router.New(router.Config{
+		Addr: m.Addr(), MetricsAddr: m.host + ":2", RedisAddr: router.Off, HTTPAddr: router.Off, PD: m.driverAddrs, Log: m.log,
+		StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial,
+	})
+}
+
+func (m *machine) newStore(life context.Context, discardLog bool) (daemon, error) {
+	network := m.site.network.attach(life, m)
 	config := kvnode.Config{
-		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: []string{m.driverAddr}, Log: m.log,
+		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: m.driverAddrs, Log: m.log,
 		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: 1, Readers: 2, NoReadBoost: true,
-		// The simulator cannot kill goroutines, so even a "killed" store goes through a normal shutdown. A short
-		// StopTimeout makes that shutdown end quickly.
-		StopTimeout: 400 * time.Millisecond,
-		Listen:      network.listen, Dial: network.dial, Now: m.now, OSBoot: fmt.Sprint(m.host, "-", m.boots),
+		StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial, Now: m.now, OSBoot: fmt.Sprint(m.host, "-", m.boots),
 		OpenEngine: func(dir string, _ prometheus.Registerer) (engine.Engine, error) {
 			d, err := m.site.databases.open(dir)
 			if err != nil {
@@ -107,11 +117,11 @@ func (m *machine) newDaemon(life context.Context, discardLog bool) (daemon, erro
 
 func (m *machine) logDir() string { return m.dir + "-memory" }
 
-func (m *machine) now() time.Time {
-	if m.has(pairs.SkewedClock) {
-		return time.Now().Add(clockSkew)
-	}
-	return time.Now()
+func (m *machine) now() time.Time { return time.Now().Add(time.Duration(m.clockOffset.Load())) }
+
+func (m *machine) SetClock(offset time.Duration) error {
+	m.clockOffset.Store(int64(offset))
+	return nil
 }
 
 func (m *machine) Kill() {

@@ -30,38 +30,61 @@ var (
 // caseTimeout is real time. Virtual time stops for good if a goroutine waits for a mutex whose holder sleeps.
 const caseTimeout = time.Minute
 
-// TestPairs runs the pairs of -pairs. Without it, every kind strikes once.
+// These pairs have tests of their own.
+const (
+	volumesReturn   = "restore-all,remount"
+	lastDisk        = "power-loss-all,unusable-directory"
+	twoReplacements = "replacement,replacement"
+	twoLostMachines = "lost-machine,lost-machine"
+	oneWrongClock   = "kill,clock-ahead"
+	allWrongClocks  = "clocks-ahead,power-loss"
+	noFault         = "leases,split"
+)
+
+// TestPairs runs the pairs of -pairs. Without it, every kind that the other tests leave out strikes once.
 func TestPairs(t *testing.T) {
 	c := pairs.Campaign{Only: *only, From: *from, Seeds: *seeds}
 	if *caseDir != "" {
 		runHere(t, c)
 	}
 	if c.Only == "" {
-		c.Only = pairs.Sample()
+		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, noFault)
 	}
 	run(t, c)
 }
 
 func TestVolumesThatReturnAfterARestoreAreKept(t *testing.T) {
-	run(t, pairs.Campaign{Only: "restore-all,remount", From: 1, Seeds: 2})
+	run(t, pairs.Campaign{Only: volumesReturn, From: 1, Seeds: 2})
 }
 
 // With this seed, all stores return to their old volumes before any of them is replaced, so none can start.
 func TestHealthNamesARemedyIfEveryStoreHasAnOldVolume(t *testing.T) {
-	run(t, pairs.Campaign{Only: "restore-all,remount", From: 4, Seeds: 1})
+	run(t, pairs.Campaign{Only: volumesReturn, From: 4, Seeds: 1})
 }
 
 // With most seeds the victim leads a shard, and only its disk has the last write.
 func TestTheLastDiskOfAWriteOutlivesAForcedRecovery(t *testing.T) {
-	run(t, pairs.Campaign{Only: "power-loss-all,unusable-directory", From: 1, Seeds: 4})
+	run(t, pairs.Campaign{Only: lastDisk, From: 1, Seeds: 4})
 }
 
 func TestANewStoreCanBeReplacedBeforeItIsFilled(t *testing.T) {
-	run(t, pairs.Campaign{Only: "replacement,replacement", From: 4, Seeds: 1})
+	run(t, pairs.Campaign{Only: twoReplacements, From: 4, Seeds: 1})
 }
 
 func TestHealthLeadsOutOfTheLossOfTwoMachines(t *testing.T) {
-	run(t, pairs.Campaign{Only: "lost-machine,lost-machine", From: 1, Seeds: 1})
+	run(t, pairs.Campaign{Only: twoLostMachines, From: 1, Seeds: 1})
+}
+
+func TestOneWrongClockEndsNoTTLEarly(t *testing.T) {
+	run(t, pairs.Campaign{Only: oneWrongClock, From: 1, Seeds: 1})
+}
+
+func TestHealthLeadsOutOfTheFuture(t *testing.T) {
+	run(t, pairs.Campaign{Only: allWrongClocks, From: 1, Seeds: 1})
+}
+
+func TestAHealthyClusterWorksAlsoUnderTheNextDriver(t *testing.T) {
+	run(t, pairs.Campaign{Only: noFault, From: 1, Seeds: 1})
 }
 
 func run(t *testing.T, c pairs.Campaign) {

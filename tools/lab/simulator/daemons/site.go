@@ -1,5 +1,5 @@
-// Package daemons runs whole stores, a placement driver and miructl in the virtual time of testing/synctest. It
-// provides the simulated machines for tools/internal/pairs, which tests two faults at a time.
+// Package daemons runs whole stores, placement drivers, a router and miructl in the virtual time of testing/synctest.
+// It provides the simulated machines for tools/internal/pairs, which tests two faults at a time.
 //
 // It covers code that the deterministic simulator in package sim leaves out: registration, the detection of outdated
 // data directories, store replacement (R48), the schedulers and health reports. The daemons use ordinary goroutines,
@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"testing/synctest"
 
 	"github.com/miruvor/miruvor/internal/net/dial"
@@ -28,7 +29,7 @@ type Site struct {
 	network   *network
 	clients   *endpoint
 	databases shelf[*database]
-	etcds     shelf[*etcd]
+	etcds     shelf[*etcdDisk]
 	machines  int
 }
 
@@ -36,21 +37,40 @@ type Site struct {
 func NewSite(log io.Writer) *Site {
 	s := &Site{log: slog.New(slog.NewTextHandler(log, nil)), network: &network{listeners: map[string]*listener{}}}
 	s.clients = s.network.attach(context.Background(), nil)
-	s.databases.create, s.etcds.create = newDatabase, newEtcd
+	s.databases.create, s.etcds.create = newDatabase, newEtcdDisk
 	s.databases.marker, s.etcds.marker = "SIMULATED-DATABASE", "SIMULATED-ETCD"
 	return s
 }
 
-// NewDriver returns a simulated machine for a placement driver. The driver is not started.
-func (s *Site) NewDriver(name, dataDir string) (pairs.Machine, error) {
-	return s.NewStore(name, dataDir, "")
+// NewDrivers implements pairs.Site.
+func (s *Site) NewDrivers(dirs []string) (drivers []pairs.Machine, err error) {
+	shared := newEtcd(len(dirs))
+	for _, dir := range dirs {
+		m := s.newMachine(dir)
+		m.newDaemon = func(life context.Context, _ bool) (daemon, error) { return m.newDriver(life, shared) }
+		drivers = append(drivers, m)
+	}
+	return drivers, nil
 }
 
-// NewStore returns a simulated machine for a store, with an address of its own. The store is not started.
-func (s *Site) NewStore(name, dataDir, driverAddr string) (pairs.Machine, error) {
-	m := &machine{site: s, host: fmt.Sprint("127.0.1.", s.machines), dir: dataDir, driverAddr: driverAddr, log: s.log.With("on", name)}
-	s.machines++
+// NewStore implements pairs.Site.
+func (s *Site) NewStore(dir string, driverAddrs []string) (pairs.Machine, error) {
+	m := s.newMachine(dir)
+	m.driverAddrs, m.newDaemon = driverAddrs, m.newStore
 	return m, nil
+}
+
+// NewRouter implements pairs.Site.
+func (s *Site) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error) {
+	m := s.newMachine(dir)
+	m.driverAddrs, m.newDaemon = driverAddrs, m.newRouter
+	return m, nil
+}
+
+func (s *Site) newMachine(dir string) *machine {
+	m := &machine{site: s, host: fmt.Sprint("127.0.1.", s.machines), dir: dir, log: s.log.With("on", filepath.Base(dir))}
+	s.machines++
+	return m
 }
 
 // Dial returns the function with which clients connect over the simulated network.
