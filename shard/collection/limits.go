@@ -41,3 +41,6 @@ func checkValues(values ...[]byte) error {
 	}
 	return nil
 }
+
+// MaxLeadMs is far more than working clocks and delays can put a timestamp ahead of a shard's time.
+const MaxLeadMs = 60 * 1000

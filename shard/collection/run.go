@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -25,12 +26,8 @@ type Stored struct {
 	Meter Meter
 	// WantsEdit asks Run to report in Result.Edit which elements the op has changed.
 	WantsEdit bool
-	// NoFieldExpiry makes the op Load refuse hash fields that have an expiry time. It is set while the shard's
-	// feature level is below level.FieldExpiry.
-	NoFieldExpiry bool
-	// FootprintAsUsage makes the op Footprint estimate a collection as Usage does. All replicas must reply alike, so it
-	// is set while the shard's feature level is below level.Clocks.
-	FootprintAsUsage bool
+	// Level is the shard's feature level, on which a few ops depend (L3). Zero means the newest.
+	Level level.Level
 }
 
 // Effect is what an op does to its key.
@@ -84,8 +81,7 @@ type call struct {
 	now   uint64
 	seed  uint64
 	reply Builder
-
-	noFieldExpiry, footprintAsUsage bool
+	level level.Level
 }
 
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
@@ -97,8 +93,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	}
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)
-	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed}
-	c.noFieldExpiry, c.footprintAsUsage = s.NoFieldExpiry, s.FootprintAsUsage
+	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, level: cmp.Or(s.Level, level.Newest)}
 	c.reply.bounded = true
 	var err error
 	switch {

@@ -5,6 +5,7 @@ import (
 	"iter"
 	"strconv"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -77,8 +78,14 @@ func (g *group) removePending(p pending) {
 }
 
 // since returns the age of a timestamp, in ms. Clocks can disagree, so a stored timestamp may lie in the future. Its
-// age is then 0.
-func (s stream) since(time int64) int64 { return max(0, int64(s.now)-time) }
+// age is then 0. But one from before a reset of the time (R86) counts as old, or its entry could not be claimed.
+func (s stream) since(time int64) int64 {
+	age := int64(s.now) - time
+	if age < -MaxLeadMs && s.level >= level.Clocks {
+		return -age
+	}
+	return max(0, age)
+}
 
 func groupAck(c *call, op *Op) error {
 	g := stream{c}.group(op.Arg(0))

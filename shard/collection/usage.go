@@ -1,5 +1,7 @@
 package collection
 
+import "github.com/miruvor/miruvor/internal/level"
+
 // Usage estimates the total bytes of a collection's elements from its first few elements. It returns 0 if the key is
 // absent.
 const Usage Code = 3
@@ -32,7 +34,7 @@ func estimateFootprint(c *call, op *Op) error {
 	switch {
 	case !c.exists:
 		c.reply.Null()
-	case c.footprintAsUsage:
+	case c.level < level.Clocks:
 		return estimateUsage(c, op)
 	case op.Has(FootprintThorough):
 		c.reply.Count(c.sampleParts(thoroughFootprintWork))

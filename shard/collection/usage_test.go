@@ -3,6 +3,8 @@ package collection
 import (
 	"slices"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // skewedList returns a list whose first 400 elements are small.
@@ -31,7 +33,7 @@ func TestFootprintSamplesAllOfACollection(t *testing.T) {
 
 func TestFootprintRepliesAsOlderReplicasDoBelowItsLevel(t *testing.T) {
 	k := skewedList(t, 100, 32_000)
-	k.stored.FootprintAsUsage = true
+	k.stored.Level = level.Repair
 	if got := k.run(Op{Code: Footprint, Flags: FootprintThorough}).Int; got != 500 {
 		t.Errorf("the estimate is %d", got)
 	}

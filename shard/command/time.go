@@ -3,18 +3,16 @@ package command
 import (
 	"errors"
 	"fmt"
+
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
-const (
-	// MinResetMs is the least by which ResetTime sets a shard's time back. The shard passes through the same times again,
-	// and no request that carries one of them may still be under way then (R86).
-	MinResetMs = 5 * 60 * 1000
-	// maxLeadMs is far more than working clocks and delays can put a timestamp ahead of a shard's time.
-	maxLeadMs = 60 * 1000
-)
+// MinResetMs is the least by which ResetTime sets a shard's time back. The shard passes through the same times again,
+// and no request that carries one of them may still be under way then (R86).
+const MinResetMs = 5 * 60 * 1000
 
 // IsFromFuture reports whether a timestamp must have been taken before the time was set back.
-func IsFromFuture(ms, nowMs uint64) bool { return ms > nowMs+maxLeadMs }
+func IsFromFuture(ms, nowMs uint64) bool { return ms > nowMs+collection.MaxLeadMs }
 
 // AgeMs returns the time since a timestamp. One from the future counts as old, so that nothing waits for it.
 func AgeMs(sinceMs, nowMs uint64) uint64 {

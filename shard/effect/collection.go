@@ -1,7 +1,6 @@
 package effect
 
 import (
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
@@ -129,8 +128,7 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 // expiry by e.Store.Now, never by the timestamp in the op. Otherwise an op with an older timestamp would revive an
 // expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
-	at := e.Store.Level()
-	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, NoFieldExpiry: at < level.FieldExpiry, FootprintAsUsage: at < level.Clocks}
+	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, Level: e.Store.Level()}
 	if r != nil {
 		s.Exists, s.Type, s.Body = true, r.Type, r.Value
 	}
