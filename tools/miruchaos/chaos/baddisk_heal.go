@@ -47,6 +47,9 @@ func (t *diskTrial) heal(ctx context.Context, withStop bool) error {
 	}
 	keys := t.load.keys()
 	err := t.awaitRepair(ctx, func(ctx context.Context) error {
+		if err := t.discardUnreadableLogs(ctx); err != nil {
+			return err
+		}
 		if err := t.checkReplicas(ctx, keys); err != nil {
 			return err
 		}
@@ -106,6 +109,19 @@ func (t *diskTrial) verify(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, mendTakes)
 	defer cancel()
 	_, err := t.cluster.miructl(ctx, t.cluster.router, "cluster", "verify")
+	return err
+}
+
+// discardUnreadableLogs does what health asks for after a bad sector in a Raft log. Any other kept copy fails the trial.
+func (t *diskTrial) discardUnreadableLogs(ctx context.Context) error {
+	list, err := t.pd.ListStores(ctx)
+	for _, s := range list.GetStores() {
+		for _, c := range s.Stats.GetKept() {
+			if c.UnreadableLog && s.Store.State != metapb.StoreState_STORE_STATE_REMOVED {
+				err = errors.Join(err, t.pd.Placement().DiscardKeptCopy(ctx, &pdpb.DiscardKeptCopyRequest{Store: s.Store.Id, Name: c.Name}))
+			}
+		}
+	}
 	return err
 }
 
