@@ -37,7 +37,7 @@ func twoChains(t *testing.T) (dir string) {
 		cluster.Redis.Incr(t.Context(), "counter")
 		ctx, cancel := context.WithCancel(t.Context())
 		o := backup.FollowOptions{Every: 100 * time.Millisecond, Report: func(_ context.Context, s backup.Status) {
-			if s.HasBase && s.Err == nil {
+			if s.HasBase && !s.Written.IsZero() {
 				cancel()
 			}
 		}}
