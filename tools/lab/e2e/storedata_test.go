@@ -48,7 +48,14 @@ func storeData(t *testing.T, target, raftLog string) {
 	for _, p := range c.all() {
 		p.listenOn(storedHost)
 	}
+	var clocks []*wallClock
+	for _, p := range c.stores {
+		clocks = append(clocks, p.withWallClock())
+	}
 	c.begin()
+	if c.featureLevel().Level >= 11 {
+		c.storeTimeReset(clocks)
+	}
 	if strings.Contains(c.ctl("config", "get"), "wal.sync") { // leaves the records of a change, and the mode of earlier builds
 		c.ctl("config", "set", "wal.sync", "interval", "--yes")
 		c.ctl("config", "set", "wal.sync-interval", "300ms")
@@ -83,6 +90,32 @@ func storeData(t *testing.T, target, raftLog string) {
 	if err := os.CopyFS(target, os.DirFS(dir)); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// storeTimeReset leaves a shard whose time has been set back.
+func (c *cluster) storeTimeReset(clocks []*wallClock) {
+	c.t.Helper()
+	for _, clock := range clocks {
+		clock.step(time.Hour)
+	}
+	conn := redistest.Dial(c.t, c.router.redis)
+	defer conn.Close()
+	eventually(c.t, time.Minute, "a key to expire early", func() error {
+		conn.Do("set", "early", "1", "exat", fmt.Sprint(time.Now().Add(30*time.Minute).Unix()))
+		if reply := conn.Do("exists", "early"); !strings.HasPrefix(reply, ":0") {
+			return errors.New(reply)
+		}
+		return nil
+	})
+	for _, clock := range clocks {
+		clock.step(0)
+	}
+	eventually(c.t, time.Minute, "the reset", func() error {
+		if out := c.ctl("cluster", "reset-time"); !strings.Contains(out, "is set back") {
+			return errors.New(out)
+		}
+		return nil
+	})
 }
 
 const (
