@@ -17,7 +17,7 @@ const maxHiddenStepMs = 1000
 func (r *Replica) AgreedTime() uint64 {
 	for {
 		last := r.clock.lastMs.Load()
-		ms := r.config.AgreedTime(r.clock.soleVoter.Load())
+		ms := r.config.AgreedTime(r.IsSoleVoter())
 		if ms <= last && last-ms <= maxHiddenStepMs {
 			return last
 		}
@@ -30,6 +30,9 @@ func (r *Replica) AgreedTime() uint64 {
 // Now returns the time that the shard would have after a new entry, which determines whether keys have expired. It is
 // valid only on the leader. Any goroutine may call it.
 func (r *Replica) Now() uint64 { return max(r.AgreedTime(), r.clock.shardMs.Load()) }
+
+// IsSoleVoter reports whether a leader needs no other replica to commit. Any goroutine may call it.
+func (r *Replica) IsSoleVoter() bool { return r.clock.soleVoter.Load() }
 
 // noteVoters must follow each change of r.conf.
 func (r *Replica) noteVoters() {

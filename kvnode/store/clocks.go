@@ -22,6 +22,8 @@ type clockStatus struct {
 	agreed int64
 	// disputed is set if two clocks differ, and nothing tells which is right. The lower one then counts.
 	disputed bool
+	// trusted is the last agreed time that was not disputed, or nil.
+	trusted *int64
 	// isolated is set if no other store is live. The agreed time then goes on from the last comparison.
 	isolated bool
 	// skewed is set if this store's clock is too far from the median.
@@ -36,9 +38,9 @@ type clockSamples struct {
 	n      int
 	newest uint64 // the tick of the newest sample
 	sentMs uint64 // the clock in the newest message
-	// agreed is the other store's agreed time, if hasAgreed is set.
-	agreed    int64
-	hasAgreed bool
+	// trusted is the other store's [clockStatus.trusted], if hasTrusted is set.
+	trusted    int64
+	hasTrusted bool
 }
 
 // note records the clock in a message that has arrived at elapsedMs.
@@ -48,7 +50,7 @@ func (r *clockSamples) note(m *transport.Envelope, elapsedMs, tick uint64, maxSk
 	}
 	r.sentMs = m.Clock
 	r.add(int64(m.Clock)-int64(elapsedMs), tick)
-	r.agreed, r.hasAgreed = int64(m.AgreedTime)-int64(elapsedMs), m.AgreedTime != 0
+	r.trusted, r.hasTrusted = int64(m.AgreedTime)-int64(elapsedMs), m.AgreedTime != 0
 }
 
 // add records how far another store's clock is ahead, as measured from one heartbeat. A delayed heartbeat gives a
@@ -77,28 +79,29 @@ func (r *clockSamples) ahead() (int64, bool) {
 // compareClocks judges this store's clock and at least one other. "last" is the previous result, or nil.
 func compareClocks(own int64, others map[ident.StoreID]*clockSamples, last *clockStatus, maxSkew int64) *clockStatus {
 	all := []int64{own}
-	var earlier *int64 // the time on which clocks have last agreed
+	t := &clockStatus{own: own, agreed: own}
+	var earlier []int64
+	if last != nil && last.trusted != nil {
+		t.trusted, earlier = last.trusted, []int64{*last.trusted}
+	}
 	for _, other := range others {
 		ahead, _ := other.ahead()
 		all = append(all, ahead)
-		if other.hasAgreed && len(others) == 1 {
-			earlier = &other.agreed
+		if other.hasTrusted && len(others) == 1 {
+			earlier = append(earlier, other.trusted)
 		}
 	}
-	if last != nil && !last.disputed {
-		earlier = &last.agreed
-	}
-	t := &clockStatus{own: own, agreed: own}
 	t.median, t.disputed = medianClock(all, earlier, maxSkew)
 	if t.disputed {
 		t.agreed = t.median
 		return t
 	}
 	t.skewed = distance(own, t.median) > maxSkew
-	if t.skewed && earlier != nil {
-		t.agreed = *earlier
+	if t.skewed && len(earlier) > 0 {
+		t.agreed = earlier[0]
 	}
 	t.agreed = min(max(t.agreed, t.median-maxSkew), t.median+maxSkew)
+	t.trusted = new(t.agreed)
 	for store, other := range others {
 		if ahead, _ := other.ahead(); distance(ahead, t.median) > maxSkew {
 			t.skewedStores = append(t.skewedStores, store)
@@ -109,16 +112,25 @@ func compareClocks(own int64, others map[ident.StoreID]*clockSamples, last *cloc
 }
 
 // medianClock returns the middle clock, or the lower of two middle ones. If there are only two and they differ, it takes
-// the one that is nearer to an earlier agreed time.
-func medianClock(all []int64, earlier *int64, maxSkew int64) (median int64, disputed bool) {
+// the one that is nearer to the times that their stores have trusted, this store's first. Those can contradict each other,
+// because a monotonic clock stops while its machine is suspended.
+func medianClock(all, earlier []int64, maxSkew int64) (median int64, disputed bool) {
 	slices.Sort(all)
+	nearest := func(to int64) int64 {
+		if distance(all[1], to) < distance(all[0], to) {
+			return all[1]
+		}
+		return all[0]
+	}
 	switch {
 	case len(all) > 2, all[1]-all[0] <= maxSkew:
 		return all[(len(all)-1)/2], false
-	case earlier != nil && distance(all[1], *earlier) < distance(all[0], *earlier):
-		return all[1], false
+	case len(earlier) == 0:
+		return all[0], true
+	case len(earlier) == 2 && distance(earlier[0], earlier[1]) > 2*maxSkew && nearest(earlier[0]) != nearest(earlier[1]):
+		return all[0], true
 	}
-	return all[0], earlier == nil
+	return nearest(earlier[0]), false
 }
 
 func distance(a, b int64) int64 { return max(a-b, b-a) }
@@ -135,7 +147,7 @@ func (w *worker) updateClockStatus() {
 	case len(others) > 0:
 		s.clocks.Store(compareClocks(s.ownClock(), others, last, s.config.MaxClockSkew.Milliseconds()))
 	case last != nil && !last.isolated:
-		s.clocks.Store(&clockStatus{agreed: last.agreed, disputed: last.disputed, isolated: true})
+		s.clocks.Store(&clockStatus{agreed: last.agreed, disputed: last.disputed, trusted: last.trusted, isolated: true})
 	}
 }
 
@@ -152,7 +164,7 @@ func (s *Store) noteVotersClock(m *transport.Envelope) {
 	maxSkew, voter := s.config.MaxClockSkew.Milliseconds(), &clockSamples{}
 	voter.note(m, s.config.Raft.Elapsed(), 0, maxSkew)
 	t := compareClocks(s.ownClock(), map[ident.StoreID]*clockSamples{m.From.Store(): voter}, nil, maxSkew)
-	s.clocks.CompareAndSwap(nil, &clockStatus{agreed: t.agreed, disputed: t.disputed})
+	s.clocks.CompareAndSwap(nil, &clockStatus{agreed: t.agreed, disputed: t.disputed, trusted: t.trusted})
 }
 
 func (s *Store) ownClock() int64 {
@@ -173,16 +185,16 @@ func (s *Store) agreedTime(soleVoter bool) uint64 {
 
 // clocksToSend returns the values of Envelope.Clock and Envelope.AgreedTime.
 func (s *Store) clocksToSend() (clock, agreed uint64) {
-	if t := s.clocks.Load(); t != nil && !t.disputed {
-		agreed = s.agreedTime(false)
+	if t := s.clocks.Load(); t != nil && t.trusted != nil {
+		agreed = uint64(max(1, *t.trusted+int64(s.config.Raft.Elapsed())))
 	}
 	return s.config.Raft.Clock(), agreed
 }
 
-// timeIsDisputed reports whether this store and its only live peer cannot tell which of their clocks is right.
-func (s *Store) timeIsDisputed() bool {
+// timeIsDisputed reports whether agreedTime returns the lower of two clocks, of which either may be right.
+func (s *Store) timeIsDisputed(soleVoter bool) bool {
 	t := s.clocks.Load()
-	return t != nil && t.disputed && !t.isolated
+	return t != nil && t.disputed && (!soleVoter || !t.isolated)
 }
 
 // skewed reports whether this store's clock is too far from the others'.

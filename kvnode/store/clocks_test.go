@@ -56,18 +56,19 @@ func TestOfTwoClocksTheOneNearTheEarlierAgreementCounts(t *testing.T) {
 		disputed   bool
 	}{
 		"they agree":                  {own: 100, agreed: 100},
-		"both have stepped":           {own: 9000, other: 9100, last: &clockStatus{}, agreed: 9000},
-		"the own one steps ahead":     {own: 9000, last: &clockStatus{}},
-		"the own one steps back":      {own: -9000, last: &clockStatus{}},
-		"the other one steps back":    {other: -9000, last: &clockStatus{}},
+		"both have stepped":           {own: 9000, other: 9100, last: &clockStatus{trusted: new(int64)}, agreed: 9000},
+		"the own one steps ahead":     {own: 9000, last: &clockStatus{trusted: new(int64)}},
+		"the own one steps back":      {own: -9000, last: &clockStatus{trusted: new(int64)}},
+		"the other one steps back":    {other: -9000, last: &clockStatus{trusted: new(int64)}},
 		"a start with a fast clock":   {own: 9000, otherKnows: true},
 		"a start with a slow clock":   {own: -9000, otherKnows: true},
 		"a start beside a slow clock": {other: -9000, otherKnows: true},
+		"this machine was suspended":  {own: -9000, last: &clockStatus{trusted: new(int64(-9000))}, otherKnows: true, agreed: -9000, disputed: true},
 		"both start":                  {own: 9000, disputed: true},
 		"a dispute is no agreement":   {own: -9000, last: &clockStatus{agreed: -9000, disputed: true}, agreed: -9000, disputed: true},
 	} {
 		others := samplesOf(map[ident.StoreID]int64{2: c.other})
-		others[2].hasAgreed = c.otherKnows
+		others[2].hasTrusted = c.otherKnows
 		if got := compareClocks(c.own, others, c.last, 500); got.agreed != c.agreed || got.disputed != c.disputed {
 			t.Errorf("%s: got %+v, want the time %d and disputed=%v", name, *got, c.agreed, c.disputed)
 		}
@@ -196,4 +197,14 @@ func wantExpiryNear(t *testing.T, response *kvpb.Response, want time.Time) {
 	if got := time.UnixMilli(int64(response.GetGet().GetExpiryMs())); got.Sub(want).Abs() > 5*time.Minute {
 		t.Errorf("got %v, want a key that expires at about %d", response, want.UnixMilli())
 	}
+}
+
+func TestADisputeOutlastsAGapInTheHeartbeats(t *testing.T) {
+	x := newTxnRig(t)
+	x.clocks.Store(&clockStatus{disputed: true})
+	x.pass(time.Second)
+	if !x.timeIsDisputed(false) {
+		t.Error("a leader of several voters would accept TTLs")
+	}
+	x.must(putWithTTL("at a sole voter", time.Hour))
 }

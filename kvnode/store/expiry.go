@@ -189,7 +189,7 @@ func (s *Store) checkExpiries(h *replicaHandle, c *command.Command) *kvpb.ErrorD
 		return nil
 	}
 	switch agreed, at := h.raft.AgreedTime(), h.time.Load(); {
-	case agreed == 0, s.timeIsDisputed():
+	case agreed == 0, s.timeIsDisputed(h.raft.IsSoleVoter()):
 		return s.timeUnknown(h)
 	case c.Expiry.Lifetime == command.Until && agreed < c.Expiry.Ms && c.Expiry.Ms <= at && s.leadOf(at, agreed) > 0:
 		return busy(h.shard, 1000, "the key would expire at once, because the time of shard %v is %v ahead: see miructl cluster health",

@@ -116,7 +116,7 @@ func (s *Store) Problems() []*pdpb.StoreProblem {
 				time.Duration(t.own-t.median)*time.Millisecond, s.config.MaxClockSkew),
 			Todo: "synchronize its clock (NTP)",
 		})
-	} else if s.timeIsDisputed() {
+	} else if t != nil && t.disputed && !t.isolated {
 		all = append(all, &pdpb.StoreProblem{
 			Kind: pdpb.ProblemClockSkew,
 			What: "its clock differs from that of the only other store that it reaches, so it refuses writes that set an expiry",

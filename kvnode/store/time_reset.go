@@ -24,7 +24,7 @@ func (s *Store) leadOf(shardMs, agreedMs uint64) time.Duration {
 func (s *Store) timeAhead(h *replicaHandle) time.Duration {
 	shard := h.time.Load()
 	agreed := h.raft.AgreedTime()
-	if agreed == 0 || s.timeIsDisputed() {
+	if agreed == 0 || s.timeIsDisputed(h.raft.IsSoleVoter()) {
 		return 0
 	}
 	return s.leadOf(shard, agreed)

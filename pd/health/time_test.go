@@ -8,7 +8,7 @@ import (
 func TestAShardThatIsAheadIsAnIssueThatNamesTheReset(t *testing.T) {
 	w := formed(t)
 	w.wants(len(w.check().findTimeAhead()), 0)
-	for aheadS, namesReset := range map[uint64]bool{299: false, 300: true} {
+	for aheadS, namesReset := range map[uint64]bool{419: false, 420: true} {
 		leader := running(1, 1, 1, 1)
 		leader.TimeAheadS = aheadS
 		w.report(1, false, leader)

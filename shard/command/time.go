@@ -8,8 +8,9 @@ import (
 )
 
 // MinResetMs is the least by which ResetTime sets a shard's time back. The shard passes through the same times again,
-// and no request that carries one of them may still be under way then (R86).
-const MinResetMs = 5 * 60 * 1000
+// and no request that carries one of them may still be under way then (R86). It must exceed the age up to which a write
+// is accepted, 5 minutes, by more than collection.MaxLeadMs, so that all such writes are from the future afterwards.
+const MinResetMs = 7 * 60 * 1000
 
 // IsFromFuture reports whether a timestamp must have been taken before the time was set back.
 func IsFromFuture(ms, nowMs uint64) bool { return ms > nowMs+collection.MaxLeadMs }

@@ -42,15 +42,18 @@ func (s records) AllowsBlindWrites(key []byte) bool {
 	return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes && !counted
 }
 
-func (s records) Write(c effect.Change) (uint64, error) {
+func (s records) Write(c effect.Change) (uint64, error) { return s.writeAt(&c, s.Now()) }
+
+func (s records) writeAt(c *effect.Change, nowMs uint64) (uint64, error) {
+	s.m.state.LastReset.redate(c, nowMs)
 	if s.m.observer != nil {
-		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, c)
+		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, *c)
 	}
-	if err := counting(s).write(&c); err != nil {
+	if err := counting(s).write(c); err != nil {
 		return 0, err
 	}
 	if c.Record.IsHead() || c.Replaced.IsHead() && !c.Renamed {
-		err := s.m.writeCollection(&c)
+		err := s.m.writeCollection(c)
 		return s.Version(), err
 	}
 	by := cause{kind: c.Kind, expiryGiven: c.Expiry.Timed()}

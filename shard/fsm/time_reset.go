@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -12,6 +13,26 @@ import (
 type TimeReset struct {
 	FromMs, ToMs uint64
 	Version      uint64 // of the last write before the reset
+}
+
+func (t *TimeReset) stepMs() uint64 { return t.FromMs - t.ToMs }
+
+// lastRedatedMs is the latest expiry time that is set back with the shard's time. Only short TTLs qualify, because a
+// record does not say by which time its expiry was set.
+func (t *TimeReset) lastRedatedMs() uint64 { return t.FromMs + min(t.stepMs(), maxRedatedTTLMs) }
+
+// awaitsRedating reports whether a record's expiry has yet to be set back. Otherwise a lock that was taken in the wrong
+// time would last until the clocks get there.
+func (t *TimeReset) awaitsRedating(r *keys.Record) bool {
+	return r.Version <= t.Version && t.FromMs < r.Expiry && r.Expiry <= t.lastRedatedMs()
+}
+
+// redate sets back an expiry that a write carries over, because the new version hides it from [Machine.PlanRedating]. The
+// key stays alive at nowMs, as the rest of its transaction expects.
+func (t *TimeReset) redate(c *effect.Change, nowMs uint64) {
+	if nowMs < t.FromMs && c.Replaced != nil && c.Record.Expiry == c.Replaced.Expiry && t.awaitsRedating(c.Replaced) {
+		c.Record.Expiry = max(c.Record.Expiry-t.stepMs(), nowMs+1)
+	}
 }
 
 // resetTime applies a ResetTime command. It has no effect while expired data is stored, because that would reappear.
@@ -70,20 +91,16 @@ func (m *Machine) predatesReset(ms uint64) bool {
 	return m.state.LastReset != TimeReset{} && command.IsFromFuture(ms, m.state.Time)
 }
 
-// PlanRedating returns a command that gives keys the time to live that they had just before the last reset. Otherwise a
-// lock that was taken in the wrong time would last until the clocks get there. Only short TTLs qualify, because a record
-// does not say by which time its expiry was set.
+// PlanRedating returns a command that gives keys the time to live that they had just before the last reset.
 //
 // The search begins at the cursor, which is nil at first. The command is nil if it has found nothing, and "next" is nil at
 // its end. Call it only when all applied writes have been committed to the engine.
 func (m *Machine) PlanRedating(cursor []byte) (c *command.Command, next []byte, err error) {
 	reset := m.state.LastReset
-	backMs := reset.FromMs - reset.ToMs
-	lastMs := reset.FromMs + min(backMs, maxRedatedTTLMs)
 	if cursor == nil {
 		cursor = keys.AppendExpiry(nil, reset.FromMs+1, nil)
 	}
-	it, err := m.view.Iterate(cursor, keys.AppendExpiry(nil, lastMs+1, nil))
+	it, err := m.view.Iterate(cursor, keys.AppendExpiry(nil, reset.lastRedatedMs()+1, nil))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -99,9 +116,9 @@ func (m *Machine) PlanRedating(cursor []byte) (c *command.Command, next []byte, 
 			return nil, nil, err
 		}
 		size += len(r.Value)
-		if r.Version <= reset.Version && reset.FromMs < r.Expiry && r.Expiry <= lastMs {
+		if reset.awaitsRedating(&r) {
 			writes = append(writes, command.Command{
-				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.Until, Ms: r.Expiry - backMs},
+				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.Until, Ms: r.Expiry - reset.stepMs()},
 				Condition: command.Condition{Guard: command.IfVersion, Version: r.Version},
 			})
 		}

@@ -293,6 +293,8 @@ func (s recordsAt) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, r != nil && r.Expired(s.nowMs), err
 }
 
+func (s recordsAt) Write(c effect.Change) (uint64, error) { return s.writeAt(&c, s.nowMs) }
+
 func (s recordsAt) Now() uint64        { return s.nowMs }
 func (s recordsAt) Level() level.Level { return s.level }
 

@@ -97,3 +97,27 @@ func TestTheHistoryAgesFromAReset(t *testing.T) {
 		t.Errorf("got %+v (%v), want records to trim", plan, err)
 	}
 }
+
+func TestACounterThatIsWrittenRightAfterAResetStillExpires(t *testing.T) {
+	s, key := New(), []byte("rate")
+	s.Apply(command.Command{Kind: command.Put, Key: key, Value: []byte("1"), Expiry: command.Expiry{Lifetime: command.For, Ms: 60_000}}, futureMs)
+	s.resetTo(presentMs)
+	for range 2 {
+		s.Apply(command.Command{Kind: command.Increment, Key: key, Number: 1}, presentMs+5)
+		if got := s.record(key).Expiry; got != presentMs+60_000 {
+			t.Errorf("it expires at %d, want %d", got, presentMs+60_000)
+		}
+	}
+}
+
+func TestTheOldestAcceptedWriteDoesNotApplyAgainAfterTheSmallestReset(t *testing.T) {
+	s := New()
+	session := command.Session{Client: 1, Sequence: 1, FirstSent: futureMs - fsm.SessionRetention/2}
+	write := command.Command{Kind: command.Increment, Key: []byte("n"), Number: 1, Session: session}
+	if !s.Apply(write, futureMs).Applied || !s.resetTo(futureMs-command.MinResetMs) {
+		t.Fatal("the write or the reset had no effect")
+	}
+	if out := s.Apply(write, presentMs); out.Refusal != effect.SessionExpired {
+		t.Errorf("the retry got %+v, want SessionExpired", out)
+	}
+}

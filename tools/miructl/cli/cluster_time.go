@@ -23,7 +23,7 @@ func newResetTime(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "reset-time",
 		Short: "Set shards that wrong clocks have left in the future back to the present",
-		Long: `Set the time of each shard that is at least 5 minutes ahead back to the stores' clocks.
+		Long: `Set the time of each shard that is at least 7 minutes ahead back to the stores' clocks.
 Correct the clocks first. The cluster serves meanwhile.
 
 Keys that have expired stay deleted. Keys with up to an hour to live keep that
