@@ -32,8 +32,7 @@ func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	}
 	shards := v.shardsOf(s)
 	if own := p.worstTrouble(s); own.severity == endangered || own.severity != untroubled && p.isWorstOff(own.severity, shards) {
-		why := fmt.Sprintf("shard %v cannot count on it: it %s", own.shard.id(), p.obstacleOf(own.shard, own.voter, 0))
-		return &pdpb.StoreReadiness{Known: true, Obstacle: why}
+		return &pdpb.StoreReadiness{Known: true, Obstacle: p.explain(own)}
 	}
 	return &pdpb.StoreReadiness{Known: !slices.ContainsFunc(shards, p.isUndecided)}
 }
@@ -78,12 +77,16 @@ const (
 type trouble struct {
 	severity severity
 	shard    *shard
-	voter    *metapb.Peer
+	voter    *metapb.Peer // nil if the store lacks the base
 }
 
-// worstTrouble ignores shards without a leader, which are trouble for all their stores alike.
+// worstTrouble ignores shards without a leader, which are trouble for all their stores alike. The exception is a store
+// that still waits for the base of a recovery, of which there may be only one copy.
 func (p storeProbe) worstTrouble(s *store) (worst trouble) {
 	for _, sh := range p.view.shardsOf(s) {
+		if worst.severity < incomplete && lacksBase(s, sh) {
+			worst = trouble{severity: incomplete, shard: sh}
+		}
 		voter := peerOn(votersOf(sh.leaderView.peers), s.id())
 		if voter == nil || !p.view.led(sh, p.now) {
 			continue
@@ -93,6 +96,18 @@ func (p storeProbe) worstTrouble(s *store) (worst trouble) {
 		}
 	}
 	return worst
+}
+
+func lacksBase(s *store, sh *shard) bool {
+	own, f := s.replicas[sh.id()], sh.record.GetFormation()
+	return own.GetSealed() != nil && own.Applied < f.GetBaseIndex() && peerOn(f.Members, s.id()) != nil
+}
+
+func (p storeProbe) explain(t trouble) string {
+	if t.voter == nil {
+		return fmt.Sprintf("shard %v cannot count on it: it has yet to receive the recovered data", t.shard.id())
+	}
+	return fmt.Sprintf("shard %v cannot count on it: it %s", t.shard.id(), p.obstacleOf(t.shard, t.voter, 0))
 }
 
 func (p storeProbe) severityOf(sh *shard, voter *metapb.Peer) severity {

@@ -78,6 +78,22 @@ func TestAShardWithoutALeaderMakesNoStoreUnready(t *testing.T) {
 	w.wants(w.probeAll(), "[ready ready ready]")
 }
 
+func TestOneStoreIsUnreadyWhileARecoveredShardHasOneCopy(t *testing.T) {
+	w := dark(t)
+	w.resolveOnce()
+	w.report(1, false, told(1, 12, 5))
+	w.report(2, false, told(2, 10, 5))
+	w.report(3, false, told(3, 10, 5))
+	w.resolveOnce()
+	for range 10 {
+		w.pass(time.Second)
+		for s := 1; s <= 3; s++ {
+			w.report(s, false, running(2, s, 2, 1))
+		}
+	}
+	w.wants(w.probeAll(), "[ready held ready]")
+}
+
 func TestAnElectionMakesNoStoreReady(t *testing.T) {
 	w := formed(t)
 	w.needSnapshots(1, 3)
