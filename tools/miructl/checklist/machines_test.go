@@ -59,6 +59,12 @@ var machineCases = []testCase{
 		s.Stores[1].Store.State = metapb.StoreState_STORE_STATE_DRAINING
 	}},
 	{"plan", "failed", "store 3 at m3:7610 is not in the plan", func(s *scene) { s.plan().Plan.Machines[2].Host = "m4" }},
+	{"plan", "unknown", "has none of this cluster's stores", func(s *scene) {
+		machines := s.plan().Plan.Machines
+		for i := range machines {
+			machines[i].Host += ".primary"
+		}
+	}},
 	{"plan", "failed", "driver at m3:7510 is not in the plan", func(s *scene) { s.plan().Plan.Machines[2].Driver = "" }},
 	{"plan", "failed", "miruvor-router does not run on m3", func(s *scene) {
 		s.plan()

@@ -25,6 +25,8 @@ func checkPlan(f Facts) Result {
 		return pass("not tested: whether a change of the machines is unfinished (give --dir, if the cluster has a plan)")
 	case p.Err != nil:
 		return unknown("%v", p.Err).do("name a readable copy of the directory with --dir")
+	case len(f.stores()) > 0 && !hasPlannedStore(f):
+		return unknown("%s has none of this cluster's stores", p.Dir).do("name this cluster's plan with --dir, or run the check in another directory")
 	case len(p.Unfinished) > 0:
 		return fail("the change of %s is not finished", p.Unfinished[0].Host).do("repeat %v, with the same flags", p.Unfinished[0])
 	}
@@ -35,6 +37,14 @@ func checkPlan(f Facts) Result {
 		}
 	}
 	return pass("the cluster has the %d machines of %s, and no change is unfinished", len(p.Plan.Machines), p.Dir)
+}
+
+func hasPlannedStore(f Facts) bool {
+	return slices.ContainsFunc(f.Machines.Plan.Machines, func(m bundle.Machine) bool { return hasStoreOf(f, m) })
+}
+
+func hasStoreOf(f Facts, m bundle.Machine) bool {
+	return slices.ContainsFunc(f.stores(), func(s *metapb.Store) bool { return s.Addr == m.StoreAddr() })
 }
 
 // checkAllPlanned allows further routers, which may run beside applications.
@@ -62,7 +72,7 @@ func checkAllPlanned(f Facts) Result {
 func checkPlannedRun(f Facts) Result {
 	plan := f.Machines.Plan
 	for _, m := range plan.Machines {
-		if slices.ContainsFunc(f.stores(), func(s *metapb.Store) bool { return s.Addr == m.StoreAddr() }) {
+		if hasStoreOf(f, m) {
 			continue
 		}
 		r := fail("%s is in the plan, but its store has not joined", m.Host).pendingIf(f.starting())
