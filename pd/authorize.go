@@ -95,6 +95,8 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 	switch err := s.authenticate(ctx, policy, &p); {
 	case !policy.Enabled() && wanted == client.ForAdministrators && p.ofNamespace():
 		return p, s.refuse(p, errOfNamespace)
+	case !policy.Enabled() && wanted == client.ForAdministrators && err != nil && mayBeOfNamespace(ctx, policy):
+		return p, s.refuse(p, status.Errorf(codes.Unauthenticated, "%v; they may be those of a namespace: correct them, or send none", err))
 	case !policy.Enabled(), p.owner:
 		return p, nil
 	case errors.Is(err, access.ErrBusy):
@@ -121,6 +123,11 @@ var errOfNamespace = status.Error(codes.PermissionDenied,
 // ofNamespace reports whether the sender has presented the credentials of a namespace.
 func (p principal) ofNamespace() bool {
 	return p.user != nil && p.user.Confined() && p.identity.Method != access.Anonymous
+}
+
+func mayBeOfNamespace(ctx context.Context, policy *access.Policy) bool {
+	c, err := access.ParseHeader(header(ctx, client.AuthorizationKey))
+	return err == nil && policy.MayBelongToNamespace(c)
 }
 
 func (p principal) lacks(role string) error {

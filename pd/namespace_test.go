@@ -47,11 +47,13 @@ func TestAUserOfANamespaceCannotAdministerAnOpenCluster(t *testing.T) {
 	editAccess(t, admin, setEnabled(false))
 	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))
 	defer conn.Close()
-	ctx := metadata.AppendToOutgoingContext(t.Context(), client.AuthorizationKey, dial.Header("ann", "ann-secret", ""))
-	for _, method := range ownMethods(p) {
-		if audience := client.AudienceOf(method); audience == client.ForAdministrators || audience == client.ForMonitors {
-			if want := audience == client.ForMonitors; admitted(ctx, conn, method) != want {
-				t.Errorf("%s is admitted: %v", method, !want)
+	for _, password := range []string{"ann-secret", "her former one"} {
+		ctx := metadata.AppendToOutgoingContext(t.Context(), client.AuthorizationKey, dial.Header("ann", password, ""))
+		for _, method := range ownMethods(p) {
+			if audience := client.AudienceOf(method); audience == client.ForAdministrators || audience == client.ForMonitors {
+				if want := audience == client.ForMonitors; admitted(ctx, conn, method) != want {
+					t.Errorf("%s is admitted: %v", method, !want)
+				}
 			}
 		}
 	}

@@ -156,6 +156,9 @@ func (p *Policy) MayBelongToNamespace(c Credentials) bool {
 		// An unknown token does not say whose it was. The WatchKey is created with the first namespace, and stays.
 		return len(p.record.Namespaces)+len(p.record.WatchKey) > 0
 	}
+	if p.record.UsersWithheld {
+		return len(p.record.Namespaces) > 0 && cmp.Or(c.User, DefaultUser) != DefaultUser
+	}
 	u := p.users[cmp.Or(c.User, DefaultUser)]
 	return c != Credentials{} && u != nil && u.confined && !u.record.Anonymous
 }

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -69,6 +70,22 @@ func (c *Cluster) WhoAmI(ctx context.Context) (me *pdpb.WhoAmIResponse, err erro
 		return nil
 	})
 	return me, err
+}
+
+// DropIgnoredToken stops sending a token that a cluster without authentication does not know, such as that of a lost
+// cluster. The cluster would refuse it as soon as the command has created a namespace. Any error is left to the next call.
+func (c *Cluster) DropIgnoredToken(ctx context.Context) {
+	if login, err := c.Credentials(); err != nil || !access.IsToken(login.Secret) {
+		return
+	}
+	me, err := c.WhoAmI(ctx)
+	if err != nil || me.Enabled || me.User != nil {
+		return
+	}
+	// A token that may be a namespace's cannot read the policy, and must stay refused.
+	if _, err := c.AccessRevision(ctx); err == nil {
+		c.Credentials = func() (access.Credentials, error) { return access.Credentials{}, nil }
+	}
 }
 
 // NoSuch returns the error for a user, role or namespace that does not exist.

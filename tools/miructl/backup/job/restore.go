@@ -125,6 +125,7 @@ func (r *Restore) prepare(ctx context.Context) (err error) {
 	if r.attached, err = r.openSource(ctx); err != nil {
 		return err
 	}
+	r.Cluster.DropIgnoredToken(ctx)
 	if err := r.planNamespaces(ctx); err != nil {
 		return err
 	}
