@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
