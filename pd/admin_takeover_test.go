@@ -65,7 +65,7 @@ func TestEveryAdministrativeCallCanBeRepeatedAtANewLeader(t *testing.T) {
 	requests := []proto.Message{
 		&pdpb.SteerStoreRequest{Store: 5, Action: pdpb.StoreAction_STORE_ACTION_REMOVE},
 		&pdpb.PlanBalanceRequest{},
-		&pdpb.RaiseLevelRequest{},
+		&pdpb.RaiseLevelRequest{}, &pdpb.ResetTimeRequest{},
 		&pdpb.ChangeShardRequest{Shard: 1, Action: pdpb.ShardAction_SHARD_ACTION_TRANSFER_LEADER, Nonce: 1001},
 		&pdpb.ChangeShardRequest{Shard: 2, Action: pdpb.ShardAction_SHARD_ACTION_MOVE, From: 1, Nonce: 1002},
 		&pdpb.SetAccessRequest{Policy: policy, Nonce: 1003},
