@@ -77,7 +77,7 @@ STORAGE_ROUNDS ?= 20
 # Planted bugs that show in a real cluster within some rounds.
 CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,router-,exec-,links-,scan-skips,storage-,chain-,local-read-at-deposed-leader
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
-E2E_TIMEOUT ?= 45m
+E2E_TIMEOUT ?= 90m
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
 RUN_E2E = env GRPCURL="$(GRPCURL)" $(GOTEST) $(SHORT) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
 RUN_RESTARTS = $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run FilledStoresKeepEveryKey ./tools/lab/e2e

@@ -75,8 +75,14 @@ func (a *Audit) Record(e Event) {
 	}
 	line := slog.NewRecord(time.Now(), slog.LevelInfo, "audit", 0)
 	for _, field := range [][2]string{
-		{"user", e.User}, {"token_name", e.TokenName}, {"remote", e.Remote}, {"listener", e.Listener},
-		{"action", e.Action}, {"target", e.Target}, {"outcome", e.Outcome}, {"cause", e.Cause},
+		{"user", e.User},
+		{"token_name", e.TokenName},
+		{"remote", e.Remote},
+		{"listener", e.Listener},
+		{"action", e.Action},
+		{"target", e.Target},
+		{"outcome", e.Outcome},
+		{"cause", e.Cause},
 	} {
 		if name, value := field[0], field[1]; value != "" {
 			line.Add(name, printable(value[:min(len(value), limit)]))

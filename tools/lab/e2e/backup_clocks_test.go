@@ -69,6 +69,7 @@ type mistimed struct {
 
 func startMistimed(t *testing.T) *mistimed {
 	c := &mistimed{followedCluster: followedCluster{console: console{planCluster(t, 3, 6), t.TempDir()}, location: " @backup"}}
+	c.mountBackup()
 	c.follower = c.newFollower("@backup")
 	for _, p := range append([]*process{c.follower}, c.all()...) {
 		c.allMachines = append(c.allMachines, p.withWallClock())

@@ -103,7 +103,7 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 		"miruvor-pd": {"etcd records format 11", "feature level 11"},
 		"miruvor-kvnode": {
 			"RocksDB ", "log entries format 12", "log files format 1", "store records format 1",
-			"applied state format 4", "database format 2",
+			"applied state format 5", "database format 2",
 		},
 	} {
 		out, err := exec.Command(built(t, name), "--version").CombinedOutput()

@@ -134,10 +134,18 @@ func (c *cluster) restoreStored(dir, name string) {
 	c.t.Log("restored", source[0])
 	c.expectRestored(storedRecords(c.t, dir))
 	c.deleteSamples("")
-	formats := readLines(c.t, filepath.Join(dir, "formats.txt"))
-	if slices.Contains(formats, "applied state format 4") { // it came with the databases
+	if hasDatabases(c.t, dir) {
 		c.inDatabase3("$5\r\nvalue\r\n", "getdel", "stored")
 	}
+}
+
+// hasDatabases tells by format 4 of the applied state, which came with them.
+func hasDatabases(t *testing.T, dir string) bool {
+	return slices.ContainsFunc(readLines(t, filepath.Join(dir, "formats.txt")), func(line string) bool {
+		var format int
+		_, err := fmt.Sscanf(line, "applied state format %d", &format)
+		return err == nil && format >= 4
+	})
 }
 
 // expectRestored compares values and expiries; a restore gives new versions.

@@ -13,15 +13,15 @@ func (x *clocked) retention() Retention {
 	return r
 }
 
-func keepHours(n time.Duration) FollowOptions {
-	return FollowOptions{Keep: n * time.Hour, BaseEvery: time.Hour}
+func keepHours(n int) FollowOptions {
+	return FollowOptions{Keep: time.Duration(n) * time.Hour, BaseEvery: time.Hour}
 }
 
 func TestOnlyAnExplicitRequestShortensTheRetention(t *testing.T) {
 	x := newClocked(t, keepHours(10))
-	for _, c := range []struct{ flag, want time.Duration }{{10, 10}, {0, 10}, {720, 720}, {0, 720}, {1, 720}, {720, 720}} {
+	for _, c := range []struct{ flag, want int }{{10, 10}, {0, 10}, {720, 720}, {0, 720}, {1, 720}, {720, 720}} {
 		x.restart(keepHours(c.flag))
-		if x.hours(2); x.retention().Keep != c.want*time.Hour {
+		if x.hours(2); x.retention().Keep != keepHours(c.want).Keep {
 			t.Fatalf("after --keep %dh the retention is %v", c.flag, x.retention().Keep)
 		}
 		x.mustBeginWith(1)
