@@ -88,6 +88,8 @@ func plant(m protoreflect.Message) {
 		switch {
 		case allowedFields[nameOf(field)] == keep, field.Message() == m.Descriptor():
 		case field.IsMap() && field.MapKey().Kind() != protoreflect.StringKind: // the rates of shards
+		case field.IsMap() && field.MapValue().Kind() != protoreflect.StringKind:
+			m.Mutable(field).Map().Set(value.MapKey(), field.MapValue().Default())
 		case field.IsMap():
 			m.Mutable(field).Map().Set(value.MapKey(), value)
 		case field.Message() != nil && field.IsList():
