@@ -22,7 +22,8 @@ type clockStatus struct {
 	agreed int64
 	// disputed is set if two clocks differ, and nothing tells which is right. The lower one then counts.
 	disputed bool
-	// trusted is the last agreed time that was not disputed, or nil.
+	// trusted is the last clock that was found right, or nil. It is not the agreed time, which can be nearer to a skewed
+	// clock than to the median.
 	trusted *int64
 	// isolated is set if no other store is live. The agreed time then goes on from the last comparison.
 	isolated bool
@@ -97,11 +98,16 @@ func compareClocks(own int64, others map[ident.StoreID]*clockSamples, last *cloc
 		return t
 	}
 	t.skewed = distance(own, t.median) > maxSkew
-	if t.skewed && len(earlier) > 0 {
-		t.agreed = earlier[0]
+	t.trusted = new(own)
+	if t.skewed {
+		t.trusted = new(t.median)
+		if last != nil && !last.disputed {
+			t.agreed = last.agreed
+		} else if len(earlier) > 0 {
+			t.agreed = earlier[0]
+		}
 	}
 	t.agreed = min(max(t.agreed, t.median-maxSkew), t.median+maxSkew)
-	t.trusted = new(t.agreed)
 	for store, other := range others {
 		if ahead, _ := other.ahead(); distance(ahead, t.median) > maxSkew {
 			t.skewedStores = append(t.skewedStores, store)

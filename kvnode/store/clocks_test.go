@@ -208,3 +208,10 @@ func TestADisputeOutlastsAGapInTheHeartbeats(t *testing.T) {
 	}
 	x.must(putWithTTL("at a sole voter", time.Hour))
 }
+
+func TestASlightlySkewedClockStaysSkewedWhenAStoreStops(t *testing.T) {
+	last := compareClocks(600, samplesOf(map[ident.StoreID]int64{2: 0, 3: 0}), nil, 500)
+	if got := compareClocks(600, samplesOf(map[ident.StoreID]int64{2: 0}), last, 500); !got.skewed || got.agreed > 500 {
+		t.Errorf("got %+v, want a skewed clock and a time of at most 500", *got)
+	}
+}
