@@ -67,9 +67,11 @@ const (
 	Leases Level = 10
 	// Clocks is the feature level that lets a shard's time be set back after wrong clocks have advanced it.
 	Clocks Level = 11
+	// Large is the feature level that adds large members, strings in chunks, and writes that exceed one log entry.
+	Large Level = 12
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Clocks
+	Newest = Large
 )
 
 // Of converts a received or stored number to a feature level. Zero becomes First, because a process that reports no

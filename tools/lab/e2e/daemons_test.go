@@ -100,9 +100,9 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
-		"miruvor-pd": {"etcd records format 11", "feature level 11"},
+		"miruvor-pd": {"etcd records format 12", "feature level 12"},
 		"miruvor-kvnode": {
-			"RocksDB ", "log entries format 12", "log files format 1", "store records format 1",
+			"RocksDB ", "log entries format 13", "log files format 1", "store records format 1",
 			"applied state format 5", "database format 2",
 		},
 	} {
