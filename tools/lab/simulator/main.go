@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime/debug"
 
+	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/tools/lab/simulator/sim"
 )
@@ -37,6 +38,7 @@ func main() {
 	// A run keeps a few MiB live but allocates hundreds. At the default setting, garbage collection takes a fifth of
 	// its time.
 	debug.SetGCPercent(1000)
+	threshold.UseTiny()
 	if err := c.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "simulator:", err)
 		os.Exit(1)

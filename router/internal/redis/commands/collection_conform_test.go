@@ -29,7 +29,9 @@ var collectionCategories = []string{"hash", "set", "sortedset", "list", "stream"
 
 // Each sequence runs one by one, in transactions and in scripts. Every command of the table must
 // succeed in each of these ways, so a new one fails this test until a generator draws it.
-func TestCollectionsMatchRedis(t *testing.T) {
+func TestCollectionsMatchRedis(t *testing.T) { withBothThresholds(t, compareCollections) }
+
+func compareCollections(t *testing.T) {
 	redis := redistest.Redis70(t)
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	var notInScripts []string

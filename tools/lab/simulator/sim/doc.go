@@ -6,6 +6,7 @@
 // The Checker compares each batch and response with the log order as it happens.
 // Porcupine then checks the clients' history without the log. Runs with transactions over
 // shards have other clients, and routers: see bank (txn.go). For collections see collection.go.
+// The command and the tests call threshold.UseTiny, so that small data takes the paths of large data.
 //
 // Where to add
 //
