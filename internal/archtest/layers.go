@@ -91,7 +91,7 @@ var neighbours = map[string][]string{
 	"router/routertest/livetest": {"router"},
 
 	"router/internal/redis/commands": {
-		"router/internal/redis/wire", "router/internal/redis/rdb", "router/internal/redis/optimistic", "router/internal/tenant/guard",
+		"router/internal/redis/wire", "router/internal/redis/optimistic", "router/internal/tenant/guard",
 	},
 	"router/internal/redis/eval": {
 		"router/internal/redis/wire", "router/internal/redis/commands", "router/internal/redis/optimistic",

@@ -7,10 +7,10 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
-	"github.com/miruvor/miruvor/router/internal/redis/rdb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/rdb"
 	"github.com/miruvor/miruvor/shard/write"
 )
 

@@ -19,7 +19,7 @@ import (
 var recordPayloads = flag.String("record-payloads", "", "save the payloads of the redis-server in PATH under this name, such as redis-8.8")
 
 // recordedPayloads has a file for each release, with its payloads of dumpSamples.
-const recordedPayloads = "../rdb/testdata/"
+const recordedPayloads = "../../../../shard/rdb/testdata/"
 
 // dumpSamples returns commands that fill the key k, so that Redis uses each of its encodings.
 func dumpSamples() map[string]string {

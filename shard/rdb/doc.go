@@ -9,7 +9,7 @@
 // whatever length the input announces. Decode checks only the structure. collection.Load checks the contents, for
 // example that members are unique.
 //
-// The package has no state, and imports nothing else of the router.
+// The package has no state, and opens no files.
 //
 //	to change                                edit
 //	the list of formats; the footer; errors  format.go
