@@ -902,7 +902,8 @@ type Record struct {
 	ValueOmitted bool `protobuf:"varint,5,opt,name=value_omitted,json=valueOmitted,proto3" json:"value_omitted,omitempty"`
 	// A collection has no value here, except in a scan with with_pieces.
 	Type ValueType `protobuf:"varint,6,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
-	// For routers, with with_sizes: the bytes of the key and its value. Zero if a collection has nodes.
+	// With with_sizes: the bytes that the full key and its value count towards a quota of storage. In a
+	// store's answer to a router, it is zero if a collection has nodes.
 	Size uint64 `protobuf:"varint,20,opt,name=size,proto3" json:"size,omitempty"`
 	// In CutChanges and in the deltas of a backup: the key is absent.
 	Deleted bool `protobuf:"varint,21,opt,name=deleted,proto3" json:"deleted,omitempty"`
@@ -6259,7 +6260,10 @@ type ScanRequest struct {
 	// With with_types: the value of a small collection is an encoded Piece with all its elements. Read
 	// a collection without a value with Dump: it is larger than about 4 KiB or is being loaded, or the
 	// router or the store is too old to know this field.
-	WithPieces    bool `protobuf:"varint,10,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"`
+	WithPieces bool `protobuf:"varint,10,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"`
+	// Set Record.size. The size of a collection of over 1 MiB is estimated from samples. A scan of a cut
+	// refuses this field.
+	WithSizes     bool `protobuf:"varint,11,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6360,6 +6364,13 @@ func (x *ScanRequest) GetWithTypes() bool {
 func (x *ScanRequest) GetWithPieces() bool {
 	if x != nil {
 		return x.WithPieces
+	}
+	return false
+}
+
+func (x *ScanRequest) GetWithSizes() bool {
+	if x != nil {
+		return x.WithSizes
 	}
 	return false
 }
@@ -11647,7 +11658,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06cancel\x18\x05 \x01(\bR\x06cancel\"B\n" +
 	"\fWaitResponse\x12\x18\n" +
 	"\achanged\x18\x01 \x01(\bR\achanged\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xa5\x02\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xc4\x02\n" +
 	"\vScanRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
@@ -11662,7 +11673,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"with_types\x18\t \x01(\bR\twithTypes\x12\x1f\n" +
 	"\vwith_pieces\x18\n" +
 	" \x01(\bR\n" +
-	"withPieces\"g\n" +
+	"withPieces\x12\x1d\n" +
+	"\n" +
+	"with_sizes\x18\v \x01(\bR\twithSizes\"g\n" +
 	"\fScanResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xa5\x01\n" +

@@ -1006,6 +1006,7 @@ class ScanRequest(google.protobuf.message.Message):
     STALE_FIELD_NUMBER: builtins.int
     WITH_TYPES_FIELD_NUMBER: builtins.int
     WITH_PIECES_FIELD_NUMBER: builtins.int
+    WITH_SIZES_FIELD_NUMBER: builtins.int
     start: builtins.bytes
     end: builtins.bytes
     prefix: builtins.bytes
@@ -1017,6 +1018,7 @@ class ScanRequest(google.protobuf.message.Message):
     def stale(self) -> global___Stale: ...
     with_types: builtins.bool
     with_pieces: builtins.bool
+    with_sizes: builtins.bool
     def __init__(self,
         *,
         start: builtins.bytes = ...,
@@ -1029,9 +1031,10 @@ class ScanRequest(google.protobuf.message.Message):
         stale: typing.Optional[global___Stale] = ...,
         with_types: builtins.bool = ...,
         with_pieces: builtins.bool = ...,
+        with_sizes: builtins.bool = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["stale",b"stale"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","keys_only",b"keys_only","limit",b"limit","page_token",b"page_token","prefix",b"prefix","reverse",b"reverse","stale",b"stale","start",b"start","with_pieces",b"with_pieces","with_types",b"with_types"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","keys_only",b"keys_only","limit",b"limit","page_token",b"page_token","prefix",b"prefix","reverse",b"reverse","stale",b"stale","start",b"start","with_pieces",b"with_pieces","with_sizes",b"with_sizes","with_types",b"with_types"]) -> None: ...
 global___ScanRequest = ScanRequest
 
 class ScanResponse(google.protobuf.message.Message):
