@@ -618,7 +618,10 @@ type Condition struct {
 	//	*Condition_Present
 	//	*Condition_Version
 	//	*Condition_Value
-	Is            isCondition_Is `protobuf_oneof:"is"`
+	Is isCondition_Is `protobuf_oneof:"is"`
+	// With absent: if the key exists, the store may leave the value out of the record that it returns.
+	// Ignored with return_previous.
+	OmitValue     bool `protobuf:"varint,5,opt,name=omit_value,json=omitValue,proto3" json:"omit_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -694,6 +697,13 @@ func (x *Condition) GetValue() []byte {
 		}
 	}
 	return nil
+}
+
+func (x *Condition) GetOmitValue() bool {
+	if x != nil {
+		return x.OmitValue
+	}
+	return false
 }
 
 type isCondition_Is interface {
@@ -1026,6 +1036,9 @@ type GetRequest struct {
 	// Set by routers, refused from clients: the leader need not confirm that it still leads, so the
 	// record may be outdated. The router checks it in a later request.
 	Unconfirmed bool `protobuf:"varint,7,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	// Set by routers, refused from clients: the value of a large string may be a head, with a type of
+	// its own. FetchNodes returns its chunks. Ignored in a transaction.
+	WithChunks bool `protobuf:"varint,8,opt,name=with_chunks,json=withChunks,proto3" json:"with_chunks,omitempty"`
 	// In a cache, the read does not count as a use of the key.
 	NoTouch       bool `protobuf:"varint,45,opt,name=no_touch,json=noTouch,proto3" json:"no_touch,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1107,6 +1120,13 @@ func (x *GetRequest) GetWithTypes() bool {
 func (x *GetRequest) GetUnconfirmed() bool {
 	if x != nil {
 		return x.Unconfirmed
+	}
+	return false
+}
+
+func (x *GetRequest) GetWithChunks() bool {
+	if x != nil {
+		return x.WithChunks
 	}
 	return false
 }
@@ -11248,12 +11268,14 @@ var File_kvpb_kv_proto protoreflect.FileDescriptor
 
 const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
-	"\rkvpb/kv.proto\x12\rmiruvor.kv.v1\x1a\x11metapb/meta.proto\"{\n" +
+	"\rkvpb/kv.proto\x12\rmiruvor.kv.v1\x1a\x11metapb/meta.proto\"\x9a\x01\n" +
 	"\tCondition\x12\x18\n" +
 	"\x06absent\x18\x01 \x01(\bH\x00R\x06absent\x12\x1a\n" +
 	"\apresent\x18\x02 \x01(\bH\x00R\apresent\x12\x1a\n" +
 	"\aversion\x18\x03 \x01(\x04H\x00R\aversion\x12\x16\n" +
-	"\x05value\x18\x04 \x01(\fH\x00R\x05valueB\x04\n" +
+	"\x05value\x18\x04 \x01(\fH\x00R\x05value\x12\x1d\n" +
+	"\n" +
+	"omit_value\x18\x05 \x01(\bR\tomitValueB\x04\n" +
 	"\x02is\"l\n" +
 	"\x06Expiry\x12\x17\n" +
 	"\x06ttl_ms\x18\x01 \x01(\x04H\x00R\x05ttlMs\x12\x15\n" +
@@ -11273,7 +11295,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04type\x18\x06 \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x12\n" +
 	"\x04size\x18\x14 \x01(\x04R\x04size\x12\x18\n" +
 	"\adeleted\x18\x15 \x01(\bR\adeleted\x121\n" +
-	"\x04edit\x18\x16 \x01(\v2\x1d.miruvor.kv.v1.CollectionEditR\x04edit\"\xf2\x01\n" +
+	"\x04edit\x18\x16 \x01(\v2\x1d.miruvor.kv.v1.CollectionEditR\x04edit\"\x93\x02\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12*\n" +
@@ -11284,7 +11306,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\twith_head\x18\x05 \x01(\bR\bwithHead\x12\x1d\n" +
 	"\n" +
 	"with_types\x18\x06 \x01(\bR\twithTypes\x12 \n" +
-	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\x12\x19\n" +
+	"\vunconfirmed\x18\a \x01(\bR\vunconfirmed\x12\x1f\n" +
+	"\vwith_chunks\x18\b \x01(\bR\n" +
+	"withChunks\x12\x19\n" +
 	"\bno_touch\x18- \x01(\bR\anoTouch\"\x95\x02\n" +
 	"\vGetResponse\x12\x14\n" +
 	"\x05found\x18\x01 \x01(\bR\x05found\x12\x14\n" +

@@ -155,6 +155,8 @@ type AccessPolicy struct {
 	KeyspaceEvents *string `protobuf:"bytes,55,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
 	// Tells a router that the cluster's feature level allows keyspace_events. Never stored.
 	StoresKeyspaceEvents bool `protobuf:"varint,56,opt,name=stores_keyspace_events,json=storesKeyspaceEvents,proto3" json:"stores_keyspace_events,omitempty"`
+	// Only in a RouteUpdate: a feature level that every shard has reached. Unset by an older driver.
+	ShardsLevel uint32 `protobuf:"varint,57,opt,name=shards_level,json=shardsLevel,proto3" json:"shards_level,omitempty"`
 	// Only in a RouteUpdate: what every store is certain to provide. Unset by an older driver.
 	Durability    *metapb.Durability `protobuf:"bytes,31,opt,name=durability,proto3" json:"durability,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -273,6 +275,13 @@ func (x *AccessPolicy) GetStoresKeyspaceEvents() bool {
 		return x.StoresKeyspaceEvents
 	}
 	return false
+}
+
+func (x *AccessPolicy) GetShardsLevel() uint32 {
+	if x != nil {
+		return x.ShardsLevel
+	}
+	return 0
 }
 
 func (x *AccessPolicy) GetDurability() *metapb.Durability {
@@ -1745,7 +1754,7 @@ var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
-	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\xd3\x04\n" +
+	"\x11pdpb/access.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\"\xf6\x04\n" +
 	"\fAccessPolicy\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x18\n" +
 	"\aenabled\x18\x02 \x01(\bR\aenabled\x12)\n" +
@@ -1761,7 +1770,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x0eusers_withheld\x18\n" +
 	" \x01(\bR\rusersWithheld\x12,\n" +
 	"\x0fkeyspace_events\x187 \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01\x124\n" +
-	"\x16stores_keyspace_events\x188 \x01(\bR\x14storesKeyspaceEvents\x12;\n" +
+	"\x16stores_keyspace_events\x188 \x01(\bR\x14storesKeyspaceEvents\x12!\n" +
+	"\fshards_level\x189 \x01(\rR\vshardsLevel\x12;\n" +
 	"\n" +
 	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durabilityB\x12\n" +

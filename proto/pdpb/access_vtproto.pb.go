@@ -52,6 +52,13 @@ func (m *AccessPolicy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.ShardsLevel != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.ShardsLevel))
+		i--
+		dAtA[i] = 0x3
+		i--
+		dAtA[i] = 0xc8
+	}
 	if m.StoresKeyspaceEvents {
 		i--
 		if m.StoresKeyspaceEvents {
@@ -1667,6 +1674,9 @@ func (m *AccessPolicy) SizeVT() (n int) {
 	if m.StoresKeyspaceEvents {
 		n += 3
 	}
+	if m.ShardsLevel != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.ShardsLevel))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2633,6 +2643,25 @@ func (m *AccessPolicy) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.StoresKeyspaceEvents = bool(v != 0)
+		case 57:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field ShardsLevel", wireType)
+			}
+			m.ShardsLevel = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.ShardsLevel |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -229,19 +229,22 @@ class Condition(google.protobuf.message.Message):
     PRESENT_FIELD_NUMBER: builtins.int
     VERSION_FIELD_NUMBER: builtins.int
     VALUE_FIELD_NUMBER: builtins.int
+    OMIT_VALUE_FIELD_NUMBER: builtins.int
     absent: builtins.bool
     present: builtins.bool
     version: builtins.int
     value: builtins.bytes
+    omit_value: builtins.bool
     def __init__(self,
         *,
         absent: builtins.bool = ...,
         present: builtins.bool = ...,
         version: builtins.int = ...,
         value: builtins.bytes = ...,
+        omit_value: builtins.bool = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["absent",b"absent","is",b"is","present",b"present","value",b"value","version",b"version"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["absent",b"absent","is",b"is","present",b"present","value",b"value","version",b"version"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["absent",b"absent","is",b"is","omit_value",b"omit_value","present",b"present","value",b"value","version",b"version"]) -> None: ...
     def WhichOneof(self, oneof_group: typing_extensions.Literal["is",b"is"]) -> typing.Optional[typing_extensions.Literal["absent","present","version","value"]]: ...
 global___Condition = Condition
 
@@ -324,6 +327,7 @@ class GetRequest(google.protobuf.message.Message):
     WITH_HEAD_FIELD_NUMBER: builtins.int
     WITH_TYPES_FIELD_NUMBER: builtins.int
     UNCONFIRMED_FIELD_NUMBER: builtins.int
+    WITH_CHUNKS_FIELD_NUMBER: builtins.int
     NO_TOUCH_FIELD_NUMBER: builtins.int
     key: builtins.bytes
     @property
@@ -333,6 +337,7 @@ class GetRequest(google.protobuf.message.Message):
     with_head: builtins.bool
     with_types: builtins.bool
     unconfirmed: builtins.bool
+    with_chunks: builtins.bool
     no_touch: builtins.bool
     def __init__(self,
         *,
@@ -343,10 +348,11 @@ class GetRequest(google.protobuf.message.Message):
         with_head: builtins.bool = ...,
         with_types: builtins.bool = ...,
         unconfirmed: builtins.bool = ...,
+        with_chunks: builtins.bool = ...,
         no_touch: builtins.bool = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["stale",b"stale"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["key",b"key","no_touch",b"no_touch","omit_value",b"omit_value","op",b"op","stale",b"stale","unconfirmed",b"unconfirmed","with_head",b"with_head","with_types",b"with_types"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["key",b"key","no_touch",b"no_touch","omit_value",b"omit_value","op",b"op","stale",b"stale","unconfirmed",b"unconfirmed","with_chunks",b"with_chunks","with_head",b"with_head","with_types",b"with_types"]) -> None: ...
 global___GetRequest = GetRequest
 
 class GetResponse(google.protobuf.message.Message):
