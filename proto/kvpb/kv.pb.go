@@ -3548,7 +3548,9 @@ type LargeTxnRequest struct {
 	Quiet bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	// Further comparisons. Send them only to a shard that has reported feature level 8: a store of an
 	// older release ignores them.
-	Ranges        []*RangeCompare `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Ranges []*RangeCompare `protobuf:"bytes,3,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// Replaces all other fields, at feature level 12. An older store refuses the request as empty.
+	Piece         *TxnPiece `protobuf:"bytes,4,opt,name=piece,proto3" json:"piece,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3604,6 +3606,115 @@ func (x *LargeTxnRequest) GetRanges() []*RangeCompare {
 	return nil
 }
 
+func (x *LargeTxnRequest) GetPiece() *TxnPiece {
+	if x != nil {
+		return x.Piece
+	}
+	return nil
+}
+
+// TxnPiece is a part of a quiet transaction of one hash that is too large for one log entry. The shard
+// stores each piece, and runs the transaction at the last. It answers a piece whose predecessors it
+// lacks like a failed comparison.
+type TxnPiece struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Any key of the transaction.
+	Key []byte `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// Random, and the same in all pieces.
+	Id uint64 `protobuf:"fixed64,2,opt,name=id,proto3" json:"id,omitempty"`
+	// Counts from zero.
+	Number uint32 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	Last   bool   `protobuf:"varint,4,opt,name=last,proto3" json:"last,omitempty"`
+	// The next bytes of the transaction, as package shard/command encodes it.
+	Data []byte `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
+	// What a store needs to run the whole transaction, as the router estimates it.
+	MemoryBytes uint64 `protobuf:"varint,6,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// In the last piece: the absolute expiries that the transaction sets, and zero if it sets any other.
+	// The leader checks them against its clock.
+	ExpiriesMs    []uint64 `protobuf:"varint,7,rep,packed,name=expiries_ms,json=expiriesMs,proto3" json:"expiries_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TxnPiece) Reset() {
+	*x = TxnPiece{}
+	mi := &file_kvpb_kv_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TxnPiece) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TxnPiece) ProtoMessage() {}
+
+func (x *TxnPiece) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TxnPiece.ProtoReflect.Descriptor instead.
+func (*TxnPiece) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *TxnPiece) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *TxnPiece) GetId() uint64 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *TxnPiece) GetNumber() uint32 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *TxnPiece) GetLast() bool {
+	if x != nil {
+		return x.Last
+	}
+	return false
+}
+
+func (x *TxnPiece) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *TxnPiece) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *TxnPiece) GetExpiriesMs() []uint64 {
+	if x != nil {
+		return x.ExpiriesMs
+	}
+	return nil
+}
+
 // RangeCompare holds if the shard's live records from first to last, both included, have this number and
 // this sum of versions, modulo 2^64.
 type RangeCompare struct {
@@ -3618,7 +3729,7 @@ type RangeCompare struct {
 
 func (x *RangeCompare) Reset() {
 	*x = RangeCompare{}
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3630,7 +3741,7 @@ func (x *RangeCompare) String() string {
 func (*RangeCompare) ProtoMessage() {}
 
 func (x *RangeCompare) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3643,7 +3754,7 @@ func (x *RangeCompare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeCompare.ProtoReflect.Descriptor instead.
 func (*RangeCompare) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RangeCompare) GetFirst() []byte {
@@ -3685,7 +3796,7 @@ type LargeTxnResponse struct {
 
 func (x *LargeTxnResponse) Reset() {
 	*x = LargeTxnResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3697,7 +3808,7 @@ func (x *LargeTxnResponse) String() string {
 func (*LargeTxnResponse) ProtoMessage() {}
 
 func (x *LargeTxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3710,7 +3821,7 @@ func (x *LargeTxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LargeTxnResponse.ProtoReflect.Descriptor instead.
 func (*LargeTxnResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LargeTxnResponse) GetTxn() *TxnResponse {
@@ -3742,7 +3853,7 @@ type TxnAttempt struct {
 
 func (x *TxnAttempt) Reset() {
 	*x = TxnAttempt{}
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3865,7 @@ func (x *TxnAttempt) String() string {
 func (*TxnAttempt) ProtoMessage() {}
 
 func (x *TxnAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3878,7 @@ func (x *TxnAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAttempt.ProtoReflect.Descriptor instead.
 func (*TxnAttempt) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TxnAttempt) GetId() []byte {
@@ -3806,7 +3917,7 @@ type TxnPart struct {
 
 func (x *TxnPart) Reset() {
 	*x = TxnPart{}
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3818,7 +3929,7 @@ func (x *TxnPart) String() string {
 func (*TxnPart) ProtoMessage() {}
 
 func (x *TxnPart) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3831,7 +3942,7 @@ func (x *TxnPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnPart.ProtoReflect.Descriptor instead.
 func (*TxnPart) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *TxnPart) GetTxn() *TxnRequest {
@@ -3882,7 +3993,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3894,7 +4005,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3907,7 +4018,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TxnResult) GetApplied() bool {
@@ -4006,7 +4117,7 @@ type TxnBranch struct {
 
 func (x *TxnBranch) Reset() {
 	*x = TxnBranch{}
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4018,7 +4129,7 @@ func (x *TxnBranch) String() string {
 func (*TxnBranch) ProtoMessage() {}
 
 func (x *TxnBranch) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4031,7 +4142,7 @@ func (x *TxnBranch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnBranch.ProtoReflect.Descriptor instead.
 func (*TxnBranch) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TxnBranch) GetApplied() bool {
@@ -4081,7 +4192,7 @@ type TxnPrepareRequest struct {
 
 func (x *TxnPrepareRequest) Reset() {
 	*x = TxnPrepareRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4093,7 +4204,7 @@ func (x *TxnPrepareRequest) String() string {
 func (*TxnPrepareRequest) ProtoMessage() {}
 
 func (x *TxnPrepareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4106,7 +4217,7 @@ func (x *TxnPrepareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnPrepareRequest.ProtoReflect.Descriptor instead.
 func (*TxnPrepareRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TxnPrepareRequest) GetAttempt() *TxnAttempt {
@@ -4139,7 +4250,7 @@ type TxnPrepareResponse struct {
 
 func (x *TxnPrepareResponse) Reset() {
 	*x = TxnPrepareResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4151,7 +4262,7 @@ func (x *TxnPrepareResponse) String() string {
 func (*TxnPrepareResponse) ProtoMessage() {}
 
 func (x *TxnPrepareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4164,7 +4275,7 @@ func (x *TxnPrepareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnPrepareResponse.ProtoReflect.Descriptor instead.
 func (*TxnPrepareResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TxnPrepareResponse) GetHeld() bool {
@@ -4214,7 +4325,7 @@ type TxnOthers struct {
 
 func (x *TxnOthers) Reset() {
 	*x = TxnOthers{}
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4226,7 +4337,7 @@ func (x *TxnOthers) String() string {
 func (*TxnOthers) ProtoMessage() {}
 
 func (x *TxnOthers) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4239,7 +4350,7 @@ func (x *TxnOthers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnOthers.ProtoReflect.Descriptor instead.
 func (*TxnOthers) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TxnOthers) GetRefused() bool {
@@ -4290,7 +4401,7 @@ type TxnDecideRequest struct {
 
 func (x *TxnDecideRequest) Reset() {
 	*x = TxnDecideRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4302,7 +4413,7 @@ func (x *TxnDecideRequest) String() string {
 func (*TxnDecideRequest) ProtoMessage() {}
 
 func (x *TxnDecideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4315,7 +4426,7 @@ func (x *TxnDecideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnDecideRequest.ProtoReflect.Descriptor instead.
 func (*TxnDecideRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TxnDecideRequest) GetAttempt() *TxnAttempt {
@@ -4379,7 +4490,7 @@ type TxnAbortRequest struct {
 
 func (x *TxnAbortRequest) Reset() {
 	*x = TxnAbortRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4391,7 +4502,7 @@ func (x *TxnAbortRequest) String() string {
 func (*TxnAbortRequest) ProtoMessage() {}
 
 func (x *TxnAbortRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4404,7 +4515,7 @@ func (x *TxnAbortRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAbortRequest.ProtoReflect.Descriptor instead.
 func (*TxnAbortRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TxnAbortRequest) GetAttempt() *TxnAttempt {
@@ -4444,7 +4555,7 @@ type TxnDecision struct {
 
 func (x *TxnDecision) Reset() {
 	*x = TxnDecision{}
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4567,7 @@ func (x *TxnDecision) String() string {
 func (*TxnDecision) ProtoMessage() {}
 
 func (x *TxnDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4580,7 @@ func (x *TxnDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnDecision.ProtoReflect.Descriptor instead.
 func (*TxnDecision) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TxnDecision) GetCommitted() bool {
@@ -4540,7 +4651,7 @@ type TxnOutcome struct {
 
 func (x *TxnOutcome) Reset() {
 	*x = TxnOutcome{}
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4552,7 +4663,7 @@ func (x *TxnOutcome) String() string {
 func (*TxnOutcome) ProtoMessage() {}
 
 func (x *TxnOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4565,7 +4676,7 @@ func (x *TxnOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnOutcome.ProtoReflect.Descriptor instead.
 func (*TxnOutcome) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TxnOutcome) GetId() []byte {
@@ -4620,7 +4731,7 @@ type TxnFinishRequest struct {
 
 func (x *TxnFinishRequest) Reset() {
 	*x = TxnFinishRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4632,7 +4743,7 @@ func (x *TxnFinishRequest) String() string {
 func (*TxnFinishRequest) ProtoMessage() {}
 
 func (x *TxnFinishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4645,7 +4756,7 @@ func (x *TxnFinishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnFinishRequest.ProtoReflect.Descriptor instead.
 func (*TxnFinishRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TxnFinishRequest) GetAttempt() *TxnAttempt {
@@ -4694,7 +4805,7 @@ type TxnFinishResponse struct {
 
 func (x *TxnFinishResponse) Reset() {
 	*x = TxnFinishResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4706,7 +4817,7 @@ func (x *TxnFinishResponse) String() string {
 func (*TxnFinishResponse) ProtoMessage() {}
 
 func (x *TxnFinishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4719,7 +4830,7 @@ func (x *TxnFinishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnFinishResponse.ProtoReflect.Descriptor instead.
 func (*TxnFinishResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TxnFinishResponse) GetVersions() []uint64 {
@@ -4747,7 +4858,7 @@ type TxnForgetRequest struct {
 
 func (x *TxnForgetRequest) Reset() {
 	*x = TxnForgetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4759,7 +4870,7 @@ func (x *TxnForgetRequest) String() string {
 func (*TxnForgetRequest) ProtoMessage() {}
 
 func (x *TxnForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4772,7 +4883,7 @@ func (x *TxnForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnForgetRequest.ProtoReflect.Descriptor instead.
 func (*TxnForgetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TxnForgetRequest) GetAttempts() []*TxnAttempt {
@@ -4790,7 +4901,7 @@ type TxnForgetResponse struct {
 
 func (x *TxnForgetResponse) Reset() {
 	*x = TxnForgetResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[51]
+	mi := &file_kvpb_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4802,7 +4913,7 @@ func (x *TxnForgetResponse) String() string {
 func (*TxnForgetResponse) ProtoMessage() {}
 
 func (x *TxnForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[51]
+	mi := &file_kvpb_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4815,7 +4926,7 @@ func (x *TxnForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnForgetResponse.ProtoReflect.Descriptor instead.
 func (*TxnForgetResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{51}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{52}
 }
 
 // TxnLock is a lock that a request has met.
@@ -4833,7 +4944,7 @@ type TxnLock struct {
 
 func (x *TxnLock) Reset() {
 	*x = TxnLock{}
-	mi := &file_kvpb_kv_proto_msgTypes[52]
+	mi := &file_kvpb_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4845,7 +4956,7 @@ func (x *TxnLock) String() string {
 func (*TxnLock) ProtoMessage() {}
 
 func (x *TxnLock) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[52]
+	mi := &file_kvpb_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4858,7 +4969,7 @@ func (x *TxnLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnLock.ProtoReflect.Descriptor instead.
 func (*TxnLock) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{52}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TxnLock) GetAttempt() *TxnAttempt {
@@ -4905,7 +5016,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[53]
+	mi := &file_kvpb_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4917,7 +5028,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[53]
+	mi := &file_kvpb_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4930,7 +5041,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{53}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *FetchRequest) GetKeys() [][]byte {
@@ -4992,7 +5103,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[54]
+	mi := &file_kvpb_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5115,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[54]
+	mi := &file_kvpb_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5128,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{54}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *FetchResponse) GetRecords() []*GetResponse {
@@ -5059,7 +5170,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[55]
+	mi := &file_kvpb_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5071,7 +5182,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[55]
+	mi := &file_kvpb_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5084,7 +5195,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{55}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CountersRequest) GetNamespaces() [][]byte {
@@ -5106,7 +5217,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[56]
+	mi := &file_kvpb_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5118,7 +5229,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[56]
+	mi := &file_kvpb_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5131,7 +5242,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{56}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *CountersResponse) GetComplete() bool {
@@ -5162,7 +5273,7 @@ type OpenTxnsRequest struct {
 
 func (x *OpenTxnsRequest) Reset() {
 	*x = OpenTxnsRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[57]
+	mi := &file_kvpb_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5174,7 +5285,7 @@ func (x *OpenTxnsRequest) String() string {
 func (*OpenTxnsRequest) ProtoMessage() {}
 
 func (x *OpenTxnsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[57]
+	mi := &file_kvpb_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5187,7 +5298,7 @@ func (x *OpenTxnsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxnsRequest.ProtoReflect.Descriptor instead.
 func (*OpenTxnsRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{57}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *OpenTxnsRequest) GetLimit() uint32 {
@@ -5225,7 +5336,7 @@ type OpenTxnsResponse struct {
 
 func (x *OpenTxnsResponse) Reset() {
 	*x = OpenTxnsResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[58]
+	mi := &file_kvpb_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5237,7 +5348,7 @@ func (x *OpenTxnsResponse) String() string {
 func (*OpenTxnsResponse) ProtoMessage() {}
 
 func (x *OpenTxnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[58]
+	mi := &file_kvpb_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5250,7 +5361,7 @@ func (x *OpenTxnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxnsResponse.ProtoReflect.Descriptor instead.
 func (*OpenTxnsResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{58}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *OpenTxnsResponse) GetTxns() []*OpenTxn {
@@ -5294,7 +5405,7 @@ type OpenTxn struct {
 
 func (x *OpenTxn) Reset() {
 	*x = OpenTxn{}
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5306,7 +5417,7 @@ func (x *OpenTxn) String() string {
 func (*OpenTxn) ProtoMessage() {}
 
 func (x *OpenTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5319,7 +5430,7 @@ func (x *OpenTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxn.ProtoReflect.Descriptor instead.
 func (*OpenTxn) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *OpenTxn) GetShard() uint64 {
@@ -5393,7 +5504,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5516,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5529,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *Piece) GetType() ValueType {
@@ -5462,7 +5573,7 @@ type Element struct {
 
 func (x *Element) Reset() {
 	*x = Element{}
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5474,7 +5585,7 @@ func (x *Element) String() string {
 func (*Element) ProtoMessage() {}
 
 func (x *Element) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5487,7 +5598,7 @@ func (x *Element) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Element.ProtoReflect.Descriptor instead.
 func (*Element) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *Element) GetWords() [][]byte {
@@ -5516,7 +5627,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5528,7 +5639,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5541,7 +5652,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DumpRequest) GetKey() []byte {
@@ -5600,7 +5711,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5612,7 +5723,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5625,7 +5736,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DumpResponse) GetPiece() *Piece {
@@ -5665,7 +5776,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5677,7 +5788,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5690,7 +5801,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *LoadRequest) GetKey() []byte {
@@ -5732,7 +5843,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5744,7 +5855,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5757,7 +5868,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *LoadResponse) GetApplied() bool {
@@ -5784,7 +5895,7 @@ type BatchLoadRequest struct {
 
 func (x *BatchLoadRequest) Reset() {
 	*x = BatchLoadRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5796,7 +5907,7 @@ func (x *BatchLoadRequest) String() string {
 func (*BatchLoadRequest) ProtoMessage() {}
 
 func (x *BatchLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5809,7 +5920,7 @@ func (x *BatchLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadRequest.ProtoReflect.Descriptor instead.
 func (*BatchLoadRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *BatchLoadRequest) GetLoads() []*LoadRequest {
@@ -5828,7 +5939,7 @@ type BatchLoadResponse struct {
 
 func (x *BatchLoadResponse) Reset() {
 	*x = BatchLoadResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5840,7 +5951,7 @@ func (x *BatchLoadResponse) String() string {
 func (*BatchLoadResponse) ProtoMessage() {}
 
 func (x *BatchLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5853,7 +5964,7 @@ func (x *BatchLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadResponse.ProtoReflect.Descriptor instead.
 func (*BatchLoadResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *BatchLoadResponse) GetAnswers() []*BatchLoadAnswer {
@@ -5876,7 +5987,7 @@ type BatchLoadAnswer struct {
 
 func (x *BatchLoadAnswer) Reset() {
 	*x = BatchLoadAnswer{}
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5888,7 +5999,7 @@ func (x *BatchLoadAnswer) String() string {
 func (*BatchLoadAnswer) ProtoMessage() {}
 
 func (x *BatchLoadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5901,7 +6012,7 @@ func (x *BatchLoadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadAnswer.ProtoReflect.Descriptor instead.
 func (*BatchLoadAnswer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *BatchLoadAnswer) GetIs() isBatchLoadAnswer_Is {
@@ -5954,14 +6065,16 @@ type FetchNodesRequest struct {
 	// The store runs this op without an effect, and returns the nodes that it reads too.
 	Op []byte `protobuf:"bytes,3,opt,name=op,proto3" json:"op,omitempty"`
 	// Bounds those further nodes. Zero or more than 4 MiB means 4 MiB.
-	MaxBytes      uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	MaxBytes uint32 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// Instead of op: return these nodes and all below them, depth first, as far as max_bytes allows.
+	Subtrees      []uint64 `protobuf:"varint,5,rep,packed,name=subtrees,proto3" json:"subtrees,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FetchNodesRequest) Reset() {
 	*x = FetchNodesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5973,7 +6086,7 @@ func (x *FetchNodesRequest) String() string {
 func (*FetchNodesRequest) ProtoMessage() {}
 
 func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5986,7 +6099,7 @@ func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesRequest.ProtoReflect.Descriptor instead.
 func (*FetchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *FetchNodesRequest) GetKey() []byte {
@@ -6017,6 +6130,13 @@ func (x *FetchNodesRequest) GetMaxBytes() uint32 {
 	return 0
 }
 
+func (x *FetchNodesRequest) GetSubtrees() []uint64 {
+	if x != nil {
+		return x.Subtrees
+	}
+	return nil
+}
+
 type FetchNodesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As from a get with with_head.
@@ -6029,7 +6149,7 @@ type FetchNodesResponse struct {
 
 func (x *FetchNodesResponse) Reset() {
 	*x = FetchNodesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6041,7 +6161,7 @@ func (x *FetchNodesResponse) String() string {
 func (*FetchNodesResponse) ProtoMessage() {}
 
 func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6054,7 +6174,7 @@ func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesResponse.ProtoReflect.Descriptor instead.
 func (*FetchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *FetchNodesResponse) GetHead() *GetResponse {
@@ -6082,7 +6202,7 @@ type CollectionNode struct {
 
 func (x *CollectionNode) Reset() {
 	*x = CollectionNode{}
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6094,7 +6214,7 @@ func (x *CollectionNode) String() string {
 func (*CollectionNode) ProtoMessage() {}
 
 func (x *CollectionNode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6107,7 +6227,7 @@ func (x *CollectionNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionNode.ProtoReflect.Descriptor instead.
 func (*CollectionNode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *CollectionNode) GetNumber() uint64 {
@@ -6143,7 +6263,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6155,7 +6275,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6168,7 +6288,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *WaitRequest) GetKey() []byte {
@@ -6218,7 +6338,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6230,7 +6350,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6243,7 +6363,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *WaitResponse) GetChanged() bool {
@@ -6290,7 +6410,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6422,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6435,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -6406,7 +6526,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6418,7 +6538,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6431,7 +6551,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -6468,7 +6588,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6480,7 +6600,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6493,7 +6613,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -6543,7 +6663,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6555,7 +6675,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6568,7 +6688,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -6612,7 +6732,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6624,7 +6744,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6637,7 +6757,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -6736,7 +6856,7 @@ type Targets struct {
 
 func (x *Targets) Reset() {
 	*x = Targets{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6748,7 +6868,7 @@ func (x *Targets) String() string {
 func (*Targets) ProtoMessage() {}
 
 func (x *Targets) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6761,7 +6881,7 @@ func (x *Targets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Targets.ProtoReflect.Descriptor instead.
 func (*Targets) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *Targets) GetShards() []uint64 {
@@ -6806,7 +6926,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6818,7 +6938,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6831,7 +6951,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -6896,7 +7016,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6908,7 +7028,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6921,7 +7041,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -6956,7 +7076,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6968,7 +7088,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6981,7 +7101,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -7019,7 +7139,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7031,7 +7151,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7044,7 +7164,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -7116,7 +7236,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7248,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7261,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -7188,7 +7308,7 @@ type WatchesRequest struct {
 
 func (x *WatchesRequest) Reset() {
 	*x = WatchesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7200,7 +7320,7 @@ func (x *WatchesRequest) String() string {
 func (*WatchesRequest) ProtoMessage() {}
 
 func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7213,7 +7333,7 @@ func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
 func (*WatchesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *WatchesRequest) GetControls() []*WatchControl {
@@ -7240,7 +7360,7 @@ type WatchControl struct {
 
 func (x *WatchControl) Reset() {
 	*x = WatchControl{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7252,7 +7372,7 @@ func (x *WatchControl) String() string {
 func (*WatchControl) ProtoMessage() {}
 
 func (x *WatchControl) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7265,7 +7385,7 @@ func (x *WatchControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
 func (*WatchControl) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *WatchControl) GetId() uint64 {
@@ -7305,7 +7425,7 @@ type WatchesResponse struct {
 
 func (x *WatchesResponse) Reset() {
 	*x = WatchesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7317,7 +7437,7 @@ func (x *WatchesResponse) String() string {
 func (*WatchesResponse) ProtoMessage() {}
 
 func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7330,7 +7450,7 @@ func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
 func (*WatchesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WatchesResponse) GetMessages() []*WatchMessage {
@@ -7352,7 +7472,7 @@ type WatchMessage struct {
 
 func (x *WatchMessage) Reset() {
 	*x = WatchMessage{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7364,7 +7484,7 @@ func (x *WatchMessage) String() string {
 func (*WatchMessage) ProtoMessage() {}
 
 func (x *WatchMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7377,7 +7497,7 @@ func (x *WatchMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
 func (*WatchMessage) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WatchMessage) GetId() uint64 {
@@ -7427,7 +7547,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7439,7 +7559,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7452,7 +7572,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -7537,7 +7657,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7549,7 +7669,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7562,7 +7682,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -7598,7 +7718,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7610,7 +7730,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7623,7 +7743,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -7674,7 +7794,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7686,7 +7806,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7699,7 +7819,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -7733,7 +7853,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7745,7 +7865,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7758,7 +7878,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *CreateCutRequest) GetHoldHistory() bool {
@@ -7784,7 +7904,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7796,7 +7916,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7809,7 +7929,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -7851,7 +7971,7 @@ type CutPosition struct {
 
 func (x *CutPosition) Reset() {
 	*x = CutPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7863,7 +7983,7 @@ func (x *CutPosition) String() string {
 func (*CutPosition) ProtoMessage() {}
 
 func (x *CutPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7876,7 +7996,7 @@ func (x *CutPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPosition.ProtoReflect.Descriptor instead.
 func (*CutPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CutPosition) GetRange() *metapb.HashRange {
@@ -7905,7 +8025,7 @@ type CutChangesRequest struct {
 
 func (x *CutChangesRequest) Reset() {
 	*x = CutChangesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7917,7 +8037,7 @@ func (x *CutChangesRequest) String() string {
 func (*CutChangesRequest) ProtoMessage() {}
 
 func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7930,7 +8050,7 @@ func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesRequest.ProtoReflect.Descriptor instead.
 func (*CutChangesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *CutChangesRequest) GetToken() []byte {
@@ -7962,7 +8082,7 @@ type CutChangesResponse struct {
 
 func (x *CutChangesResponse) Reset() {
 	*x = CutChangesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7974,7 +8094,7 @@ func (x *CutChangesResponse) String() string {
 func (*CutChangesResponse) ProtoMessage() {}
 
 func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7987,7 +8107,7 @@ func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesResponse.ProtoReflect.Descriptor instead.
 func (*CutChangesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CutChangesResponse) GetRecords() []*Record {
@@ -8025,7 +8145,7 @@ type CollectionEdit struct {
 
 func (x *CollectionEdit) Reset() {
 	*x = CollectionEdit{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8037,7 +8157,7 @@ func (x *CollectionEdit) String() string {
 func (*CollectionEdit) ProtoMessage() {}
 
 func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8050,7 +8170,7 @@ func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionEdit.ProtoReflect.Descriptor instead.
 func (*CollectionEdit) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CollectionEdit) GetKey() []byte {
@@ -8093,7 +8213,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8105,7 +8225,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8118,7 +8238,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -8144,7 +8264,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8156,7 +8276,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8169,7 +8289,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -8187,7 +8307,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8199,7 +8319,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8212,7 +8332,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 // Mode says who may write a shard.
@@ -8229,7 +8349,7 @@ type Mode struct {
 
 func (x *Mode) Reset() {
 	*x = Mode{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8241,7 +8361,7 @@ func (x *Mode) String() string {
 func (*Mode) ProtoMessage() {}
 
 func (x *Mode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8254,7 +8374,7 @@ func (x *Mode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mode.ProtoReflect.Descriptor instead.
 func (*Mode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *Mode) GetKind() ModeKind {
@@ -8290,7 +8410,7 @@ type SetModeRequest struct {
 
 func (x *SetModeRequest) Reset() {
 	*x = SetModeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8302,7 +8422,7 @@ func (x *SetModeRequest) String() string {
 func (*SetModeRequest) ProtoMessage() {}
 
 func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8315,7 +8435,7 @@ func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeRequest.ProtoReflect.Descriptor instead.
 func (*SetModeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SetModeRequest) GetMode() *Mode {
@@ -8342,7 +8462,7 @@ type SetModeResponse struct {
 
 func (x *SetModeResponse) Reset() {
 	*x = SetModeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8354,7 +8474,7 @@ func (x *SetModeResponse) String() string {
 func (*SetModeResponse) ProtoMessage() {}
 
 func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8367,7 +8487,7 @@ func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeResponse.ProtoReflect.Descriptor instead.
 func (*SetModeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SetModeResponse) GetModes() []*Mode {
@@ -8393,7 +8513,7 @@ type StandbyWriteRequest struct {
 
 func (x *StandbyWriteRequest) Reset() {
 	*x = StandbyWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8405,7 +8525,7 @@ func (x *StandbyWriteRequest) String() string {
 func (*StandbyWriteRequest) ProtoMessage() {}
 
 func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8418,7 +8538,7 @@ func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
 func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *StandbyWriteRequest) GetEpoch() uint64 {
@@ -8516,7 +8636,7 @@ type StandbyEditRequest struct {
 
 func (x *StandbyEditRequest) Reset() {
 	*x = StandbyEditRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8528,7 +8648,7 @@ func (x *StandbyEditRequest) String() string {
 func (*StandbyEditRequest) ProtoMessage() {}
 
 func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8541,7 +8661,7 @@ func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
 func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *StandbyEditRequest) GetKey() []byte {
@@ -8582,7 +8702,7 @@ type StandbyEditResponse struct {
 
 func (x *StandbyEditResponse) Reset() {
 	*x = StandbyEditResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8594,7 +8714,7 @@ func (x *StandbyEditResponse) String() string {
 func (*StandbyEditResponse) ProtoMessage() {}
 
 func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8607,7 +8727,7 @@ func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
 func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *StandbyEditResponse) GetApplied() bool {
@@ -8632,7 +8752,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8644,7 +8764,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8657,7 +8777,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -8744,7 +8864,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8756,7 +8876,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8769,7 +8889,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -8807,7 +8927,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8819,7 +8939,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8832,7 +8952,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -8876,7 +8996,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8888,7 +9008,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8901,7 +9021,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -8941,7 +9061,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8953,7 +9073,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8966,7 +9086,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -9012,7 +9132,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9024,7 +9144,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9037,7 +9157,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -9082,7 +9202,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9094,7 +9214,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9107,7 +9227,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -9151,7 +9271,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9163,7 +9283,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9176,7 +9296,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *EvictRequest) GetPrefix() []byte {
@@ -9229,7 +9349,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9241,7 +9361,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9254,7 +9374,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -9302,7 +9422,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9314,7 +9434,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9327,7 +9447,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -9380,7 +9500,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9392,7 +9512,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9405,7 +9525,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -9490,7 +9610,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9502,7 +9622,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9515,7 +9635,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -9557,7 +9677,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9569,7 +9689,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9582,7 +9702,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -9659,7 +9779,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9671,7 +9791,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9684,7 +9804,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *Request) GetId() uint64 {
@@ -10250,7 +10370,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10262,7 +10382,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10275,7 +10395,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Response) GetId() uint64 {
@@ -10791,7 +10911,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10803,7 +10923,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10816,7 +10936,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -10835,7 +10955,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10847,7 +10967,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10860,7 +10980,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -10884,7 +11004,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10896,7 +11016,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10909,7 +11029,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -10971,7 +11091,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10983,7 +11103,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10996,7 +11116,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -11107,7 +11227,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11119,7 +11239,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11132,7 +11252,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -11153,7 +11273,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11165,7 +11285,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11178,7 +11298,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -11208,7 +11328,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11220,7 +11340,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11233,7 +11353,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -11481,11 +11601,21 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\bR\aapplied\x122\n" +
 	"\aanswers\x18\x03 \x03(\v2\x18.miruvor.kv.v1.TxnAnswerR\aanswers\x12\x1b\n" +
-	"\tfailed_op\x18\x04 \x01(\rR\bfailedOp\"\x89\x01\n" +
+	"\tfailed_op\x18\x04 \x01(\rR\bfailedOp\"\xb8\x01\n" +
 	"\x0fLargeTxnRequest\x12+\n" +
 	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x123\n" +
-	"\x06ranges\x18\x03 \x03(\v2\x1b.miruvor.kv.v1.RangeCompareR\x06ranges\"s\n" +
+	"\x06ranges\x18\x03 \x03(\v2\x1b.miruvor.kv.v1.RangeCompareR\x06ranges\x12-\n" +
+	"\x05piece\x18\x04 \x01(\v2\x17.miruvor.kv.v1.TxnPieceR\x05piece\"\xb0\x01\n" +
+	"\bTxnPiece\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
+	"\x02id\x18\x02 \x01(\x06R\x02id\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\rR\x06number\x12\x12\n" +
+	"\x04last\x18\x04 \x01(\bR\x04last\x12\x12\n" +
+	"\x04data\x18\x05 \x01(\fR\x04data\x12!\n" +
+	"\fmemory_bytes\x18\x06 \x01(\x04R\vmemoryBytes\x12\x1f\n" +
+	"\vexpiries_ms\x18\a \x03(\x04R\n" +
+	"expiriesMs\"s\n" +
 	"\fRangeCompare\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\fR\x05first\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\fR\x04last\x12\x18\n" +
@@ -11662,12 +11792,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0fBatchLoadAnswer\x121\n" +
 	"\x04load\x18\x01 \x01(\v2\x1b.miruvor.kv.v1.LoadResponseH\x00R\x04load\x122\n" +
 	"\x05error\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05errorB\x04\n" +
-	"\x02is\"j\n" +
+	"\x02is\"\x86\x01\n" +
 	"\x11FetchNodesRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x0e\n" +
 	"\x02op\x18\x03 \x01(\fR\x02op\x12\x1b\n" +
-	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\"y\n" +
+	"\tmax_bytes\x18\x04 \x01(\rR\bmaxBytes\x12\x1a\n" +
+	"\bsubtrees\x18\x05 \x03(\x04R\bsubtrees\"y\n" +
 	"\x12FetchNodesResponse\x12.\n" +
 	"\x04head\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.GetResponseR\x04head\x123\n" +
 	"\x05nodes\x18\x02 \x03(\v2\x1d.miruvor.kv.v1.CollectionNodeR\x05nodes\"<\n" +
@@ -12194,7 +12325,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 130)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
@@ -12239,108 +12370,109 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*TxnAnswer)(nil),              // 40: miruvor.kv.v1.TxnAnswer
 	(*TxnResponse)(nil),            // 41: miruvor.kv.v1.TxnResponse
 	(*LargeTxnRequest)(nil),        // 42: miruvor.kv.v1.LargeTxnRequest
-	(*RangeCompare)(nil),           // 43: miruvor.kv.v1.RangeCompare
-	(*LargeTxnResponse)(nil),       // 44: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),             // 45: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                // 46: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),              // 47: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),              // 48: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),      // 49: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),     // 50: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),              // 51: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),       // 52: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),        // 53: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),            // 54: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),             // 55: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),       // 56: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),      // 57: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),       // 58: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),      // 59: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                // 60: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),           // 61: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),          // 62: miruvor.kv.v1.FetchResponse
-	(*CountersRequest)(nil),        // 63: miruvor.kv.v1.CountersRequest
-	(*CountersResponse)(nil),       // 64: miruvor.kv.v1.CountersResponse
-	(*OpenTxnsRequest)(nil),        // 65: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),       // 66: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                // 67: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                  // 68: miruvor.kv.v1.Piece
-	(*Element)(nil),                // 69: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),            // 70: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),           // 71: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),            // 72: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),           // 73: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),       // 74: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),      // 75: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),        // 76: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),      // 77: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),     // 78: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),         // 79: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),            // 80: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),           // 81: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),            // 82: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 83: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 84: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 85: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 86: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                // 87: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),       // 88: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 89: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 90: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 91: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 92: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),         // 93: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),           // 94: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),        // 95: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),           // 96: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                 // 97: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 98: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 99: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 100: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 101: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 102: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),            // 103: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),      // 104: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),     // 105: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),         // 106: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),         // 107: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 108: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 109: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                   // 110: miruvor.kv.v1.Mode
-	(*SetModeRequest)(nil),         // 111: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),        // 112: miruvor.kv.v1.SetModeResponse
-	(*StandbyWriteRequest)(nil),    // 113: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),     // 114: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),    // 115: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),   // 116: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),               // 117: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 118: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 119: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 120: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 121: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 122: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),           // 123: miruvor.kv.v1.EvictRequest
-	(*EvictTarget)(nil),            // 124: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),               // 125: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),          // 126: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                // 127: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 128: miruvor.kv.v1.Target
-	(*Request)(nil),                // 129: miruvor.kv.v1.Request
-	(*Response)(nil),               // 130: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 131: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 132: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 133: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 134: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 135: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 136: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 137: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 138: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 139: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 140: miruvor.meta.v1.Peer
+	(*TxnPiece)(nil),               // 43: miruvor.kv.v1.TxnPiece
+	(*RangeCompare)(nil),           // 44: miruvor.kv.v1.RangeCompare
+	(*LargeTxnResponse)(nil),       // 45: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),             // 46: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                // 47: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),              // 48: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),              // 49: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),      // 50: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),     // 51: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),              // 52: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),       // 53: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),        // 54: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),            // 55: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),             // 56: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),       // 57: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),      // 58: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),       // 59: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),      // 60: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                // 61: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),           // 62: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),          // 63: miruvor.kv.v1.FetchResponse
+	(*CountersRequest)(nil),        // 64: miruvor.kv.v1.CountersRequest
+	(*CountersResponse)(nil),       // 65: miruvor.kv.v1.CountersResponse
+	(*OpenTxnsRequest)(nil),        // 66: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),       // 67: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                // 68: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                  // 69: miruvor.kv.v1.Piece
+	(*Element)(nil),                // 70: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),            // 71: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),           // 72: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),            // 73: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),           // 74: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),       // 75: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),      // 76: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),        // 77: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),      // 78: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),     // 79: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),         // 80: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),            // 81: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),           // 82: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),            // 83: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 84: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 85: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 86: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 87: miruvor.kv.v1.ScanPageRequest
+	(*Targets)(nil),                // 88: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),       // 89: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 90: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 91: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 92: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 93: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),         // 94: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),           // 95: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),        // 96: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),           // 97: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                 // 98: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 99: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 100: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 101: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 102: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 103: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),            // 104: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),      // 105: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),     // 106: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),         // 107: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),         // 108: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 109: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 110: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                   // 111: miruvor.kv.v1.Mode
+	(*SetModeRequest)(nil),         // 112: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),        // 113: miruvor.kv.v1.SetModeResponse
+	(*StandbyWriteRequest)(nil),    // 114: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),     // 115: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),    // 116: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),   // 117: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),               // 118: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 119: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 120: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 121: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 122: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 123: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),           // 124: miruvor.kv.v1.EvictRequest
+	(*EvictTarget)(nil),            // 125: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),               // 126: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),          // 127: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                // 128: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 129: miruvor.kv.v1.Target
+	(*Request)(nil),                // 130: miruvor.kv.v1.Request
+	(*Response)(nil),               // 131: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 132: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 133: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 134: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 135: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),           // 136: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 137: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 138: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 139: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 140: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 141: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	106, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	107, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
 	10,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
 	8,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
@@ -12363,7 +12495,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	10,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	30,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	13,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	134, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	135, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	8,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	9,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	11,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -12375,7 +12507,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	24,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	26,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	31,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	134, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	135, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	17,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	19,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -12392,232 +12524,233 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	37,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	38,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	38,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	134, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	135, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	13,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	34,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	40,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
 	39,  // 57: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	43,  // 58: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
-	41,  // 59: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	39,  // 60: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	11,  // 61: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	47,  // 62: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	47,  // 63: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	45,  // 64: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	46,  // 65: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	48,  // 66: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	48,  // 67: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	45,  // 68: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	46,  // 69: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	51,  // 70: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	51,  // 71: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	45,  // 72: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	127, // 73: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	55,  // 74: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	60,  // 75: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	48,  // 76: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	45,  // 77: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	45,  // 78: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	45,  // 79: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	13,  // 80: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	67,  // 81: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	45,  // 82: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	0,   // 83: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	69,  // 84: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	10,  // 85: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	68,  // 86: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	68,  // 87: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	9,   // 88: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	8,   // 89: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	72,  // 90: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	76,  // 91: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	73,  // 92: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	134, // 93: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 94: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	79,  // 95: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	10,  // 96: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	11,  // 97: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	127, // 98: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	10,  // 99: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	87,  // 100: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	11,  // 101: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	106, // 102: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	98,  // 103: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	97,  // 104: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	94,  // 105: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	91,  // 106: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	96,  // 107: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	92,  // 108: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	134, // 109: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 110: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 111: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 112: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	98,  // 113: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	138, // 114: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	98,  // 115: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	103, // 116: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	138, // 117: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	98,  // 118: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	103, // 119: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	11,  // 120: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	106, // 121: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	98,  // 122: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	82,  // 123: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 124: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	110, // 125: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	110, // 126: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	35,  // 127: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	72,  // 128: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	74,  // 129: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	114, // 130: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	9,   // 131: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	36,  // 132: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	73,  // 133: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	75,  // 134: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	115, // 135: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	118, // 136: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	138, // 137: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	5,   // 138: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	98,  // 139: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	86,  // 140: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	103, // 141: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 142: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	124, // 143: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	125, // 144: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	139, // 145: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	128, // 146: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	12,  // 147: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	14,  // 148: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	16,  // 149: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	18,  // 150: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	86,  // 151: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	20,  // 152: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 153: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	24,  // 154: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	26,  // 155: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	35,  // 156: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	89,  // 157: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	31,  // 158: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	39,  // 159: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	99,  // 160: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	42,  // 161: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	49,  // 162: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	52,  // 163: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	56,  // 164: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	53,  // 165: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	58,  // 166: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	61,  // 167: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	65,  // 168: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	77,  // 169: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	80,  // 170: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	63,  // 171: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	119, // 172: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	121, // 173: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	122, // 174: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	111, // 175: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	123, // 176: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	127, // 177: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	134, // 178: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 179: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	15,  // 180: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	17,  // 181: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	19,  // 182: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	88,  // 183: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	21,  // 184: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 185: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	25,  // 186: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	27,  // 187: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	36,  // 188: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	90,  // 189: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	32,  // 190: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	41,  // 191: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	100, // 192: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	44,  // 193: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	50,  // 194: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	54,  // 195: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	57,  // 196: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	54,  // 197: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	59,  // 198: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	62,  // 199: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	66,  // 200: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	78,  // 201: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	81,  // 202: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	64,  // 203: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	120, // 204: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	88,  // 205: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	13,  // 206: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	110, // 207: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	126, // 208: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	129, // 209: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	130, // 210: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	6,   // 211: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	7,   // 212: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	133, // 213: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	139, // 214: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	137, // 215: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	60,  // 216: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	136, // 217: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	134, // 218: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	138, // 219: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	139, // 220: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	140, // 221: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	12,  // 222: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	14,  // 223: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	16,  // 224: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	18,  // 225: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	20,  // 226: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 227: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	24,  // 228: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	26,  // 229: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	28,  // 230: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	35,  // 231: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	39,  // 232: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	82,  // 233: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	84,  // 234: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	91,  // 235: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	93,  // 236: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	101, // 237: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	107, // 238: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	104, // 239: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	108, // 240: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	70,  // 241: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	72,  // 242: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	74,  // 243: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	111, // 244: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	113, // 245: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	131, // 246: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	131, // 247: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	13,  // 248: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	15,  // 249: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	17,  // 250: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	19,  // 251: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	21,  // 252: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 253: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	25,  // 254: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	27,  // 255: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	29,  // 256: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	36,  // 257: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	41,  // 258: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	83,  // 259: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	85,  // 260: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	92,  // 261: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	95,  // 262: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	102, // 263: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	83,  // 264: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	105, // 265: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	109, // 266: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	71,  // 267: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	73,  // 268: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	75,  // 269: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	112, // 270: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	116, // 271: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	132, // 272: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	132, // 273: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	248, // [248:274] is the sub-list for method output_type
-	222, // [222:248] is the sub-list for method input_type
-	222, // [222:222] is the sub-list for extension type_name
-	222, // [222:222] is the sub-list for extension extendee
-	0,   // [0:222] is the sub-list for field type_name
+	44,  // 58: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
+	43,  // 59: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
+	41,  // 60: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	39,  // 61: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	11,  // 62: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	48,  // 63: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	48,  // 64: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	46,  // 65: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	47,  // 66: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	49,  // 67: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	49,  // 68: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	46,  // 69: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	47,  // 70: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	52,  // 71: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	52,  // 72: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	46,  // 73: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	128, // 74: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	56,  // 75: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	61,  // 76: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	49,  // 77: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	46,  // 78: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	46,  // 79: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	46,  // 80: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	13,  // 81: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	68,  // 82: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	46,  // 83: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 84: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	70,  // 85: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	10,  // 86: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	69,  // 87: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	69,  // 88: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	9,   // 89: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	8,   // 90: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	73,  // 91: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	77,  // 92: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	74,  // 93: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	135, // 94: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 95: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	80,  // 96: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	10,  // 97: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	11,  // 98: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	128, // 99: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	10,  // 100: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	88,  // 101: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	11,  // 102: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	107, // 103: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	99,  // 104: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	98,  // 105: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	95,  // 106: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	92,  // 107: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	97,  // 108: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	93,  // 109: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	135, // 110: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 111: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 112: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 113: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	99,  // 114: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	139, // 115: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	99,  // 116: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	104, // 117: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	139, // 118: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	99,  // 119: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	104, // 120: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	11,  // 121: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	107, // 122: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	99,  // 123: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	83,  // 124: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 125: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	111, // 126: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	111, // 127: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	35,  // 128: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	73,  // 129: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	75,  // 130: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	115, // 131: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	9,   // 132: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	36,  // 133: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	74,  // 134: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	76,  // 135: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	116, // 136: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	119, // 137: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	139, // 138: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	5,   // 139: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	99,  // 140: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	87,  // 141: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	104, // 142: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 143: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	125, // 144: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	126, // 145: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	140, // 146: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	129, // 147: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	12,  // 148: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	14,  // 149: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	16,  // 150: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	18,  // 151: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	87,  // 152: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	20,  // 153: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 154: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	24,  // 155: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	26,  // 156: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	35,  // 157: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	90,  // 158: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	31,  // 159: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	39,  // 160: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	100, // 161: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	42,  // 162: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	50,  // 163: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	53,  // 164: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	57,  // 165: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	54,  // 166: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	59,  // 167: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	62,  // 168: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	66,  // 169: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	78,  // 170: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	81,  // 171: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	64,  // 172: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	120, // 173: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	122, // 174: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	123, // 175: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	112, // 176: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	124, // 177: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	128, // 178: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	135, // 179: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	13,  // 180: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	15,  // 181: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	17,  // 182: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	19,  // 183: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	89,  // 184: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	21,  // 185: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 186: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	25,  // 187: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	27,  // 188: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	36,  // 189: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	91,  // 190: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	32,  // 191: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	41,  // 192: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	101, // 193: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	45,  // 194: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	51,  // 195: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	55,  // 196: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	58,  // 197: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	55,  // 198: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	60,  // 199: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	63,  // 200: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	67,  // 201: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	79,  // 202: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	82,  // 203: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	65,  // 204: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	121, // 205: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	89,  // 206: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	13,  // 207: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	111, // 208: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	127, // 209: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	130, // 210: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	131, // 211: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	6,   // 212: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	7,   // 213: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	134, // 214: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	140, // 215: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	138, // 216: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	61,  // 217: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	137, // 218: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	135, // 219: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	139, // 220: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	140, // 221: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	141, // 222: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	12,  // 223: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	14,  // 224: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	16,  // 225: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	18,  // 226: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	20,  // 227: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	22,  // 228: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	24,  // 229: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	26,  // 230: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	28,  // 231: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	35,  // 232: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	39,  // 233: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	83,  // 234: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	85,  // 235: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	92,  // 236: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	94,  // 237: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	102, // 238: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	108, // 239: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	105, // 240: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	109, // 241: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	71,  // 242: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	73,  // 243: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	75,  // 244: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	112, // 245: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	114, // 246: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	132, // 247: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	132, // 248: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	13,  // 249: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	15,  // 250: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	17,  // 251: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	19,  // 252: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	21,  // 253: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	23,  // 254: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	25,  // 255: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	27,  // 256: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	29,  // 257: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	36,  // 258: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	41,  // 259: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	84,  // 260: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	86,  // 261: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	93,  // 262: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	96,  // 263: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	103, // 264: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	84,  // 265: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	106, // 266: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	110, // 267: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	72,  // 268: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	74,  // 269: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	76,  // 270: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	113, // 271: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	117, // 272: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	133, // 273: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	133, // 274: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	249, // [249:275] is the sub-list for method output_type
+	223, // [223:249] is the sub-list for method input_type
+	223, // [223:223] is the sub-list for extension type_name
+	223, // [223:223] is the sub-list for extension extendee
+	0,   // [0:223] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -12671,23 +12804,23 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[68].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[69].OneofWrappers = []any{
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[105].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[106].OneofWrappers = []any{
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
 		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[108].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[109].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[121].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[122].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -12719,7 +12852,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_SetMode)(nil),
 		(*Request_Evict)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[122].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[123].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -12758,7 +12891,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   130,
+			NumMessages:   131,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
