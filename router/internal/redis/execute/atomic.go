@@ -29,7 +29,7 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 		return
 	}
 	x := e.newExecution(c, Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}})
-	x.atomic = requests
+	x.atomic, x.anyKeys = requests, true
 	// Give a Txn with very many keys a longer timeout. A job with that many keys gets the same extension (X30).
 	if len(txn.ThenOps) > optimistic.MaxKeys {
 		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
@@ -106,7 +106,7 @@ func (e *Executor) NthRead(c *Client, ops *kvpb.TxnRequest, all *kvpb.Response, 
 	if all.GetError() == nil {
 		return write.FromTxn(all.GetTxn().Answers[n]), false
 	}
-	if sharedRead.after(transact.Result{Response: all}) != perKey {
+	if !sharedRead.leadsTo(perKey, all) {
 		return all, false
 	}
 	responses := make(chan *kvpb.Response, 1)

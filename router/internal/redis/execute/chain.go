@@ -16,8 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// These limits apply to the commands of a chain. A chain is a sequence of pipelined commands that run as jobs and
-// share commits (RunChain). A command that exceeds a limit is taken out of the chain, and runs separately.
+// A command that exceeds one of these limits leaves its [chain].
 const (
 	// maxChainedRuns is how many times RunChain tries a pipelined request as a job. The value allows two ordinary
 	// attempts, and two more under a claim. If they all conflict, the request is sent directly to its shard instead.
@@ -31,8 +30,7 @@ const (
 	maxEditedBytes = 4 << 10
 )
 
-// Link is one command of a chain. A chain is a sequence of pipelined commands that RunChain runs as jobs, so that
-// they share commits.
+// Link is one command of a [chain].
 //
 // For a script, or another command that is already a job, set Link.Function. For an ordinary command, set
 // Link.Requests, which take effect together. Never set both.
@@ -48,8 +46,7 @@ type Link struct {
 	HeldBytes int
 }
 
-// errLeftChain takes a command out of its chain, a sequence of pipelined commands that share commits. The command has
-// had no effect, and must then run by itself. No client sees this error.
+// errLeftChain is the refusal of a command that cannot run in its chain. No client sees it.
 var errLeftChain = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "the command cannot share the commit of its pipeline")
 
 // chain is the shared state of a sequence of pipelined commands that RunChain runs in order as jobs.
@@ -103,9 +100,8 @@ func (e *Executor) RunChain(c *Client, b *budget.Budget, links []Link) {
 	ch.pending.Wait()
 }
 
-// wrap returns a copy of a command's job, for use in a chain (a sequence of pipelined commands). The copy does not
-// run if an earlier command of the chain was refused or has an unknown outcome. In that case, the original job can be
-// submitted separately later. ended() is called when the copy finishes, whatever its outcome.
+// wrap returns a copy of a command's job that does not run once the chain has broken before it. The original can then
+// still be submitted. ended() is called when the copy finishes, whatever its outcome.
 func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()) *optimistic.Job {
 	j := new(*original)
 	j.Run = func(ctx context.Context, tx *optimistic.Tx) error {
@@ -124,7 +120,7 @@ func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()
 		if d != nil || err != nil && l.Function == nil {
 			ch.breakAt(index)
 		}
-		l.Ran = d.GetKind() != kvpb.Kind_KIND_REFUSED
+		l.Ran = d == nil || !chained.leadsTo(perCommand, kvpb.ErrorResponse(d))
 		if l.Ran {
 			original.Done(err)
 		}

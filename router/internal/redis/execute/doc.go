@@ -1,7 +1,7 @@
 // Package execute chooses the strategy with which a Redis command commits, and the next strategy after a refusal.
 //
 // A connection describes what it wants as one Command: a request, several requests that must take effect together, or
-// a job. Executor.Start picks the first strategy. After a refusal, the table nextStrategies gives the next one.
+// a job. Executor.Start picks the first strategy. After a refusal, the table [transitions] gives the next one.
 //
 // Two other packages take part in that choice:
 //
@@ -19,7 +19,7 @@
 // response has arrived. The package checks no permissions, and must not import resp.
 //
 //	to change                                              edit
-//	the first strategy of a command                        executor.go, strategies.go
+//	the first strategy of a command                        executor.go, execution.go
 //	whether MSET is atomic, and how an EXEC runs           plan.go
 //	the strategy that follows a refusal                    strategies.go
 //	how a transaction or an op runs as a job               queue.go

@@ -3,7 +3,6 @@ package execute
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
-	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -14,13 +13,18 @@ import (
 // all its edits as one change. So the request becomes a job only if the string is known to be large: either the edits
 // have large offsets, or a store has already refused the request.
 
-// repeatedEdits reports whether a batch or a Txn edits the same string several times, as with SETBIT. A store copies
-// the whole string for each edit. copiedBytes estimates the total size of those copies, guessing the string's length
-// from the edits' offsets.
-func repeatedEdits(r *kvpb.Request) (copiedBytes int, repeats bool) {
+// edits describes how a batch or a Txn edits strings.
+type edits struct {
+	// repeated is true if it edits some string several times.
+	repeated bool
+	// copiedBytes estimates the size of a store's copies, guessing each string's length from the offsets of its edits.
+	copiedBytes int
+}
+
+func editsOf(r *kvpb.Request) (e edits) {
 	batch, ops := r.GetBatchWrite().GetWrites(), r.GetTxn().GetThenOps()
 	if len(batch)+len(ops) < minEditsForJob {
-		return 0, false
+		return e
 	}
 	lengths := map[string]int{}
 	add := func(w write.Write) {
@@ -28,8 +32,8 @@ func repeatedEdits(r *kvpb.Request) (copiedBytes int, repeats bool) {
 			return
 		}
 		length, edited := lengths[string(w.Key)]
-		repeats = repeats || edited
-		copiedBytes += length
+		e.repeated = e.repeated || edited
+		e.copiedBytes += length
 		lengths[string(w.Key)] = max(length, w.Offset())
 	}
 	for _, w := range batch {
@@ -40,41 +44,5 @@ func repeatedEdits(r *kvpb.Request) (copiedBytes int, repeats bool) {
 			add(write.Of(w))
 		}
 	}
-	return copiedBytes, repeats
-}
-
-// startEdits runs a request that edits a string many times. It prefers a job if a store would have to copy too many
-// bytes, and otherwise an ordinary request. If the preferred form is refused as too large, it tries the other form.
-func (e *Executor) startEdits(c *Client, cmd Command, copiedBytes int) {
-	first, second := e.startOrdinary, e.startAsJob
-	if copiedBytes > maxCopiedBytes && !cmd.NeedsVersions {
-		first, second = second, first
-	}
-	attempt := cmd
-	attempt.Respond = func(response *kvpb.Response) {
-		if isTooLarge(response) {
-			go second(c, cmd) // Use a new goroutine, because starting a request may block and this callback must not.
-			return
-		}
-		cmd.Respond(response)
-	}
-	first(c, attempt)
-}
-
-func (e *Executor) startAsJob(c *Client, cmd Command) {
-	x := e.newExecution(c, cmd.Request)
-	x.strategy = onlyQueued
-	x.run()
-}
-
-// isTooLarge reports whether a request was refused for its size, and so has had no effect. A shard refuses a batch by
-// refusing each of its writes.
-func isTooLarge(response *kvpb.Response) bool {
-	answers := response.GetBatchWrite().GetAnswers()
-	for _, a := range answers {
-		if d := a.GetError(); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.GetReason() != kvpb.Reason_REASON_TOO_LARGE {
-			return false
-		}
-	}
-	return len(answers) > 0 || transact.Result{Response: response}.Refusal() == transact.TooLarge
+	return e
 }

@@ -114,28 +114,21 @@ type Request struct {
 // Start chooses the first strategy for a command, and starts the command. The outcome is passed to Request.Respond
 // for each request, or to Job.Done if the command is a job.
 func (e *Executor) Start(c *Client, cmd Command) {
-	if copiedBytes, repeats := repeatedEdits(cmd.Request.Request); repeats && cmd.Known == nil {
-		e.startEdits(c, cmd, copiedBytes)
-		return
-	}
-	e.startOrdinary(c, cmd)
-}
-
-func (e *Executor) startOrdinary(c *Client, cmd Command) {
-	switch {
+	switch edits := editsOf(cmd.Request.Request); {
 	case cmd.Function != nil:
 		e.submit(c, cmd.Function)
 	case cmd.Atomic != nil:
 		e.startAtomic(c, cmd.Atomic)
 	case cmd.Known != nil:
 		cmd.Respond(cmd.Known)
-	case cmd.AnyKeys:
-		e.newExecution(c, cmd.Request).start(cmd.KeepsEachWrite)
 	case cmd.SharedRead:
 		e.startSharedRead(c, cmd.Request)
-	case cmd.WritesOps:
+	case cmd.AnyKeys, cmd.WritesOps, edits.repeated:
 		x := e.newExecution(c, cmd.Request)
-		x.ops, x.needsVersions = true, cmd.NeedsVersions
+		x.anyKeys, x.edits = cmd.AnyKeys, edits
+		if !cmd.AnyKeys {
+			x.ops, x.needsVersions = cmd.WritesOps, cmd.NeedsVersions
+		}
 		x.start(cmd.KeepsEachWrite)
 	// Any other request, such as GET or SET, has no fallback strategy. Send it directly, which saves allocating the
 	// state that tracks strategies.

@@ -1,0 +1,166 @@
+package execute
+
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// execution is the state of a command that may try several strategies.
+//
+// execution.start chooses the first strategy, and execution.run carries it out. The result goes to execution.handle,
+// which either responds to the client or runs the next strategy from [transitions].
+//
+// Invariants:
+//
+//   - Only one strategy is in progress at a time. The execution belongs to the goroutine that has received the latest
+//     result, so it needs no lock.
+//   - A further strategy starts only after a refusal, so the command takes effect at most once (X10).
+//   - All strategies share one deadline.
+//   - Every cycle of strategies contains a job, so Config.RetryTime bounds it.
+type execution struct {
+	executor *Executor
+	client   *Client
+	// user is the name of the client's user when the command started.
+	user     string
+	request  *kvpb.Request
+	respond  func(*kvpb.Response)
+	deadline time.Time
+
+	// atomic holds the single-key requests of a command such as MSET, which were combined into one Txn. It is nil for
+	// other commands.
+	atomic []Request
+	// quiet is true if the stores need not return a result for each write. It is set for a large MSET.
+	quiet bool
+	// anyKeys is true if the request is a transaction that may span shards. Otherwise it goes straight to one shard.
+	anyKeys bool
+	// ops is true if the request changes collections, and all its keys have one partition hash.
+	ops   bool
+	edits edits
+	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
+	// does not start as a job unless it has to, because a job's response has no versions.
+	needsVersions bool
+
+	// strategy is the strategy in progress.
+	strategy strategy
+	// queuedAt is when the command first became a job, or zero if it never has.
+	queuedAt time.Time
+	// noMoreJobs is true if the command has failed as a job, and any further try must use another strategy.
+	noMoreJobs bool
+	// exceedsStore is true once a store has refused the request itself as too large.
+	exceedsStore bool
+}
+
+func (e *Executor) newExecution(c *Client, r Request) *execution {
+	return &execution{
+		executor: e, client: c, user: c.Caller.Name(), request: r.Request, respond: r.Respond,
+		deadline: time.Now().Add(e.config.Store.Timeout()),
+	}
+}
+
+// start chooses the first strategy and runs it. If the argument is true, the command must not run as a job.
+func (x *execution) start(withoutJob bool) {
+	switch needsJob := write.ResultCannotBeKept(x.request); {
+	case x.edits.copiedBytes > maxCopiedBytes && !x.needsVersions:
+		x.strategy = editing
+	case needsJob && withoutJob:
+		x.finish(kvpb.ErrorResponse(write.ResultNotKept()))
+		return
+	case needsJob:
+		x.strategy = onlyQueued
+	case withoutJob:
+		x.strategy = persistent
+	case !x.needsVersions && x.writesQueuedKeys():
+		x.strategy = queued
+	default:
+		x.strategy = direct
+	}
+	x.run()
+}
+
+func (x *execution) run() {
+	switch x.strategy {
+	case queued, onlyQueued, editing:
+		x.enqueue()
+	case perKey:
+		x.executor.startPerKey(x.client, x.atomic)
+	default:
+		x.send()
+	}
+}
+
+// send sends the request directly to the stores. For a transaction it sets NoVersions, because no Redis reply
+// includes the versions of keys.
+func (x *execution) send() {
+	store, ctx := x.executor.config.Store, x.client.Context
+	switch {
+	case x.anyKeys:
+		o := transact.Options{Quiet: x.quiet, NoVersions: true, Until: x.deadline}
+		if x.strategy == direct {
+			o.MaxAborts = 1
+		}
+		store.StartTxn(ctx, x.request, o, x.handle)
+	case x.queuedAt.IsZero():
+		store.Start(ctx, x.request, x.handleResponse)
+	default:
+		store.StartUntil(ctx, x.request, x.deadline, x.handleResponse)
+	}
+}
+
+func (x *execution) handleResponse(r *kvpb.Response) { x.handle(transact.Result{Response: r}) }
+
+// handle receives the result of the current strategy, and either finishes the command or starts the next strategy. It
+// must not block.
+func (x *execution) handle(result transact.Result) {
+	why := refusalOf(result)
+	if why == transact.TooLarge && (x.strategy == direct || x.strategy == persistent) {
+		x.exceedsStore = true
+	}
+	next := x.strategy.after(why, x.mayUse)
+	if next == noStrategy {
+		x.finish(result.Response)
+		return
+	}
+	x.strategy = next
+	if next == perKey {
+		x.executor.noteNotAtomic(why)
+	}
+	if next == queued && !x.client.Caller.LimitsStorage() {
+		x.run()
+		return
+	}
+	// Use a new goroutine, because sending a request or checking a storage quota may block.
+	go x.run()
+}
+
+// mayUse reports whether this command may be retried with the given strategy.
+func (x *execution) mayUse(next strategy) bool {
+	switch next {
+	case direct:
+		return time.Until(x.deadline) > x.executor.config.Store.Timeout()/minTimeLeftShare
+	case queued, onlyQueued:
+		return !x.noMoreJobs
+	case editing:
+		return x.edits.repeated && !x.noMoreJobs
+	case persistent:
+		return !x.exceedsStore
+	case perKey:
+		return x.atomic != nil
+	default:
+		return false
+	}
+}
+
+// finish delivers the final response to the client.
+func (x *execution) finish(response *kvpb.Response) {
+	if x.atomic != nil {
+		respondToEach(x.atomic, response, x.quiet)
+		return
+	}
+	if x.ops && response.GetError() == nil && !x.executor.HasCollections() {
+		x.executor.hasCollections.Store(true)
+	}
+	x.respond(response)
+}

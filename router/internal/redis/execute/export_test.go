@@ -1,0 +1,23 @@
+package execute
+
+import "github.com/miruvor/miruvor/proto/kvpb"
+
+// Strategy and its values let a test name the path that a command must take.
+type Strategy = strategy
+
+const (
+	Direct, Queued, OnlyQueued, Persistent, Editing = direct, queued, onlyQueued, persistent, editing
+	SharedRead, PerKey, Joined, Chained, PerCommand = sharedRead, perKey, joined, chained, perCommand
+	StrategyCount                                   = strategyCount
+)
+
+// StartWith starts a request with the given strategy.
+func (e *Executor) StartWith(s Strategy, c *Client, r *kvpb.Request, respond func(*kvpb.Response)) {
+	request := Request{Request: r, Respond: respond}
+	x := e.newExecution(c, request)
+	x.strategy, x.anyKeys = s, r.GetTxn() != nil
+	if s == perKey {
+		x.atomic = []Request{request}
+	}
+	x.run()
+}
