@@ -49,6 +49,8 @@ const (
 	NoticeNamespaceHot      = "namespace_hot"
 	NoticeNamespaceShared   = "namespace_shared"
 
+	NoticeLimitRefusals = "limit_refusals"
+
 	NoticeIsolationUnused      = "isolation_unused"
 	NoticeIsolationEndedSplits = "isolation_ended_splits"
 
