@@ -29,6 +29,11 @@ func newExpiringFieldsRig(t *testing.T) *txnRig {
 	return x
 }
 
+func TestALargeMemberIsRefusedWithTheLevelThatItNeeds(t *testing.T) {
+	x, op := newCollectionRig(t), collection.Op{Code: collection.SAdd, Args: [][]byte{make([]byte, 70_000)}}
+	x.wantRefusal(x.send(write.OpWrite([]byte("s"), collection.AppendOp(nil, &op), 0)), kvpb.Reason_REASON_UNIMPLEMENTED, "feature level 12")
+}
+
 // C29. The clock moves without a tick, so the leader has not reaped yet.
 func TestAReadReapsTheExpiredFieldsThatItMeets(t *testing.T) {
 	for name, seesThem := range map[string]func(*txnRig) bool{

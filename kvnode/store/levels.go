@@ -43,7 +43,14 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	if h.level.load() < level.FieldExpiry && (expiresFields(*c) || slices.ContainsFunc(c.Writes, expiresFields)) {
 		return aboveLevel(h, level.FieldExpiry)
 	}
+	if h.level.load() < level.Large && (needsLargeSets(*c) || slices.ContainsFunc(c.Writes, needsLargeSets)) {
+		return aboveLevel(h, level.Large)
+	}
 	return nil
+}
+
+func needsLargeSets(c command.Command) bool {
+	return c.Kind == command.Collection && collection.NeedsLargeSets(c.Value)
 }
 
 // expiresFields reports whether a command sets the expiry of hash fields. Such a command needs the feature level

@@ -28,7 +28,7 @@ func (op *Op) MayExceedLimits() bool {
 	switch op.Code {
 	case HMGet: // as few as two values can exceed the size limit of a reply
 		return len(op.Args) > 1
-	case LPop, RPop:
+	case LPop, RPop, SPop, ZPopMin, ZPopMax:
 		return op.Int(0) > 1
 	default:
 		return len(op.Args) > fewArgs || isOpenEnded(op.Code, op.Int(0))

@@ -21,5 +21,6 @@
 //	the bytes of a head; of a node     head.go; package tree
 //	Dump and Load; their pieces        dump.go; piece.go
 //	which elements an op has changed   edits.go; package edit
+//	the removal of a sorted range      zset_trim.go
 //	how a command becomes an op        router/internal/redis/resp
 package collection

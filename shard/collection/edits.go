@@ -41,15 +41,15 @@ func (c *call) hasEdits() bool {
 }
 
 // encodeEdit returns the positions of the elements that the op has changed, as an encoded edit.Edit. It returns nil
-// if this collection's changes cannot be described by position, or if the encoding is too large. The argument is the
-// number of entries in the collection's B+tree before the op.
-func (c *call) encodeEdit(entriesBefore uint64) []byte {
+// if this collection's changes cannot be described by position, or if the encoding is too large. The arguments are the
+// header and the number of entries in the collection's B+tree before the op.
+func (c *call) encodeEdit(before header, entriesBefore uint64) []byte {
 	if !c.hasEdits() {
 		return nil
 	}
 	splices := c.tree.Splices()
 	if translate := layouts[c.typ].splices; translate != nil {
-		splices = translate(splices, entriesBefore)
+		splices = translate(splices, before, entriesBefore)
 	}
 	var all edit.Series
 	for _, s := range splices {
@@ -63,10 +63,10 @@ func (c *call) encodeEdit(entriesBefore uint64) []byte {
 }
 
 // sortedSetSplices converts changes (splices) of a sorted set from positions in its B+tree to positions in a dump of
-// its elements. The tree holds each member twice: by name in the first half, and by score in the second. A dump lists
-// only the second half, so changes to the first half are dropped.
-func sortedSetSplices(all []tree.Splice, entriesBefore uint64) []tree.Splice {
-	names, kept := entriesBefore/2, all[:0]
+// its elements. The tree holds each member twice: first by name, and then by score. A dump lists only the second index,
+// so changes to the first are dropped.
+func sortedSetSplices(all []tree.Splice, before header, entriesBefore uint64) []tree.Splice {
+	names, kept := (entriesBefore+before.counters[staleNames])/2, all[:0]
 	for _, s := range all {
 		if s.At < names || len(s.Key) > 0 && s.Key[0] == byName[0] {
 			names = names + s.Inserted - s.Removed
@@ -86,7 +86,7 @@ func sortedSetSplices(all []tree.Splice, entriesBefore uint64) []tree.Splice {
 //
 // A splice without a Key is kept, although it may belong to the index. That is harmless, because its position would
 // then lie beyond the end of the dump.
-func streamSplices(all []tree.Splice, _ uint64) []tree.Splice {
+func streamSplices(all []tree.Splice, _ header, _ uint64) []tree.Splice {
 	kept := all[:0]
 	for _, s := range all {
 		if len(s.Key) == 0 || s.Key[0] != ownedTag {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/collection/edit"
 )
 
@@ -42,6 +43,12 @@ func (k *editedKey) dump(offset uint64, stretches ...uint64) []Element {
 
 // A backup has only what edits tell it, so this holds for each op of the table, also a future one (B10).
 func TestTheEditOfEveryOpLeadsFromOneDumpToTheNext(t *testing.T) {
+	t.Run("normal", checkEditsOfAllOps)
+	t.Cleanup(threshold.UseTiny())
+	t.Run("tiny", checkEditsOfAllOps)
+}
+
+func checkEditsOfAllOps(t *testing.T) {
 	for typ := Hash; typ.IsCollection(); typ++ {
 		full := &editedKey{t: t, nodes: map[uint64][]byte{}}
 		piece := goldenPiece(typ)
@@ -49,6 +56,9 @@ func TestTheEditOfEveryOpLeadsFromOneDumpToTheNext(t *testing.T) {
 			piece.Elements = append(piece.Elements, Element{goldenWord(n), []byte("1")}[:len(piece.Elements[0])])
 		}
 		full.run(LoadOp(AppendPiece(nil, piece)))
+		if typ == SortedSet {
+			full.run(Op{Code: ZRemRangeByRank, Ints: []int64{5, 99}}) // with tiny thresholds, this leaves stale names
+		}
 		random, edits := rand.New(rand.NewPCG(3, uint64(typ))), 0
 		for _, code := range codesOf(typ) {
 			if !code.Writes() || code == Load || code == Rename {

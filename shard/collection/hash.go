@@ -67,11 +67,11 @@ func validFields(op *Op) error {
 		return invalid("a field has no value")
 	}
 	for i := 0; i < len(op.Args); i += 2 {
-		if err := checkNames(op.Args[i]); err != nil {
+		if err := checkField(level.Newest, op.Args[i], op.Args[i+1]); err != nil {
 			return err
 		}
 	}
-	return checkValues(op.Args...)
+	return nil
 }
 
 // field is the result of looking up a field in a hash.
@@ -207,7 +207,7 @@ func hashRandom(c *call, op *Op) error {
 }
 
 func dumpHash(c *call, from uint64, add func(Element) bool) {
-	c.dumpMembers(from, func(e tree.Entry) bool { return add(c.withExpiry(Element{memberName(e), fieldValue(e)}, e.Key)) })
+	c.dumpMembers(from, func(e tree.Entry) bool { return add(c.withExpiry(Element{memberName(e), fieldValue(e)}, e.Key())) })
 }
 
 func loadHash(c *call, e Element) error {

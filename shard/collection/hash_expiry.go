@@ -74,16 +74,7 @@ const (
 
 // FirstFieldExpiry returns the earliest expiry of a hash's fields, or zero if none expires. It also returns zero
 // while the hash is still being loaded piece by piece.
-func FirstFieldExpiry(body []byte) uint64 {
-	d := decoder{rest: body}
-	if d.number() != 0 || d.number() <= firstExpiry {
-		return 0
-	}
-	for range firstExpiry {
-		d.number()
-	}
-	return d.number()
-}
+func FirstFieldExpiry(body []byte) uint64 { return counterOf(body, firstExpiry) }
 
 // ExpiresFields reports whether an encoded op uses the expiry times of hash fields. For such an op, the feature level
 // must be at least level.FieldExpiry.
@@ -161,7 +152,7 @@ func (c *call) clearExpiry(key []byte) bool {
 	case c.counters[expiringFields] == 0:
 		c.counters[firstExpiry] = 0
 	case at == c.counters[firstExpiry]:
-		c.counters[firstExpiry], _ = splitExpiryKey(c.tree.At(c.members()).Key)
+		c.counters[firstExpiry], _ = splitExpiryKey(c.tree.At(c.members()).KeyPrefix())
 	}
 	return true
 }
@@ -250,7 +241,7 @@ func hashReap(c *call, _ *Op) error {
 		c.header = header{}
 	}
 	for first := true; due() && (first || c.tree.Work() < reapWork); first = false {
-		_, key := splitExpiryKey(c.tree.At(c.members()).Key)
+		_, key := splitExpiryKey(c.tree.At(c.members()).Key())
 		c.clearExpiry(key)
 		c.tree.Delete(key)
 	}
@@ -293,12 +284,12 @@ func (c *call) loadExpiry(e Element) error {
 func checkHash(c *call) error {
 	first := uint64(0)
 	for e := range c.tree.Ascend(c.members(), c.members()+c.counters[expiringFields]) {
-		if !bytes.HasPrefix(e.Key, []byte(byExpiry)) {
-			return fmt.Errorf("%.64q is counted as an expiry", e.Key)
+		if !bytes.HasPrefix(e.Key(), []byte(byExpiry)) {
+			return fmt.Errorf("%.64q is counted as an expiry", e.Key())
 		}
-		at, key := splitExpiryKey(e.Key)
+		at, key := splitExpiryKey(e.Key())
 		if _, found := c.tree.Get(key); !found || c.expiryOf(key) != at {
-			return fmt.Errorf("the field of the expiry %.64q is missing or has another", e.Key)
+			return fmt.Errorf("the field of the expiry %.64q is missing or has another", e.Key())
 		}
 		if first == 0 {
 			first = at

@@ -80,7 +80,7 @@ func (c *call) listingOrder(entries iter.Seq[tree.Entry]) (order []listed) {
 		p := listed{index: len(order)}
 		p.insertion, _ = insertionOf(e)
 		if byValue {
-			p.integer, byValue = number.ParseInteger(memberName(e))
+			p.integer, byValue = number.ParseInteger(nameOf("", e.KeyPrefix())) // the prefix of a long name is too long for one
 		}
 		order = append(order, p)
 	}

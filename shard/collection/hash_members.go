@@ -2,7 +2,6 @@ package collection
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -28,7 +27,7 @@ const maxOrderedDump = 1024
 
 func memberKey(name []byte) []byte { return nameKey("", name) }
 
-func memberName(e tree.Entry) []byte { return nameOf("", e.Key) }
+func memberName(e tree.Entry) []byte { return nameOf("", e.Key()) }
 
 // insertionOf returns the insertion number of a field or member, which records the order in which the elements were
 // added. The second result is the length of the number's encoding. The function never needs to read from storage.
@@ -95,7 +94,7 @@ func (c *call) dumpMembers(from uint64, add func(tree.Entry) bool) {
 }
 
 func (c *call) loadMember(name, value []byte) error {
-	if err := cmp.Or(checkNames(name), checkValues(value)); err != nil {
+	if err := checkField(c.level, name, value); err != nil {
 		return err
 	}
 	key := memberKey(name)
@@ -112,7 +111,7 @@ func checkMembers(c *call) error {
 		name := memberName(e)
 		insertion, length := insertionOf(e)
 		switch {
-		case !bytes.Equal(e.Key, memberKey(name)):
+		case !bytes.Equal(e.Key(), memberKey(name)):
 			return fmt.Errorf("%.64q is stored under another hash", name)
 		case length <= 0, insertion >= c.counters[nextInsertion], seen[insertion]:
 			return fmt.Errorf("%.64q has no insertion number of its own", name)

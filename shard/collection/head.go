@@ -50,6 +50,18 @@ func parseHeader(body []byte) (h header, treeState []byte, err error) {
 	return h, d.rest, nil
 }
 
+// counterOf returns one counter of an encoded header, or zero while the collection is being loaded.
+func counterOf(body []byte, index uint64) uint64 {
+	d := decoder{rest: body}
+	if d.number() != 0 || d.number() <= index {
+		return 0
+	}
+	for range index {
+		d.number()
+	}
+	return d.number()
+}
+
 // IsLoading reports whether a collection is incomplete, because it is still being restored or imported (C22).
 func IsLoading(body []byte) bool {
 	d := decoder{rest: body}

@@ -1,12 +1,23 @@
 package collection
 
-import "github.com/miruvor/miruvor/shard/collection/tree"
+import (
+	"cmp"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/threshold"
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
 
 // The limits of one op (C11). They decide whether an op succeeds, and all replicas must agree on that. So changing a
 // limit needs a new feature level.
 const (
 	// MaxName bounds the length of a hash's field name, and of a member of a set or sorted set.
-	MaxName = 64 << 10
+	MaxName = MaxValue
+	// maxShortName takes the place of MaxName below level.Large.
+	maxShortName = 64 << 10
+	// MaxField bounds a field's name and value together. They must fit into one Piece, in a reply and in an op, or the
+	// hash could not be backed up and restored.
+	MaxField = MaxValue + maxShortName
 	// MaxValue is the maximum size in bytes of one hash value, list element or stream entry.
 	MaxValue = 4 << 20
 	// MaxOp and MaxReply bound the sizes of an encoded op and of an encoded reply. They are 16 KiB short of 8 MiB, so
@@ -24,11 +35,31 @@ var treeLimits = tree.Limits{
 	Reads: MaxNodes, Work: MaxWork,
 }
 
-func checkNames(names ...[]byte) error {
+// inlineKeyBytes is the longest key that a leaf holds itself, from level.Large on (C30). It is far above InlineBytes,
+// because finding a long key costs a further read, and usual jobs should not pay that.
+var inlineKeyBytes = threshold.Size{Normal: 4 << 10, Tiny: 256}
+
+func checkNames(names ...[]byte) error { return checkNamesAt(level.Newest, names...) }
+
+func checkNamesAt(l level.Level, names ...[]byte) error {
+	limit := MaxName
+	if l < level.Large {
+		limit = maxShortName
+	}
 	for _, name := range names {
-		if len(name) > MaxName {
-			return tooLarge("a field, member or name has %d bytes, and the limit is %d: use a shorter one", len(name), MaxName)
+		if len(name) > limit {
+			return tooLarge("a field, member or name has %d bytes, and the limit is %d: use a shorter one", len(name), limit)
 		}
+	}
+	return nil
+}
+
+func checkField(l level.Level, name, value []byte) error {
+	if err := cmp.Or(checkNamesAt(l, name), checkValues(value)); err != nil {
+		return err
+	}
+	if size := len(name) + len(value); size > MaxField {
+		return tooLarge("a field and its value have %d bytes together, and the limit is %d: use a shorter field", size, MaxField)
 	}
 	return nil
 }

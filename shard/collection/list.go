@@ -180,8 +180,8 @@ func loadList(c *call, e Element) error {
 
 func checkList(c *call) error {
 	for e := range c.tree.Ascend(0, c.tree.Len()) {
-		if len(e.Key) > 0 {
-			return fmt.Errorf("%w: an element of a list has the key %.64q", ErrCorrupt, e.Key)
+		if len(e.Key()) > 0 {
+			return fmt.Errorf("%w: an element of a list has the key %.64q", ErrCorrupt, e.Key())
 		}
 	}
 	return nil

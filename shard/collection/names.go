@@ -70,16 +70,16 @@ func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(
 	from, _ := c.tree.Rank(hashKey(prefix, cursor, 0))
 	visited, size, last := uint64(0), 0, uint64(0)
 	for e := range c.tree.Ascend(from, c.tree.Len()-c.expiryEntries()) {
-		if !bytes.HasPrefix(e.Key, []byte(prefix)) {
+		if !bytes.HasPrefix(e.KeyPrefix(), []byte(prefix)) {
 			break
 		}
-		hash := hashInKey(prefix, e.Key)
+		hash := hashInKey(prefix, e.KeyPrefix())
 		if (visited >= count || size >= maxStepBytes) && hash != last {
 			return hash
 		}
 		visit(e)
 		visited++
-		size += len(e.Key) + e.Size()
+		size += e.KeySize() + e.Size()
 		last = hash
 	}
 	return 0

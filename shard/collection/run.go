@@ -63,6 +63,8 @@ type Result struct {
 	// Work is the cost of the op: roughly the bytes that it has processed in the tree (see Tree.Work), plus the size
 	// of its reply. It is set even if the op was refused.
 	Work int
+	// LayoutLevel, if set, says that a shard below this level stores other bytes for the op, with the same reply.
+	LayoutLevel level.Level
 }
 
 // Run executes an op on the stored collection s. It returns errors from s.Nodes and s.Meter unchanged. Any other
@@ -82,6 +84,8 @@ type call struct {
 	seed  uint64
 	reply Builder
 	level level.Level
+	// layoutLevel becomes Result.LayoutLevel.
+	layoutLevel level.Level
 }
 
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
@@ -111,6 +115,9 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		return refused(err, 0)
 	}
 	defer c.tree.Close()
+	if c.level >= level.Large {
+		c.tree.LimitInlineKeys(inlineKeyBytes.Get())
+	}
 	before, entriesBefore := c.header, uint64(0)
 	tracks := s.WantsEdit && c.exists && c.hasEdits()
 	if tracks {
@@ -129,7 +136,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		c.commit(&result, s.Exists)
 	}
 	if tracks && result.Effect == Updated {
-		result.Edit = c.encodeEdit(entriesBefore)
+		result.Edit = c.encodeEdit(before, entriesBefore)
 	}
 	return result, nil
 }
@@ -158,6 +165,10 @@ func (c *call) commit(result *Result, keyExists bool) {
 	result.Effect = Created
 	if c.exists {
 		result.Effect = Updated
+	}
+	result.LayoutLevel = c.layoutLevel
+	if c.tree.AddedLongKey() {
+		result.LayoutLevel = level.Large
 	}
 	var space [96]byte
 	result.Type = c.typ

@@ -43,7 +43,7 @@ func measure(c *call, op *Op) error {
 // measureUntil adds up the tree's entries at the positions [from, to). It stops once the op's work has reached limit.
 func (c *call) measureUntil(from, to uint64, limit int) (entries, bytes uint64) {
 	for e := range c.tree.Ascend(from, to) {
-		bytes += uint64(lengthBytes + len(e.Key) + e.Size())
+		bytes += uint64(lengthBytes + e.KeySize() + e.Size())
 		entries++
 		if c.tree.Work() >= limit {
 			break

@@ -179,7 +179,7 @@ func (s stream) firstID() StreamID {
 	if s.length() == 0 {
 		return StreamID{}
 	}
-	return streamIDOf(s.tree.At(0).Key)
+	return streamIDOf(s.tree.At(0).Key())
 }
 
 // topID returns the ID of the stream's last entry, or zero if the stream is empty. Unlike s.lastID, it ignores
@@ -188,7 +188,7 @@ func (s stream) topID() StreamID {
 	if s.length() == 0 {
 		return StreamID{}
 	}
-	return streamIDOf(s.tree.At(s.length() - 1).Key)
+	return streamIDOf(s.tree.At(s.length() - 1).Key())
 }
 
 func entryKey(id StreamID) []byte { return id.keyUnder([]byte{entryTag}) }
@@ -287,7 +287,7 @@ func cutWord(b []byte) (word, rest []byte) {
 // replyEntry writes the ID of an entry, and its fields and values.
 func (s stream) replyEntry(e tree.Entry) {
 	s.reply.Begin(KindArray)
-	s.reply.Bulk(streamIDOf(e.Key).Text())
+	s.reply.Bulk(streamIDOf(e.Key()).Text())
 	s.reply.Begin(KindArray)
 	for word := range entryWords(e.Value()) {
 		s.reply.Bulk(word)

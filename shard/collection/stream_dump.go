@@ -35,25 +35,25 @@ func streamDump(c *call, from uint64, add func(Element) bool) {
 		return
 	}
 	for e := range s.tree.Ascend(max(1, from)-1, s.tree.Len()) {
-		if e.Key[0] == ownedTag || !add(s.elementOf(e)) {
+		if e.Key()[0] == ownedTag || !add(s.elementOf(e)) {
 			return
 		}
 	}
 }
 
 func (s stream) elementOf(e tree.Entry) Element {
-	switch e.Key[0] {
+	switch e.Key()[0] {
 	case entryTag:
-		return slices.AppendSeq(Element{[]byte(StreamEntry), streamIDOf(e.Key).Text()}, entryWords(e.Value()))
+		return slices.AppendSeq(Element{[]byte(StreamEntry), streamIDOf(e.Key()).Text()}, entryWords(e.Value()))
 	case groupTag:
 		g := s.groupOf(e)
 		return Element{[]byte(StreamGroup), g.name, g.delivered.Text(), decimalText(g.read)}
 	case consumerTag:
 		m := consumerOf(e)
-		return Element{[]byte(StreamConsumer), groupNameOf(e.Key), m.name, decimalText(m.seen), decimalText(m.active)}
+		return Element{[]byte(StreamConsumer), groupNameOf(e.Key()), m.name, decimalText(m.seen), decimalText(m.active)}
 	}
 	p := pendingOf(e)
-	return Element{[]byte(StreamPending), groupNameOf(e.Key), p.id.Text(), p.owner, decimalText(p.time), decimalText(p.count)}
+	return Element{[]byte(StreamPending), groupNameOf(e.Key()), p.id.Text(), p.owner, decimalText(p.time), decimalText(p.count)}
 }
 
 // groupNameOf extracts the consumer group's name from the B+tree key of a consumer or of a pending entry.
@@ -186,12 +186,12 @@ func streamCheck(c *call) error {
 		return fmt.Errorf("a stream has %d pending entries, and its consumers have %d", all, owned)
 	}
 	for e := range s.ascend(s.under([]byte{consumerTag})) {
-		if s.group(groupNameOf(e.Key)) == nil {
-			return fmt.Errorf("the consumer %q has no group", e.Key)
+		if s.group(groupNameOf(e.Key())) == nil {
+			return fmt.Errorf("the consumer %q has no group", e.Key())
 		}
 	}
 	for e := range s.ascend(s.under([]byte{pendingTag})) {
-		g, p := &group{stream: s, name: groupNameOf(e.Key)}, pendingOf(e)
+		g, p := &group{stream: s, name: groupNameOf(e.Key())}, pendingOf(e)
 		_, found := s.tree.Get(p.id.keyUnder(g.ownedPrefix(p.owner)))
 		if !found || !g.hasConsumer(p.owner) {
 			return fmt.Errorf("the pending entry %s of the group %q has no owner", p.id.Text(), g.name)

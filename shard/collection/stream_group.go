@@ -75,7 +75,7 @@ func groupKey(name []byte) []byte { return append([]byte{groupTag}, name...) }
 func (s stream) groupOf(e tree.Entry) *group {
 	var ms, seq, read int64
 	cutNumbers(e.Value(), &ms, &seq, &read)
-	return &group{s, e.Key[1:], StreamID{uint64(ms), uint64(seq)}, read}
+	return &group{s, e.Key()[1:], StreamID{uint64(ms), uint64(seq)}, read}
 }
 
 func (g *group) save() {
@@ -101,7 +101,7 @@ func (g *group) consumer(name []byte) (m consumer, found bool) {
 }
 
 func consumerOf(e tree.Entry) (m consumer) {
-	_, m.name = cutWord(e.Key[1:])
+	_, m.name = cutWord(e.Key()[1:])
 	cutNumbers(e.Value(), &m.seen, &m.active)
 	return m
 }
@@ -224,7 +224,7 @@ func groupDeleteConsumer(g *group, op *Op) error {
 // must end with a stream ID.
 func (s stream) idsOf(r ranks) (ids []StreamID) {
 	for e := range s.ascend(r) {
-		ids = append(ids, streamIDOf(e.Key))
+		ids = append(ids, streamIDOf(e.Key()))
 	}
 	return ids
 }
@@ -256,12 +256,12 @@ func groupRead(g *group, op *Op) error {
 	g.reply.Begin(KindArray)
 	for _, e := range entries {
 		g.replyEntry(e)
-		g.advance(streamIDOf(e.Key), first)
+		g.advance(streamIDOf(e.Key()), first)
 	}
 	g.reply.End()
 	if !op.Has(XNoAck) {
 		for _, e := range entries {
-			g.assign(pending{id: streamIDOf(e.Key), owner: name, time: int64(g.now), count: 1})
+			g.assign(pending{id: streamIDOf(e.Key()), owner: name, time: int64(g.now), count: 1})
 		}
 	}
 	g.save()

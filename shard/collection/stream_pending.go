@@ -33,7 +33,7 @@ func (g *group) pending(id StreamID) (p pending, found bool) {
 }
 
 func pendingOf(e tree.Entry) pending {
-	p := pending{id: streamIDOf(e.Key)}
+	p := pending{id: streamIDOf(e.Key())}
 	p.owner = cutNumbers(e.Value(), &p.time, &p.count)
 	return p
 }
@@ -43,8 +43,8 @@ func pendingOf(e tree.Entry) pending {
 func (g *group) pendingIn(r ranks) iter.Seq[pending] {
 	return func(yield func(pending) bool) {
 		for e := range g.ascend(r) {
-			if e.Key[0] == ownedTag {
-				e, _ = g.tree.Get(g.pendingKey(streamIDOf(e.Key)))
+			if e.Key()[0] == ownedTag {
+				e, _ = g.tree.Get(g.pendingKey(streamIDOf(e.Key())))
 			}
 			if !yield(pendingOf(e)) {
 				return
@@ -119,8 +119,8 @@ func groupSummarizePending(g *group, _ *Op) error {
 		g.reply.NullArray()
 		return nil
 	}
-	g.reply.Bulk(streamIDOf(g.tree.At(all.from).Key).Text())
-	g.reply.Bulk(streamIDOf(g.tree.At(all.to - 1).Key).Text())
+	g.reply.Bulk(streamIDOf(g.tree.At(all.from).Key()).Text())
+	g.reply.Bulk(streamIDOf(g.tree.At(all.to - 1).Key()).Text())
 	g.reply.Begin(KindArray)
 	defer g.reply.End()
 	for e := range g.ascend(g.under(g.prefix(consumerTag))) {
@@ -230,7 +230,7 @@ func (g *group) claimTime(op *Op) int64 {
 
 func (g *group) replyClaimed(e tree.Entry, op *Op) {
 	if op.Has(XJustID) {
-		g.reply.Bulk(streamIDOf(e.Key).Text())
+		g.reply.Bulk(streamIDOf(e.Key()).Text())
 		return
 	}
 	g.replyEntry(e)

@@ -56,7 +56,7 @@ type layout struct {
 	// The optional function "splices" translates the positions of inserted and removed elements. Its input has
 	// positions in the B+tree, and its result has positions in the list that layout.dump exports. For example, a
 	// sorted set has each member twice in its tree, but only once in the exported list.
-	splices func(ofTree []tree.Splice, entriesBefore uint64) []tree.Splice
+	splices func(ofTree []tree.Splice, before header, entriesBefore uint64) []tree.Splice
 	// check, if set, tests the invariants of the type.
 	check func(c *call) error
 }

@@ -50,6 +50,9 @@ const (
 	ZInputLen    Code = 132
 	ZInputScores Code = 133
 	ZInputPage   Code = 134
+
+	// ZPrune deletes some stale names (zset_trim.go), and replies 0. It changes no member.
+	ZPrune Code = 135
 )
 
 // These flags hold the options of the ops on sorted sets.
@@ -99,6 +102,7 @@ var sortedSetLayout = layout{
 		{code: ZInputLen, name: "zinputlen", does: reads, also: []Type{Set}, run: zsetLen},
 		{code: ZInputScores, name: "zinputscores", does: reads, also: []Type{Set}, args: 1, run: zsetInputScores},
 		{code: ZInputPage, name: "zinputpage", does: reads, also: []Type{Set}, ints: 1, run: zsetInputPage},
+		{code: ZPrune, name: "zprune", does: writes, run: zsetPrune},
 	},
 	size:    func(c *call) uint64 { return c.zset().len() },
 	dump:    dumpSortedSet,
@@ -128,7 +132,7 @@ func loadSortedSet(c *call, e Element) error {
 	if len(e) != 2 {
 		return invalid("an element of a sorted set has %d words instead of a member and a score", len(e))
 	}
-	if err := checkNames(e[0]); err != nil {
+	if err := checkNamesAt(c.level, e[0]); err != nil {
 		return err
 	}
 	score, ok := ParseScore(e[1])

@@ -7,8 +7,6 @@ import (
 	"iter"
 	"math"
 	"slices"
-
-	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
 // zset is a sorted set, stored in a B+tree (C3). The tree holds two indexes, and each member has an entry in both:
@@ -17,10 +15,10 @@ import (
 //	by name   'm', hash of name, member  score
 //	by score  's', score, member         none
 //
-// A score is encoded in 8 bytes that sort in numerical order. The name index comes first. So if the set has n
-// members, the member with rank r is at position n+r. Finding a rank or one end of a range thus takes a single
+// A score is encoded in 8 bytes that sort in numerical order. The name index comes first. So if it has n
+// entries, the member with rank r is at position n+r. Finding a rank or one end of a range thus takes a single
 // descent from the root.
-type zset struct{ tree *tree.Tree }
+type zset struct{ *call }
 
 const (
 	byName     = "m"
@@ -28,13 +26,16 @@ const (
 	scoreBytes = 8
 )
 
-func (c *call) zset() zset { return zset{c.tree} }
+func (c *call) zset() zset { return zset{c} }
 
-func (z zset) len() uint64 { return z.tree.Len() / 2 }
+func (z zset) len() uint64 { return (z.tree.Len() - z.counters[staleNames]) / 2 }
+
+// names counts the entries of the index by name, including the stale ones (zset_trim.go).
+func (z zset) names() uint64 { return (z.tree.Len() + z.counters[staleNames]) / 2 }
 
 func (z zset) score(member []byte) (float64, bool) {
 	e, found := z.tree.Get(nameKey(byName, member))
-	if !found {
+	if !found || z.isStale(e) {
 		return 0, false
 	}
 	return decodeScore(e.Value()), true
@@ -42,14 +43,20 @@ func (z zset) score(member []byte) (float64, bool) {
 
 // insert adds a member that does not exist.
 func (z zset) insert(member []byte, score float64) {
-	key := scoreKey(sortable(score), member)
-	z.tree.Put(key, nil)
-	z.tree.Put(nameKey(byName, member), scoreInKey(key))
+	if hadName := z.put(member, score); hadName {
+		z.dropStale()
+	}
 }
 
 func (z zset) move(member []byte, from, to float64) {
 	z.tree.Delete(scoreKey(sortable(from), member))
-	z.insert(member, to)
+	z.put(member, to)
+}
+
+func (z zset) put(member []byte, score float64) (hadName bool) {
+	key := scoreKey(sortable(score), member)
+	z.tree.Put(key, nil)
+	return z.tree.Put(nameKey(byName, member), scoreInKey(key))
 }
 
 func (z zset) remove(member []byte) bool {
@@ -61,48 +68,24 @@ func (z zset) remove(member []byte) bool {
 	return found
 }
 
-// removeRanks removes the members with the given ranks.
-//
-// A sorted set has one index by score and one by name. In the score index, the members are adjacent and can be
-// removed at once. In the name index, each needs a separate deletion. So if more than half are removed, it is faster
-// to rebuild the name index from the remaining members.
-func (z zset) removeRanks(r ranks) {
-	size := z.len()
-	if r.len() <= size-r.len() {
-		removed := z.scoreKeys(size+r.from, size+r.to)
-		z.tree.Remove(size+r.from, size+r.to)
-		for i, key := range removed {
-			removed[i] = nameKey(byName, memberInKey(key))
+// fitInto reports whether these members' keys have at most the given bytes in all. It reads no long key.
+func (z zset) fitInto(size int, all ...ranks) bool {
+	for _, r := range all {
+		for e := range z.tree.Ascend(z.names()+r.from, z.names()+r.to) {
+			if size -= e.KeySize(); size < 0 {
+				return false
+			}
 		}
-		// Delete the keys in sorted order, which is faster. Consecutive deletions then visit the same B+tree nodes,
-		// and find them in the CPU's cache.
-		slices.SortFunc(removed, bytes.Compare)
-		for _, key := range removed {
-			z.tree.Delete(key)
-		}
-		return
 	}
-	z.tree.Remove(size+r.from, size+r.to)
-	z.tree.Remove(0, size)
-	if z.tree.Len() > maxRewrittenMembers {
-		tree.Abort(tree.ErrTooMuch)
-	}
-	for _, key := range z.scoreKeys(0, z.tree.Len()) {
-		z.tree.Put(nameKey(byName, memberInKey(key)), scoreInKey(key))
-	}
+	return true
 }
-
-// maxRewrittenMembers limits an op that removes most of a sorted set. Such an op rebuilds the set's index of names
-// (removeRanks). It fails immediately if the new index would have more members than this. Without this check, the op
-// could run for seconds before failing at its limit on work.
-const maxRewrittenMembers = 1 << 18
 
 // scoreKeys returns keys from the sorted set's score index. Each key holds a score and a member. The range [from, to)
 // gives positions in the whole B+tree, where the index of names comes before the score index.
 func (z zset) scoreKeys(from, to uint64) [][]byte {
 	var keys [][]byte
 	for e := range z.tree.Ascend(from, to) {
-		keys = append(keys, e.Key)
+		keys = append(keys, e.Key())
 	}
 	return keys
 }
@@ -110,12 +93,17 @@ func (z zset) scoreKeys(from, to uint64) [][]byte {
 // below counts the members that sort before the given pair of score and member.
 func (z zset) below(score uint64, member []byte) uint64 {
 	rank, _ := z.tree.Rank(scoreKey(score, member))
-	return rank - z.len()
+	return rank - z.names()
 }
 
 func (z zset) at(rank uint64) (member []byte, score float64) {
-	key := z.tree.At(z.len() + rank).Key
+	key := z.tree.At(z.names() + rank).Key()
 	return memberInKey(key), decodeScore(scoreInKey(key))
+}
+
+// scoreAt returns the sortable score at a rank, without reading the member.
+func (z zset) scoreAt(rank uint64) uint64 {
+	return sortableInKey(z.tree.At(z.names() + rank).KeyPrefix())
 }
 
 // members yields members with their scores. The set must not change during the loop.
@@ -125,8 +113,8 @@ func (z zset) members(r ranks, fromEnd bool) iter.Seq2[[]byte, float64] {
 		walk = z.tree.Descend
 	}
 	return func(yield func([]byte, float64) bool) {
-		for e := range walk(z.len()+r.from, z.len()+r.to) {
-			if !yield(memberInKey(e.Key), decodeScore(scoreInKey(e.Key))) {
+		for e := range walk(z.names()+r.from, z.names()+r.to) {
+			if key := e.Key(); !yield(memberInKey(key), decodeScore(scoreInKey(key))) {
 				return
 			}
 		}
@@ -136,18 +124,20 @@ func (z zset) members(r ranks, fromEnd bool) iter.Seq2[[]byte, float64] {
 // check tests that the sorted set's index by name and its index by score hold the same members and scores.
 func (z zset) check() error {
 	var want [][]byte
-	for e := range z.tree.Ascend(0, z.len()) {
-		if len(e.Key) < len(byName)+nameHashBytes || e.Size() != scoreBytes {
-			return fmt.Errorf("%w: %.64q is no member with a score", ErrCorrupt, e.Key)
+	for e := range z.tree.Ascend(0, z.names()) {
+		if len(e.Key()) < len(byName)+nameHashBytes || e.Size() != scoreBytes {
+			return fmt.Errorf("%w: %.64q is no member with a score", ErrCorrupt, e.Key())
 		}
-		member, score := nameOf(byName, e.Key), decodeScore(e.Value())
-		if !bytes.Equal(e.Key, nameKey(byName, member)) || math.IsNaN(score) {
+		member, score := nameOf(byName, e.Key()), decodeScore(e.Value())
+		if !bytes.Equal(e.Key(), nameKey(byName, member)) || math.IsNaN(score) {
 			return fmt.Errorf("%w: %.64q is stored under another hash, or its score is not a number", ErrCorrupt, member)
 		}
-		want = append(want, scoreKey(sortable(score), member))
+		if !z.isStale(e) {
+			want = append(want, scoreKey(sortable(score), member))
+		}
 	}
 	slices.SortFunc(want, bytes.Compare)
-	if !slices.EqualFunc(want, z.scoreKeys(z.len(), z.tree.Len()), bytes.Equal) {
+	if !slices.EqualFunc(want, z.scoreKeys(z.names(), z.tree.Len()), bytes.Equal) {
 		return fmt.Errorf("%w: the members by score differ from those by name", ErrCorrupt)
 	}
 	return nil
@@ -160,6 +150,8 @@ func scoreKey(score uint64, member []byte) []byte {
 }
 
 func scoreInKey(key []byte) []byte { return key[len(byScore) : len(byScore)+scoreBytes] }
+
+func sortableInKey(key []byte) uint64 { return binary.BigEndian.Uint64(scoreInKey(key)) }
 
 func memberInKey(key []byte) []byte { return key[len(byScore)+scoreBytes:] }
 

@@ -2,6 +2,7 @@ package collection
 
 import (
 	"math"
+	"slices"
 
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
@@ -168,16 +169,18 @@ func zsetRandom(c *call, op *Op) error {
 // zsetScan serves ZSCAN. It returns a small set whole and in the order of its scores, as Redis does.
 func zsetScan(c *call, op *Op) error {
 	z := c.zset()
+	var entries []tree.Entry
+	if z.len() <= oneStepElements && op.Int(0) == 0 {
+		entries = slices.Collect(z.tree.Ascend(z.names(), z.tree.Len()))
+	}
 	var keys [][]byte
 	next := uint64(0)
-	if z.len() <= oneStepElements && op.Int(0) == 0 {
-		keys = z.scoreKeys(z.len(), c.tree.Len())
-	}
-	if keys == nil || bytesOf(keys) > maxStepBytes {
-		keys = nil
-		next = c.scanNames(byName, z.len(), uint64(op.Int(0)), uint64(op.Int(1)), func(e tree.Entry) {
-			keys = append(keys, scoreKey(sortable(decodeScore(e.Value())), nameOf(byName, e.Key)))
-		})
+	if entries == nil || keyBytesOf(entries) > maxStepBytes {
+		keys, next = z.scanStep(uint64(op.Int(0)), uint64(op.Int(1)))
+	} else {
+		for _, e := range entries {
+			keys = append(keys, e.Key())
+		}
 	}
 	c.reply.Begin(KindArray)
 	c.reply.Count(next)
@@ -193,9 +196,22 @@ func zsetScan(c *call, op *Op) error {
 	return nil
 }
 
-func bytesOf(keys [][]byte) (sum int) {
-	for _, key := range keys {
-		sum += len(key)
+// scanStep returns the members from a cursor on, as keys of the index by score.
+func (z zset) scanStep(cursor, count uint64) (keys [][]byte, next uint64) {
+	if z.hasStale() {
+		count = min(count, fewArgs) // each name may need a lookup
+	}
+	next = z.scanNames(byName, z.names(), cursor, count, func(e tree.Entry) {
+		if !z.isStale(e) {
+			keys = append(keys, scoreKey(sortable(decodeScore(e.Value())), nameOf(byName, e.Key())))
+		}
+	})
+	return keys, next
+}
+
+func keyBytesOf(entries []tree.Entry) (sum int) {
+	for _, e := range entries {
+		sum += e.KeySize()
 	}
 	return sum
 }
@@ -230,7 +246,7 @@ func zsetInputPage(c *call, op *Op) error {
 		z.members(ranks{0, z.len()}.window(offset, pageMembers, false), false)(add)
 	} else {
 		page := c.walk(ranks{0, c.tree.Len()}.window(offset, pageMembers, false), false)
-		page(func(e tree.Entry) bool { return add(nameOf("", e.Key), setScore) })
+		page(func(e tree.Entry) bool { return add(nameOf("", e.Key()), setScore) })
 	}
 	c.reply.End()
 	return nil

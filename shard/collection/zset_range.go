@@ -126,9 +126,8 @@ func (z zset) belowLexBound(bound []byte, orEqual byte) uint64 {
 		// The code below counts the members < member. Appending a zero byte turns that comparison into <=.
 		member = slices.Concat(member, []byte{0})
 	}
-	_, lowest := z.at(0)
-	if _, highest := z.at(z.len() - 1); lowest == highest {
-		return z.below(sortable(lowest), member)
+	if lowest := z.scoreAt(0); lowest == z.scoreAt(z.len()-1) {
+		return z.below(lowest, member)
 	}
 	// The members have different scores, so they may not be sorted by name. Redis leaves the result of ZRANGEBYLEX
 	// unspecified in this case. Do a binary search by name anyway. As in Redis, the result is correct if the names

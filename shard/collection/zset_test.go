@@ -10,10 +10,14 @@ import (
 	"testing"
 
 	"pgregory.net/rapid"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/threshold"
 )
 
 var (
-	zsetMember = rapid.OneOf(rapid.StringMatching(`[a-h]{0,2}`), rapid.SampledFrom([]string{"a\x00", "\xff", strings.Repeat("long", 20)}))
+	zsetMember = rapid.OneOf(rapid.StringMatching(`[a-h]{0,2}`), rapid.SampledFrom([]string{"a\x00", "\xff", strings.Repeat("long", 20)}), longMember)
+	longMember = rapid.Map(rapid.StringMatching(`[a-d]{0,2}`), func(end string) string { return strings.Repeat("c", 300) + end })
 	anyScore   = rapid.SampledFrom([]float64{0, 1, 2, 3, -1, -2, 0.1, 1e300, -1e-300, math.Nextafter(1, 2), math.Inf(1), math.Inf(-1)})
 	lexBound   = rapid.StringMatching(`-|\+|[\[(][a-h]{0,2}`)
 )
@@ -28,6 +32,9 @@ type zsetModel struct {
 
 func TestASortedSetBehavesLikeASortedMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
+		if rapid.Bool().Draw(t, "tiny") {
+			defer threshold.UseTiny()()
+		}
 		m := &zsetModel{key: newModelKey(t), scores: map[string]float64{}, score: anyScore, sameScore: rapid.Bool().Draw(t, "same score")}
 		if m.sameScore {
 			m.score = rapid.Just(0.0)
@@ -35,6 +42,8 @@ func TestASortedSetBehavesLikeASortedMap(t *testing.T) {
 		t.Repeat(map[string]func(*rapid.T){
 			"add": m.add, "add more": m.add, "increment": m.increment, "remove": m.remove, "lookup": m.lookup,
 			"range": m.readRange, "remove range": m.removeRange, "pop": m.pop, "random": m.random,
+			"scan":   m.scan,
+			"prune":  func(*rapid.T) { m.key.run(Op{Code: ZPrune}) },
 			"reload": func(*rapid.T) { m.key.reload() },
 			"": func(t *rapid.T) {
 				m.key.expectPlain(Op{Code: ZRange, Flags: ZWithScores, Ints: []int64{0, -1}}, "%s", m.withScores(m.sorted()))
@@ -190,6 +199,13 @@ func (m *zsetModel) pop(t *rapid.T) {
 	m.drop(members)
 }
 
+// scan starts at the cursor 1, so that even a small set is read by name.
+func (m *zsetModel) scan(t *rapid.T) {
+	if got := m.key.run(Op{Code: ZScan, Ints: []int64{1, 1000}}).Items[1].Len / 2; got != len(m.scores) {
+		t.Fatalf("a scan returns %d of %d members", got, len(m.scores))
+	}
+}
+
 func (m *zsetModel) random(t *rapid.T) {
 	count := rapid.IntRange(-30, 30).Draw(t, "count")
 	items := m.key.run(Op{Code: ZRandMember, Flags: ZWithScores, Ints: []int64{int64(count)}, Seed: rapid.Uint64().Draw(t, "seed")}).Items
@@ -226,6 +242,7 @@ func scoresFrom(low, high float64) []int64 { return []int64{FromFloat(low), From
 func TestTheWorkOnALargeSortedSetFollowsTheResult(t *testing.T) {
 	k := numberedMembers(t, 2000)
 	k.allowReads(200)
+	k.stored.Level = level.Large - 1
 	k.expectPlain(Op{Code: ZCount, Flags: ZByScore, Ints: scoresFrom(100, 1899)}, "1800")
 	k.expectPlain(Op{Code: ZCount, Flags: ZByLex, Args: argsOf("[0100", "(1900")}, "1800")
 	k.expectPlain(Op{Code: ZRank, Args: argsOf("1234")}, "1234")
@@ -294,7 +311,7 @@ func TestAScanOfFewLongMembersTakesSeveralSteps(t *testing.T) {
 	k := newModelKey(t)
 	k.limits, k.unchecked = &treeLimits, true
 	for i := range oneStepElements {
-		k.run(Op{Code: ZAdd, Ints: []int64{0}, Args: [][]byte{fmt.Appendf(nil, "%0*d", MaxName, i)}})
+		k.run(Op{Code: ZAdd, Ints: []int64{0}, Args: [][]byte{fmt.Appendf(nil, "%0*d", maxShortName, i)}})
 	}
 	members := 0
 	for cursor, done := int64(0), false; !done; done = cursor == 0 {

@@ -1,6 +1,7 @@
 package effect
 
 import (
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
@@ -28,6 +29,8 @@ type OpChange struct {
 	// Work is the op's cost, measured in bytes. It counts towards the limit of the enclosing batch or transaction
 	// (C11).
 	Work int
+	// LayoutLevel is that of [collection.Result].
+	LayoutLevel level.Level
 }
 
 // writeOp executes a write to a collection, and fills in its outcome (C6). The caller has checked the command's
@@ -90,7 +93,7 @@ func changeOf(c *command.Command, result *collection.Result, before *keys.Record
 	change := Change{Key: c.Key, Kind: c.Kind, Deleted: result.Effect == collection.Deleted}
 	change.Op = &OpChange{
 		Encoded: c.Value, Code: collection.CodeOf(c.Value), Created: result.Effect == collection.Created,
-		Reply: result.Reply, Changes: result.Changes, Edit: result.Edit,
+		Reply: result.Reply, Changes: result.Changes, Edit: result.Edit, LayoutLevel: result.LayoutLevel,
 	}
 	if !change.Deleted {
 		change.Record = keys.Record{Value: result.Body, Type: result.Type}

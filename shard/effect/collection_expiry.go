@@ -17,10 +17,10 @@ var ErrExpiredFields = errors.New("a hash has expired fields")
 // Once the limit is reached, the remaining commands are skipped. Changing the limit needs a new feature level.
 const maxReapWork = 16 << 20
 
-// reapFields removes a limited number of expired fields from a Redis hash. This is a write, so the hash gets a new
-// version (C29). If expired fields remain, the outcome has the refusal EntryBudgetExceeded.
-func (e *Evaluator) reapFields(key []byte, stored *keys.Record) (Outcome, error) {
-	c := command.Command{Kind: command.Collection, Key: key, Value: collection.AppendOp(nil, &collection.Op{Code: collection.HReap})}
+// reapWith runs one step of HReap (C29) or ZPrune (C31). This is a write, so the collection gets a new
+// version. If expired fields remain, the outcome has the refusal EntryBudgetExceeded.
+func (e *Evaluator) reapWith(code collection.Code, key []byte, stored *keys.Record) (Outcome, error) {
+	c := command.Command{Kind: command.Collection, Key: key, Value: collection.AppendOp(nil, &collection.Op{Code: code})}
 	var out Outcome
 	if err := e.writeOp(&c, stored, stored, &out); err != nil {
 		return Outcome{}, err
@@ -50,5 +50,8 @@ func (o *Outcome) LeftFields() bool {
 // a leader that runs an older release. That leader refuses the op as unknown when it applies the entry. Newer
 // replicas must refuse it too, or they would diverge.
 func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
+	if e.Store.Level() < level.Large && op.Code != collection.Load && collection.NeedsLargeSets(c.Value) {
+		return true
+	}
 	return e.Store.Level() < level.FieldExpiry && op.Code != collection.Load && collection.ExpiresFields(c.Value)
 }

@@ -292,13 +292,16 @@ func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
 	return r, expired, err
 }
 
-// reap applies a Reap command, which removes expired data. If the key is a Redis hash with expired fields, reap
-// removes expired fields. Otherwise, reap removes the whole key on two conditions: the key has expired, and still has
+// reap applies a Reap command, which removes expired data. Of a live collection, that is a hash's expired fields or a
+// sorted set's stale names. Otherwise, reap removes the whole key on two conditions: the key has expired, and still has
 // the version given in the command.
 func (e *Evaluator) reap(c *command.Command) (Outcome, error) {
 	stored, expired, err := e.Store.Get(c.Key)
 	if err == nil && stored != nil && stored.HasExpiredFields(e.Store.Now()) {
-		return e.reapFields(c.Key, stored)
+		return e.reapWith(collection.HReap, c.Key, stored)
+	}
+	if err == nil && stored != nil && stored.NeedsPrune(e.Store.Now()) {
+		return e.reapWith(collection.ZPrune, c.Key, stored)
 	}
 	if err != nil || !expired || stored.Version != c.Condition.Version {
 		return Outcome{}, err

@@ -16,8 +16,8 @@ import (
 // the highest timestamp of any applied entry.
 //
 // An index lists all expiring keys in order of time (keys.Expiry). A Redis hash is listed under its earliest expiry,
-// whether of the key or of a field. The leader scans the index, and proposes Reap commands to remove what has
-// expired.
+// whether of the key or of a field, and a sorted set also for its next prune (C31). The leader scans the index, and
+// proposes Reap commands to remove what is due.
 
 // expiries is the in-memory summary of the expiry index, which lists the shard's expiring keys in order of time.
 type expiries struct {

@@ -44,13 +44,23 @@ func (r *Record) HasExpiredFields(now uint64) bool {
 	return r.Type == collection.Hash && !r.Expired(now) && r.Due() != 0 && r.Due() <= now
 }
 
-// Due returns when the record expires, or 0 for never. If the record is a hash with a field that expires sooner, it
-// returns that earlier time.
+// NeedsPrune reports whether the record is a live sorted set that is due for [collection.ZPrune] (C31).
+func (r *Record) NeedsPrune(now uint64) bool {
+	return r.Type == collection.SortedSet && !r.Expired(now) && r.Due() != 0 && r.Due() <= now
+}
+
+// Due returns when the record next needs a Reap, or 0 for never. That is its expiry, unless a field of its hash expires
+// sooner, or its sorted set is to be pruned sooner.
 func (r *Record) Due() uint64 {
-	if r.Type != collection.Hash {
-		return r.Expiry
+	var first uint64
+	switch r.Type {
+	case collection.Hash:
+		first = collection.FirstFieldExpiry(r.Value)
+	case collection.SortedSet:
+		first = collection.NextPrune(r.Value)
+	default:
 	}
-	if first := collection.FirstFieldExpiry(r.Value); first != 0 && !r.Expired(first) {
+	if first != 0 && !r.Expired(first) {
 		return first
 	}
 	return r.Expiry

@@ -82,14 +82,14 @@ func (t *Tree) split(parent *node, i int) {
 	}
 	left.grewAt = inside
 
-	separator := right.entries[0].key
+	separator, long := right.entries[0].key, right.entries[0].long
 	if right.inner {
-		right.entries[0].setKey(nil)
+		right.entries[0].setKey(nil, nil)
 	} else {
-		separator = shortestAbove(left.entries[middle-1].key, separator)
+		separator, long = separatorOf(&left.entries[middle-1], &right.entries[0])
 	}
 	parent.entries[i].setCount(left.count())
-	parent.entries = slices.Insert(parent.entries, i+1, entry{key: separator, number: t.newNumber(), count: right.count(), child: right})
+	parent.entries = slices.Insert(parent.entries, i+1, entry{key: separator, long: long, number: t.newNumber(), count: right.count(), child: right})
 	parent.dirty = true
 	t.split(parent, i+1)
 	t.split(parent, i)
@@ -125,14 +125,18 @@ func (n *node) middle() int {
 	return min(max(i, minSplitEntries/2), len(n.entries)-minSplitEntries/2)
 }
 
-// shortestAbove returns a separator for two adjacent keys: the shortest prefix of the higher key that sorts after the
-// lower key. In a list all keys are empty, and so is the result.
-func shortestAbove(low, high []byte) []byte {
+// separatorOf returns a separator for two adjacent elements: the shortest prefix of the higher key that sorts after the
+// lower key. In a list all keys are empty, and so is the result. If the keys differ only beyond what the leaf holds, the
+// separator is a [longKey].
+func separatorOf(low, high *entry) ([]byte, *longKey) {
 	same := 0
-	for same < len(low) && same < len(high) && low[same] == high[same] {
+	for same < len(low.key) && same < len(high.key) && low.key[same] == high.key[same] {
 		same++
 	}
-	return high[:min(same+1, len(high))]
+	if low.long != nil && same == len(low.key) || high.long != nil && same == len(high.key) {
+		return high.key[:same], &longKey{}
+	}
+	return high.key[:min(same+1, len(high.key))], nil
 }
 
 // join merges a child that is too small with a neighbour, and returns the child's index afterwards.
@@ -147,7 +151,7 @@ func (t *Tree) join(parent *node, i int) int {
 		Abort(corrupt("nodes %d and %d are neighbours of different heights", first.number, second.number))
 	}
 	if right.inner {
-		right.entries[0].setKey(second.key)
+		right.entries[0].setKey(second.key, second.long)
 	}
 	for j := range right.entries {
 		right.entries[j].at = span{}

@@ -27,7 +27,8 @@ func (c *checker) node(n *node, depth int) {
 	}
 	for i := range n.entries {
 		e := &n.entries[i]
-		if i > 0 {
+		// Keys that begin with a long separator may lie on both sides of it.
+		if i > 0 && (e.long == nil || !bytes.HasPrefix(c.last, e.key)) {
 			c.order(e.key, true)
 		}
 		c.number(e.number)
@@ -42,7 +43,10 @@ func (c *checker) leaf(n *node, depth int) {
 	c.leafDepth = depth
 	for i := range n.entries {
 		e := &n.entries[i]
-		c.order(e.key, false)
+		c.order(c.tree.keyOf(e), false)
+		if e.long != nil {
+			c.number(e.long.number)
+		}
 		if e.number == 0 {
 			continue
 		}
@@ -67,7 +71,7 @@ func (c *checker) number(number uint64) {
 func (c *checker) order(key []byte, separates bool) {
 	order := bytes.Compare(key, c.last)
 	if order < 0 || order == 0 && len(key) > 0 && !c.lastSeparates {
-		Abort(corrupt("key %q follows %q", key, c.last))
+		Abort(corrupt("key %.200q follows %.200q", key, c.last))
 	}
 	c.last = key
 	c.lastSeparates = separates

@@ -35,6 +35,9 @@ func (t *Tree) Commit(prefix []byte) ([]byte, Changes) {
 func appendDirty(written []Node, parent *node) []Node {
 	for i := range parent.entries {
 		e := &parent.entries[i]
+		if e.long != nil && e.long.created {
+			written = append(written, Node{e.long.number, e.long.whole})
+		}
 		if e.child == nil {
 			continue
 		}
@@ -50,12 +53,12 @@ func appendDirty(written []Node, parent *node) []Node {
 	return written
 }
 
-// valueBit is a flag in a node's number (its ID). It marks a node that holds just one value, which is too large for a
-// leaf.
+// valueBit is a flag in a node's number (its ID). It marks a node that holds just one value or key, which is too large
+// for a leaf.
 const valueBit = 1
 
-// IsValue reports whether the node with this number holds a large value. Such a node has no children, so it can be
-// deleted without being read.
+// IsValue reports whether the node with this number holds a large value or a long key. Such a node has no children, so
+// it can be deleted without being read.
 func IsValue(number uint64) bool { return number&valueBit != 0 }
 
 // Children returns the numbers of the nodes to which an encoded leaf or inner node points. Do not call it for a node
@@ -74,6 +77,9 @@ func (t *Tree) Children() []uint64 { return t.root.children() }
 func (n *node) children() []uint64 {
 	var numbers []uint64
 	for i := range n.entries {
+		if long := n.entries[i].long; long != nil && !n.inner {
+			numbers = append(numbers, long.number)
+		}
 		if number := n.entries[i].number; number != 0 {
 			numbers = append(numbers, number)
 		}

@@ -11,10 +11,15 @@ import (
 //
 //	state        count of nodes ever created, root node
 //	node         number of entries << 1 | 1 if inner, entries
-//	child        length of key, key, node number, elements below it
-//	element      length of key, key, length of value << 1, value
-//	or if large  length of key, key, 16 << 1 | 1, first 16 bytes, node number, length of value
-//	large value  its bytes
+//	child        key, node number, elements below it
+//	element      key, length of value << 1, value
+//	or if large  key, 16 << 1 | 1, first 16 bytes, node number, length of value
+//	key          length, bytes
+//	or if long   length of prefix + longKeyFlag, prefix; in an element also node number, length of key
+//	large value  its bytes; likewise a long key
+
+// longKeyFlag is above the length of any key that a leaf or an inner node holds.
+const longKeyFlag = 1 << 27
 
 // appendNode appends the encoding of a node to b. Unchanged entries are not encoded again, but copied from the bytes
 // that were read from storage.
@@ -37,8 +42,7 @@ func appendNode(b []byte, n *node) []byte {
 }
 
 func appendEntry(b []byte, e *entry, inner bool) []byte {
-	b = binary.AppendUvarint(b, uint64(len(e.key)))
-	b = append(b, e.key...)
+	b = appendKey(b, e, inner)
 	if !inner {
 		b = appendFlagged(b, len(e.value), e.number != 0)
 		b = append(b, e.value...)
@@ -48,6 +52,17 @@ func appendEntry(b []byte, e *entry, inner bool) []byte {
 		b = binary.AppendUvarint(b, e.count)
 	}
 	return b
+}
+
+func appendKey(b []byte, e *entry, inner bool) []byte {
+	if e.long == nil {
+		return append(binary.AppendUvarint(b, uint64(len(e.key))), e.key...)
+	}
+	b = append(binary.AppendUvarint(b, uint64(len(e.key))|longKeyFlag), e.key...)
+	if inner {
+		return b
+	}
+	return binary.AppendUvarint(binary.AppendUvarint(b, e.long.number), e.long.length)
 }
 
 func appendFlagged(b []byte, n int, flag bool) []byte {
@@ -94,7 +109,10 @@ func parseNode(data []byte, s *slab) (*node, error) {
 		e, from := &n.entries[i], at
 		var length uint64
 		length, at = numberAt(data, at)
-		e.key, at = bytesAt(data, at, length)
+		e.key, at = bytesAt(data, at, length&^longKeyFlag)
+		if length&longKeyFlag != 0 {
+			e.long, at = longKeyAt(data, at, inner)
+		}
 		large := false
 		if !inner {
 			length, at = numberAt(data, at)
@@ -114,6 +132,19 @@ func parseNode(data []byte, s *slab) (*node, error) {
 		return nil, corrupt("a node of %d bytes is malformed", len(data))
 	}
 	return n, nil
+}
+
+func longKeyAt(data []byte, at int, inner bool) (l *longKey, next int) {
+	l = &longKey{}
+	if inner {
+		return l, at
+	}
+	l.number, at = numberAt(data, at)
+	l.length, at = numberAt(data, at)
+	if !IsValue(l.number) {
+		at = len(data) + 1
+	}
+	return l, at
 }
 
 // numberAt decodes a uvarint from data[at:]. It returns the number, and the position of the next byte. If the data is

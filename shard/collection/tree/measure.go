@@ -3,7 +3,7 @@ package tree
 // Contents describes the elements in one node.
 type Contents struct {
 	// Elements counts the node's elements, and is zero for an inner node. Bytes is the size of their keys and values,
-	// including large values that have separate nodes.
+	// including those that have separate nodes.
 	Elements, Bytes uint64
 	HasChildren     bool
 }
@@ -21,7 +21,12 @@ func Measure(data []byte) (Contents, error) {
 	for i := uint64(0); i < c.Elements && at <= len(data); i++ {
 		var keyLength, flagged uint64
 		keyLength, at = numberAt(data, at)
-		_, at = bytesAt(data, at, keyLength)
+		_, at = bytesAt(data, at, keyLength&^longKeyFlag)
+		if keyLength&longKeyFlag != 0 {
+			c.HasChildren = true
+			_, at = numberAt(data, at)
+			keyLength, at = numberAt(data, at)
+		}
 		flagged, at = numberAt(data, at)
 		valueLength := flagged >> 1
 		_, at = bytesAt(data, at, valueLength)

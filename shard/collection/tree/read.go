@@ -1,15 +1,12 @@
 package tree
 
 import (
-	"bytes"
 	"iter"
 	"sort"
 )
 
 // Entry is a key with its value.
 type Entry struct {
-	Key []byte
-
 	tree *Tree
 	held entry
 }
@@ -45,16 +42,16 @@ func (e Entry) Size() int {
 // the leaf, and otherwise its first 16 bytes.
 func (e Entry) Prefix() []byte { return e.held.value }
 
-func (t *Tree) export(e *entry) Entry { return Entry{Key: e.key, tree: t, held: *e} }
+func (t *Tree) export(e *entry) Entry { return Entry{tree: t, held: *e} }
 
 // Get returns the entry of a key.
 func (t *Tree) Get(key []byte) (Entry, bool) {
 	t.charge(lookupWork + len(key))
 	n := t.root
 	for n.inner {
-		n = t.child(&n.entries[n.childOfKey(key)])
+		n = t.child(&n.entries[t.childOfKey(n, key)])
 	}
-	i, found := n.search(key)
+	i, found := t.search(n, key)
 	if !found {
 		return Entry{}, false
 	}
@@ -70,13 +67,13 @@ func (t *Tree) Rank(key []byte) (rank uint64, found bool) {
 func (t *Tree) rank(key []byte) (rank uint64, found bool) {
 	n := t.root
 	for n.inner {
-		i := n.childOfKey(key)
+		i := t.childOfKey(n, key)
 		for j := range i {
 			rank += n.entries[j].count
 		}
 		n = t.child(&n.entries[i])
 	}
-	i, found := n.search(key)
+	i, found := t.search(n, key)
 	return rank + uint64(i), found
 }
 
@@ -181,13 +178,13 @@ func (n *node) elementsOf(e *entry) uint64 {
 }
 
 // search returns the index of the leaf's first entry with a key >= the given key, and whether the two keys are equal.
-func (n *node) search(key []byte) (int, bool) {
-	return sort.Find(len(n.entries), func(i int) int { return bytes.Compare(key, n.entries[i].key) })
+func (t *Tree) search(n *node, key []byte) (int, bool) {
+	return sort.Find(len(n.entries), func(i int) int { return t.compare(key, n, i) })
 }
 
 // childOfKey returns the index of the child to which a key belongs.
-func (n *node) childOfKey(key []byte) int {
-	return sort.Search(len(n.entries)-1, func(i int) bool { return bytes.Compare(n.entries[i+1].key, key) > 0 })
+func (t *Tree) childOfKey(n *node, key []byte) int {
+	return sort.Search(len(n.entries)-1, func(i int) bool { return t.compare(key, n, i+1) < 0 })
 }
 
 // childOfRank finds the child of n that holds an element. "rank" is the element's position in n's subtree. The

@@ -6,6 +6,7 @@
 //	to change                               edit
 //	lookups and walks                       read.go
 //	insertions and removals                 write.go
+//	keys that are too long for a leaf       longkey.go
 //	the list of an operation's changes      splice.go
 //	when nodes split and join               balance.go
 //	the bytes of a node                     format.go
@@ -69,6 +70,9 @@ type Tree struct {
 	reads, work    int
 	freed, garbage []uint64
 
+	inlineKeyBytes int // zero means no limit
+	addedLongKey   bool
+
 	tracks  bool
 	splices []Splice
 }
@@ -100,6 +104,8 @@ type entry struct {
 	// key is the element's key if the entry is in a leaf. In an inner node, it is a separator: this child's keys are
 	// >= key, and the preceding children's keys are < key. The first child needs no separator.
 	key []byte
+	// long is set if the field "key" is only a prefix.
+	long *longKey
 	// value is the element's value. For a large value that is stored in a separate node, this field holds only the
 	// first bytes.
 	value []byte
@@ -118,8 +124,8 @@ type entry struct {
 
 type span struct{ from, to uint32 }
 
-func (e *entry) setKey(key []byte) {
-	e.key = key
+func (e *entry) setKey(key []byte, long *longKey) {
+	e.key, e.long = key, long
 	e.at = span{}
 }
 
@@ -181,7 +187,7 @@ func (t *Tree) Len() uint64 { return t.root.count() }
 
 // HasNodes reports whether the tree has any node besides its root.
 func (t *Tree) HasNodes() bool {
-	return slices.ContainsFunc(t.root.entries, func(e entry) bool { return e.number != 0 })
+	return slices.ContainsFunc(t.root.entries, func(e entry) bool { return e.number != 0 || e.long != nil })
 }
 
 // Work returns the cost of the operation so far: the bytes that it has read and decoded, plus a charge for each

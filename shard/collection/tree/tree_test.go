@@ -122,12 +122,13 @@ func pairOf(e Entry) pair {
 	if e.Size() != len(value) || !bytes.HasPrefix(e.Prefix(), value[:min(len(value), 16)]) {
 		Abort(fmt.Errorf("the value %q has the size %d and the prefix %q", value, e.Size(), e.Prefix()))
 	}
-	return pair{string(e.Key), string(value)}
+	return pair{string(e.Key()), string(value)}
 }
 
 var (
-	anyKey   = rapid.OneOf(rapid.StringMatching(`[a-c]{1,5}`), rapid.StringMatching(`a{30}[a-z]{1,2}`))
-	anyValue = rapid.Custom(func(t *rapid.T) string {
+	anyKey     = rapid.OneOf(rapid.StringMatching(`[a-c]{1,5}`), rapid.StringMatching(`a{30}[a-z]{1,2}`), anyLongKey, anyLongKey)
+	anyLongKey = rapid.Map(rapid.StringMatching(`[ab]{0,7}`), func(end string) string { return strings.Repeat("a", keyPrefixBytes-1) + end })
+	anyValue   = rapid.Custom(func(t *rapid.T) string {
 		return strings.Repeat(rapid.StringMatching(`[a-z]`).Draw(t, "letter"), rapid.SampledFrom([]int{0, 1, 5, 24, 25, 200}).Draw(t, "length"))
 	})
 )
@@ -146,6 +147,7 @@ func (m *model) add(t *rapid.T, tree *Tree) {
 		m.pairs = slices.Insert(m.pairs, rank, p)
 		return
 	}
+	tree.LimitInlineKeys(rapid.SampledFrom([]int{keyPrefixBytes, keyPrefixBytes, 0}).Draw(t, "inline"))
 	p.key = anyKey.Draw(t, "key")
 	rank, found := m.find(p.key)
 	if replaced := tree.Put([]byte(p.key), []byte(p.value)); replaced != found {

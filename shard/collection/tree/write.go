@@ -44,7 +44,7 @@ func (t *Tree) write(n *node, at place, value []byte) (inserted bool) {
 	}
 	var i int
 	if at.byKey {
-		i = n.childOfKey(at.key)
+		i = t.childOfKey(n, at.key)
 	} else {
 		i, at.rank = n.childOfRank(at.rank)
 	}
@@ -60,15 +60,15 @@ func (t *Tree) write(n *node, at place, value []byte) (inserted bool) {
 func (t *Tree) writeLeaf(n *node, at place, value []byte) (inserted bool) {
 	i, exists := int(at.rank), !at.insert
 	if at.byKey {
-		i, exists = n.search(at.key)
+		i, exists = t.search(n, at.key)
 	}
 	if !exists {
-		n.entries = slices.Insert(n.entries, i, entry{key: at.key})
+		n.entries = slices.Insert(n.entries, i, t.newElement(at.key))
 		n.grewAt = sideOf(i, len(n.entries))
 	}
 	e := &n.entries[i]
 	t.dropValue(e)
-	*e = entry{key: e.key, value: value}
+	*e = entry{key: e.key, long: e.long, value: value}
 	if t.numbered > 0 {
 		t.moveOut(e)
 	}
@@ -125,7 +125,7 @@ func (t *Tree) remove(n *node, from, to uint64) {
 	n.dirty = true
 	if !n.inner {
 		for i := from; i < to; i++ {
-			t.dropValue(&n.entries[i])
+			t.dropElement(&n.entries[i])
 		}
 		n.entries = slices.Delete(n.entries, int(from), int(to))
 		return
@@ -151,7 +151,7 @@ func (t *Tree) remove(n *node, from, to uint64) {
 	}
 	n.entries = kept
 	if len(kept) > 0 {
-		kept[0].setKey(nil)
+		kept[0].setKey(nil, nil)
 	}
 	// Go backwards, because balancing a child shifts the indexes of the children after it.
 	for _, i := range slices.Backward(shrunk) {
@@ -176,9 +176,16 @@ func (t *Tree) dropChild(e *entry) {
 		if e.child.inner {
 			t.dropChild(&e.child.entries[i])
 		} else {
-			t.dropValue(&e.child.entries[i])
+			t.dropElement(&e.child.entries[i])
 		}
 	}
+}
+
+func (t *Tree) dropElement(e *entry) {
+	if e.long != nil && !e.long.created {
+		t.freed = append(t.freed, e.long.number)
+	}
+	t.dropValue(e)
 }
 
 func (t *Tree) dropValue(e *entry) {

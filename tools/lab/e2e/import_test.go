@@ -20,7 +20,7 @@ func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
 		{"mset", "a/1", "one", "b/1", "two"},
 		{"set", "a/2", "later", "pxat", int64(math.MaxInt64)},
 		{"hset", "cart", "f", "v"},
-		{"sadd", "wide", strings.Repeat("m", 65<<10)},
+		{"sadd", "wide", strings.Repeat("m", 4<<20+1)},
 		{"config", "set", "requirepass", "s3cret"},
 	} {
 		if err := source.Do(t.Context(), command...).Err(); err != nil {
@@ -37,7 +37,7 @@ func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
 		holds string // the values afterwards
 	}{
 		{"--accept-omissions", 6, "the cluster holds keys, such as b/1", "mine"},
-		{"--merge --omissions-file @list", 6, "set with a field or member over 64 KiB", "mine"},
+		{"--merge --omissions-file @list", 6, "set with a field or member over 4 MiB", "mine"},
 		{"--merge --omissions-file @list", 1, "must name a new file", "mine"},
 		{"--overwrite --accept-omissions --dry-run", 0, "read 4 keys (26 B), 1 with an expiry, 1 collection with 1 element", "mine"},
 		{"--prefix a/", 0, "compared 2 keys: 0 differences", "one later mine"},
@@ -58,7 +58,7 @@ func TestEndToEndMiructlImportsFromRedis(t *testing.T) {
 	}
 	c.expect("kv get cart", 0, "f\tv\n")
 	c.expect("kv scan --strings-only --format jsonl", 0, "unix-ms:4611686018427387904")
-	if list, _ := os.ReadFile(c.dir + "/list"); string(list) != "set with a field or member over 64 KiB\twide\n" {
+	if list, _ := os.ReadFile(c.dir + "/list"); string(list) != "set with a field or member over 4 MiB\twide\n" {
 		t.Errorf("the list of omissions is %q", list)
 	}
 }

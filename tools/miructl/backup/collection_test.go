@@ -395,7 +395,8 @@ func TestStringsOnlyBringsABackupIntoAnOldCluster(t *testing.T) {
 
 func TestTheLargestElementFitsAndAnExpiredCollectionIsSkipped(t *testing.T) {
 	from, to := newTroubled(t), newTroubled(t)
-	from.do("hset", "large", strings.Repeat("f", collection.MaxName), strings.Repeat("v", collection.MaxValue), "other", "1")
+	from.do("hset", "large", strings.Repeat("f", collection.MaxName), strings.Repeat("v", collection.MaxField-collection.MaxName), "other", "1")
+	from.do("hset", "large", "value", strings.Repeat("v", collection.MaxValue))
 	b := from.backUp(Options{})
 	to.expectRestored(b, RestoreOptions{}, Restored{Written: 1})
 	to.expectSameAs(from)

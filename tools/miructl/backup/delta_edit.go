@@ -100,12 +100,29 @@ func rewriteIfRefused(err error) error {
 
 var errEditLost = errors.New("the collection has expired or differs from the primary's, so the next attempt takes it from a base")
 
-// write applies a batch of ops exactly once. The result "uncertain" is true if any attempt had an unknown outcome.
+// errMaybePruned says that a sorted set has a new version, which need not come from the edit: a cluster that was a
+// primary may still be pruning the set (C31).
+var errMaybePruned = fmt.Errorf("its version keeps changing: %w", errEditLost)
+
+// write applies a batch of ops. The result "uncertain" is true if any attempt had an unknown outcome. The ops of a sorted
+// set are idempotent, so they are repeated when in doubt.
+func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
+	const maxTries = 8
+	for tries := 1; ; tries++ {
+		unknown, err := e.writeOnce(ctx, ops)
+		uncertain = uncertain || unknown
+		if !errors.Is(err, errMaybePruned) || tries == maxTries {
+			return uncertain, err
+		}
+	}
+}
+
+// writeOnce applies a batch of ops at most once.
 //
 // The request is conditional on the key's version, so a retry cannot apply the ops twice. After an unknown outcome, a
 // retry may find that the version has changed. The cluster has no other writer, so the earlier attempt must have
 // succeeded.
-func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
+func (e *inPlaceEdit) writeOnce(ctx context.Context, ops [][]byte) (uncertain bool, err error) {
 	held, err := e.dump(ctx, 0, 0)
 	if err != nil {
 		return false, err
@@ -119,6 +136,9 @@ func (e *inPlaceEdit) write(ctx context.Context, ops [][]byte) (uncertain bool, 
 	}
 	err = e.retry(ctx, func(ctx context.Context) error {
 		applied, err := e.to.Edit(ctx, r)
+		if err == nil && !applied && e.change.Type == collection.SortedSet {
+			return errMaybePruned
+		}
 		if err == nil && !applied && !uncertain {
 			return errEditLost
 		}

@@ -4,12 +4,15 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
@@ -94,6 +97,42 @@ func TestAnEditIsAppliedOnceWhateverItsOutcome(t *testing.T) {
 		editor.Editor = s.sink
 		x.must((&Applier{To: s.sink, Editor: editor, applied: d.Previous}).Apply(t.Context(), d, new(bulk.Progress)))
 		x.mustHold(d)
+	}
+}
+
+// pruningEditor loses the first edit, and gives the set a new version with the same members instead.
+type pruningEditor struct {
+	Editor
+	pruned bool
+}
+
+func (p *pruningEditor) Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (bool, error) {
+	if p.pruned {
+		return p.Editor.Edit(ctx, r)
+	}
+	touch := &kvpb.StandbyEditRequest{Key: r.Key, Version: r.Version}
+	for _, code := range []collection.Code{collection.ZAdd, collection.ZRem} {
+		touch.Ops = append(touch.Ops, collection.AppendOp(nil, &collection.Op{Code: code, Ints: []int64{0}, Args: [][]byte{nil}}))
+	}
+	p.pruned, _ = p.Editor.Edit(ctx, touch)
+	return false, &client.Error{Kind: kvpb.Kind_KIND_UNKNOWN, Reason: kvpb.Reason_REASON_DEADLINE_PASSED}
+}
+
+func TestAStandbyFollowsLargeMembersAndTrimsDespiteAPrune(t *testing.T) {
+	t.Cleanup(threshold.UseTiny())
+	x, large := newIdlePair(t), strings.Repeat("m", collection.MaxName)
+	x.fill(1100)
+	x.step(x.source)
+	s := x.process()
+	x.must(x.catchUp(s))
+	for _, command := range [][]any{{"ZREMRANGEBYRANK", "zset", 10, 500}, {"ZADD", "zset", 7, large}, {"ZREM", "zset", large}} {
+		x.do(command)
+		d, editor := x.step(x.source), &pruningEditor{Editor: s.sink}
+		x.must((&Applier{To: s.sink, Editor: editor, applied: d.Previous}).Apply(t.Context(), d, new(bulk.Progress)))
+		x.mustHold(d)
+		if !editor.pruned {
+			t.Errorf("%s was not applied in place", command[0])
+		}
 	}
 }
 

@@ -116,9 +116,11 @@ func excessOf(t collection.Type, words []string) string {
 			return fmt.Sprintf("a group or consumer name over %d KiB", collection.MaxGroupName>>10)
 		}
 	case t != collection.List && len(words[0]) > collection.MaxName:
-		return fmt.Sprintf("a field or member over %d KiB", collection.MaxName>>10)
+		return fmt.Sprintf("a field or member over %d MiB", collection.MaxName>>20)
 	case slices.ContainsFunc(words, func(word string) bool { return len(word) > collection.MaxValue }):
 		return fmt.Sprintf("a value over %d MiB", collection.MaxValue>>20)
+	case t == collection.Hash && len(words[0])+len(words[1]) > collection.MaxField:
+		return fmt.Sprintf("a field and its value over %d KiB together", collection.MaxField>>10)
 	}
 	return ""
 }

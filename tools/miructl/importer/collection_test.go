@@ -129,18 +129,20 @@ func TestACollectionBeyondTheLimitsIsListedAndOneAtThemIsCarried(t *testing.T) {
 		key := func(kind string) string { return fmt.Sprint(kind, excess) }
 		s.do("hset", key("field"), "short", 1, name, 1)
 		s.do("hset", key("value"), "f", value)
+		s.do("hset", key("both"), name[:collection.MaxName], value[:collection.MaxField-collection.MaxName+excess])
 		s.do("zadd", key("member"), 1, name)
 		s.do("rpush", key("list"), "first", name, value)
 		s.do("xadd", key("entry"), "*", "f", value[6:]) // the lengths count too
 		s.do("xgroup", "create", key("group"), name[:collection.MaxGroupName+excess], "$", "mkstream")
 	}
 	want := map[string]int64{
-		"hash with a field or member over 64 KiB": 1, "hash with a value over 4 MiB": 1, "zset with a field or member over 64 KiB": 1,
+		"hash with a field or member over 4 MiB": 1, "hash with a value over 4 MiB": 1, "zset with a field or member over 4 MiB": 1,
 		"list with a value over 4 MiB": 1, "stream with an entry over 4 MiB": 1, "stream with a group or consumer name over 1 KiB": 1,
+		"hash with a field and its value over 4160 KiB together": 1,
 	}
 	got := take(t, NewRedis(s.plain, Database{}), "")
 	got.expectOmitted(t, want)
-	if _, found := importInto(t, Target{Cluster: clustertest.New(t)}, got); len(found) > 0 || got.Collections != 6 {
+	if _, found := importInto(t, Target{Cluster: clustertest.New(t)}, got); len(found) > 0 || got.Collections != 7 {
 		t.Errorf("%+v differs in %+v", got.Summary, found)
 	}
 }

@@ -110,7 +110,7 @@ func expectFilled(t *testing.T, got taken) {
 	}
 	got.expectOmitted(t, map[string]int64{
 		"key of database 3": 1, "library of functions": 1,
-		"empty key": 1, "key over 4 KiB": 1, "value over 4 MiB": 1, "set with a field or member over 64 KiB": 5,
+		"empty key": 1, "key over 4 KiB": 1, "value over 4 MiB": 1, "set with a field or member over 4 MiB": 5,
 	})
 }
 

@@ -22,6 +22,22 @@ var generators = map[string]func() generator{
 	"sorted sets": sortedSetGenerator, "algebra of sorted sets": sortedSetAlgebraGenerator,
 	"ranges of scores": scoreRangeGenerator, "ranges of members": memberRangeGenerator,
 	"bitmaps": bitmapGenerator, "HyperLogLog": hyperLogLogGenerator, "SORT": sortGenerator, "geo": geoGenerator, "LCS": lcsGenerator,
+	"long names": longNameGenerator,
+}
+
+// longNameGenerator draws names that differ only at their ends. It asks for no order that Redis loses for long names.
+func longNameGenerator() generator {
+	words := map[string][]string{"S": {"1", "2", "3"}, "I": {"0", "1", "3", "-3"}, "PAIR": {"S M"}, "EQUAL": {"0 M"}, "L": {"-", "+"}}
+	for _, length := range []int{1, 118, 300, 5000} {
+		for _, end := range []string{"", "a", "n", "z"} {
+			name := strings.Repeat("n", length) + end
+			words["M"], words["L"] = append(words["M"], name), append(words["L"], "["+name, "("+name)
+		}
+	}
+	return generator{[]string{"z", "lex", "s", "h"}, formsOf(`zadd z PAIR... PAIR... PAIR...; zadd z PAIR... PAIR...; zincrby z PAIR
+		zrem z M; zrank z M; zmscore z M...; zrange z 0 -1 withscores; zpopmin z S; zremrangebyscore z S S; zremrangebyrank z I I
+		zadd lex EQUAL... EQUAL... EQUAL...; zrangebylex lex L L; zremrangebylex lex L L; zinter 2 z s withscores
+		sadd s M...; srem s M; smismember s M...; sintercard 2 s s; hset h M S; hincrby h M S; hdel h M; hmget h M...`, words)}
 }
 
 // The ACL categories of the commands that need a generator. SORT has those of its inputs.

@@ -97,7 +97,7 @@ func TestADeletingScriptPassesALowDiskAmongRefusedOnes(t *testing.T) {
 }
 
 func limitCases() []limitCase {
-	value, longName := strings.Repeat("v", commands.MaxValueBytes), strings.Repeat("n", collection.MaxName+1)
+	value, longName := strings.Repeat("v", commands.MaxValueBytes), strings.Repeat("n", 64<<10)
 	largeList := withData("; rpush l "+value+"; rpush l "+value, nil)
 	largeString := "; set large " + value
 	littleMemory := func(c *resp.Config) { c.MaxHeldBytes = wire.MaxCommandBytes }
@@ -129,7 +129,7 @@ func limitCases() []limitCase {
 		{name: "offset", command: "setrange n 5000000 v", want: "maximum allowed size"},
 		{name: "bit offset", command: "setbit n 40000000 1", want: "bit offset"},
 		{name: "bit field", command: "bitfield n set u8 40000000 1", want: "bit offset"},
-		{name: "member", command: "zadd z 1 " + longName, want: "use a shorter one"},
+		{name: "member", command: "zadd z 1 n" + value, want: "use a shorter one"},
 		{name: "reply of a read", command: "lrange l 0 -1", want: "the reply would", scene: largeList},
 		{name: "reply of a pop", command: "lpop l 2", want: "the reply would", scene: largeList},
 		{name: "result of SORT", command: "sort l alpha", want: "bytes of elements", scene: largeList},

@@ -54,6 +54,7 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 		e.tree = s.tx.nodes.newTree()
 	}
 	s.tx.nodes.apply(e.treeID(), &c.Op.Changes, s.tx.savepoint.nodes)
+	s.tx.nodes.noteLayout(e.treeID(), c.Op.LayoutLevel)
 	return e, nil
 }
 

@@ -3,6 +3,7 @@ package optimistic
 import (
 	"bytes"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -125,7 +126,8 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	}
 	cache, trees := tx.runner.cache, tx.nodes.byTree()
 	store := func(key string, record *kvpb.GetResponse, of treeID) {
-		if !isCacheable(record) {
+		// A shard at a lower level has built another tree, whose nodes must never be mixed with the router's (C30).
+		if !isCacheable(record) || level.Of(record.Level) < tx.nodes.layoutLevels[of] {
 			cache.Remove(key)
 			return
 		}
@@ -153,16 +155,18 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 		switch got := versions[key]; {
 		case !e.written:
 		case got.GetFound():
-			store(key, recordOf(got, e.typ, e.value), e.treeID())
+			record := recordOf(got, e.typ, e.value)
+			record.Level = tx.reads[key].GetLevel()
+			store(key, record, e.treeID())
 		default:
 			cache.Remove(key)
 		}
 	}
 }
 
-// recordOf builds a record for the cache from the version and expiry of a response, and a copy of the value.
+// recordOf builds a record for the cache from the metadata of a response, and a copy of the value.
 func recordOf(got *kvpb.GetResponse, t collection.Type, value []byte) *kvpb.GetResponse {
-	return &kvpb.GetResponse{Found: true, Version: got.Version, ExpiryMs: got.ExpiryMs, Type: kvpb.ValueType(t), Value: bytes.Clone(value)}
+	return &kvpb.GetResponse{Found: true, Version: got.Version, ExpiryMs: got.ExpiryMs, Level: got.Level, Type: kvpb.ValueType(t), Value: bytes.Clone(value)}
 }
 
 // treeNodes holds nodes of the B+tree that stores one collection. It maps a node's number to the round's latest copy

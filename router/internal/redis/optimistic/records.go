@@ -144,6 +144,7 @@ func (s *records) Now() uint64 { return s.tx.clock.nowMs(s.hash) }
 // is safe even if the shard's level is lower:
 //   - Puts, deletes and expiry changes behave the same at every level.
 //   - If the commit has an op that is too new for the shard, the shard refuses it.
+//   - If the shard builds another tree for an op, fillCache discards the router's.
 func (*records) Level() level.Level { return level.Newest }
 
 func (s *records) Savepoint() { s.tx.openSavepoint() }

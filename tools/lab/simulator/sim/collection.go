@@ -61,6 +61,7 @@ type CollectionCounts struct {
 	Overtaken int // reads during which the simulated store applied further entries
 	Woken     int // requests that waited for a key to change, and were woken by a write
 	Reaps     int // removals of expired hash fields
+	Prunes    int // removals of stale names
 }
 
 func (c *CollectionCounts) add(o CollectionCounts) {
@@ -70,6 +71,7 @@ func (c *CollectionCounts) add(o CollectionCounts) {
 	c.Overtaken += o.Overtaken
 	c.Woken += o.Woken
 	c.Reaps += o.Reaps
+	c.Prunes += o.Prunes
 }
 
 // These are the prefixes of the collections' keys. In a namespace, they follow the namespace's own prefix.

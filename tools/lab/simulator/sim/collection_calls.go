@@ -250,6 +250,14 @@ func element(c *bankCall, i, padding int) []byte {
 	return fmt.Appendf(nil, "%s#%d.%d", strings.Repeat("x", padding), c.nextID(), i)
 }
 
+// fieldName makes every tenth name long enough for a node of its own.
+func fieldName(n int) []byte {
+	if n%10 == 0 {
+		return fmt.Appendf(nil, "field%0260d", n)
+	}
+	return fmt.Append(nil, "field", n)
+}
+
 func elementID(element []byte) string { return string(element[bytes.IndexByte(element, '#')+1:]) }
 
 // adding returns an op that adds new elements, each padded by the given number of bytes. If that number is 0, the
@@ -257,7 +265,7 @@ func elementID(element []byte) string { return string(element[bytes.IndexByte(el
 func (x *collections) adding(c *bankCall, t collection.Type, count, padding int) collection.Op {
 	c.adds[len(c.txn.ThenOps)] = true
 	if padding == 0 {
-		// A value of 300 bytes is large enough to get a node of its own in the collection's B+tree.
+		// A value or member of 300 bytes is large enough to get a node of its own in the collection's B+tree.
 		padding = pick(x.World, 10, 200, 200, 300)
 	}
 	op := collection.Op{Code: [...]collection.Code{
@@ -271,7 +279,7 @@ func (x *collections) adding(c *bankCall, t collection.Type, count, padding int)
 		switch t {
 		// Draw field names from a limited set, so that some writes overwrite an existing field of a hash.
 		case collection.Hash, collection.Stream:
-			op.Args = append(op.Args, fmt.Append(nil, "field", x.rng.IntN(max(60, 20*count))))
+			op.Args = append(op.Args, fieldName(x.rng.IntN(max(60, 20*count))))
 		case collection.SortedSet:
 			op.Ints = append(op.Ints, collection.FromFloat(float64(x.rng.IntN(2))))
 		default:
@@ -296,7 +304,7 @@ func (x *collections) removing(k collectionKey, length int) collection.Op {
 	case collection.Hash:
 		op := collection.Op{Code: collection.HDel}
 		for range some {
-			op.Args = append(op.Args, fmt.Append(nil, "field", x.rng.IntN(400)))
+			op.Args = append(op.Args, fieldName(x.rng.IntN(400)))
 		}
 		return op
 	case collection.Set:
@@ -315,7 +323,7 @@ func (x *collections) expiringFields() collection.Op {
 	op := collection.Op{Code: collection.HExpire, Ints: []int64{1 + x.rng.Int64N(100)}}
 	first := pick(x.World, 0, x.rng.IntN(60))
 	for i := range pick(x.World, 5, 30, 30, 400) {
-		op.Args = append(op.Args, fmt.Append(nil, "field", first+i))
+		op.Args = append(op.Args, fieldName(first+i))
 	}
 	return op
 }

@@ -59,6 +59,10 @@ func (e *effect) firstFieldExpiry() uint64 {
 	return collection.FirstFieldExpiry([]byte(e.value))
 }
 
+func (e *effect) awaitsPrune() bool {
+	return !e.deleted && e.typ == collection.SortedSet && collection.NextPrune([]byte(e.value)) != 0
+}
+
 // shownValue returns the value that a scan or a watch shows after this write. For a collection, that value is empty.
 func (e *effect) shownValue() string {
 	if e.typ != collection.String {
@@ -195,9 +199,12 @@ func (x *collections) replayOp(before, e *effect) {
 		return
 	}
 	c, now := e.contents, e.source.nowMs
-	if op.Code == collection.HReap {
+	switch op.Code {
+	case collection.HReap:
 		x.counts.Reaps++
-	} else {
+	case collection.ZPrune:
+		x.counts.Prunes++
+	default:
 		c.call, c.index = x.operationOf(op.Seed)
 	}
 	c.op, c.found = &op, !before.deleted && (before.expiry == 0 || before.expiry > now)

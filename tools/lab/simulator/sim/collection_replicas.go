@@ -86,8 +86,8 @@ func (x *collections) settle() {
 }
 
 func (x *collections) unsettled() string {
-	for _, k := range x.bags {
-		if e := x.newest(k.name); e.expiry != 0 || e.firstFieldExpiry() != 0 {
+	for _, k := range x.keys() {
+		if e := x.newest(k.name); e.expiry != 0 || e.firstFieldExpiry() != 0 || e.awaitsPrune() {
 			return fmt.Sprintf("%q is not reaped", k.name)
 		}
 	}

@@ -1,0 +1,35 @@
+package collection
+
+import "slices"
+
+// NeedsLargeSets reports whether an encoded op stores a field or member of over 64 KiB (C30), or is ZPrune (C31). Such
+// an op needs level.Large.
+func NeedsLargeSets(encoded []byte) bool {
+	if code := CodeOf(encoded); !code.Grows() || len(encoded) <= maxShortName {
+		return code == ZPrune
+	}
+	op, _ := ParseOp(encoded) // The error can be ignored, because a malformed op is refused when it runs.
+	return slices.ContainsFunc(op.storedNames(), func(name []byte) bool { return len(name) > maxShortName })
+}
+
+// storedNames returns the fields or members that a growing op may add.
+func (op *Op) storedNames() (names [][]byte) {
+	switch t := op.Code.Type(); {
+	case t == Set, t == SortedSet:
+		return op.Args
+	case op.Code == HIncrBy, op.Code == HIncrByFloat:
+		return op.Args[:1]
+	case op.Code == HSet, op.Code == HSetNX:
+		for pair := range slices.Chunk(op.Args, 2) {
+			names = append(names, pair[0])
+		}
+	case op.Code == Load:
+		p, _ := ParsePiece(op.Args[0])
+		for _, e := range p.Elements {
+			if len(e) > 0 && p.Type != List && p.Type != Stream {
+				names = append(names, e[0])
+			}
+		}
+	}
+	return names
+}
