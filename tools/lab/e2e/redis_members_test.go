@@ -74,9 +74,7 @@ func TestEndToEndWhatAListAcceptsCanBeAMemberOrField(t *testing.T) {
 }
 
 func TestEndToEndABacklogIsTrimmedAtOnceAndItsSpaceReturns(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it stores 120,000 members")
-	}
+	skipIfShort(t)
 	t.Parallel()
 	r := startForLargeCommands(t)
 	member := func(i int) string { return fmt.Sprintf("%-300d", i) }
