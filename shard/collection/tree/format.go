@@ -149,9 +149,12 @@ func longKeyAt(data []byte, at int, inner bool) (l *longKey, next int) {
 
 // numberAt decodes a uvarint from data[at:]. It returns the number, and the position of the next byte. If the data is
 // malformed, that position is beyond the end, so all further reads fail too. bytesAt reports failure in the same way.
-// Both functions are short enough to be inlined.
+// Both functions are short enough to be inlined, and their unsigned comparisons replace the compiler's bounds checks.
 func numberAt(data []byte, at int) (v uint64, next int) {
-	for shift := 0; at < len(data) && shift < 63; shift += 7 {
+	if uint(at) < uint(len(data)) && data[at] < 0x80 {
+		return uint64(data[at]), at + 1
+	}
+	for shift := 0; uint(at) < uint(len(data)) && shift < 63; shift += 7 {
 		b := data[at]
 		at++
 		v |= uint64(b&0x7f) << shift
@@ -163,11 +166,11 @@ func numberAt(data []byte, at int) (v uint64, next int) {
 }
 
 func bytesAt(data []byte, at int, length uint64) (b []byte, next int) {
-	if at > len(data) || length > uint64(len(data)-at) {
+	from, to := uint64(at), uint64(at)+length
+	if from > to || to > uint64(len(data)) {
 		return nil, len(data) + 1
 	}
-	next = at + int(length)
-	return data[at:next:next], next
+	return data[from:to:to], int(to)
 }
 
 func corrupt(format string, args ...any) error {

@@ -131,17 +131,15 @@ func (t *Tree) remove(n *node, from, to uint64) {
 		return
 	}
 	shrunk := make([]int, 0, 2) // the indexes of the children at the two ends of the removed range
-	kept := n.entries[:0]
-	start := uint64(0)
-	for _, e := range n.entries {
+	next, offset := n.childOfRank(from)
+	kept := n.entries[:next]
+	for start := from - offset; start < to; next++ {
+		e := n.entries[next]
 		end := start + e.count
 		low, high := max(from, start), min(to, end)
-		switch {
-		case low >= high:
-			kept = append(kept, e)
-		case high-low == e.count:
+		if high-low == e.count {
 			t.dropChild(&e)
-		default:
+		} else {
 			t.remove(t.child(&e), low-start, high-start)
 			e.setCount(e.count - (high - low))
 			shrunk = append(shrunk, len(kept))
@@ -149,9 +147,9 @@ func (t *Tree) remove(n *node, from, to uint64) {
 		}
 		start = end
 	}
-	n.entries = kept
-	if len(kept) > 0 {
-		kept[0].setKey(nil, nil)
+	n.entries = slices.Delete(n.entries, len(kept), next)
+	if len(n.entries) > 0 {
+		n.entries[0].setKey(nil, nil)
 	}
 	// Go backwards, because balancing a child shifts the indexes of the children after it.
 	for _, i := range slices.Backward(shrunk) {
