@@ -25,19 +25,49 @@ func TestAGetReadsLittleWhenFiltersOutgrowTheCache(t *testing.T) {
 	defer closed(t, e)
 	e.options.cache.SetCapacity(128 << 10)
 
+	const reads = 500
+	for _, parity := range []int{present, absent} {
+		if got := blockBytesRead(func() { d.read(t, e, reads, parity) }) / reads; got == 0 || got > 24<<10 {
+			t.Errorf("a get read %d bytes, want a few blocks of 4 KiB", got)
+		}
+	}
+}
+
+func TestAGetDoesNotReadTheLargeValuesBesideItsKey(t *testing.T) {
+	e := (&dataset{dir: t.TempDir()}).open(t, 8<<20)
+	defer closed(t, e)
+	s, err := e.CreateSpace()
+	check(t, err)
+	large := make([]byte, 1<<20)
+	rand.NewChaCha8([32]byte{}).Read(large)
+	b := e.NewBatch()
+	defer b.Release()
+	b.Put(s, []byte("page:1:body"), large)
+	b.Put(s, []byte("page:1:etag"), large[:32])
+	b.Put(s, []byte("page:1:html"), large)
+	check(t, e.Commit(b, false))
+	flush := grocksdb.NewDefaultFlushOptions()
+	defer flush.Destroy()
+	check(t, e.db.FlushCF(e.spaces[s].handle, flush))
+
+	var value []byte
+	got := blockBytesRead(func() { value, _, err = e.spaces[s].Get([]byte("page:1:etag")) })
+	if err != nil || len(value) != 32 || got == 0 || got > 4<<10 {
+		t.Errorf("a get of %d bytes read %d: %v", len(value), got, err)
+	}
+}
+
+// blockBytesRead returns how much the work reads from table files.
+func blockBytesRead(work func()) uint64 {
 	runtime.LockOSThread() // RocksDB counts per thread
 	defer runtime.UnlockOSThread()
 	grocksdb.SetPerfLevel(grocksdb.KEnableCount)
 	counters := grocksdb.NewPerfContext()
 	defer counters.Destroy()
-	const reads, blockReadBytes = 500, 3 // rocksdb_block_read_byte
-	for _, parity := range []int{present, absent} {
-		counters.Reset()
-		d.read(t, e, reads, parity)
-		if got := counters.Metric(blockReadBytes) / reads; got == 0 || got > 24<<10 {
-			t.Errorf("a get read %d bytes, want a few blocks of 4 KiB", got)
-		}
-	}
+	counters.Reset()
+	work()
+	const blockReadBytes = 3 // rocksdb_block_read_byte
+	return counters.Metric(blockReadBytes)
 }
 
 // BenchmarkRandomReads reports the CPU time of a get from 16 shards, with the block
