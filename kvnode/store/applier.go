@@ -31,8 +31,6 @@ type applier struct {
 	step watchdog.Step
 	// splitCount mirrors len(splits). It is atomic, so that the worker's goroutine can read it.
 	splitCount atomic.Int32
-	// cacheBytes is the current size of the applier's cache of collection data, for the metrics.
-	cacheBytes atomic.Int64
 	// unsynced tells other goroutines which of the applier's writes may not be durable yet.
 	unsynced unsyncedWrites
 
@@ -69,7 +67,7 @@ func newApplier(s *Store, w *worker) *applier {
 	return &applier{
 		store: s, worker: w, jobs: newMailbox[job](),
 		batchBytes: s.config.TurnBytes, batch: s.config.Engine.NewBatch(),
-		cache:  fsm.NewCache(s.config.CollectionCacheBytes / max(1, s.config.Workers)),
+		cache:  s.collections.Share(),
 		pauses: pauses{counts: map[ident.ShardID]int{}},
 	}
 }
@@ -238,7 +236,6 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		}
 	}
 	a.queued.Add(-counted)
-	a.cacheBytes.Store(int64(a.cache.Bytes()))
 	a.worker.inbox.post(events...)
 	for i := range runs {
 		completeProposals(&runs[i].run)
@@ -336,13 +333,6 @@ func completeProposals(run *shard.Apply) {
 func (a *applier) close() {
 	abandon(a.jobs.drain(nil))
 	a.batch.Release()
-}
-
-func (s *Store) collectionCacheBytes() (bytes int64) {
-	for _, a := range s.appliers {
-		bytes += a.cacheBytes.Load()
-	}
-	return bytes
 }
 
 // applied tells the worker that the writes of a run of entries have been committed to the engine.

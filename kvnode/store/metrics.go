@@ -60,7 +60,7 @@ func newCollectionMetrics(s *Store) collectionMetrics {
 		"Age of the oldest deleted part of a collection whose nodes are still stored, in the shards that this store leads.")),
 		func() float64 { return s.garbageAge().Seconds() })
 	f.NewGaugeFunc(prometheus.GaugeOpts(named("collection_cache_bytes", "Heads and nodes of collections that are kept in memory for further writes.")),
-		func() float64 { return float64(s.collectionCacheBytes()) })
+		func() float64 { return float64(s.collections.Bytes()) })
 	return collectionMetrics{
 		reclaimed: f.NewCounter(prometheus.CounterOpts(named("reclaimed_nodes_total",
 			"Nodes of deleted or trimmed collections that this store has removed as a leader."))),

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // Store hosts replicas. Call Open, then Start, and finally Close.
@@ -110,6 +111,7 @@ type Store struct {
 	load         loadCounters
 	clusterLevel risingLevel
 	recency      recency
+	collections  *fsm.Cache // the memory that the appliers' caches share
 	// syncNow asks syncLoop to sync the engine at once.
 	//
 	// "departed" wakes Store.Depart, which waits for a stopping store to transfer its leaderships.
@@ -149,6 +151,7 @@ func Open(c Config) (*Store, error) {
 		stop:     func() {},
 		splits:   map[ident.ShardID]*split{}, refusedSplits: map[ident.ShardID]*pdpb.SplitReport{},
 	}
+	s.collections = fsm.NewCache(c.CollectionCacheBytes)
 	s.config.Raft.AgreedTime = s.agreedTime
 	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.quiescedCount.Load()) }, s.skew)
 	s.metrics.splits = newSplitMetrics(c.Metrics, s.splitBacklog)

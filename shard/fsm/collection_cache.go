@@ -2,6 +2,8 @@ package fsm
 
 import (
 	"bytes"
+	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/murmur3"
 
@@ -9,22 +11,34 @@ import (
 )
 
 // Cache keeps recently used parts of collections in memory: their B+tree nodes, and the records under their keys
-// (C26). All state machines that run on one goroutine share a Cache. Caching never affects results.
+// (C26). All state machines that run on one goroutine use one Cache, and the Caches of a store share their memory, so
+// one busy shard can use all of it. Caching never affects results.
 //
 // An op must read a node before changing it, and an engine read costs about as much as the op itself. In the
 // benchmark "miruload collections", the cache and some smaller optimizations cut the CPU time of an HSET from 123 us
 // to 92 us.
 //
-// The oldest entry is evicted first. Closing a state machine does not remove its entries.
+// Closing a state machine does not remove its entries.
 //
 // Invariant: each entry is either marked as invalid (cached.gone), or up to date as of its state machine's last
 // Flush.
 type Cache struct {
-	limit, bytes   int
+	stripes []cacheStripe
+	users   *atomic.Uint64
+	scratch []byte // a buffer for encoding large values, shared by all state machines that use this cache
+}
+
+// cacheStripe holds the entries with some of the hashes, so that goroutines rarely wait for each other.
+//
+// It evicts from a queue, where a used entry gets a second chance. That keeps the inner nodes of a collection whose
+// leaves do not fit.
+type cacheStripe struct {
+	limit int
+
+	mu             sync.Mutex
+	bytes          int
 	byHash         map[uint64]*cached
 	oldest, newest *cached
-	users          uint64
-	scratch        []byte // a buffer for encoding large values, shared by all state machines that use this cache
 }
 
 // The type "cached" is one entry of a Cache. It holds one of two things:
@@ -33,7 +47,7 @@ type Cache struct {
 //
 // The bytes are shared, and must not be modified.
 type cached struct {
-	hash   uint64 // the entry's key in Cache.byHash, computed from the next two fields
+	hash   uint64 // the entry's key in cacheStripe.byHash, computed from the next two fields
 	user   uint64
 	key    []byte // the record's key in the engine
 	record keys.Record
@@ -41,41 +55,75 @@ type cached struct {
 	// comes back soon. For example, popping a queue's last element deletes the key, and the next push creates it
 	// again.
 	gone bool
+	used bool // the record has been read since the entry joined the queue
 	next *cached
 }
 
 func (c *cached) size() int { return cachedOverhead + len(c.key) + cap(c.record.Value) }
 
 // NewCache returns a cache of the given size in bytes, for the records and tree nodes of collections.
-func NewCache(limit int) *Cache { return &Cache{limit: limit, byHash: map[uint64]*cached{}} }
-
-// Bytes is the memory in use.
-func (c *Cache) Bytes() int { return c.bytes }
-
-func (c *Cache) add(e *cached) {
-	c.byHash[e.hash] = e
-	c.bytes += e.size()
-	if c.oldest == nil {
-		c.oldest = e
-	} else {
-		c.newest.next = e
+func NewCache(limit int) *Cache {
+	c := &Cache{stripes: make([]cacheStripe, max(1, limit/cacheStripeBytes)), users: new(atomic.Uint64)}
+	for i := range c.stripes {
+		c.stripes[i] = cacheStripe{limit: limit / len(c.stripes), byHash: map[uint64]*cached{}}
 	}
-	c.newest = e
+	return c
 }
 
-func (c *Cache) set(e *cached, r keys.Record, gone bool) {
-	c.bytes -= e.size()
+// Share returns a Cache for another goroutine, within the same memory.
+func (c *Cache) Share() *Cache { return &Cache{stripes: c.stripes, users: c.users} }
+
+// Bytes is the shared memory in use. Any goroutine may call it.
+func (c *Cache) Bytes() (total int) {
+	for i := range c.stripes {
+		s := &c.stripes[i]
+		s.mu.Lock()
+		total += s.bytes
+		s.mu.Unlock()
+	}
+	return total
+}
+
+func (s *cacheStripe) find(hash, user uint64, key []byte) *cached {
+	if e := s.byHash[hash]; e != nil && e.user == user && bytes.Equal(e.key, key) {
+		return e
+	}
+	return nil
+}
+
+func (s *cacheStripe) add(e *cached) {
+	s.byHash[e.hash] = e
+	s.bytes += e.size()
+	s.enqueue(e)
+}
+
+func (s *cacheStripe) enqueue(e *cached) {
+	e.used, e.next = false, nil
+	if s.oldest == nil {
+		s.oldest = e
+	} else {
+		s.newest.next = e
+	}
+	s.newest = e
+}
+
+func (s *cacheStripe) set(e *cached, r keys.Record, gone bool) {
+	s.bytes -= e.size()
 	e.record, e.gone = r, gone
-	c.bytes += e.size()
+	s.bytes += e.size()
 }
 
-func (c *Cache) shrink() {
-	for c.bytes > c.limit {
-		e := c.oldest
-		c.oldest = e.next
-		c.bytes -= e.size()
-		if c.byHash[e.hash] == e {
-			delete(c.byHash, e.hash)
+func (s *cacheStripe) shrink() {
+	for s.bytes > s.limit {
+		e := s.oldest
+		s.oldest = e.next
+		if e.used && !e.gone {
+			s.enqueue(e)
+			continue
+		}
+		s.bytes -= e.size()
+		if s.byHash[e.hash] == e {
+			delete(s.byHash, e.hash)
 		}
 	}
 }
@@ -88,43 +136,46 @@ type cacheUser struct {
 	number uint64
 }
 
-func (u *cacheUser) find(key []byte) (e *cached, hash uint64) {
+// lock locks the stripe of a key.
+func (u *cacheUser) lock(key []byte) (s *cacheStripe, hash uint64) {
 	hash = murmur3.SeedSum64(u.number, key)
-	e = u.cache.byHash[hash]
-	if e == nil || e.user != u.number || !bytes.Equal(e.key, key) {
-		return nil, hash
-	}
-	return e, hash
+	s = &u.cache.stripes[hash%uint64(len(u.cache.stripes))]
+	s.mu.Lock()
+	return s, hash
 }
 
 func (u *cacheUser) get(key []byte) (r keys.Record, found bool) {
 	if u.number == 0 {
 		return r, false
 	}
-	e, _ := u.find(key)
+	s, hash := u.lock(key)
+	defer s.mu.Unlock()
+	e := s.find(hash, u.number, key)
 	if e == nil || e.gone {
 		return r, false
 	}
+	e.used = true
 	return e.record, true
 }
 
 // keep caches a record. Its value must not point into a log entry, or the cache would keep the whole entry in memory.
 func (u *cacheUser) keep(key []byte, r keys.Record) {
 	c := u.cache
-	if c == nil || cap(r.Value) > c.limit/maxShare {
+	if c == nil || cap(r.Value) > c.stripes[0].limit/maxShare {
 		u.forget(key)
 		return
 	}
 	if u.number == 0 {
-		c.users++
-		u.number = c.users
+		u.number = c.users.Add(1)
 	}
-	if e, hash := u.find(key); e != nil {
-		c.set(e, r, false)
+	s, hash := u.lock(key)
+	defer s.mu.Unlock()
+	if e := s.find(hash, u.number, key); e != nil {
+		s.set(e, r, false)
 	} else {
-		c.add(&cached{hash: hash, user: u.number, key: bytes.Clone(key), record: r})
+		s.add(&cached{hash: hash, user: u.number, key: bytes.Clone(key), record: r})
 	}
-	c.shrink()
+	s.shrink()
 }
 
 // forget invalidates a cached record. Whenever a user key or a collection's tree node is written, the cache must be
@@ -133,7 +184,9 @@ func (u *cacheUser) forget(key []byte) {
 	if u.number == 0 {
 		return
 	}
-	if e, _ := u.find(key); e != nil {
-		u.cache.set(e, keys.Record{}, true)
+	s, hash := u.lock(key)
+	defer s.mu.Unlock()
+	if e := s.find(hash, u.number, key); e != nil {
+		s.set(e, keys.Record{}, true)
 	}
 }

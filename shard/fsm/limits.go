@@ -6,7 +6,9 @@ import "github.com/miruvor/miruvor/shard/command"
 const (
 	// cachedOverhead is the memory that a cached record takes in addition to its key and value.
 	cachedOverhead = 160
-	// A value larger than 1/maxShare of the cache's limit is not cached, because it would displace too many other
+	// cacheStripeBytes is the size of a cacheStripe. It bounds the entries that one eviction passes under the lock.
+	cacheStripeBytes = 2 << 20
+	// A value larger than 1/maxShare of a cacheStripe is not cached, because it would displace too many other
 	// values.
 	maxShare = 8
 )

@@ -83,14 +83,15 @@ func (s *Store) Divide(total Size) Plan {
 	s.ValueCache = cmp.Or(s.ValueCache, fraction(total, 16, 32, 64))
 	s.Log = cmp.Or(s.Log, fraction(max(total, 16*s.MinLog), 16, 32, 256))
 	s.Requests = cmp.Or(s.Requests, fraction(total, 16, 32, 256))
-	s.Collections = cmp.Or(s.Collections, fraction(total, 64, 8, 1024)) // the total for all of the store's workers
+	s.Collections = cmp.Or(s.Collections, fraction(total, 32, 16, 2048))
 	s.Recency = cmp.Or(s.Recency, fraction(total, 128, 4, 256))
 	p := Plan{
 		// Go's memory limit must cover the buffers on the heap:
 		//   - Three times the limit on Raft log entries. The log may exceed its limit during a snapshot, and the
 		//     garbage collector needs headroom.
 		//   - Twice the limit on requests, because replies have a limit of the same size.
-		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections),
+		//   - Half of the cache of collections. Many stores leave it empty, so the rest comes out of the headroom.
+		Go: max(wholeMiB(total/16*5), 3*s.Log+2*s.Requests+s.Collections/2),
 		Outside: []Part{
 			{"program", program},
 			{"log_files", LogFiles(s.Log)},
