@@ -41,6 +41,7 @@ var neighbours = map[string][]string{
 	},
 	"shard/request": {"shard/write"},
 
+	"kvnode/lru":        {"shard/partition"},
 	"kvnode/rocks":      {"kvnode/rocks/memtable", "kvnode/rocks/wal"},
 	"kvnode/localspace": {"kvnode/segment"},
 	// Each subpackage of kvnode/store implements one feature of the store. kvnode/store may import its subpackages,

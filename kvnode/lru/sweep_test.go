@@ -23,7 +23,7 @@ type cache struct {
 }
 
 func newCache(t *testing.T, keys, tableKeys int) *cache {
-	c := &cache{t: t, numbers: map[string]int{}, versions: make([]uint64, keys), valueSize: 100, table: NewTable(tableKeys * slotBytes)}
+	c := &cache{t: t, numbers: map[string]int{}, versions: make([]uint64, keys), valueSize: 100, table: NewTable(tableKeys * slotBytes * 8 / 7)}
 	c.pinned = func(int) bool { return false }
 	for i := range keys {
 		c.names = append(c.names, fmt.Appendf(nil, "%08d", i))

@@ -66,6 +66,7 @@
 //	reads on a router's goroutine; their leases     read_local.go; read_local_leaders.go
 //	how reads treat expired keys; stale reads       expiry.go
 //	a step of eviction; what counts as a use        eviction.go; eviction_recency.go
+//	the uses that the next leader learns            eviction_handover.go
 //	which routers may evict                         eviction_fence.go
 //	ops that read a collection                      collection_read.go
 //	the memory of replies; who waits for it         replies.go

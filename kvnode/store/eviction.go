@@ -67,11 +67,12 @@ type evictionStep struct {
 }
 
 // begin starts an Evict request that has passed admission.
-func (we *workerEviction) begin(h *replicaHandle, r *Request, nowMs uint64) {
+func (we *workerEviction) begin(h *replicaHandle, r *Request) {
 	if d := checkEvict(h, r.Call.GetEvict()); d != nil {
 		r.refuse(d)
 		return
 	}
+	nowMs := we.now()
 	ask, step := r.Call.GetEvict(), &evictionStep{request: r, replica: h, nowMs: nowMs}
 	if ask.Target != nil && !we.store.EvictionFence.admits(ask.PolicyRevision) {
 		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard,
@@ -87,6 +88,8 @@ func (we *workerEviction) begin(h *replicaHandle, r *Request, nowMs uint64) {
 	}
 	we.worker.queueJob(job{replica: h, task: step})
 }
+
+func (we *workerEviction) now() uint64 { return lru.Time(we.store.config.Raft.Elapsed()) }
 
 func checkEvict(h *replicaHandle, ask *kvpb.EvictRequest) *kvpb.ErrorDetail {
 	if prefix, rest, _ := keyspace.CutNamespace(ask.GetPrefix()); len(prefix) == 0 || len(rest) > 0 {
@@ -267,7 +270,7 @@ func (we *workerEviction) tick() {
 	if we.worker.ticks%evictionTicks != 0 {
 		return
 	}
-	now := we.store.config.Raft.Elapsed()
+	now := we.now()
 	we.store.recency.dropLapsed(now)
 	for _, h := range we.worker.byShard {
 		maps.DeleteFunc(h.eviction.sweeps, func(_ string, s *cacheSweep) bool { return !s.busy && s.usedMs+cacheLeaseMs < now })

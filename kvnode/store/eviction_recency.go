@@ -65,11 +65,12 @@ func (r *recency) dropLapsed(nowMs uint64) {
 }
 
 // noteUses marks the keys of an admitted request as recently used. Scans and backups do not count as uses.
-func (r *recency) noteUses(request *Request, nowMs uint64) {
+func (r *recency) noteUses(request *Request, elapsedMs uint64) {
 	caches := r.current.Load()
 	if caches == nil {
 		return
 	}
+	nowMs := lru.Time(elapsedMs)
 	switch call := request.Call.Call.(type) {
 	case *kvpb.Request_Get:
 		if !call.Get.GetNoTouch() && !measures(call.Get.GetOp()) {

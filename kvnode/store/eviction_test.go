@@ -244,7 +244,7 @@ func (x *txnRig) evictionRequest() (*Request, *pendingCall) {
 func TestAChangeOfThePolicyStopsAStepThatHasBegun(t *testing.T) {
 	x := newCacheRig(t, "a")
 	r, p := x.evictionRequest()
-	x.workers[0].eviction.begin(x.handle(), r, x.config.Raft.Elapsed())
+	x.workers[0].eviction.begin(x.handle(), r)
 	x.EvictionFence.SetRevision(cacheRevision + 1)
 	x.pass(x.config.TickEvery)
 	if p.GetEvict().GetKeys() != 1 {

@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"sync/atomic"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/spare"
 	"github.com/miruvor/miruvor/kvnode/segment"
@@ -240,6 +242,9 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.store.metrics.strayMessages.Inc()
 			continue
 		}
+		if m.Message.Type == raftpb.MsgTimeoutNow {
+			w.eviction.acceptHandover(h, &m.Message)
+		}
 		w.acks.note(h)
 		w.touch(h)
 	}
@@ -320,6 +325,9 @@ func (w *worker) dispatch() {
 		m := &w.out.Sends[i]
 		if w.eligibility.suppresses(m) {
 			continue
+		}
+		if m.Type == raftpb.MsgTimeoutNow {
+			w.eviction.attachHandover(w.replicas[m.Shard], &m.Message)
 		}
 		to := ident.PeerID(m.To)
 		o := w.outgoing(to.Store())

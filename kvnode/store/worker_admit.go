@@ -37,7 +37,7 @@ func (w *worker) handleRequests(requests []*Request) {
 			continue
 		}
 		if r.Call.GetEvict() != nil {
-			w.eviction.begin(h, r, now)
+			w.eviction.begin(h, r)
 			continue
 		}
 		if w.scans.beginMergedPage(h, r) {
