@@ -63,8 +63,9 @@ func TestEndToEndWhatAListAcceptsCanBeAMemberOrField(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.expect([]any{first}, "sinter", "s", "s")
-		r.expect(1, "smove", "s", "moved", first)
-		r.expect(first, "spop", "moved")
+		r.expect(1, "sunionstore", "union", "s")
+		r.expect(1, "srem", "s", first)
+		r.expect(first, "spop", "union")
 
 		r.expect(1, "hset", "h", first, "v")
 		r.expect([]any{"small", first}, "hkeys", "h")
