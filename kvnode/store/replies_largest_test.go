@@ -237,7 +237,7 @@ func largestOps() []opForm {
 	piece := collection.Piece{Type: collection.List, Last: true}
 	piece.Add(collection.Element{member})
 	return []opForm{
-		{"usage footprint hlen hreap hkeys hvals hgetall scard smembers llen zcard zinputlen xlen xinfo|stream xinfo|groups", op{}},
+		{"usage footprint hlen hreap hkeys hvals hgetall scard smembers llen zcard zprune zinputlen xlen xinfo|stream xinfo|groups", op{}},
 		{"dump zinputpage xinfo|full", op{Ints: []int64{0}}},
 		{"dump|stretches", op{Ints: []int64{0, all}}},
 		{"load", op{Args: [][]byte{collection.AppendPiece(nil, &piece)}}},
