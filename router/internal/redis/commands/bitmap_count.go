@@ -16,8 +16,6 @@ func planBitCount(p *Planner, args [][]byte) Reply {
 		}
 		r, errText := parseBitRange(args[2:])
 		switch {
-		case len(args) == 3:
-			return errorValue(ErrSyntax)
 		case r.hasEnd && r.end < r.start && r.start < 0:
 			return intValue(0)
 		case errText != "":

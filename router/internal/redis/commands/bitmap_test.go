@@ -22,7 +22,7 @@ func TestBitOffsetsAreLimitedByTheValueSize(t *testing.T) {
 func bitmapGenerator() generator {
 	keys := []string{"b1", "b2", "{t}b"}
 	return generator{keys, formsOf(`set K VALUE; set K VALUE; get K; hset K f v; del K; getbit K OFFSET; setbit K OFFSET BIT
-		bitcount K; bitcount K AT; bitcount K AT AT; bitcount K AT AT UNIT; bitcount K AT AT UNIT
+		bitcount K; bitcount K AT AT; bitcount K AT AT UNIT; bitcount K AT AT UNIT
 		bitpos K BIT; bitpos K BIT AT; bitpos K BIT AT AT; bitpos K BIT AT AT UNIT; bitpos K BIT AT AT UNIT
 		bitcount K x 1; bitcount K 0 x; bitpos K BIT x; bitpos K 1 0 x; bitpos K 1 0 1 bit other
 		bitop OPERATOR K K...; bitop not K K
@@ -50,4 +50,10 @@ func TestWidestBitFieldsOverflow(t *testing.T) {
 	resptest.Exchange(t, c, "bitfield k overflow sat incrby i64 3 -1 overflow fail incrby i64 3 "+low, "*2 :"+low+" $-1")
 	resptest.Exchange(t, c, "bitfield u overflow sat incrby u63 0 "+high+" incrby u63 0 "+high+" incrby u63 0 "+low, "*3 :"+high+" :"+high+" :0")
 	resptest.Exchange(t, c, "bitfield k set u8 33554424 1; bitfield k set u8 33554425 1; strlen k", "*1 :0 -ERR :4194304")
+}
+
+// Valkey accepts this form, and Redis does not.
+func TestBITCOUNTWithoutAnEndCountsToTheLastByte(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "set k foobar; bitcount k 0; bitcount k 1; bitcount k -1; bitcount k 6; bitcount k x", "+OK :26 :22 :4 :0 -ERR")
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -50,7 +51,8 @@ func (s *Server) settings(n guard.Namespace) [][2]string {
 		databases = keyspace.Databases
 	}
 	return [][2]string{
-		{"appendonly", "no"}, // there is no AOF; acknowledged writes are in Raft logs instead
+		{"appendfsync", s.appendFsync()},
+		{"appendonly", "yes"}, // the stores' write-ahead logs do what an append-only file does
 		{"databases", itoa(databases)},
 		{"maxclients", itoa(int64(s.config.MaxClients))},
 		{"maxmemory", fmt.Sprint(s.quotaOf(n).GetStorageBytes())},
@@ -60,6 +62,17 @@ func (s *Server) settings(n guard.Namespace) [][2]string {
 		{"save", ""},
 		{"timeout", "0"},
 	}
+}
+
+// appendFsync returns the strongest of Redis's promises about syncs that the cluster is known to keep.
+func (s *Server) appendFsync() string {
+	switch d := s.durability(); {
+	case d.SurvivesPowerFailure():
+		return "always"
+	case d.GetWalSync() == metapb.WalSync_WAL_SYNC_INTERVAL && d.Settled().WalSyncIntervalMs <= 1000:
+		return "everysec"
+	}
+	return "no"
 }
 
 func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {

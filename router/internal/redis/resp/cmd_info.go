@@ -187,10 +187,11 @@ func (s *Server) infoClients() []string {
 // infoPersistence returns the Persistence section of INFO. Clients poll this section until "loading" is 0, and use
 // loading_eta_seconds as the delay before the next poll.
 func (s *Server) infoPersistence() []string {
-	if s.config.Store.Ready() {
-		return []string{"loading", "0"}
+	rows := []string{"loading", "0"}
+	if !s.config.Store.Ready() {
+		rows = []string{"loading", "1", "loading_eta_seconds", "1"}
 	}
-	return []string{"loading", "1", "loading_eta_seconds", "1"}
+	return append(rows, "rdb_bgsave_in_progress", "0", "aof_enabled", "1", "aof_rewrite_in_progress", "0", "aof_rewrite_scheduled", "0")
 }
 
 func (c *conn) infoStats(named bool) []string {

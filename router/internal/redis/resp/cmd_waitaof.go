@@ -3,6 +3,7 @@ package resp
 import (
 	"cmp"
 
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
@@ -53,18 +54,21 @@ func parseWaitAOF(args [][]byte) (needsLocal bool, errText string) {
 	return local == 1, errText
 }
 
-// syncedDisks returns how many disks have synced a write by the time the write is acknowledged. That depends on the
-// durability that all stores guarantee, as last reported by the placement driver.
+// syncedDisks returns how many disks have synced a write by the time the write is acknowledged.
 func (s *Server) syncedDisks() int {
-	policy := s.config.Guard.Policy()
-	if policy == nil {
-		return 0
-	}
-	switch durability := policy.Record().GetDurability(); {
+	switch durability := s.durability(); {
 	case durability.LogOnDisk():
 		return s.config.Store.Status().Copies/2 + 1
 	case durability.SurvivesPowerFailure():
 		return 1
 	}
 	return 0
+}
+
+// durability returns what all stores guarantee, as last reported by the placement driver. It is nil if that is unknown.
+func (s *Server) durability() *metapb.Durability {
+	if policy := s.config.Guard.Policy(); policy != nil {
+		return policy.Record().GetDurability()
+	}
+	return nil
 }

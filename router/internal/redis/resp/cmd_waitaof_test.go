@@ -1,6 +1,7 @@
 package resp_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -23,4 +24,23 @@ func TestWAITAOFCountsOnlyDisksThatAreCertain(t *testing.T) {
 		resptest.Exchange(t, c, "waitaof 1 0 0; "+resptest.CallArgs+"waitaof 0 2 0", want)
 	}
 	resptest.Exchange(t, c, "waitaof 2 0 0; waitaof 0 -1 0; waitaof 0 0 -1; waitaof x 0 0", "-ERR -ERR -ERR -ERR")
+}
+
+func TestCONFIGAndINFOReportHowWritesPersist(t *testing.T) {
+	g := guard.Open()
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
+	for durability, want := range map[*metapb.Durability]string{
+		nil:                                      "no",
+		{WalSync: metapb.WalSync_WAL_SYNC_NEVER}: "no",
+		{WalSync: metapb.WalSync_WAL_SYNC_INTERVAL, WalSyncIntervalMs: 1001}: "no",
+		{WalSync: metapb.WalSync_WAL_SYNC_INTERVAL}:                          "everysec",
+		{WalSync: metapb.WalSync_WAL_SYNC_ALWAYS}:                            "always",
+		{RaftLog: metapb.RaftLog_RAFT_LOG_DISK}:                              "always",
+	} {
+		g.Enforce(&pdpb.AccessPolicy{Durability: durability})
+		resptest.Exchange(t, c, "config get append*", "*4 appendfsync "+want+" appendonly yes")
+	}
+	if info := c.Do("info", "persistence"); !strings.Contains(info, "\naof_enabled:1\r") {
+		t.Errorf("INFO has %q", info)
+	}
 }
