@@ -30,6 +30,9 @@ type Record struct {
 	// Piece holds all elements if the key is a small collection. Only [Client.BatchDump] and scans with
 	// [Range.WithPieces] set it.
 	Piece *Piece
+	// Size is the bytes that the key and its value count towards a quota of storage. It is an estimate for a
+	// collection of over 1 MiB. Only scans with [Range.WithSizes] set it.
+	Size uint64
 }
 
 // Write is the result of a call that writes a key, such as Put or Delete.
@@ -175,7 +178,7 @@ func previous(r *kvpb.Record) *Record {
 }
 
 func recordOf(r *kvpb.Record) Record {
-	return Record{Key: r.Key, Value: r.Value, Version: r.Version, Expiry: timeOf(r.ExpiryMs), ValueOmitted: r.ValueOmitted, Type: Type(r.Type)}
+	return Record{Key: r.Key, Value: r.Value, Version: r.Version, Expiry: timeOf(r.ExpiryMs), ValueOmitted: r.ValueOmitted, Type: Type(r.Type), Size: r.Size}
 }
 
 // timeOf converts Unix milliseconds; 0 becomes the zero time.

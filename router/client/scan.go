@@ -31,6 +31,8 @@ type Range struct {
 	// the collection is larger than about 4 KiB, if [Client.Load] is still writing it, or if the cluster is too old
 	// for this option. Read such a collection with [Client.Dump].
 	WithPieces bool
+	// WithSizes makes the scan set [Record.Size]. It cannot be combined with Cut, and needs routers that know it.
+	WithSizes bool
 	// StaleBy, if not zero, lets any replica serve the scan, from data that is at most this old (see [Stale]).
 	StaleBy time.Duration
 	// Cut, if set, is the token of a consistent snapshot to read from (see [Client.CreateCut]). The scan fails with
@@ -51,7 +53,7 @@ func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 		ctx := span.outgoing(ctx)
 		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
-			WithTypes: r.WithTypes || r.WithPieces || c.metCollection.Load(), WithPieces: r.WithPieces,
+			WithTypes: r.WithTypes || r.WithPieces || c.metCollection.Load(), WithPieces: r.WithPieces, WithSizes: r.WithSizes,
 		}}
 		if r.StaleBy > 0 {
 			s.request.Stale = staleBy(r.StaleBy)

@@ -18,7 +18,8 @@ import (
 
 func newKV(e *env) *cobra.Command {
 	cmd := group("kv", "Read and write keys",
-		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVDelRange(e), newKVTxn(e), newKVScan(e), newKVWatch(e), newKVLoad(e), newKVVerify(e))
+		newKVGet(e), newKVPut(e), newKVCas(e), newKVDel(e), newKVDelRange(e), newKVTxn(e), newKVScan(e), newKVBiggest(e),
+		newKVWatch(e), newKVLoad(e), newKVVerify(e))
 	e.addSelectionFlags(cmd.PersistentFlags())
 	return cmd
 }

@@ -46,5 +46,5 @@ const maxMergedPages = 3
 // deleteStep is how many keys one command of a range deletion removes.
 const deleteStep = 512
 
-// maxMeasured bounds the concurrent requests with which Scanner.Measure asks for the sizes of single keys.
+// maxMeasured bounds the concurrent requests with which a scan asks for the sizes of single keys.
 const maxMeasured = 8

@@ -27,19 +27,15 @@ func (s *Scanner) Count(ctx context.Context, of guard.Span, sized bool, visit fu
 // If "sized" is true, each record includes its size. The scan itself returns the sizes of strings and small
 // collections. Other keys need separate requests (C27).
 func (s *Scanner) Measure(ctx context.Context, of guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error {
-	fetch := func(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
-		r.WithSizes = sized
-		s.fetchPage(ctx, from, r, respond)
-	}
-	r := &kvpb.ScanRequest{Start: of.Start, End: of.End, KeysOnly: true}
+	r := &kvpb.ScanRequest{Start: of.Start, End: of.End, KeysOnly: true, WithSizes: sized}
 	divide := func(wanted partition.Range) []parts.Piece {
 		return parts.Divide(s.calls.Routes.Table(), partition.Range{First: max(wanted.First, hashes.First), Last: min(wanted.Last, hashes.Last)})
 	}
-	return s.mergeFrom(ctx, source{divide: divide, fetch: fetch}, r, func(m *merge) error {
+	return s.mergeFrom(ctx, source{divide: divide, fetch: s.fetchPage}, r, func(m *merge) error {
 		for {
 			records, err := popUpToUnsized(m, sized)
 			if err == nil && sized {
-				err = s.completeSizes(ctx, records)
+				err = completeSizes(ctx, records, s.measure)
 			}
 			if err != nil || len(records) == 0 {
 				return err
@@ -70,14 +66,14 @@ func popUpToUnsized(m *merge, sized bool) (records []*kvpb.Record, err error) {
 	return records, nil
 }
 
-func (s *Scanner) completeSizes(ctx context.Context, records []*kvpb.Record) error {
+func completeSizes(ctx context.Context, records []*kvpb.Record, measure func(context.Context, *kvpb.Record) (uint64, error)) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, record := range records {
 		if record.Size > 0 {
 			continue
 		}
 		group.Go(func() error {
-			bytes, err := s.measure(ctx, record)
+			bytes, err := measure(ctx, record)
 			record.Size = uint64(len(record.Key)) + bytes
 			return err
 		})

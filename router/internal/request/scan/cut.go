@@ -13,6 +13,9 @@ import (
 // SendCut is like Send, but reads from a cut, which is a consistent snapshot of all shards (B4). It must be called
 // from the function that is passed to Admit.
 func (s *Scanner) SendCut(ctx context.Context, c *cut.Cut, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	if r.WithSizes {
+		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut has no sizes: scan the current keys")
+	}
 	return s.mergeFrom(ctx, s.pinsOf(c), r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 

@@ -9,7 +9,7 @@
 //	the order of records; when pages are read    merge.go
 //	a scan of a backup's cut                     cut.go
 //	range deletions                              deleterange.go
-//	the counts of quotas                         count.go
+//	the counts of quotas; sizes for clients      count.go; sizes.go
 //	page tokens; those of shards that have split token.go; token_split.go
 //
 // The goroutine of a call owns its state. The package must not import a listener.

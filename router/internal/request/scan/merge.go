@@ -79,6 +79,7 @@ type span struct {
 	keysOnly   bool
 	anyType    bool // the client accepts collections
 	withPieces bool
+	withSizes  bool
 	stale      *kvpb.Stale
 }
 
@@ -92,7 +93,7 @@ func newMerge(ctx context.Context, from source, r *kvpb.ScanRequest, s span, hel
 }
 
 func spanOf(r *kvpb.ScanRequest) (span, *kvpb.ErrorDetail) {
-	s := span{reverse: r.Reverse, keysOnly: r.KeysOnly, anyType: r.KeysOnly || r.WithTypes, withPieces: r.WithPieces, stale: r.Stale}
+	s := span{reverse: r.Reverse, keysOnly: r.KeysOnly, anyType: r.KeysOnly || r.WithTypes, withPieces: r.WithPieces, withSizes: r.WithSizes, stale: r.Stale}
 	s.start, s.end = bounds(r.Prefix, r.Start, r.End)
 	if len(r.PageToken) == 0 {
 		return s, nil
@@ -322,6 +323,7 @@ func (c *cursor) requestPage() {
 		// scan would never reach.
 		WithTypes: true,
 		WithHeads: c.remaining.withPieces,
+		WithSizes: c.remaining.withSizes,
 	}
 	if c.merged {
 		r.Others = parts.Others(c.pieces, c.target.Pin.Shard)

@@ -30,6 +30,9 @@ func New(c Config) *Scanner {
 // Send passes the records of all shards to the callback, in key order. A slow client delays only its own scan, whose
 // buffering is bounded by Config.WindowBytes.
 func (s *Scanner) Send(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	if r.WithSizes {
+		send = s.addingSizes(ctx, send)
+	}
 	return s.scan(ctx, r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
@@ -132,7 +135,7 @@ func sendRecords(m *merge, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) er
 // gather builds one response message from the scan's next records. At the end of the scan, the message is empty.
 func gather(m *merge) (*kvpb.ScanResponse, error) {
 	message := &kvpb.ScanResponse{}
-	for size := 0; size < MessageBytes && len(message.Records) < messageRecords; {
+	for size, unsized := 0, 0; size < MessageBytes && unsized < maxMeasured && len(message.Records) < messageRecords; {
 		record, err := m.pop()
 		if record == nil {
 			return message, err
@@ -142,6 +145,9 @@ func gather(m *merge) (*kvpb.ScanResponse, error) {
 			return message, err
 		}
 		size += record.SizeVT()
+		if m.span.withSizes && record.Size == 0 {
+			unsized++
+		}
 	}
 	return message, nil
 }
