@@ -6,11 +6,17 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// decoder reads the body of a DUMP payload, and collects the decoded elements in "out".
+// decoder reads a value, and passes its elements to "out".
 type decoder struct {
 	reader
 	format format
-	out    pieceWriter
+	out    elementSink
+}
+
+// elementSink takes decoded elements. [pieceWriter] documents its methods.
+type elementSink interface {
+	add(words ...[]byte)
+	reserveWords(more int)
 }
 
 // Decode decodes a DUMP payload. The argument maxBytes is the approximate limit on the size of the decoded value. A
@@ -22,7 +28,8 @@ func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 		return Value{}, errChecksum
 	}
 	state := &decoding{charge: charge, valueBytesLeft: maxBytes, expandedBytesLeft: expansionFactor * maxBytes}
-	d := &decoder{reader: reader{state, body}, out: pieceWriter{decoding: state}}
+	out := &pieceWriter{decoding: state}
+	d := &decoder{reader: state.readerOf(body), out: out}
 	d.format = format(d.byte())
 	var v Value
 	switch layout, known := layouts[d.format]; {
@@ -30,9 +37,9 @@ func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 		v = Value{Type: collection.String, String: d.string()}
 		d.spend(&d.valueBytesLeft, uint64(len(v.String)))
 	case known && !d.format.isAmbiguous(version):
-		d.out.open.Type = layout.typ
+		out.open.Type = layout.typ
 		layout.read(d)
-		v = Value{Type: layout.typ, Pieces: d.out.finish()}
+		v = Value{Type: layout.typ, Pieces: out.finish()}
 		v.Pieces = d.inStoredOrder(v)
 	default:
 		d.fail(d.format.unsupported(version))
@@ -49,6 +56,7 @@ var layouts = map[format]struct {
 	read func(*decoder)
 }{
 	plainList:        {collection.List, (*decoder).strings},
+	listZiplist:      {collection.List, func(d *decoder) { d.items(d.ziplist()) }},
 	listOfZiplists:   {collection.List, (*decoder).ziplistNodes},
 	listOfListpacks:  {collection.List, (*decoder).listpackNodes},
 	plainSet:         {collection.Set, (*decoder).strings},
@@ -59,6 +67,7 @@ var layouts = map[format]struct {
 	zsetZiplist:      {collection.SortedSet, func(d *decoder) { d.pairs(d.ziplist()) }},
 	zsetListpack:     {collection.SortedSet, func(d *decoder) { d.pairs(d.listpack()) }},
 	plainHash:        {collection.Hash, (*decoder).fields},
+	hashZipmap:       {collection.Hash, func(d *decoder) { d.pairs(d.zipmap()) }},
 	hashZiplist:      {collection.Hash, func(d *decoder) { d.pairs(d.ziplist()) }},
 	hashListpack:     {collection.Hash, func(d *decoder) { d.pairs(d.listpack()) }},
 	hashExpiry:       {collection.Hash, (*decoder).expiringFields},

@@ -46,12 +46,10 @@ type streamNode struct {
 // stream reads a stream. A payload has the stream's counters after its entries, but the decoded form must list the
 // counters first. So the entries are decoded only after the counters have been read.
 func (d *decoder) stream() {
-	var nodes []streamNode
+	nodes := d.reader
 	for range d.counted {
-		key := d.nested()
-		d.require(len(key.rest) == streamIDBytes)
-		d.hold(recordBytes)
-		nodes = append(nodes, streamNode{key.fixedID(), d.listpack()})
+		d.skipString()
+		d.skipString()
 	}
 	length, extent := int64(d.length()), streamExtent{last: d.id()}
 	maxDeleted, added := collection.StreamID{}, length
@@ -60,10 +58,15 @@ func (d *decoder) stream() {
 		maxDeleted, added = d.id(), int64(d.length())
 	}
 	d.out.add([]byte(collection.StreamCounters), extent.last.Text(), decimal(added), maxDeleted.Text())
-	for _, node := range nodes {
-		d.entries(node, &extent)
+	if !d.skipping {
+		for range nodes.counted {
+			key := nodes.nested()
+			d.require(len(key.rest) == streamIDBytes)
+			d.entries(streamNode{key.fixedID(), nodes.listpack()}, &extent)
+		}
+		// Servers have saved streams whose length is too high, and load them. Such a key must not make a file unreadable.
+		d.require((extent.length == length || d.file != nil && extent.length < length) && added >= length)
 	}
-	d.require(extent.length == length && added >= length)
 	for range d.counted {
 		d.group(&extent)
 	}
@@ -151,7 +154,7 @@ func (d *decoder) group(extent *streamExtent) {
 	consumers := map[string]bool{}
 	for range d.counted {
 		consumer, seen := d.string(), d.timeMs()
-		if d.require(!consumers[string(consumer)]) && d.hold(recordBytes+len(consumer)) {
+		if !d.skipping && d.require(!consumers[string(consumer)]) && d.hold(recordBytes+len(consumer)) {
 			consumers[string(consumer)] = true
 		}
 		active := seen

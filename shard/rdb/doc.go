@@ -1,5 +1,6 @@
 // Package rdb encodes and decodes the payloads of Redis's DUMP and RESTORE. A payload consists of one value in RDB
-// format, a version and a checksum. A decoded value is a string, or a collection in chunks called pieces.
+// format, a version and a checksum. A decoded value is a string, or a collection in chunks called pieces. [File]
+// streams the values of an RDB file through the same decoder.
 //
 // Decode reads what Redis 6 to 8.8 and Valkey write for strings, lists, sets, sorted sets, hashes and streams. Encode
 // writes the oldest format that holds the value, because a server refuses any version above its own.
@@ -17,6 +18,8 @@
 //	how a format is read                     decode.go, decode_stream.go
 //	which format is written, and how         encode.go, encode_stream.go
 //	lengths and strings; their compression   reader.go; lzf.go
+//	the records of a file; its start and end file.go; file_frame.go
+//	how a file is buffered and skipped       reader_file.go
 //	listpacks; ziplists and intsets          packed_listpack.go; packed.go
 //	how elements become pieces; their order  value.go; order.go
 package rdb

@@ -17,6 +17,8 @@ const (
 	zsetOfTexts     format = 3
 	plainHash       format = 4
 	zsetOfDoubles   format = 5
+	hashZipmap      format = 9
+	listZiplist     format = 10
 	setIntset       format = 11
 	zsetZiplist     format = 12
 	hashZiplist     format = 13
@@ -136,6 +138,8 @@ func cutFooter(payload []byte) (body []byte, version uint16, ok bool) {
 
 var jonesTable = crc64.MakeTable(0x95ac9329ac4bc9b5)
 
-// checksum returns Redis's CRC-64 of the data. Go's package crc64 inverts the value before and after the computation
+func checksum(b []byte) uint64 { return extendChecksum(0, b) }
+
+// extendChecksum adds data to Redis's CRC-64. Go's package crc64 inverts the value before and after the computation
 // and Redis does not, so both inversions are undone here.
-func checksum(b []byte) uint64 { return ^crc64.Update(^uint64(0), jonesTable, b) }
+func extendChecksum(sum uint64, b []byte) uint64 { return ^crc64.Update(^sum, jonesTable, b) }

@@ -27,3 +27,10 @@ const (
 	// encodingFactor is roughly the memory that the buffers of Encode take, as a multiple of the value's size.
 	encodingFactor = 3
 )
+
+const (
+	// MaxFileString bounds a string that a File reads, which may be a packed node with several elements.
+	MaxFileString = 32 << 20
+	// windowBytes is how much a File reads at once.
+	windowBytes = 256 << 10
+)

@@ -8,7 +8,10 @@ const lzfMaxRatio = 88
 // earlier output.
 func (r *reader) decompress() []byte {
 	compressed, size := r.length(), r.length()
-	in := reader{r.decoding, r.bytes(compressed)}
+	in := r.readerOf(r.bytes(compressed))
+	if r.file != nil {
+		r.expandedBytesLeft = MaxFileString // a File keeps no earlier string
+	}
 	if !r.require(size <= compressed*lzfMaxRatio) || !r.spend(&r.expandedBytesLeft, size) || !r.hold(int(size)) {
 		return nil
 	}

@@ -37,7 +37,7 @@ func (d *decoding) inStoredOrder(v Value) [][]byte {
 	d.valueBytesLeft = uint64(v.size())
 	out := pieceWriter{decoding: d, open: collection.Piece{Type: v.Type}}
 	for _, p := range positions {
-		r := reader{d, all[p.offset:]}
+		r := d.readerOf(all[p.offset:])
 		words := make([][]byte, r.length())
 		for i := range words {
 			words[i] = r.string()

@@ -2,7 +2,7 @@ package rdb
 
 import "strconv"
 
-// packed reads the items of a listpack, ziplist or intset. Redis keeps small collections and the nodes
+// packed reads the items of a listpack, ziplist, zipmap or intset. Redis keeps small collections and the nodes
 // of large ones in these forms, and writes each as one string.
 type packed struct {
 	reader
@@ -23,6 +23,9 @@ const (
 // size and the count.
 func (r *reader) framed(skip uint64, item func(*reader) []byte) *packed {
 	in := r.nested()
+	if r.skipping {
+		return &packed{reader: in}
+	}
 	size := uint64(len(in.rest))
 	r.require(in.littleEndian(4) == size)
 	in.bytes(skip)
@@ -32,7 +35,7 @@ func (r *reader) framed(skip uint64, item func(*reader) []byte) *packed {
 	}
 	items := in.bytes(uint64(max(0, len(in.rest)-1)))
 	r.require(in.byte() == packedEnd)
-	return &packed{reader{r.decoding, items}, item, count}
+	return &packed{r.readerOf(items), item, count}
 }
 
 // next returns the next item. An integer item is returned as decimal text.
@@ -66,6 +69,9 @@ func (p *packed) untilEnd(yield func() bool) {
 
 func (r *reader) intset() *packed {
 	in := r.nested()
+	if r.skipping {
+		return &packed{reader: in}
+	}
 	width, count := in.littleEndian(4), in.littleEndian(4)
 	r.require(width == 2 || width == 4 || width == 8)
 	return &packed{in, func(r *reader) []byte { return decimal(r.signed(width)) }, int64(count)}
@@ -97,4 +103,30 @@ func ziplistItem(r *reader) []byte {
 		r.require(first >= 0xf1 && first <= 0xfd)
 		return decimal(int64(first) - 0xf1)
 	}
+}
+
+// zipmap returns a reader for the fields and values of a small hash of Redis before 2.6.
+func (r *reader) zipmap() *packed {
+	in := r.nested()
+	if r.skipping {
+		return &packed{reader: in}
+	}
+	in.byte() // skip the count, which holds only for few fields
+	items := in.bytes(uint64(max(0, len(in.rest)-1)))
+	r.require(in.byte() == packedEnd)
+	isValue := false
+	item := func(r *reader) []byte {
+		size, padding := r.byte(), uint64(0)
+		if size == 0xfe {
+			size = r.littleEndian(4)
+		}
+		if isValue {
+			padding = r.byte()
+		}
+		isValue = !isValue
+		text := r.bytes(size)
+		r.skip(padding)
+		return text
+	}
+	return &packed{r.readerOf(items), item, -1}
 }

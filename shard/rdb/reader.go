@@ -1,14 +1,19 @@
 package rdb
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"io"
+)
 
-// decoding is the shared state of one call of Decode. It keeps the first error. Once there is an error, all reads
+// decoding is the shared state of one call of Decode, or of a File. It keeps the first error. After it, all reads
 // return zero values and all loops end. So the parsing code need not check for an error after each step.
 type decoding struct {
 	err               error
 	charge            Charge
 	valueBytesLeft    uint64
 	expandedBytesLeft uint64
+	// skipping is set while only the end of a value is sought. Strings and packed collections then read as empty.
+	skipping bool
 }
 
 func (d *decoding) ok() bool { return d.err == nil }
@@ -43,11 +48,16 @@ func (d *decoding) hold(bytes int) bool {
 	return d.ok()
 }
 
-// reader consumes a payload, or a string within it.
+// reader consumes a payload or a file, or a string within one. A copy of a reader keeps its position.
 type reader struct {
 	*decoding
 	rest []byte
+	// file is nil if "rest" is all the input. Otherwise "rest" is a window of the file, up to the offset "end".
+	file *io.SectionReader
+	end  int64
 }
+
+func (d *decoding) readerOf(b []byte) reader { return reader{decoding: d, rest: b} }
 
 // These values of the first byte say how an RDB length or string is encoded. A byte below 0x40 is itself a 6-bit
 // length.
@@ -64,6 +74,9 @@ const (
 func (r *reader) more() bool { return r.ok() && len(r.rest) > 0 }
 
 func (r *reader) bytes(n uint64) []byte {
+	if r.file != nil && n > uint64(len(r.rest)) {
+		r.refill(n)
+	}
 	if !r.require(n <= uint64(len(r.rest))) {
 		return nil
 	}
@@ -120,6 +133,10 @@ func (r *reader) counted(yield func() bool) {
 }
 
 func (r *reader) string() []byte {
+	if r.skipping {
+		r.skipString()
+		return nil
+	}
 	switch first := r.byte(); first {
 	case stringInt8, stringInt16, stringInt32:
 		return decimal(r.signed(1 << (first - stringInt8)))
@@ -131,4 +148,4 @@ func (r *reader) string() []byte {
 }
 
 // nested reads a string, and returns a reader of its bytes.
-func (r *reader) nested() reader { return reader{r.decoding, r.string()} }
+func (r *reader) nested() reader { return r.readerOf(r.string()) }

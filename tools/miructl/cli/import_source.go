@@ -20,15 +20,14 @@ func newImportRedis(e *env) *cobra.Command {
 		Short: "Copy the keys of a Redis server or an RDB file",
 		Long: `Copy all databases of Redis into the root or a namespace: strings, hashes, sets, sorted
 sets, lists, and streams with their consumer groups, all with their expiries. Of a Redis Cluster
-only the named master is read. An RDB file is read through a private redis-server,
-which must be installed, and needs memory for all of the file's data.` + importHelp,
+only the named master is read. An RDB file may be of Redis up to 8.8 or Valkey up to 9.1.` + importHelp,
 		Args: cobra.MaximumNArgs(1),
 	}
 	run, source := newImportRun(e, cmd), addServerFlags(cmd, "source")
-	var file importer.RDB
+	var path string
 	var database importer.Database
-	cmd.Flags().StringVar(&file.Path, "rdb", "", "read this RDB `file` instead of a server")
-	cmd.Flags().StringVar(&file.Program, "redis-server", "redis-server", "the `program` that loads --rdb")
+	cmd.Flags().StringVar(&path, "rdb", "", "read this RDB `file` instead of a server")
+	cmd.Flags().String("redis-server", "", "ignored: --rdb needs no other `program`")
 	cmd.Flags().IntVar(&database.Number, "db", 0, "copy only the database of this `number` (default all, each under its own number)")
 	cmd.Flags().IntVar(&run.Into.DB, "to-db", 0, "copy --db into the database of this `number`")
 	addNamespaceFlag(cmd, &run.Into.Namespace.Name, "copy into the namespace with this `name` (default the root)")
@@ -45,16 +44,19 @@ which must be installed, and needs memory for all of the file's data.` + importH
 			return exit.Misuse(fmt.Errorf("--to-db is %d: give 0 to %d", run.Into.DB, keyspace.Databases-1))
 		case cmd.Flags().Changed("to-db") && !database.Chosen:
 			return exit.Misuse(errors.New("--to-db needs --db"))
-		case (len(args) == 0) == (file.Path == ""):
+		case (len(args) == 0) == (path == ""):
 			return exit.Misuse(errors.New("name one source: a server as HOST:PORT, or --rdb FILE"))
-		case file.Path == "" && !isServerAddress(args[0]):
+		case path == "" && !isServerAddress(args[0]):
 			return exit.Misuse(errors.New("give the server as HOST:PORT, or a file with --rdb" + addressHint("source")))
 		}
 		if err := run.FindKeyspace(cmd.Context(), &database); err != nil {
 			return err
 		}
-		if file.Path != "" {
-			file.Database, file.Timeout = database, e.Timeout
+		if path != "" {
+			file, err := importer.OpenRDB(path, database)
+			if err != nil {
+				return fmt.Errorf("nothing was imported: %w", err)
+			}
 			return run.run(file)
 		}
 		connection, err := source.connection(e, cmd, args)

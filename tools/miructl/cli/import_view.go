@@ -8,6 +8,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/table"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
@@ -83,9 +84,22 @@ func showRead(out io.Writer, v importer.Summary) {
 		fmt.Fprintf(out, "! %s a lease: each expires after the lease's remaining time, and nothing renews it\n",
 			plural.Choose(v.Expiring, "key has", "keys have"))
 	}
+	showLarge(out, v.Large)
 	if len(v.Omitted) > 0 {
 		grid(out, table.Row{"cannot be carried", "count", "examples"}, viewEach(v.Omitted, func(o importer.Omission) table.Row {
 			return table.Row{o.Kind, o.Count, strings.Join(o.Examples, ", ")}
 		}), "count")
+	}
+}
+
+func showLarge(out io.Writer, large bulk.Biggest) {
+	if large.Count == 0 {
+		return
+	}
+	fmt.Fprintf(out, "! %s can be copied, but may meet a limit: a reply or a script takes at most 64 MiB,\n"+
+		"  and less on routers with under 2 GiB of memory. Check that the application reads these keys in parts.\n", plural.Of(large.Count, "collection"))
+	showSizedKeys(out, large.Keys)
+	if more := large.Count - int64(len(large.Keys)); more > 0 {
+		fmt.Fprintf(out, "and %s\n", plural.Of(more, "smaller collection"))
 	}
 }

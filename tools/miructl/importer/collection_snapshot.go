@@ -159,8 +159,19 @@ func (b *builder) finish() error {
 	s.count(b.bytes, b.about.ExpiryMs)
 	s.Collections++
 	s.Elements += int64(b.about.Digest.Elements)
+	b.noteIfLarge()
 	s.probes.Note(b.about.Key)
 	return temporaryFileError(s.indexEncoder.Encode(b.about))
+}
+
+// noteIfLarge lists a collection that exceeds one reply of a store. Whether a command can still read it whole depends on
+// the memory of the routers that will serve it, which the import cannot know.
+func (b *builder) noteIfLarge() {
+	const framingBytes = 4 // about what a reply adds to an element
+	if s := b.to; uint64(b.bytes)+framingBytes*b.about.Digest.Elements > collection.MaxReply {
+		s.Large.Max = maxLargeNamed // not earlier, because JSON omits only the zero value
+		s.Large.Add(s.into, b.about.Key[len(s.keyPrefix):], b.about.Digest.Type, uint64(b.bytes))
+	}
 }
 
 // pieces reads the collection's elements from the snapshot's temporary file, and yields them in chunks.

@@ -123,8 +123,8 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 		return err
 	}
 	r.warnIfEmpty(snapshot)
-	if snapshot.versionWarning != "" {
-		r.Terminal.Warnf("%s", snapshot.versionWarning)
+	for _, warning := range snapshot.warnings {
+		r.Terminal.Warnf("%s", warning)
 	}
 	r.result = Result{Summary: snapshot.Summary, Refused: len(snapshot.Omitted) > 0 && !r.AcceptOmissions}
 	if r.result.Refused || r.DryRun {
@@ -174,7 +174,7 @@ func (r *Import) checkEmpty(ctx context.Context, target Target, in keyspace.Keys
 func (r *Import) read(ctx context.Context, source Source) (snapshot *Snapshot, err error) {
 	err = r.WithOmissionsFile(func(list io.Writer) error {
 		var seen atomic.Int64
-		finish := r.Terminal.BeginStep("reading the source", -1, seen.Load)
+		finish := r.beginReading(source, &seen)
 		defer finish()
 		snapshot, err = Take(ctx, source, r.Prefix, list, &seen)
 		return err
@@ -186,6 +186,16 @@ func (r *Import) read(ctx context.Context, source Source) (snapshot *Snapshot, e
 		err = exit.Unreachable(err)
 	}
 	return snapshot, err
+}
+
+// beginReading shows the progress of reading. Only a file has a known size.
+func (r *Import) beginReading(source Source, seen *atomic.Int64) (finish func()) {
+	const step = "reading the source"
+	if file, ok := source.(*RDB); ok && file.size > 0 {
+		r.Terminal.Notef(step)
+		return r.Terminal.ShowBytes(file.size, file.reached.Load)
+	}
+	return r.Terminal.BeginStep(step, -1, seen.Load)
 }
 
 // copy writes the snapshot to the cluster, and then compares the two.

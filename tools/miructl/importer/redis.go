@@ -24,7 +24,6 @@ const (
 // snapshot.
 type Redis struct {
 	connection Connection
-	network    string
 	database   Database
 	client     *redis.Client
 	info       map[string]string // the fields of the server's INFO at the start of Read
@@ -35,12 +34,10 @@ type Redis struct {
 }
 
 // NewRedis returns a Source for the Redis server at the connection's first address. It does not connect yet.
-func NewRedis(c Connection, database Database) *Redis { return newRedis("tcp", c, database) }
-
-func newRedis(network string, c Connection, database Database) *Redis {
+func NewRedis(c Connection, database Database) *Redis {
 	options := c.RedisOptions()
-	options.Network, options.DB = network, database.Number
-	return &Redis{connection: c, network: network, database: database, client: redis.NewClient(options)}
+	options.DB = database.Number
+	return &Redis{connection: c, database: database, client: redis.NewClient(options)}
 }
 
 // RedisOptions returns the options of a Redis client for the first address in c.Addrs.
@@ -62,7 +59,7 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err erro
 	if err := r.connect(ctx); err != nil {
 		return err
 	}
-	to.versionWarning = versionWarning(r.info)
+	to.warn(versionWarning(r.info))
 	if err := r.omitOtherNodes(ctx, to); err != nil {
 		return err
 	}
@@ -95,7 +92,7 @@ func (r *Redis) connect(ctx context.Context) (err error) {
 // of key is listed as omitted, but a new property of a known type would be dropped unnoticed.
 func versionWarning(info map[string]string) string {
 	server, version, known := "Redis", info["redis_version"], [2]int{8, 8}
-	if ofValkey, ok := info["valkey_version"]; ok {
+	if ofValkey := info["valkey_version"]; ofValkey != "" {
 		server, version, known = "Valkey", ofValkey, [2]int{9, 1}
 	}
 	var has [2]int
@@ -169,13 +166,15 @@ func (r *Redis) omitOtherNodes(ctx context.Context, to *Snapshot) error {
 	return err
 }
 
+const omittedLibrary = "library of functions"
+
 func (r *Redis) omitFunctions(ctx context.Context, to *Snapshot) error {
 	if n := r.info["number_of_libraries"]; n == "" || n == "0" {
 		return nil
 	}
 	libraries, err := r.client.FunctionList(ctx, redis.FunctionListQuery{}).Result()
 	for _, library := range libraries {
-		to.omit("library of functions", library.Name)
+		to.omit(omittedLibrary, library.Name)
 	}
 	return err
 }

@@ -168,8 +168,7 @@ func (r *Redis) readMembers(ctx context.Context, key typedKey, page *redis.Cmd, 
 
 var errMalformed = errors.New("its reply has another form than that of Redis")
 
-// parseScan parses a reply of HSCAN, SSCAN or ZSCAN into the next cursor and the elements. It rewrites the scores of
-// a sorted set in the number format that Miruvor uses.
+// parseScan parses a reply of HSCAN, SSCAN or ZSCAN into the next cursor and the elements.
 func parseScan(page *redis.Cmd, t collection.Type) (cursor string, elements [][]string, err error) {
 	reply, err := page.Slice()
 	if err != nil {
@@ -187,16 +186,24 @@ func parseScan(page *redis.Cmd, t collection.Type) (cursor string, elements [][]
 		return fmt.Sprint(reply[0]), elements, nil
 	}
 	for _, words := range elements {
-		score, ok := collection.ParseScore([]byte(words[1]))
-		if !ok {
+		if !normalizeScore(words) {
 			return "", nil, errMalformed
 		}
-		if score == 0 {
-			score = 0 // This assignment turns -0 into +0.
-		}
-		words[1] = string(collection.AppendScore(nil, score))
 	}
 	return fmt.Sprint(reply[0]), elements, nil
+}
+
+// normalizeScore rewrites the score of a sorted set's element as the cluster will return it. It reports whether the
+// score is valid.
+func normalizeScore(words []string) bool {
+	score, ok := collection.ParseScore([]byte(words[1]))
+	if score == 0 {
+		score = 0 // This assignment turns -0 into +0.
+	}
+	if ok {
+		words[1] = string(collection.AppendScore(nil, score))
+	}
+	return ok
 }
 
 func listOf(reply any) []any {

@@ -26,21 +26,65 @@ type Database struct {
 	HasDatabases func() bool
 }
 
-func (r *Redis) readDatabases(ctx context.Context, prefix string, to *Snapshot) error {
-	if err := r.readDatabase(ctx, r.database.Number, r.database.Into, prefix, to); err != nil {
-		return err
+// fate is what an import does with the keys of one of the source's databases.
+type fate int
+
+const (
+	copiedDatabase fate = iota
+	ignoredDatabase
+	omittedDatabase
+)
+
+// enterDatabase prepares the snapshot for the keys of the source's database with the given number. leaveDatabase must
+// follow them.
+func (s *Snapshot) enterDatabase(d Database, number int) fate {
+	switch {
+	case number == d.Number:
+		s.into = d.Into
+	case d.Chosen:
+		s.Ignored = append(s.Ignored, number)
+		return ignoredDatabase
+	case number < keyspace.Databases && d.HasDatabases != nil && d.HasDatabases():
+		s.into = d.Into.Namespace.Database(number)
+		s.kindSuffix = " in database " + strconv.Itoa(number)
+	default:
+		return omittedDatabase
 	}
-	for _, number := range r.otherDatabases() {
-		var err error
-		switch d := r.database; {
-		case d.Chosen:
-			to.Ignored = append(to.Ignored, number)
-		case number < keyspace.Databases && d.HasDatabases != nil && d.HasDatabases():
-			err = r.readDatabase(ctx, number, d.Into.Namespace.Database(number), prefix, to)
-		default:
-			err = r.omitDatabase(ctx, number, prefix, to)
-		}
-		if err != nil {
+	s.keyPrefix = s.into.Prefix()
+	return copiedDatabase
+}
+
+func (s *Snapshot) leaveDatabase() {
+	s.kindSuffix = ""
+	keys := s.Keys
+	for _, d := range s.Databases {
+		keys -= d.Keys
+	}
+	// The files of some other servers return to a database.
+	if i := slices.IndexFunc(s.Databases, func(d DatabaseKeys) bool { return d.Database == s.into.DB }); i >= 0 {
+		s.Databases[i].Keys += keys
+	} else if keys > 0 {
+		s.Databases = append(s.Databases, DatabaseKeys{Database: s.into.DB, Keys: keys})
+	}
+}
+
+func (s *Snapshot) omitOfDatabase(number int, key string) {
+	s.omit("key of database "+strconv.Itoa(number), key)
+}
+
+// omitIfReserved omits a key of the root's database 0 that has the prefix of another namespace or database, where it
+// would appear. It reports whether it has done so.
+func (s *Snapshot) omitIfReserved(key string) bool {
+	reserved := len(s.keyPrefix) == 0 && keyspace.Reserved([]byte(key))
+	if reserved {
+		s.omit("key with a prefix that the root reserves", key)
+	}
+	return reserved
+}
+
+func (r *Redis) readDatabases(ctx context.Context, prefix string, to *Snapshot) error {
+	for _, number := range append([]int{r.database.Number}, r.otherDatabases()...) {
+		if err := r.readDatabase(ctx, number, prefix, to); err != nil {
 			return err
 		}
 	}
@@ -62,52 +106,25 @@ func (r *Redis) otherDatabases() (numbers []int) {
 
 // selected returns a new reader for the given database of the same server. The caller must close the reader.
 func (r *Redis) selected(number int) *Redis {
-	one := newRedis(r.network, r.connection, Database{Number: number})
+	one := NewRedis(r.connection, Database{Number: number})
 	one.info = r.info
 	return one
 }
 
-func (r *Redis) readDatabase(ctx context.Context, number int, into keyspace.Keyspace, prefix string, to *Snapshot) error {
-	one := r.selected(number)
-	defer one.Close()
-	to.keyPrefix = into.Prefix()
-	to.kindSuffix = ""
-	if number != r.database.Number {
-		to.kindSuffix = " in database " + strconv.Itoa(number)
+func (r *Redis) readDatabase(ctx context.Context, number int, prefix string, to *Snapshot) error {
+	fate := to.enterDatabase(r.database, number)
+	defer to.leaveDatabase()
+	if fate == ignoredDatabase {
+		return nil
 	}
-	before := to.Keys
-	err := scan(ctx, one.client, prefix, func(keys []string) error {
-		if len(to.keyPrefix) == 0 {
-			keys = omitReserved(keys, to)
-		}
-		return one.readPage(ctx, keys, to)
-	})
-	to.kindSuffix = ""
-	if keys := to.Keys - before; keys > 0 {
-		to.Databases = append(to.Databases, DatabaseKeys{Database: into.DB, Keys: keys})
-	}
-	return err
-}
-
-// omitReserved removes the keys with a reserved prefix, and records them as omitted. Miruvor uses those prefixes to
-// store the keys of namespaces and numbered databases. If such a key were imported into the root namespace, it would
-// appear in another namespace or database.
-func omitReserved(keys []string, to *Snapshot) []string {
-	return slices.DeleteFunc(keys, func(key string) bool {
-		reserved := keyspace.Reserved([]byte(key))
-		if reserved {
-			to.omit("key with a prefix that the root reserves", key)
-		}
-		return reserved
-	})
-}
-
-func (r *Redis) omitDatabase(ctx context.Context, number int, prefix string, to *Snapshot) error {
 	one := r.selected(number)
 	defer one.Close()
 	return scan(ctx, one.client, prefix, func(keys []string) error {
+		if fate == copiedDatabase {
+			return one.readPage(ctx, slices.DeleteFunc(keys, to.omitIfReserved), to)
+		}
 		for _, key := range keys {
-			to.omit("key of database "+strconv.Itoa(number), key)
+			to.omitOfDatabase(number, key)
 		}
 		return nil
 	})

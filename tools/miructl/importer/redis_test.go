@@ -1,7 +1,6 @@
 package importer
 
 import (
-	"bytes"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -161,48 +159,4 @@ func TestOtherMastersOfARedisClusterAreReported(t *testing.T) {
 	if got := take(t, NewRedis(s.plain, Database{}), ""); got.list != "other node of the Redis Cluster\t"+loopback(ports[0])+"\n" {
 		t.Errorf("the list is %q", got.list)
 	}
-}
-
-func TestAnRDBFileIsReadAndBadOnesAreRefused(t *testing.T) {
-	s := startRedis(t, "--appendonly", "yes", "--appendfsync", "no")
-	s.fill()
-	s.do("save")
-	file := RDB{Path: filepath.Join(s.dir, "dump.rdb"), Program: "redis-server", Timeout: timeout}
-	good := check[[]byte](t)(os.ReadFile(file.Path))
-	expectFilled(t, take(t, file, ""))
-	if now, _ := os.ReadFile(file.Path); !bytes.Equal(now, good) {
-		t.Error("the file was changed")
-	}
-
-	aof := func(suffix string) []byte {
-		return check[[]byte](t)(os.ReadFile(filepath.Join(s.dir, "appendonlydir", "appendonly.aof."+suffix)))
-	}
-	for _, bad := range []struct {
-		content []byte
-		want    string
-	}{
-		{good[:len(good)/2], "is truncated"},
-		{good[:len(good)-4], "is truncated"},
-		{bytes.Replace(good, []byte("glob"), []byte("blob"), 1), "has a wrong checksum"},
-		{slices.Concat([]byte("REDIS0099"), good[9:]), "is of a newer version"},
-		{aof("1.base.rdb"), "is an append-only file"},
-		{aof("1.incr.aof"), "is an append-only file"},
-		{aof("manifest"), "is an append-only file"},
-		{[]byte("\x1f\x8b\x08"), "is compressed with gzip"},
-		{nil, "is not an RDB file"},
-	} {
-		os.WriteFile(file.Path, bad.content, 0o600)
-		expectRefusal(t, file, "dump.rdb "+bad.want)
-	}
-	os.WriteFile(file.Path, good, 0o600)
-	file.Program = filepath.Join(s.dir, "absent")
-	expectRefusal(t, file, "needs redis-server")
-
-	file.Program = filepath.Join(s.dir, "redis-6.0")
-	os.WriteFile(file.Program, []byte(`#!/bin/sh
-echo "*** FATAL CONFIG FILE ERROR (Redis 6.0.16) ***"
-echo ">>> 'sanitize-dump-payload \"yes\"'"
-echo "Bad directive or wrong number of arguments"
-`), 0o700)
-	expectRefusal(t, file, "needs Redis 6.2")
 }

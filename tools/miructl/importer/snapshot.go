@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
@@ -34,7 +35,12 @@ type Summary struct {
 	// that have keys, but that the user did not select.
 	Databases []DatabaseKeys `json:"databases,omitempty"`
 	Ignored   []int          `json:"ignored_databases,omitempty"`
+	// Large has the collections that are copied, but that a command or script may be unable to read whole.
+	Large bulk.Biggest `json:"large_collections,omitzero"`
 }
+
+// maxLargeNamed bounds the keys of Summary.Large.
+const maxLargeNamed = 100
 
 // DatabaseKeys is the number of keys to copy into one numbered database.
 type DatabaseKeys struct {
@@ -56,15 +62,15 @@ type Snapshot struct {
 	omitted                Omissions
 	seen                   *atomic.Int64
 
-	// keyPrefix is put before each imported key, to place the key in the right namespace and database.
+	// keyPrefix is put before each imported key, to place the key in the database "into".
 	//
 	// kindSuffix is appended to messages about skipped keys. It names the Redis database being read, as in " in
 	// database 3".
+	into       keyspace.Keyspace
 	keyPrefix  []byte
 	kindSuffix string
 
-	// versionWarning is set if the source is a newer server than the import knows.
-	versionWarning string
+	warnings []string
 }
 
 // entry is one imported string key, as it is stored in the import's temporary file.
@@ -121,6 +127,15 @@ func temporaryFileError(err error) error {
 	return fmt.Errorf("the temporary copy of the source: %w; set TMPDIR to a directory with room for all keys and values", err)
 }
 
+// warn keeps a warning for the user, unless it is empty or repeated.
+func (s *Snapshot) warn(text string) {
+	if text != "" && !slices.Contains(s.warnings, text) {
+		s.warnings = append(s.warnings, text)
+	}
+}
+
+var omittedValue = fmt.Sprintf("value over %d MiB", command.MaxValue>>20)
+
 // admit reports whether a key and its value are within Miruvor's size limits. If not, the key is recorded as left
 // out.
 func (s *Snapshot) admit(key string, valueBytes int64) bool {
@@ -130,7 +145,7 @@ func (s *Snapshot) admit(key string, valueBytes int64) bool {
 	case len(s.keyPrefix)+len(key) > command.MaxKey:
 		s.omit(fmt.Sprintf("key over %d KiB", command.MaxKey>>10), key)
 	case valueBytes > command.MaxValue:
-		s.omit(fmt.Sprintf("value over %d MiB", command.MaxValue>>20), key)
+		s.omit(omittedValue, key)
 	default:
 		return true
 	}

@@ -1,0 +1,260 @@
+package rdb
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"regexp"
+
+	"github.com/miruvor/miruvor/shard/collection"
+)
+
+// File reads an RDB file: a signature, records, and a checksum. A record starts with an opcode, or with the format of a
+// key's value. It does not state its size, so a record of an unknown kind makes the rest of the file unreadable.
+//
+// File holds one string at a time, and the consumers and pending entries of one consumer group. The checksum comes
+// last, so nothing that was read can be trusted until [File.Entries] has ended without an error.
+//
+// The text of an error about the file continues a sentence that starts with the file's name.
+type File struct {
+	// RedisRelease and ValkeyRelease name the server that wrote the file, if it says so.
+	RedisRelease, ValkeyRelease string
+	// Verified is set at the end if the file has a checksum.
+	Verified bool
+
+	d        decoder
+	version  uint16
+	database int
+	// unread is set while the decoder stands before a key's value.
+	unread bool
+	// sum is the checksum of the bytes before the offset "summed".
+	sum    uint64
+	summed int64
+}
+
+// EntryKind says what an [Entry] is.
+type EntryKind int
+
+const (
+	// Key is a string or a collection, whose value [File.ReadValue] reads.
+	Key EntryKind = iota
+	// ModuleKey is a key of a module's type.
+	ModuleKey
+	// ModuleData is what a module stores outside keys, such as the definition of an index.
+	ModuleData
+	// Library is a library of functions.
+	Library
+)
+
+// Entry is a record with users' data.
+type Entry struct {
+	Kind EntryKind
+	// Name is that of a key or a library, and Module that of a module's type.
+	Name, Module string
+	Database     int
+	Type         collection.Type
+	// ExpiryMs counts from 1970, and is zero for never.
+	ExpiryMs int64
+}
+
+// These are the opcodes of records.
+const (
+	opSlotImport    = 243 // in Valkey; Redis uses the number for a module's metadata on a key
+	opSlotSizes     = 244
+	opLibrary       = 245
+	opModuleData    = 247
+	opIdleTime      = 248
+	opFrequency     = 249
+	opField         = 250
+	opDatabaseSizes = 251
+	opExpiryMs      = 252
+	opExpirySeconds = 253
+	opDatabase      = 254
+	opEnd           = 255
+)
+
+// NewFile returns a File that has read nothing yet.
+func NewFile(from io.ReaderAt, size int64) *File {
+	state := &decoding{charge: func(int) error { return nil }}
+	return &File{d: decoder{reader: reader{decoding: state, file: io.NewSectionReader(from, 0, size)}}}
+}
+
+// Entries reads the file, once. An error ends the iteration.
+func (f *File) Entries() iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
+		f.readSignature()
+		for {
+			e, found := f.next()
+			if !f.d.ok() {
+				yield(Entry{}, f.explain())
+				return
+			}
+			if !found || !yield(e, nil) {
+				return
+			}
+			if f.unread {
+				f.skipValue()
+			}
+			if f.d.offset()-f.summed >= windowBytes {
+				f.extendSum()
+			}
+		}
+	}
+}
+
+func (f *File) explain() error {
+	if err := f.d.err; !errors.Is(err, errMalformed) && !errors.Is(err, ErrTooLarge) {
+		return err
+	}
+	return fmt.Errorf("is damaged before byte %d: copy it again", f.d.offset())
+}
+
+var libraryName = regexp.MustCompile(`(?i)^#!.* name=["']?(\w+)`)
+
+// next reads the records up to the next entry, or to the end of the file.
+func (f *File) next() (e Entry, found bool) {
+	for d := &f.d; d.ok(); {
+		switch op := d.byte(); op {
+		case opField:
+			f.noteField(string(d.string()), d.string())
+		case opDatabase:
+			number := d.length()
+			d.require(number <= math.MaxInt32)
+			f.database = int(number)
+		case opExpiryMs:
+			e.ExpiryMs = max(1, d.timeMs())
+		case opExpirySeconds:
+			e.ExpiryMs = max(1, 1000*d.signed(4))
+		case opFrequency:
+			d.byte()
+		case opIdleTime:
+			d.skipLengths(1)
+		case opDatabaseSizes:
+			d.skipLengths(2)
+		case opSlotSizes:
+			d.skipLengths(3)
+		case opModuleData:
+			return Entry{Kind: ModuleData, Module: d.skipModuleValue()}, true
+		case opLibrary:
+			if match := libraryName.FindSubmatch(d.string()); match != nil {
+				e.Name = string(match[1])
+			}
+			return Entry{Kind: Library, Name: e.Name}, true
+		case opEnd:
+			f.readFooter()
+			return Entry{}, false
+		default:
+			return f.readKey(format(op), e.ExpiryMs), true
+		}
+	}
+	return Entry{}, false
+}
+
+func (f *File) noteField(name string, value []byte) {
+	switch name {
+	case "redis-ver":
+		f.RedisRelease = string(value)
+	case "valkey-ver":
+		f.ValkeyRelease = string(value)
+	case "aof-base", "aof-preamble":
+		// The writes that follow this snapshot would be missed.
+		if !bytes.Equal(value, []byte("0")) {
+			f.d.fail(errAppendOnly)
+		}
+	}
+}
+
+func (f *File) readKey(of format, expiryMs int64) Entry {
+	d, e := &f.d, Entry{Database: f.database, ExpiryMs: expiryMs, Type: collection.String}
+	d.format = of
+	switch layout, known := layouts[of]; {
+	case of == plainString:
+		e.Name, f.unread = string(d.string()), true
+	case known && !of.isAmbiguous(f.version):
+		e.Type, e.Name, f.unread = layout.typ, string(d.string()), true
+	case of == moduleValue:
+		e.Kind, e.Name, e.Module = ModuleKey, string(d.string()), d.skipModuleValue()
+	case of == sparseArray && !of.isAmbiguous(f.version):
+		d.fail(fmt.Errorf("has the array %.80q, which cannot be skipped: %s", d.string(), useAServer))
+	case of == opSlotImport && f.version == valkey9:
+		d.fail(errors.New("was saved while slots moved to its node, and has only some of their keys: save it again after the move"))
+	default:
+		d.fail(fmt.Errorf("has a record of the unknown type %d at byte %d: copy it again, or %s", of, d.offset()-1, useAServer))
+	}
+	return e
+}
+
+// ReadValue passes the elements of the current [Key] to the callback. A string is one element of one word. After an
+// error of the callback, and after ErrTooLarge for a string of over MaxFileString, the following entries can still be
+// read.
+func (f *File) ReadValue(each func(collection.Element) error) error {
+	start := f.d.reader
+	out := &elementPasser{decoding: f.d.decoding, each: each}
+	f.decodeValue(out)
+	err := f.d.err
+	if out.refused || errors.Is(err, ErrTooLarge) {
+		f.d.reader, f.d.err, f.unread = start, nil, true
+		return err
+	}
+	return f.explain()
+}
+
+func (f *File) skipValue() {
+	f.d.skipping = true
+	f.decodeValue(&elementPasser{decoding: f.d.decoding, each: func(collection.Element) error { return nil }})
+	f.d.skipping = false
+}
+
+func (f *File) decodeValue(out elementSink) {
+	f.d.out, f.unread = out, false
+	if f.d.format == plainString {
+		out.add(f.d.string())
+		return
+	}
+	layouts[f.d.format].read(&f.d)
+}
+
+// elementPasser is the [elementSink] that keeps nothing.
+type elementPasser struct {
+	*decoding
+	each    func(collection.Element) error
+	refused bool
+}
+
+func (p *elementPasser) add(words ...[]byte) {
+	if p.ok() {
+		p.err = p.each(words)
+		p.refused = p.err != nil
+	}
+}
+
+func (*elementPasser) reserveWords(int) {}
+
+// skipModuleValue returns the name of the value's type. A module writes a series of tagged numbers and strings, after
+// an ID that holds the name as nine letters of six bits.
+func (r *reader) skipModuleValue() string {
+	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+	const end, signed, unsigned, float, double, text = 0, 1, 2, 3, 4, 5
+	id, name := r.length(), make([]byte, 9)
+	for i := range name {
+		name[i] = letters[id<<(6*i)>>58]
+	}
+	for tag := r.length(); tag != end; tag = r.length() {
+		switch tag {
+		case signed, unsigned:
+			r.length()
+		case float:
+			r.skip(4)
+		case double:
+			r.skip(8)
+		case text:
+			r.skipString()
+		default:
+			r.fail(errMalformed)
+		}
+	}
+	return string(name)
+}
