@@ -36,6 +36,9 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 			state.AccessRevision = r.guard.SettledRevision()
 			r.reportNamespaces(state, policy)
 		}
+		if r.redis != nil {
+			state.LimitRefusals = r.redis.protocol.LimitRefusals()
+		}
 		for _, l := range r.pool.BrokenLinks() {
 			link := pdpb.NewBrokenLink(uint64(l.Store), time.Since(l.Since), l.Cause)
 			link.Relayed = l.Via != 0

@@ -118,6 +118,10 @@ groups:
         for: 2m
         annotations:
           summary: "{{ $labels.instance }} cannot forward published messages to another router"
+      - alert: MiruvorCommandsRefused
+        expr: sum by (keyspace, command, limit) (miruvor_router_redis_recent_limit_refusals) >= 3
+        annotations:
+          summary: '{{ $labels.command }} is refused at the {{ $labels.limit }} limit in {{ or $labels.keyspace "the root" }}: run miructl cluster health'
       - alert: MiruvorTransactionStuck
         expr: max(miruvor_pd_stuck_transaction_shards) > 0
         for: 10s

@@ -27,6 +27,8 @@ type Cluster struct {
 	Backups  []Backup `json:"backups,omitempty"`
 	Standby  *Standby `json:"standby,omitempty"`
 	Findings []string `json:"findings"`
+	// Refusals describes the commands that are repeatedly refused at a limit.
+	Refusals []string `json:"refusals,omitempty"`
 }
 
 // RefusesWrites reports whether a cluster's mode is read-only or standby. Such a cluster serves only reads.
@@ -93,6 +95,11 @@ func ClusterOf(a *pdpb.ClusterStatusResponse) Cluster {
 		Level:                 LevelOf(a),
 		Settled:               settledOf(a.Settings),
 		Findings:              list(a.Findings),
+	}
+	for _, n := range issuesOf(a.Notices) {
+		if stopsApplication(n) {
+			v.Refusals = append(v.Refusals, n.What)
+		}
 	}
 	for _, b := range a.Backups {
 		if b.Standby {

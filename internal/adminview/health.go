@@ -2,6 +2,7 @@ package adminview
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -63,11 +64,30 @@ func HealthOf(a *pdpb.ClusterStatusResponse) Health {
 
 // Title returns the cluster's health in the words that are shown to users.
 func (h Health) Title() string {
-	if h.Health == ActionRequired {
+	switch {
+	case h.Health == ActionRequired:
 		return "action required"
+	case h.Health == Healthy && slices.ContainsFunc(h.Notices, stopsApplication):
+		return "healthy, but commands are refused"
 	}
 	return h.Health
 }
+
+// Shown divides the findings and notices for display. Refusals at a limit leave the cluster healthy, but they need
+// attention, and so appear among the issues.
+func (h Health) Shown() (issues, notes []Issue) {
+	issues = slices.Clone(h.Findings)
+	for _, n := range h.Notices {
+		if stopsApplication(n) {
+			issues = append(issues, n)
+		} else {
+			notes = append(notes, n)
+		}
+	}
+	return issues, notes
+}
+
+func stopsApplication(notice Issue) bool { return notice.Kind == pdpb.NoticeLimitRefusals }
 
 func issuesOf(findings []*pdpb.Finding) []Issue {
 	all := []Issue{}

@@ -165,6 +165,9 @@ func (m Impact) explain(issue Issue) Explanation {
 		e.Clients = "That router's requests to this store are slower, and fail unless another store relays them."
 	case issue.Kind == pdpb.FindingRouterLost:
 		e.Clients = "If the router has ended, its clients must use another. If it runs, changes of users and quotas do not reach it."
+	case issue.Kind == pdpb.NoticeLimitRefusals:
+		e.Clients = "Redis has no such limit, so the application may be stuck or lose work without reporting it."
+		e.Advice = "This entry ends 5 minutes after the last refusal."
 	}
 	return e
 }

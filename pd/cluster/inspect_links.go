@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // LinkFacts describes a broken link from a running store or router to a running store.
@@ -50,6 +51,8 @@ type RouterFacts struct {
 	// the router cannot reach. Both fields come from the router's reports, and are empty while it sends none.
 	Refusal     string
 	BrokenLinks []LinkFacts
+	// LimitRefusals is part of the last report, and must not be modified.
+	LimitRefusals []*pdpb.LimitRefusals
 }
 
 // Routers describes the routers that may be serving, in the order of View.Roster.
@@ -62,6 +65,7 @@ func (in Inspector) Routers() (all []RouterFacts) {
 		f.Awaited = r.lastReport.IsZero() && f.Silence <= settleTime
 		if v.routerPresent(r, in.now) {
 			f.Refusal, f.BrokenLinks = r.state.GetRefusal(), in.linksOf(r)
+			f.LimitRefusals = r.state.GetLimitRefusals()
 		}
 		all = append(all, f)
 	}

@@ -28,6 +28,12 @@ const (
 	maxIssues = 50
 	// maxMembersNamed bounds the stores and routers that one issue lists.
 	maxMembersNamed = 5
+	// maxRefusalsNamed bounds the notices about refusals at limits.
+	maxRefusalsNamed = 10
 	// maxKeptShardsNamed limits the number of shard IDs in the health issue about one store's kept copies.
 	maxKeptShardsNamed = 32
 )
+
+// repeatedRefusals is how often a command must be refused at a limit to be reported. It is low, because each refusal
+// may be a lost job. The alert MiruvorCommandsRefused has the same number.
+const repeatedRefusals = 3

@@ -11,4 +11,5 @@
 //	what a run that has stopped tells the user     resume.go
 //	how large collections are written; small ones  collection_load.go; collection_batch.go
 //	their digest; the temporary file for pieces    collection_digest.go; collection_spool.go
+//	the list of the largest keys                   biggest.go
 package bulk

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -115,10 +116,15 @@ func (v clusterView) show(out io.Writer) {
 	rows = append(rows, settledRows(v.Settled)...)
 	grid(out, nil, rows)
 	fmt.Fprintln(out)
-	if len(v.Findings) == 0 {
+	v.showIssues(out)
+}
+
+func (v clusterView) showIssues(out io.Writer) {
+	issues := slices.Concat(v.Findings, v.Refusals)
+	if len(issues) == 0 {
 		fmt.Fprintln(out, "Nothing needs your attention.")
 	}
-	for _, f := range v.Findings {
+	for _, f := range issues {
 		fmt.Fprintln(out, "! "+f)
 	}
 }

@@ -19,7 +19,8 @@ func newHealth(e *env) *cobra.Command {
 		Short: "Check the cluster's health and list required actions",
 		Long: `Check the cluster's health and list required actions. Exit code 6: action is
 required, or some keys cannot be read or written. Transient issues are listed
-with exit code 0, and so are notes and warnings about an open cluster.`,
+with exit code 0, and so are commands that are refused at a limit, notes, and
+warnings about an open cluster.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
@@ -44,8 +45,9 @@ type healthView adminview.Health
 
 func (v healthView) show(out io.Writer) {
 	fmt.Fprintln(out, adminview.Health(v).Title())
+	issues, notes := adminview.Health(v).Shown()
 	todo := 0
-	for _, f := range v.Findings {
+	for _, f := range issues {
 		fmt.Fprintln(out, "! "+f.What)
 		if f.Todo != "" {
 			todo++
@@ -58,7 +60,7 @@ func (v healthView) show(out io.Writer) {
 	for _, w := range v.Warnings {
 		fmt.Fprintf(out, "warning: %s\n  advice: %s\n", w.What, w.Todo)
 	}
-	for _, n := range v.Notices {
+	for _, n := range notes {
 		fmt.Fprintln(out, "note: "+n.What)
 		if n.Todo != "" {
 			fmt.Fprintln(out, "  advice: "+n.Todo)

@@ -26,12 +26,7 @@ func (s *snapshot) render(shards bool, width int) string {
 	fmt.Fprintf(&out, "%s  cluster %s: %s\n", s.at.Format(time.TimeOnly), c.Cluster, c.Phase)
 	fmt.Fprintf(&out, "%d of %s up, %d of %s led, %d fully replicated\n\n",
 		c.StoresUp, plural.Of(c.StoresTotal, "store"), c.ShardsWithLeader, plural.Of(c.ShardsTotal, "shard"), c.ShardsFullyReplicated)
-	for _, f := range c.Findings {
-		fmt.Fprintln(&out, "! "+f)
-	}
-	if len(c.Findings) == 0 {
-		fmt.Fprintln(&out, "Nothing needs your attention.")
-	}
+	c.showIssues(&out)
 	fmt.Fprintf(&out, "\n%s\n\n%s", s.renderStores(v.Stores, width), renderOperators(v.Operators, width))
 	if shards {
 		fmt.Fprintln(&out)

@@ -208,7 +208,7 @@ func TestEveryLabelOfAMetricHasARule(t *testing.T) {
 	if len(labels) == 0 {
 		t.Fatalf("no labels are listed: %v", err)
 	}
-	exempt := []string{"le"} // the parser makes it the bound of a bucket
+	exempt := []string{"keyspace", "le"} // the parser makes "le" the bound of a bucket
 	for _, match := range labels {
 		if metric, label := match[1], match[2]; !slices.Contains(allowedLabels, label) && !slices.Contains(exempt, label) {
 			t.Errorf("reports hide the label %s of %s: add it to allowedLabels, or exempt it here if users choose its values", label, metric)

@@ -77,15 +77,16 @@ type operation struct {
 // rates. The rates may be nil if they are not known.
 func stateOf(a answers, hot *adminview.Hot, now time.Time) *state {
 	health := adminview.HealthOf(a.status)
+	issues, notes := health.Shown()
 	impact := adminview.ImpactOf(a.status, a.shards.Shards)
 	operations := adminview.OperationsOf(a.operations)
 	s := &state{
 		SeenMs:   now.UnixMilli(),
 		Cluster:  adminview.ClusterOf(a.status),
 		Verdict:  verdict{health.Health, health.Title(), impact.Clients()},
-		Issues:   impact.Explain(health.Findings),
+		Issues:   impact.Explain(issues),
 		Warnings: health.Warnings,
-		Notices:  health.Notices,
+		Notices:  notes,
 		HasRates: hot != nil,
 		Stores:   []store{},
 		Shards:   []shard{},

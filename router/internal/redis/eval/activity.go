@@ -17,6 +17,10 @@ type Activity struct {
 	inlineCalls [4]CallCounts
 	// Lookups counts the reads that found their key and those that did not, for INFO's keyspace hits and misses.
 	Lookups commands.Lookups
+	// Refusal is the first error that was passed to Job.NoteLimit. RefusedCall is the script's command that got it, if
+	// any.
+	Refusal     string
+	RefusedCall *Command
 
 	// Lines holds the job's commands, formatted for MONITOR. It is empty unless a client is running MONITOR.
 	Lines []MonitorLine
@@ -91,4 +95,5 @@ func (a *Activity) reset(buffers *budget.Budget) {
 	a.Calls, a.Lines = a.Calls[:0], nil
 	a.lineBytes, a.SkippedLines = 0, 0
 	a.Lookups = commands.Lookups{}
+	a.Refusal, a.RefusedCall = "", nil
 }

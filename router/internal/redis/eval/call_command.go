@@ -17,6 +17,7 @@ import (
 // scratch.writer, from where the script reads it. A returned error ends the whole run.
 func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 	w := &scratch.writer
+	withinLimits := j.limits.refusal == ""
 	cmd, errText := c.find(args)
 	in, db := Invocation{cmd, args}, c.selected
 	if errText == "" {
@@ -29,6 +30,9 @@ func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 	}
 	if errText != "" {
 		w.Fail(errText)
+	}
+	if withinLimits && j.limits.refusal != "" {
+		j.activity.RefusedCall = cmd
 	}
 	switch {
 	case cmd == nil:

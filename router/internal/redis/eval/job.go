@@ -193,6 +193,7 @@ func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 // rate quotas. Doing that here counts the job only once, however often it has run.
 func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
 	defer j.release()
+	j.activity.Refusal = j.limits.refusal
 	j.session.conn.Report(&j.activity, j.discarded())
 	if caller := j.Caller(); caller.Metered() {
 		caller.ChargeMore(j.extraRequests, j.trafficBytes)

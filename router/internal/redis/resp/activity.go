@@ -94,6 +94,8 @@ type meter struct {
 	// counted. The field is nil if the command is unknown, or has already been counted as rejected.
 	replying *command
 	failure  string // the error code of the reply that is being written, if any
+	// refusedJob is the replying command if its job has reported a refusal at a limit, which its reply may repeat.
+	refusedJob *command
 }
 
 // recordCommand updates the statistics for CLIENT LIST and INFO.
@@ -132,7 +134,7 @@ func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 // beginReply records a command's keyspace hits, misses and duration, just before its reply is written. Pipelined
 // commands go to the shards as a batch, so the given duration is measured from the start of the batch.
 func (m *meter) beginReply(c *call, took time.Duration, refs []ref, responses []*kvpb.Response) {
-	m.replying, m.failure = c.cmd, ""
+	m.replying, m.failure, m.refusedJob = c.cmd, "", nil
 	m.lookups.add(lookupsOf(c.cmd, refs, responses))
 	if c.cmd != nil && c.refs > 0 {
 		m.addTime(c.cmd, took)

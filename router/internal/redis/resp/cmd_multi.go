@@ -275,5 +275,6 @@ func (c *conn) reject(q wire.Command, why string) {
 	case is("watch") && why != commands.ErrArity("watch"):
 		c.tx.watchLost = true
 	}
+	c.countRejection(why)
 	c.addReply(c.meter.rejection(why), q.Bytes)
 }

@@ -148,7 +148,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 		c.stalled <- struct{}{}
 	})
 	c.stall.Stop()
-	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers, OnFail: c.meter.fail}
+	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers, OnFail: c.countError}
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordTime)
@@ -385,6 +385,7 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 		c.planner.Refusal = c.permitRequests(cmd.Name, c.planner.Requests)
 	}
 	if c.planner.Refusal != "" {
+		c.countDisguisedRefusal(cmd)
 		r = commands.Fails(c.planner.Refusal)
 		c.planner.Requests = nil
 	} else if c.tracker != nil {

@@ -192,3 +192,15 @@ const (
 	// monitorLineBytes is the memory that a line of MONITOR takes in addition to its text, keys and channel.
 	monitorLineBytes = 128
 )
+
+// The bounds of [refusals].
+const (
+	// streakGap outlasts the pauses of a worker that retries, and several scrapes of the metrics.
+	streakGap = 5 * time.Minute
+	// maxStreaks bounds the series of a metric, and the router's report. One namespace cannot take them all.
+	maxStreaks          = 128
+	maxNamespaceStreaks = 16
+	// In each refusalLogPeriod, the log gets one line of a streak, and maxRefusalLines of all.
+	refusalLogPeriod = time.Minute
+	maxRefusalLines  = 20
+)

@@ -14,6 +14,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 	}
 	s.tracking.Register(r)
 	r.MustRegister(
+		s.refusals,
 		counter("keyspace_events", "Keyspace events queued for subscribers, once for each subscription, before the check of rights.", s.stats.events.Load),
 		counter("feed_interruptions",
 			"Times that changes were missed, so that caches were flushed and subscribers of keyspace events disconnected.",

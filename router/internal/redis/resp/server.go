@@ -41,6 +41,7 @@ type Server struct {
 	stats      stats
 	slow       slowLog
 	activities activities
+	refusals   *refusals
 	executor   *execute.Executor
 	runner     *optimistic.Runner
 	evaluator  *eval.Evaluator
@@ -98,6 +99,7 @@ func New(c Config) (*Server, error) {
 	s.waits.store, s.waits.keys = c.Store, map[string]*waitKey{}
 	s.waits.bytes.Max = c.MaxHeldBytes / 4
 	s.runID = newRunID()
+	s.refusals = newRefusals(c.Log)
 	s.runner = optimistic.New(optimistic.Config{
 		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
 		Announce: func(claim optimistic.Claim) { eval.AnnounceClaim(c.Mesh, claim) },

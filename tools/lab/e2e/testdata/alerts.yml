@@ -104,3 +104,17 @@ tests:
         exp_alerts:
           - exp_annotations: {summary: "a store keeps a copy that may hold writes which the cluster lacks: run miructl kept ls"}
       - {alertname: MiruvorCopyKept, eval_time: 2m}
+
+  - name: two routers refuse a command at a limit, and then no more
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_router_redis_recent_limit_refusals{keyspace="shop", command="set", limit="value", instance="a"}', values: 2 2 stale}
+      - {series: 'miruvor_router_redis_recent_limit_refusals{keyspace="shop", command="set", limit="value", instance="b"}', values: _ 1 stale}
+    alert_rule_test:
+      - {alertname: MiruvorCommandsRefused, eval_time: 0m}
+      - alertname: MiruvorCommandsRefused
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {keyspace: shop, command: set, limit: value}
+            exp_annotations: {summary: "set is refused at the value limit in shop: run miructl cluster health"}
+      - {alertname: MiruvorCommandsRefused, eval_time: 2m}

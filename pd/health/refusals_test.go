@@ -1,0 +1,36 @@
+package health
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+func TestRepeatedRefusalsOfAllRoutersAreANoticeWhileTheyAreReported(t *testing.T) {
+	w := formed(t)
+	refused := func(instance string, count, msAgo uint64) *pdpb.RouterState {
+		return &pdpb.RouterState{Instance: instance, LimitRefusals: []*pdpb.LimitRefusals{
+			{Namespace: "shop", Command: "set", Limit: "value", Count: count, LastMsAgo: msAgo},
+		}}
+	}
+	a := w.attach(refused("a:1", 2, 9000))
+	w.wants(len(w.status().Notices), 0)
+	w.attach(refused("b:1", 1, 4000))
+	w.wantsKinds()
+	w.wants(len(w.status().Notices), 1)
+	w.wants(w.status().Notices[0].What, "in namespace shop, set was refused 3 times at the limit on the size of a value, last 4 s ago")
+	w.ApplyRouterState(a, &pdpb.RouterState{Instance: "a:1"}, w.now)
+	w.wants(len(w.status().Notices), 0)
+}
+
+func TestOnlyTheMostFrequentRefusalsAreNamed(t *testing.T) {
+	w, state := formed(t), &pdpb.RouterState{}
+	for i := range uint64(30) {
+		state.LimitRefusals = append(state.LimitRefusals, &pdpb.LimitRefusals{Command: fmt.Sprint("c", i), Limit: "unknown", Count: 3 + i, LastMsAgo: 1000})
+	}
+	w.attach(state)
+	notices := w.status().Notices
+	w.wants(notices[0].What, "in the root, c29 was refused 32 times at the limit on a size or count, last 1 s ago")
+	w.wants(notices[len(notices)-1].What, "and 20 more commands refused at limits")
+}
