@@ -63,6 +63,7 @@ var rows = []row{
 	)},
 	{Work, "the work of one command", "use fewer elements at once; " + findKeys, startsWith(
 		`the command would (read|work on) more than`, `the transaction reads more than`, `Insufficient memory, transient memory for LCS`,
+		`the value has too many matches`,
 	)},
 	{Commit, "what one script or command writes", "work in batches, or use a namespace of one shard, which allows more", startsWith(
 		`(writes|uses|changes collections) more than \d+ `, `uses keys that lie among`, `has more than \d+ keys and changes`,
