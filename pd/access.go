@@ -105,7 +105,7 @@ func (a *accessService) SetAccess(ctx context.Context, req *pdpb.SetAccessReques
 			access.KeepEviction(next, stored)
 		}
 		next.Keyspaces, next.WatchKey = stored.Keyspaces, watchKeyFor(next, stored)
-		next.UsersWithheld, next.StoresKeyspaceEvents, next.Durability = false, false, nil
+		next.UsersWithheld, next.StoresKeyspaceEvents, next.Durability, next.ShardsLevel = false, false, nil, 0
 		next.Nonces = addNonce(stored.Nonces, cmp.Or(req.Nonce, rand.Uint64()))
 		resp.Revision++
 		return next, nil

@@ -22,6 +22,7 @@ type accessFeed struct {
 	knowsNamespaces bool
 	sent            *access.Policy
 	sentAt          level.Level // the cluster's feature level when the policy was last sent
+	sentShardsAt    level.Level
 	sentDurability  *metapb.Durability
 }
 
@@ -40,11 +41,11 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 	case update == nil:
 		update = &pdpb.RouteUpdate{Cluster: uint64(t.cluster.ID), AccessOnly: true}
 	}
-	var at level.Level
+	var at, shardsAt level.Level
 	var durability *metapb.Durability
-	t.withView(func(v *cluster.View) { at, durability = v.Level(), v.Durability().Certain() })
-	if policy != f.sent || at != f.sentAt || !proto.Equal(durability, f.sentDurability) {
-		f.sent, f.sentAt, f.sentDurability = policy, at, durability
+	t.withView(func(v *cluster.View) { at, shardsAt, durability = v.Level(), v.ShardsLevel(), v.Durability().Certain() })
+	if policy != f.sent || at != f.sentAt || shardsAt != f.sentShardsAt || !proto.Equal(durability, f.sentDurability) {
+		f.sent, f.sentAt, f.sentShardsAt, f.sentDurability = policy, at, shardsAt, durability
 		update.Access = policy.Record()
 		if !f.trusted {
 			// This router is not trusted with password hashes, so remove the users from its copy of the policy. If
@@ -53,6 +54,7 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 		}
 		update.Access = proto.CloneOf(update.Access)
 		update.Access.StoresKeyspaceEvents = at >= level.Settings
+		update.Access.ShardsLevel = uint32(shardsAt)
 		update.Access.Durability = durability
 	}
 	return update, nil

@@ -20,7 +20,7 @@ func (r *Router) openHTTP(registry *prometheus.Registry) error {
 		return err
 	}
 	f, err := rest.Listen(r.config.HTTPAddr, rest.Config{
-		KV: r.grpc.KV(), Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
+		KV: r.grpc.KV(), GetRange: r.grpc.KV().GetRange, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
 		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(registry),
 		Watch: r.watches.Watch, Hosts: r.config.servedHosts(), Tracer: r.tracer, Memory: r.accounts,

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // oneCopy is a source with the copy "only".
@@ -144,5 +145,26 @@ func TestDamageCostsOnlyTheKeysInIt(t *testing.T) {
 		if got := fmt.Sprintf("%s, gaps at %q", strings.Join(read, " "), answer.Page.GetIncomplete()); got != want {
 			t.Errorf("with damage in %v: got %s %s", damaged, got, answer.Failure)
 		}
+	}
+}
+
+func TestAChunkedStringIsReadAsAValue(t *testing.T) {
+	e, value := mem.New(mem.Options{}), strings.Repeat("abc", 30_000)
+	space, _ := e.CreateSpace()
+	b := e.NewBatch()
+	defer b.Release()
+	head := keys.Record{Version: 1, Type: collection.Chunked, Collection: 1, Value: collection.ChunkedHead(len(value))}
+	for _, key := range []string{"has chunks", "lacks them"} {
+		b.Put(space, keys.AppendData(nil, []byte(key)), keys.AppendRecord(nil, head))
+	}
+	for _, chunk := range collection.Chunks([]byte(value)) {
+		key := keys.NodeKey(partition.Of([]byte("has chunks")), 1, chunk.Number)
+		b.Put(space, key[:], keys.AppendNode(nil, 1, chunk.Data))
+	}
+	e.Commit(b, false)
+	view, _ := e.View(space)
+	page := (&oneCopy{views: []engine.View{view}}).read("only", nil).Page
+	if len(page.Records) != 1 || string(page.Records[0].Value) != value || page.Records[0].Type != 0 || len(page.Incomplete) != 1 {
+		t.Errorf("got %d records, and %q as incomplete", len(page.Records), page.Incomplete)
 	}
 }

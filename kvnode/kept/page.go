@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 const (
@@ -125,9 +124,13 @@ func (b *pageBuilder) add(s *space, key []byte, offset uint64) (next uint64, err
 	if err != nil {
 		return 0, err
 	}
+	nodes := keys.StoredNodes{Get: s.view.Get, Key: key, ID: head.Collection}
+	if head, err = head.Assemble(nodes); err != nil {
+		return 0, err
+	}
 	value := head.Value
 	if head.Type != collection.String {
-		value, err = dumpPiece(s.view, key, &head, offset)
+		value, err = dumpPiece(nodes, &head, offset)
 		if err != nil {
 			return 0, err
 		}
@@ -157,18 +160,16 @@ func (b *pageBuilder) pass(taken *space) {
 	taken.rows.Next()
 }
 
-// sameString reports whether two records are the same string. Collections with equal records can differ in their nodes.
+// sameString reports whether two records are the same string. Equal heads can differ in their nodes.
 func sameString(a, b []byte) bool {
 	head, err := keys.ParseRecord(a)
 	return err == nil && head.Type == collection.String && bytes.Equal(a, b)
 }
 
 // dumpPiece serializes one piece of a collection, such as a Redis hash. The offset says where the piece starts.
-func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) ([]byte, error) {
+func dumpPiece(nodes collection.Nodes, head *keys.Record, offset uint64) ([]byte, error) {
 	op := collection.DumpOp(offset)
-	result, err := collection.Run(&op, collection.Stored{
-		Exists: true, Type: head.Type, Body: head.Value, Nodes: nodes{view, partition.Of(key), head.Collection},
-	})
+	result, err := collection.Run(&op, collection.Stored{Exists: true, Type: head.Type, Body: head.Value, Nodes: nodes})
 	if err != nil {
 		return nil, err
 	}
@@ -177,26 +178,4 @@ func dumpPiece(view engine.View, key []byte, head *keys.Record, offset uint64) (
 		return nil, fmt.Errorf("dump its elements: %s", reply.Bytes)
 	}
 	return reply.Bytes, nil
-}
-
-// nodes reads the parts of one collection, such as a Redis hash. A collection is stored as a tree, and each tree node
-// has its own key in the engine.
-type nodes struct {
-	view       engine.View
-	hash       partition.Hash
-	collection uint64
-}
-
-// Node reads one node of the tree that stores the collection. It implements collection.Nodes.
-func (n nodes) Node(number uint64) ([]byte, error) {
-	key := keys.NodeKey(n.hash, n.collection, number)
-	value, ok, err := n.view.Get(key[:])
-	if err != nil {
-		return nil, err
-	}
-	if !ok {
-		return nil, fmt.Errorf("node %d of its collection is missing", number)
-	}
-	_, data, err := keys.ParseNode(value)
-	return data, err
 }

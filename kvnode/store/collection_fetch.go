@@ -22,14 +22,16 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 		// Reset the reply's size. readKey reruns this callback after a concurrent write, and the bytes of the
 		// abandoned try must not count.
 		r.reservation.used = 0
-		if !r.fill(&k.record, fetched.Head, &kvpb.GetRequest{WithHead: true}) {
-			return errReplyBudgetFull
+		err := r.fill(&k.record, nil, fetched.Head, &kvpb.GetRequest{WithHead: true, WithChunks: true})
+		if err != nil || fetched.Head.Type == kvpb.ValueType_VALUE_TYPE_STRING {
+			return err
 		}
-		if k.record.Type == collection.String {
-			return nil
+		c := nodeCollector{from: k, source: k, wanted: ask.Number, limit: bound(ask.MaxBytes, maxFetchBytes)}
+		if !k.record.IsHead() {
+			c.source = collection.Undivided(k.record.Value)
+			k.record = k.record.AsChunked()
 		}
-		c := nodeCollector{from: k, wanted: ask.Number, limit: bound(ask.MaxBytes, maxFetchBytes)}
-		err := c.collect(ask.Op, r.at)
+		err = c.collect(ask.Op, r.at)
 		fetched.Nodes = c.nodes
 		r.work += int64(c.readBytes)
 		return err
@@ -55,6 +57,8 @@ func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
 // The collector then keeps the first nodes that the op reads.
 type nodeCollector struct {
 	from *keyReader
+	// source is that reader, or a large string that is still one record.
+	source collection.Nodes
 	// wanted is the number of the node (a stored part of the collection) that the router has requested, or zero.
 	wanted uint64
 	limit  int // limit bounds the bytes to collect, not counting the part of the collection that the router has requested.
@@ -91,7 +95,7 @@ func (c *nodeCollector) collect(encoded []byte, at readTime) error {
 // Node implements collection.Nodes. A running op calls it to load one node of the tree in which a collection is
 // stored. Node also adds that node to the response for the router, if c.limit allows.
 func (c *nodeCollector) Node(number uint64) ([]byte, error) {
-	data, err := c.from.Node(number)
+	data, err := c.source.Node(number)
 	if err != nil {
 		return nil, err
 	}
@@ -117,9 +121,12 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 //   - If the router knows an outdated version of the collection, addWanted returns nil.
 //   - If a write has changed the collection during this read, addWanted returns an error. The read then starts over.
 func (c *nodeCollector) addWanted(at readTime) error {
-	data, err := c.from.Node(c.wanted)
+	data, err := c.source.Node(c.wanted)
 	if err == nil {
 		c.nodes = append(c.nodes, &kvpb.CollectionNode{Number: c.wanted, Data: data})
+		return nil
+	}
+	if errors.Is(err, collection.ErrNoChunk) {
 		return nil
 	}
 	if !errors.Is(err, errOvertaken) {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"runtime"
@@ -28,7 +29,7 @@ type keyReader struct {
 	long  bool
 	meter opMeter
 
-	// These fields describe the key that is being read. readHead sets them.
+	// These fields describe the key that is being read. setHead sets them.
 	record keys.Record
 	exists bool // the key has a record, and it has not expired
 	hash   partition.Hash
@@ -53,7 +54,7 @@ var (
 func (r *Request) readKey(key []byte, read func(*keyReader) error) error {
 	k := keyReader{get: lookupInView(r.read.View), key: key, long: r.long, meter: opMeter{request: r}}
 	for range 2 {
-		err := k.read(r.at, read)
+		err := k.readView(r.read.View, r.at, read)
 		if !errors.Is(err, errOvertaken) {
 			return err
 		}
@@ -75,6 +76,35 @@ func lookupInView(view engine.View) lookup {
 	}
 }
 
+func lookupInIterator(it engine.Iterator) lookup {
+	return func(key []byte) ([]byte, bool, error) {
+		if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
+			return nil, false, it.Err()
+		}
+		return bytes.Clone(it.Value()), true, nil
+	}
+}
+
+// readView reads the key with plain gets. A string of one record may have megabytes, so "read" uses it in the engine's
+// memory, and must copy what it keeps.
+func (k *keyReader) readView(view engine.View, at readTime, read func(*keyReader) error) error {
+	var failure error
+	isHead := false
+	err := view.GetMany([][]byte{keys.AppendData(nil, k.key)}, func(_ int, value []byte, ok bool) {
+		failure = k.setHead(value, ok, at)
+		isHead = k.record.IsHead()
+		if isHead {
+			k.record.Value = bytes.Clone(k.record.Value)
+		} else if failure == nil {
+			failure = read(k)
+		}
+	})
+	if err := cmp.Or(err, failure); err != nil || !isHead {
+		return err
+	}
+	return read(k)
+}
+
 // readSnapshot reads the key through one iterator, so that concurrent writes cannot disturb the read. A large
 // collection is stored as several records. If these records are inconsistent even here, the data is corrupt.
 func (k *keyReader) readSnapshot(from engine.Snapshot, at readTime, read func(*keyReader) error) error {
@@ -83,16 +113,7 @@ func (k *keyReader) readSnapshot(from engine.Snapshot, at readTime, read func(*k
 		return err
 	}
 	defer it.Close()
-	k.get = func(key []byte) ([]byte, bool, error) {
-		if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
-			return nil, false, it.Err()
-		}
-		return bytes.Clone(it.Value()), true, nil
-	}
-	return k.read(at, read)
-}
-
-func (k *keyReader) read(at readTime, read func(*keyReader) error) error {
+	k.get = lookupInIterator(it)
 	if err := k.readHead(at); err != nil {
 		return err
 	}
@@ -100,10 +121,17 @@ func (k *keyReader) read(at readTime, read func(*keyReader) error) error {
 }
 
 func (k *keyReader) readHead(at readTime) error {
-	*k = keyReader{get: k.get, key: k.key, long: k.long, meter: opMeter{request: k.meter.request}}
 	value, ok, err := k.get(keys.AppendData(nil, k.key))
-	if err != nil || !ok {
+	if err != nil {
 		return err
+	}
+	return k.setHead(value, ok, at)
+}
+
+func (k *keyReader) setHead(value []byte, ok bool, at readTime) (err error) {
+	*k = keyReader{get: k.get, key: k.key, long: k.long, meter: opMeter{request: k.meter.request}}
+	if !ok {
+		return nil
 	}
 	if k.record, err = keys.ParseRecord(value); err != nil {
 		return err

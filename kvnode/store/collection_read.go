@@ -143,13 +143,15 @@ func (r *Request) readPinGet() {
 
 // failedRead returns the response for a read that has ended with an error. If the read must wait and retry, the
 // result is a placeholder: expiryPending to wait until a key's expiry is committed, or reservationPending to wait for
-// memory.
+// memory. A get that has yet to read the chunks of a string results in chunksPending.
 func (r *Request) failedRead(err error) *kvpb.Response {
 	switch {
 	case errors.Is(err, errUndecided):
 		return expiryPending
 	case errors.Is(err, errReplyBudgetFull):
 		return reservationPending
+	case errors.Is(err, errNeedsChunks):
+		return chunksPending
 	case errors.As(err, new(malformedOp)):
 		return kvpb.ErrorResponse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the op is not valid: %v", err))
 	}

@@ -31,12 +31,27 @@ func (r *Request) scanPage() {
 // readPage reads one page of a scan. It uses a single iterator, so the page shows one point in time even while the
 // shard is being written.
 func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at readTime) (*kvpb.ScanPageResponse, error) {
-	it, err := from.Iterate(keys.DataBounds(ask.Start, ask.End))
+	lower, upper := keys.DataBounds(ask.Start, ask.End)
+	it, err := from.Iterate(lower, upper)
 	if err != nil {
 		return nil, err
 	}
-	defer it.Close()
 	b := r.newPageBuilder(ask)
+	if page, err := b.read(it, at); !errors.Is(err, errNeedsChunks) {
+		return page, err
+	}
+	if it, err = from.Iterate(nil, nil); err != nil {
+		return nil, err
+	}
+	b, r.reservation.used = r.newPageBuilder(ask), 0
+	b.chunks = &rowsWithChunks{it, lower, upper}
+	return b.read(b.chunks, at)
+}
+
+// read fills the page from an iterator, and closes that.
+func (b *pageBuilder) read(it engine.Iterator, at readTime) (*kvpb.ScanPageResponse, error) {
+	defer it.Close()
+	ask := b.ask
 	for ok := seekStart(it, ask.Reverse); ok; ok = stepOn(it, ask.Reverse) {
 		if b.full() || !b.reserveRow(it.Key(), it.Value()) {
 			b.page.More = true
@@ -80,6 +95,8 @@ type pageBuilder struct {
 	limit   int
 	room    int // the bytes that the page can still take
 	rows    int
+	// chunks is nil unless the iterator reaches the chunks of strings.
+	chunks *rowsWithChunks
 }
 
 func (r *Request) newPageBuilder(ask *kvpb.ScanPageRequest) pageBuilder {
@@ -93,10 +110,14 @@ func (b *pageBuilder) full() bool {
 // reserveRow reserves memory for adding one row (a key and its value) to the scan page. It returns false if no memory
 // is free. The caller then ends the page early, or waits for memory if the page is still empty.
 func (b *pageBuilder) reserveRow(key, value []byte) bool {
+	bytes := len(value)
 	if b.ask.KeysOnly {
-		value = nil
+		bytes = 0
+	} else if b.chunks != nil {
+		record, _ := keys.ParseRecord(value) // add reports the error
+		bytes = record.Len()
 	}
-	return b.request.reserveReply(recordOverhead + len(key) + len(value))
+	return b.request.reserveReply(recordOverhead + len(key) + bytes)
 }
 
 // add decodes a key and value from the engine, and appends the record to the scan page unless it has expired.
@@ -113,20 +134,32 @@ func (b *pageBuilder) add(key, value []byte, at readTime) error {
 		return errUndecided
 	case record.Expired(at.shard):
 		return nil
-	case record.Type != collection.String && !ask.KeysOnly && !ask.WithTypes:
+	case record.IsCollection() && !ask.KeysOnly && !ask.WithTypes:
 		return kvpb.Error(write.ScanMetCollection(page.Last, record.Type))
 	}
-	found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry, Type: kvpb.ValueType(record.Type)}
-	if !ask.KeysOnly && (record.Type == collection.String || ask.WithHeads) {
-		found.Value = append([]byte(nil), record.Value...)
-	}
-	if ask.WithSizes && (record.Type == collection.String || collection.IsWhole(record.Value)) {
-		found.Size = uint64(len(found.Key) + len(record.Value))
+	found := &kvpb.Record{Key: append([]byte(nil), page.Last...), Version: record.Version, ExpiryMs: record.Expiry, Type: kvpb.ValueType(record.Type.Visible())}
+	if ask.WithSizes && (!record.IsCollection() || collection.IsWhole(record.Value)) {
+		found.Size = uint64(len(found.Key) + record.Len())
 		b.room -= len(record.Value) / sizedPerPageByte
+	}
+	if found.Value, err = b.valueOf(&record); err != nil {
+		return err
 	}
 	b.room -= len(found.Key) + len(found.Value) + 16
 	page.Records = append(page.Records, found)
 	return nil
+}
+
+func (b *pageBuilder) valueOf(record *keys.Record) ([]byte, error) {
+	switch {
+	case b.ask.KeysOnly, record.IsCollection() && !b.ask.WithHeads:
+		return nil, nil
+	case !record.IsChunked():
+		return append([]byte(nil), record.Value...), nil
+	case b.chunks == nil:
+		return nil, errNeedsChunks
+	}
+	return b.chunks.value(*record)
 }
 
 func bound(requested uint32, most int) int {

@@ -185,7 +185,7 @@ func (l *LocalRead) Finish() *kvpb.Response {
 	defer l.release()
 	r, s := &l.request, l.reads.store
 	switch {
-	case r.found == nil, r.found == reservationPending, r.found.GetError() != nil:
+	case r.found == nil, r.found == reservationPending, r.found == chunksPending, r.found.GetError() != nil:
 		return nil
 	case r.found == expiryPending, r.reaps != nil:
 		return nil

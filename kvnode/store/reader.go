@@ -136,8 +136,13 @@ func (p *readers) getMany(batch []*Request) (bytes int) {
 		})
 	})
 	for _, r := range batch {
-		if r.found == nil {
+		switch r.found {
+		case nil:
 			r.found = kvpb.ErrorResponse(readFault(r, err))
+		case chunksPending:
+			r.reader = batch[0].reader
+			p.disk.Measure(r.getChunked)
+			bytes += len(r.found.GetGet().GetValue())
 		}
 	}
 	finishReads(batch)
@@ -147,8 +152,7 @@ func (p *readers) getMany(batch []*Request) (bytes int) {
 	return bytes
 }
 
-// get builds the response to a get. If the read must wait, get returns a placeholder instead: expiryPending to wait
-// until the key's expiry is committed, or reservationPending to wait for memory.
+// get builds the response to a get. If the read is not complete, it returns a placeholder of [Request.failedRead].
 func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	// One allocation for the response and its parts.
 	var a struct {
@@ -161,24 +165,32 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 	if ask.WithHead {
 		r.addShardState(&a.get)
 	}
-	if ok {
-		record, err := keys.ParseRecord(value)
-		r.noteExpiry(ask.Key, &record, r.at)
-		switch {
-		case err != nil:
-			return kvpb.ErrorResponse(readFault(r, err))
-		case r.at.undecided(&record):
-			return expiryPending
-		case record.Expired(r.at.shard):
-		case record.Type != collection.String && !ask.OmitValue && !ask.WithTypes && !ask.WithHead:
-			return r.failedRead(kvpb.Error(write.WrongType()))
-		default:
-			if !r.fill(&record, &a.get, ask) {
-				return reservationPending
-			}
-		}
+	if !ok {
+		return &a.response
+	}
+	record, err := keys.ParseRecord(value)
+	if err == nil {
+		err = r.answerGet(&record, nil, &a.get)
+	}
+	if err != nil {
+		return r.failedRead(err)
 	}
 	return &a.response
+}
+
+// answerGet fills in the response to a get whose key has a record, which may have expired.
+func (r *Request) answerGet(record *keys.Record, chunks collection.Nodes, response *kvpb.GetResponse) error {
+	ask := r.Call.GetGet()
+	r.noteExpiry(ask.Key, record, r.at)
+	switch {
+	case r.at.undecided(record):
+		return errUndecided
+	case record.Expired(r.at.shard):
+		return nil
+	case record.IsCollection() && !ask.OmitValue && !ask.WithTypes && !ask.WithHead:
+		return kvpb.Error(write.WrongType())
+	}
+	return r.fill(record, chunks, response, ask)
 }
 
 // addShardState puts the leader's time and the shard's feature level into the response. A router needs both to run
@@ -187,31 +199,41 @@ func (r *Request) addShardState(response *kvpb.GetResponse) {
 	response.NowMs, response.Level = r.at.leader, uint32(r.replica.level.load())
 }
 
-// fill copies a record into the response to a get. For a collection, the record's value is the root of the tree that
-// stores the elements. That value is copied only if the router sets WithHead (C23). The result is false if no memory
-// can be reserved for the value.
-func (r *Request) fill(record *keys.Record, response *kvpb.GetResponse, ask *kvpb.GetRequest) bool {
+// fill copies a record into the response to a get. Only a router that asks for a head gets one (C23, C33). If the
+// response needs the chunks of a string and the caller has passed none, the error is errNeedsChunks.
+func (r *Request) fill(record *keys.Record, chunks collection.Nodes, response *kvpb.GetResponse, ask *kvpb.GetRequest) error {
 	r.describe(record, response)
-	if record.Type == collection.String {
-		response.Length = uint64(len(record.Value))
-	} else if !ask.WithHead {
-		return true
+	switch {
+	case ask.WithChunks && record.ServedInChunks(r.replica.level.load()):
+		head := record.AsChunked()
+		response.Type, response.Value = kvpb.ValueType(head.Type), head.Value
+		return nil
+	case !record.IsCollection():
+		response.Length = uint64(record.Len())
+	case !ask.WithHead:
+		return nil
 	}
-	if longest := r.Call.LongestValue; ask.OmitValue || longest != 0 && response.Length > uint64(longest) {
-		return true
-	}
-	if !r.reserveReply(len(record.Value)) {
-		return false
+	switch longest := r.Call.LongestValue; {
+	case ask.OmitValue, longest != 0 && response.Length > uint64(longest):
+		return nil
+	case record.IsChunked() && chunks == nil:
+		return errNeedsChunks
+	case !r.reserveReply(record.Len()):
+		return errReplyBudgetFull
+	case record.IsChunked():
+		whole, err := record.Assemble(chunks)
+		response.Value = whole.Value
+		return err
 	}
 	response.Value = append([]byte(nil), record.Value...)
-	return true
+	return nil
 }
 
 // describe copies a record's version, type and expiry into the response.
 func (r *Request) describe(record *keys.Record, response *kvpb.GetResponse) {
 	response.Found = true
 	response.Version = record.Version
-	response.Type = kvpb.ValueType(record.Type)
+	response.Type = kvpb.ValueType(record.Type.Visible())
 	if record.Expiry != 0 {
 		response.ExpiryMs, response.TtlMs = record.Expiry, record.Expiry-r.at.leader
 	}

@@ -253,6 +253,10 @@ func largestOps() []opForm {
 		{"sadd srem sismember smismember sinterstore sunionstore sdiffstore", op{Args: [][]byte{member}}},
 		{"lpush rpush sortstore zrem zscore zmscore zrank zinputscores", op{Args: [][]byte{member}}},
 		{"lrange ltrim zrange zremrangebyrank", op{Ints: []int64{0, -1}}},
+		{"getrange getbit bitcount bitpos", op{Ints: []int64{0, -1, 1}}},
+		{"bitfield_ro", collection.BitFieldOp(fieldInEachChunk(collection.FieldGet))},
+		{"bitfield", collection.BitFieldOp(fieldInEachChunk(collection.FieldIncrBy))},
+		{"patch", op{Ints: []int64{1}, Args: [][]byte{member}}},
 		{"lindex size", op{Ints: []int64{0}}},
 		{"lset lrem zadd zincr zunionstore zinterstore zdiffstore zrangestore", op{Ints: []int64{0}, Args: [][]byte{absent}}},
 		{"linsert", op{Args: [][]byte{absent, {}}}},
@@ -275,6 +279,13 @@ func largestOps() []opForm {
 		{"xclaim", op{Ints: []int64{0, 0, -1, 0, 0, 1, 0}, Args: words("g", "a")}},
 		{"xautoclaim", op{Ints: []int64{0, 1, 0, 0}, Args: words("g", "a")}},
 	}
+}
+
+func fieldInEachChunk(verb collection.FieldVerb) (fields []collection.BitField) {
+	for at := int64(0); at < collection.MaxValue; at += collection.ChunkBytes {
+		fields = append(fields, collection.BitField{Verb: verb, Width: 8, Offset: 8 * at, Operand: 1})
+	}
+	return fields
 }
 
 func TestEveryOpStaysWithinTheBudgetAtItsLargest(t *testing.T) {
@@ -323,7 +334,11 @@ func newRigForOps(t *testing.T, of collection.Type) *replyRig {
 	x := newReplyRig(t)
 	x.NoteClusterLevel(level.Newest)
 	x.pass(time.Second)
-	x.fill(of)
+	if of == collection.Chunked {
+		x.must(&kvpb.Request{Call: &kvpb.Request_SetRange{SetRange: &kvpb.SetRangeRequest{Key: []byte("c"), Offset: collection.MaxValue - 1, Value: []byte{1}}}})
+	} else {
+		x.fill(of)
+	}
 	return x
 }
 

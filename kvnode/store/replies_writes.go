@@ -49,7 +49,7 @@ func (w *worker) parkForReservation(h *replicaHandle, r *Request) bool {
 func outputOf(c *command.Command) (known, unknown int) {
 	popped := 0
 	for op := range operations(c) {
-		known += int(op.Kind.Offset(op.Number))
+		known += op.Offset()
 		switch {
 		case op.Kind == command.CollectionRead:
 			unknown += collection.MaxReply
@@ -80,13 +80,17 @@ func operations(c *command.Command) iter.Seq[*command.Command] {
 
 // valueCopies returns how many copies of the key's string value may be in memory while the operation is applied.
 func valueCopies(op *command.Command) (n int) {
-	if op.ReturnPrevious || op.Kind.IsWrite() && op.Condition.Guard != command.Unguarded {
+	if mayReturnValue(op) {
 		n++
 	}
-	if op.Kind.RewritesString() {
+	if op.Kind.RewritesString() || op.Kind == command.Collection && collection.CodeOf(op.Value).OnString() {
 		n += 2 // one copy to build the new value, and one in the engine's write batch
 	}
 	return n
+}
+
+func mayReturnValue(op *command.Command) bool {
+	return op.ReturnPrevious || op.Kind.IsWrite() && op.Condition.Guard != command.Unguarded && !op.Condition.OmitValue
 }
 
 // beginMeasuring passes a write to the reader goroutines, with a reference to the shard's data. A reader then calls
@@ -115,8 +119,8 @@ func (r *Request) measureWrite() {
 		if bytes >= r.store.replies.maxLarge {
 			break
 		}
-		if copies := valueCopies(op); copies > 0 && op.Kind != command.CollectionRead {
-			bytes += copies * r.valueLength(op.Key)
+		if valueCopies(op) > 0 && op.Kind != command.CollectionRead {
+			bytes += r.measureValue(op)
 		}
 		if op.Kind != command.CollectionRead || work >= command.MaxTxnReturned {
 			continue
@@ -140,10 +144,31 @@ func (r *Request) measureWrite() {
 	}
 }
 
-// valueLength returns the stored size of a key's record, or zero if it is absent or cannot be read.
-func (r *Request) valueLength(key []byte) (bytes int) {
-	_ = r.read.View.GetMany([][]byte{keys.AppendData(nil, key)}, func(_ int, value []byte, _ bool) { bytes = len(value) })
+// measureValue returns the memory that an operation needs for its key's value, beyond what outputOf knows. That can be
+// negative, because an edit within a chunked string needs no memory for its offset.
+func (r *Request) measureValue(op *command.Command) (bytes int) {
+	_ = r.read.View.GetMany([][]byte{keys.AppendData(nil, op.Key)}, func(_ int, value []byte, ok bool) {
+		if !ok {
+			return
+		}
+		switch record, _ := keys.ParseRecord(value); {
+		case !record.IsChunked():
+			bytes = valueCopies(op) * len(value)
+		case mayReturnValue(op):
+			bytes = valueCopies(op) * record.Len()
+		default:
+			bytes = valueCopies(op)*min(record.Len(), editedBytes(op)) - min(op.Offset(), record.Len())
+		}
+	})
 	return bytes
+}
+
+// editedBytes estimates the size of the chunks that an edit rewrites. An op can name another chunk in each four bytes.
+func editedBytes(op *command.Command) int {
+	if op.Kind == command.Collection {
+		return len(op.Value) / 4 * collection.ChunkBytes
+	}
+	return len(op.Value) + collection.ChunkBytes
 }
 
 // measureOp runs a read-only op to learn the size of its reply. "work" is roughly the bytes that the op has read and

@@ -36,7 +36,7 @@ func (r *Request) serveMergedPage() {
 //
 // The page omits a shard in these cases, and the router then asks that shard separately:
 //
-//   - Reading the shard fails.
+//   - Reading the shard fails, or needs the chunks of a string.
 //   - The engine's cache is too full for another iterator. Each open iterator holds a block, which can be large.
 //   - A transaction has locked keys in the range, or a key's expiry is not committed yet.
 //

@@ -2,9 +2,11 @@ package store
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -98,6 +100,11 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	for first := 0; first < len(ask.Keys) && f.err == nil; {
 		first += f.readNext(ask, first)
 	}
+	for _, i := range f.chunked {
+		if f.err == nil {
+			f.err = f.addChunked(i, ask.Keys[i])
+		}
+	}
 	if f.err != nil {
 		return nil, f.err
 	}
@@ -124,6 +131,7 @@ type fetcher struct {
 	records []kvpb.GetResponse
 	stamps  []uint64 // the version of each key; zero if the key has no record
 	work    int      // the total cost of the collection ops so far, roughly the bytes read and returned
+	chunked []int    // the keys that must be read again with their chunks
 	err     error
 }
 
@@ -176,28 +184,31 @@ func (f *fetcher) read(first int, userKeys [][]byte) {
 		engineKeys[i] = named[begin:]
 	}
 	err := f.request.read.View.GetMany(engineKeys, func(i int, value []byte, ok bool) {
-		if ok && f.err == nil {
-			f.add(first+i, userKeys[i], value)
+		if !ok || f.err != nil {
+			return
+		}
+		record, err := keys.ParseRecord(value)
+		if err == nil {
+			err = f.add(first+i, userKeys[i], &record, nil)
+		}
+		if errors.Is(err, errNeedsChunks) {
+			f.chunked = append(f.chunked, first+i)
+		} else {
+			f.err = err
 		}
 	})
 	f.err = cmp.Or(f.err, err)
 }
 
-func (f *fetcher) add(i int, key, value []byte) {
-	record, err := keys.ParseRecord(value)
-	if err != nil {
-		f.err = err
-		return
-	}
+func (f *fetcher) add(i int, key []byte, record *keys.Record, chunks collection.Nodes) (err error) {
 	f.stamps[i] = record.Version
-	f.request.noteExpiry(key, &record, f.request.at)
+	f.request.noteExpiry(key, record, f.request.at)
 	switch at := f.request.at; {
-	case at.undecided(&record):
-		f.err = errUndecided
+	case at.undecided(record):
+		return errUndecided
 	case !record.Expired(at.shard):
-		if !f.request.fill(&record, &f.records[i], &kvpb.GetRequest{OmitValue: f.omitValues || len(record.Value) > f.room}) {
-			f.err = errReplyBudgetFull
-		}
+		err = f.request.fill(record, chunks, &f.records[i], &kvpb.GetRequest{OmitValue: f.omitValues || record.Len() > f.room})
 		f.room -= len(f.records[i].Value)
 	}
+	return err
 }

@@ -95,6 +95,7 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkHashes(&r.proposal.Command); d != nil {
 		return d
 	}
+	r.proposal.Command.DropHints(h.level.load())
 	if d := h.checkLevel(&r.proposal.Command); d != nil {
 		return h.ifLeading(d)
 	}

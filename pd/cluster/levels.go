@@ -153,6 +153,18 @@ func (v *View) levelStatus(now time.Time) *pdpb.LevelStatus {
 	return status
 }
 
+// ShardsLevel returns the highest feature level that every shard is known to have reached. It falls while a shard has
+// not reported, and routers then do without the newest requests (C33).
+func (v *View) ShardsLevel() level.Level {
+	lowest := v.Level()
+	for _, sh := range v.shards {
+		if sh.record.Serves() {
+			lowest = min(lowest, v.shardLevel(sh))
+		}
+	}
+	return lowest
+}
+
 // shardLevel returns the highest feature level that any replica of the shard's current generation has reached.
 func (v *View) shardLevel(sh *shard) level.Level {
 	l := level.Of(sh.record.GetFormation().GetLevel())

@@ -117,3 +117,14 @@ func TestANewClusterStartsAtTheLevelOfItsOldestStore(t *testing.T) {
 		t.Errorf("formation at the newest level: %v", f)
 	}
 }
+
+func TestRoutersLearnALevelOnceEveryShardHasIt(t *testing.T) {
+	w := upgradedWorld(t)
+	w.SetLevel(level.Newest)
+	for _, r := range []*pdpb.ReplicaReport{running(1, 1, 1, 5), running(2, 1, 1, 5)} {
+		w.wants(w.ShardsLevel(), level.First)
+		r.Level = uint32(level.Newest)
+		w.report(1, false, r)
+	}
+	w.wants(w.ShardsLevel(), level.Newest)
+}

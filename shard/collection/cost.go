@@ -19,7 +19,7 @@ func isOpenEnded(code Code, count int64) bool {
 	case LPop, RPop, SPop, ZPopMin, ZPopMax:
 		return count > fewElements
 	default:
-		return true
+		return !code.OnString()
 	}
 }
 

@@ -19,6 +19,7 @@
 //	what all ops share; their limits   run.go; limits.go
 //	how an op or a reply is encoded    op.go; reply.go and reply_builder.go
 //	the bytes of a head; of a node     head.go; package tree
+//	ops on strings; their chunks       string_ops.go and string_fields.go; string.go and string_chunks.go
 //	Dump and Load; their pieces        dump.go; piece.go
 //	which elements an op has changed   edits.go; package edit
 //	the removal of a sorted range      zset_trim.go

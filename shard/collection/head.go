@@ -92,6 +92,9 @@ func Len(t Type, body []byte) (uint64, error) {
 
 // Check reads a whole collection and tests all its invariants. It calls visit with the ID of each tree node.
 func Check(s Stored, visit func(number uint64)) error {
+	if s.Type == Chunked {
+		return OpenText(s).check(visit)
+	}
 	c, err := inspect(s)
 	if err != nil {
 		return err

@@ -3,7 +3,7 @@ package collection
 import "github.com/miruvor/miruvor/internal/level"
 
 // Rename moves a collection and its expiry from the key Args[0] to the op's key. Both keys must have the same hash
-// (C28).
+// (C28). It also moves a string that a job gets in chunks (C33).
 //
 // The function Run does not perform the move. Given the collection at Args[0], it only checks that the move is
 // allowed, and leaves the rest to its caller.
@@ -30,6 +30,9 @@ func SourceOf(encoded []byte) []byte {
 
 // LevelOf returns the feature level that an encoded op needs.
 func LevelOf(encoded []byte) level.Level {
+	if CodeOf(encoded).OnString() {
+		return level.Large
+	}
 	if code := CodeOf(encoded); code == Rename || code == Footprint {
 		return level.Renames
 	}

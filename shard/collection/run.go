@@ -57,6 +57,8 @@ type Result struct {
 	Type Type
 	Body []byte
 	tree.Changes
+	// Patches replaces those three for an op on a string, whose effect is Updated even if it creates the key.
+	Patches []Patch
 	// Edit holds the positions of the elements that the op has changed, as an encoded edit.Edit. It is set only for
 	// updates of large collections, and lets a backup read just those elements.
 	Edit []byte
@@ -86,14 +88,17 @@ type call struct {
 	level level.Level
 	// layoutLevel becomes Result.LayoutLevel.
 	layoutLevel level.Level
+	// An op on a string has a text instead of a tree, and collects its changes as patches.
+	text    *Text
+	patches []Patch
 }
 
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	if err := op.Validate(); err != nil {
 		return refused(err, 0)
 	}
-	if op.Code == Footprint && s.Exists && s.Type == String {
-		return footprintOfString(s.Body), nil
+	if runsOnText(op.Code, &s) {
+		return OpenText(s).Run(op)
 	}
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)

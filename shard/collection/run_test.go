@@ -71,8 +71,8 @@ func TestAnyOpKeepsTheInvariantsAndIgnoresTheShapeOfTheTree(t *testing.T) {
 }
 
 func TestEveryRowOfTheTableIsComplete(t *testing.T) {
-	first := [...]Code{String: 1, Hash: 16, Set: 48, List: 80, SortedSet: 112, Stream: 160}
-	end := [...]Code{String: 16, Hash: 48, Set: 80, List: 112, SortedSet: 160, Stream: 208}
+	first := [...]Code{String: 1, Hash: 16, Set: 48, List: 80, SortedSet: 112, Stream: 160, Chunked: 208}
+	end := [...]Code{String: 16, Hash: 48, Set: 80, List: 112, SortedSet: 160, Stream: 208, Chunked: 232}
 	for _, s := range table {
 		switch {
 		case s.run == nil:

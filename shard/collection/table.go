@@ -64,7 +64,7 @@ type layout struct {
 var layouts = [...]*layout{Hash: &hashLayout, Set: &setLayout, SortedSet: &sortedSetLayout, List: &listLayout, Stream: &streamLayout}
 
 // Code says what an op does. Its numeric values are stored on disk. Codes below 16 work on any type. Hashes have 16
-// to 47, sets 48 to 79, lists 80 to 111, sorted sets 112 to 159, and streams 160 to 207.
+// to 47, sets 48 to 79, lists 80 to 111, sorted sets 112 to 159, streams 160 to 207, and strings 208 to 231.
 type Code uint8
 
 // spec is one row of the table of ops.
@@ -121,6 +121,7 @@ func newTable() (t [256]spec) {
 	add(String, usageOps)
 	add(String, sizeOps)
 	add(String, renameOps)
+	add(Chunked, stringOps)
 	for typ := Hash; typ.IsCollection(); typ++ {
 		add(typ, layouts[typ].ops)
 	}
@@ -147,7 +148,7 @@ func (c Code) Grows() bool { return table[c].does&grows != 0 }
 func (c Code) Delivers() bool { return table[c].does&delivers != 0 }
 
 // Type returns the type of collection on which the op works. For an op that works on all types of collection, it
-// returns the constant String as a placeholder.
+// returns the constant String as a placeholder, and for an op on strings Chunked.
 func (c Code) Type() Type { return table[c].typ }
 
 // Event returns the name of the op's keyspace event.

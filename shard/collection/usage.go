@@ -34,6 +34,8 @@ func estimateFootprint(c *call, op *Op) error {
 	switch {
 	case !c.exists:
 		c.reply.Null()
+	case c.text != nil:
+		c.reply.Count(uint64(c.text.length))
 	case c.level < level.Clocks:
 		return estimateUsage(c, op)
 	case op.Has(FootprintThorough):
@@ -59,13 +61,6 @@ func (c *call) sampleParts(maxWork int) (total uint64) {
 		total += bytes * (to - from) / max(1, sampled)
 	}
 	return total
-}
-
-// footprintOfString returns a string's length as the reply to the Footprint op, which asks for the size of a value.
-func footprintOfString(value []byte) Result {
-	var reply Builder
-	reply.Count(uint64(len(value)))
-	return Result{Reply: reply.Reply()}
 }
 
 func estimateUsage(c *call, _ *Op) error {

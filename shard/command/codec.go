@@ -54,6 +54,8 @@ const (
 	atomicBit     = 0b1000_0000
 	format1Flags  = guardBits | previousBit
 
+	ifAbsentOmitValue = 7 // in the guardBits: IfAbsent with Condition.OmitValue
+
 	commandHeadMax = 3 + 8 + 9*binary.MaxVarintLen64
 )
 
@@ -143,7 +145,11 @@ func (c *Command) AppendTo(b []byte) []byte {
 }
 
 func (c *Command) flags() byte {
-	flags := byte(c.Condition.Guard) | byte(c.Expiry.Lifetime)<<lifetimeShift
+	guard := c.Condition.Guard
+	if c.Condition.OmitValue {
+		guard = ifAbsentOmitValue
+	}
+	flags := byte(guard) | byte(c.Expiry.Lifetime)<<lifetimeShift
 	if c.ReturnPrevious {
 		flags |= previousBit
 	}
@@ -174,7 +180,7 @@ func (c *Command) Size() int {
 // MinOutputSize is a lower bound on the size of the values that the command writes. It includes the offset of a
 // SetRange or SetBit, because even one byte at a large offset makes a large value.
 func (c *Command) MinOutputSize() int {
-	size := len(c.Value) + int(c.Kind.Offset(c.Number))
+	size := len(c.Value) + c.Offset()
 	for i := range c.Writes {
 		size += c.Writes[i].MinOutputSize()
 	}
@@ -288,6 +294,8 @@ func (d *Decoder) command(c *Command) {
 		c.Condition.Version = d.uvarint()
 	case IfValue:
 		c.Condition.Value = d.bytes()
+	case ifAbsentOmitValue:
+		c.Condition = Condition{Guard: IfAbsent, OmitValue: true}
 	case Unguarded, IfAbsent, IfPresent: // no operand
 	}
 	c.Expiry.Lifetime = Lifetime(flags & lifetimeBits >> lifetimeShift)

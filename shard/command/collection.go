@@ -69,3 +69,11 @@ func (c *Command) HasOps(otherwise bool) bool {
 	}
 	return c.Kind == Collection || c.Step != nil && c.Step.OthersOf(otherwise).HasOps
 }
+
+// Offset returns the length to which the command pads a shorter string with zeros.
+func (c *Command) Offset() int {
+	if c.Kind == Collection {
+		return collection.PaddedLength(c.Value)
+	}
+	return int(c.Kind.Offset(c.Number))
+}

@@ -43,9 +43,11 @@ const (
 
 // Condition guards the write of a key.
 type Condition struct {
-	Guard   Guard
-	Version uint64 // the expected version, if the guard is IfVersion
-	Value   []byte // the expected value, if the guard is IfValue
+	Guard Guard
+	// OmitValue, with IfAbsent, leaves the value out of the record that a failed write returns.
+	OmitValue bool
+	Version   uint64 // the expected version, if the guard is IfVersion
+	Value     []byte // the expected value, if the guard is IfValue
 }
 
 // Lifetime says how a write sets the key's expiry: never, after a duration, at a given time, or unchanged.

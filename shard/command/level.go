@@ -25,6 +25,9 @@ func (c *Command) Level() level.Level {
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
 		needed = max(needed, level.Collections)
 	}
+	if c.Condition.OmitValue {
+		needed = max(needed, level.Large)
+	}
 	if len(c.Writes) > MaxTxnOps {
 		needed = max(needed, level.WideTxns)
 	}
@@ -35,6 +38,18 @@ func (c *Command) Level() level.Level {
 		needed = max(needed, c.Writes[i].Level())
 	}
 	return needed
+}
+
+// DropHints clears the options that only save work, if they need a higher level than the shard has. The command then
+// runs as on a store that does not know them (L12).
+func (c *Command) DropHints(at level.Level) {
+	if at >= level.Large {
+		return
+	}
+	c.Condition.OmitValue = false
+	for i := range c.Writes {
+		c.Writes[i].DropHints(at)
+	}
 }
 
 // Boundary reports whether the command must be the only command in its log entry (L5).

@@ -47,6 +47,9 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	if op.Code == collection.Rename {
 		return e.rename(c, &op, stored, out)
 	}
+	if op.Code.OnString() {
+		return e.editByOp(c, &op, before, stored, out)
+	}
 	result, err := e.runOp(c, &op, before)
 	if err != nil || !out.takeReply(c, &result) {
 		return err
@@ -121,7 +124,7 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	}
 	out := Outcome{Applied: true, Length: uint32(len(result.Reply)), Previous: &keys.Record{Value: result.Reply}}
 	if r != nil {
-		out.Existed, out.Type = true, r.Type
+		out.Existed, out.Type = true, r.Type.Visible()
 		out.Version, out.Expiry = r.Version, r.Expiry
 	}
 	return out, nil
@@ -153,16 +156,6 @@ func needsValue(c *command.Command) bool {
 	default:
 		return true
 	}
-}
-
-// When a conditional write fails, the client gets the key's current record. visible returns the part of that record
-// that the client may see. For a collection, this is only the type, version and expiry. A string's record, or nil, is
-// returned unchanged.
-func visible(r *keys.Record) *keys.Record {
-	if !r.IsHead() {
-		return r
-	}
-	return &keys.Record{Type: r.Type, Version: r.Version, Expiry: r.Expiry}
 }
 
 // trialNodes supplies the B+tree nodes of one collection during a trial (the dry run of a transaction). A lookup

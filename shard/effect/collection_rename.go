@@ -31,7 +31,16 @@ func (e *Evaluator) rename(c *command.Command, op *collection.Op, stored *keys.R
 	e.Work += len(head.Value)
 	moved := &OpChange{Encoded: c.Value, Code: op.Code, NowMs: e.Store.Now(), Reply: result.Reply, From: from}
 	out.Expiry = head.Expiry
-	if out.Version, err = e.Store.Write(Change{Key: c.Key, Record: head, Replaced: stored, Kind: c.Kind, Op: moved}); err != nil {
+	change := Change{Key: c.Key, Record: head, Replaced: stored, Kind: c.Kind, Op: moved}
+	if !head.IsCollection() {
+		// Watches see the same Put that renames a small string.
+		change.Kind = command.Put
+		if head.Expiry != 0 {
+			change.Expiry = command.Expiry{Lifetime: command.Until, Ms: head.Expiry}
+		}
+		e.divide(&change)
+	}
+	if out.Version, err = e.Store.Write(change); err != nil {
 		return err
 	}
 	_, err = e.Store.Write(Change{Key: from, Deleted: true, Replaced: source, Kind: command.Delete, Renamed: true})

@@ -12,6 +12,7 @@
 //	a write's condition, a Txn's comparison   evaluator.go (holds)
 //	when a record counts as expired           shard/keys/record.go (Expired)
 //	what an operation does to a value or TTL  operations.go
+//	edits of strings; when they get chunks    string.go
 //	increments; the text of floats            package number
 //	an op on a collection; a wrong type       collection.go; package collection has the ops
 //	a Txn's branches and rollback; a batch    txn.go; batch.go

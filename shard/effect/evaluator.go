@@ -2,7 +2,6 @@ package effect
 
 import (
 	"bytes"
-	"cmp"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -17,8 +16,8 @@ type Store interface {
 	// as absent. Once returned, a record may be modified only through an Editor.
 	Get(key []byte) (r *keys.Record, expired bool, err error)
 	// Nodes returns a reader for the B+tree nodes that hold a collection's elements. "head" is the record that Get
-	// has returned for the key, and "op" is the encoded op that is about to run. The reader is used only until the
-	// next call of a Store method.
+	// has returned for the key, and "op" is the encoded op that is about to run, if any. The reader is used only until
+	// the next call of Nodes or Write.
 	Nodes(key []byte, head *keys.Record, op []byte) collection.Nodes
 	// AllowsBlindWrites reports whether Write may be called for a key without an earlier Get. If so, a plain put does
 	// not read the key.
@@ -41,12 +40,11 @@ type Store interface {
 // Editor lets Append, SetRange and SetBit change a string in place, so that a series of these commands needs only one
 // copy of the string.
 type Editor interface {
-	// Edit returns a key's string so that the caller can overwrite value[start:end] in place. A string that is too
-	// short is padded with zeros. Call Store.Get for the key first, and pass the changed value to Store.Write
-	// afterwards.
+	// Edit returns a key's string so that the caller can apply the patches in place. It is padded with zeros to the
+	// given length. Call Store.Get for the key first, and pass the changed value to Store.Write afterwards.
 	//
 	// Edit returns nil if other code may still use the string's memory. The caller must then change a copy instead.
-	Edit(key []byte, start, end int) []byte
+	Edit(key []byte, length int, patches []collection.Patch) []byte
 }
 
 // Change is one write to a Store: it either gives a key a new record, or deletes the key.
@@ -62,8 +60,10 @@ type Change struct {
 	// Kind and Expiry are copied from the command that makes the change.
 	Kind   command.Kind
 	Expiry command.Expiry
-	// Op describes what an op has changed in a collection. It is nil unless Kind is command.Collection.
+	// Op describes what an op has changed in a collection. It is also set for the rename of a string.
 	Op *OpChange
+	// String is nil for a write that stores a whole string as one record.
+	String *StringChange
 	// Renamed marks the deletion of a rename's source key. The collection and its nodes live on under the new key.
 	Renamed bool
 }
@@ -79,6 +79,8 @@ type Evaluator struct {
 	// RangesHold reports whether all the given CompareRange comparisons of a transaction hold. Only a shard's state
 	// machine sets this function.
 	RangesHold func(ranges []command.Command) (bool, error)
+	// Glance, if set, is like Store.Get, but leaves out the value of a string that has not expired.
+	Glance func(key []byte) (r *keys.Record, expired bool, err error)
 	// WantsEdits makes ops report the changed elements in OpChange.Edit.
 	WantsEdits bool
 	// StopsAtExpiredFields says what happens when a command reads a Redis hash with expired fields. If it is true,
@@ -139,6 +141,8 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	var stored *keys.Record
 	var expired bool
 	switch {
+	case c.Condition.OmitValue && e.Glance != nil:
+		stored, expired, err = e.admit(e.Glance(c.Key))
 	case c.Reads():
 		stored, expired, err = e.get(c.Key)
 	// If only e.Store needs the old record, read it without adding to e.bytesRead. A transaction runs twice, at
@@ -154,23 +158,29 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	if expired {
 		before = nil
 	}
-	if before.IsHead() && needsValue(c) {
+	if before.IsCollection() && needsValue(c) {
 		return Outcome{Existed: true, Refusal: WrongType}, nil
 	}
-	held, known := holds(&c.Condition, before)
+	held, known, err := e.test(c, before)
 	if !known {
-		return Outcome{Refusal: Unsupported}, nil
+		return Outcome{Refusal: Unsupported}, err
 	}
 	if !held || e.namesOwnVersion(&c.Condition) {
-		return Outcome{Existed: before != nil, Previous: visible(before)}, nil
+		previous, err := e.visible(c, before)
+		return Outcome{Existed: before != nil, Previous: previous}, err
 	}
 	out.Existed = before != nil && c.Reads()
 	if c.ReturnPrevious {
-		out.Previous = before
+		if out.Previous, err = e.whole(c.Key, before); err != nil {
+			return Outcome{}, err
+		}
 	}
-	if c.Kind == command.Collection {
+	switch {
+	case c.Kind == command.Collection:
 		err = e.writeOp(c, before, stored, &out)
-	} else {
+	case IsEdit(c.Kind):
+		err = e.edit(c, before, stored, &out)
+	default:
 		err = e.change(c, before, stored, &out)
 	}
 	return out, err
@@ -205,8 +215,13 @@ func holds(c *command.Condition, r *keys.Record) (held, known bool) {
 // change executes a write and fills in its outcome. The caller has checked the write's condition. "stored" is the
 // key's current record. "before" is the same record, or nil if it has expired.
 func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out *Outcome) (err error) {
+	if c.Kind == command.Increment || c.Kind == command.IncrementFloat {
+		if before, err = e.whole(c.Key, before); err != nil {
+			return err
+		}
+	}
 	now := e.Store.Now()
-	next, action := e.operate(c, before, now, out)
+	next, action := operate(c, before, now, out)
 	out.Applied = action != reject
 	if action == store && c.Expiry.Timed() && next.Expired(now) {
 		if stored == nil {
@@ -216,41 +231,24 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 	}
 	switch action {
 	case reject:
-		// There is nothing to write. If the write was refused, e.operate has already set out.Refusal.
+		// There is nothing to write. If the write was refused, operate has already set out.Refusal.
 	case succeed:
 		// The write succeeds without changing the key, and returns no version.
-	case keep:
-		out.Version = cmp.Or(next.Version, e.Store.Version())
-		out.Expiry = next.Expiry
 	case remove:
 		out.Version, err = e.Store.Write(Change{Key: c.Key, Deleted: true, Replaced: stored, Kind: c.Kind})
 	case store:
 		next.Version = 0
-		e.count(c, before, &next)
-		out.Version, err = e.Store.Write(Change{Key: c.Key, Record: next, Replaced: stored, Kind: c.Kind, Expiry: c.Expiry})
+		change := Change{Key: c.Key, Record: next, Replaced: stored, Kind: c.Kind, Expiry: c.Expiry}
+		if c.Kind == command.Expire {
+			e.divide(&change)
+		}
+		if c.Kind != command.Expire || e.Editor == nil { // a job changes an expiry without a copy
+			e.countCopy(len(next.Value))
+		}
+		out.Version, err = e.Store.Write(change)
 		out.Expiry = next.Expiry
 	}
 	return err
-}
-
-// count adds the cost of storing a string value to e.Work, e.Copied and e.Created. "before" is the key's old record
-// or nil, and "next" is its new record.
-func (e *Evaluator) count(c *command.Command, before, next *keys.Record) {
-	copied := len(next.Value)
-	if e.Editor != nil && before != nil && len(before.Value) > 0 && copied > 0 && &before.Value[0] == &next.Value[0] {
-		// The value was edited in place, so count only the bytes that were written or added.
-		copied = max(len(c.Value), copied-len(before.Value))
-	}
-	e.Work += copied
-	e.Copied += copied
-	if c.Kind != command.SetRange && c.Kind != command.SetBit {
-		return
-	}
-	given := len(c.Value)
-	if before != nil {
-		given += len(before.Value)
-	}
-	e.Created += max(0, len(next.Value)-given)
 }
 
 // read executes a Read or a CollectionRead command. If a Read finds a collection, the value in the outcome is the
@@ -263,11 +261,11 @@ func (e *Evaluator) read(c *command.Command) (Outcome, error) {
 	if r == nil {
 		return Outcome{Applied: true}, err
 	}
-	out := Outcome{Applied: true, Existed: true, Type: r.Type, Version: r.Version, Expiry: r.Expiry, Length: uint32(len(r.Value))}
+	out := Outcome{Applied: true, Existed: true, Type: r.Type.Visible(), Version: r.Version, Expiry: r.Expiry, Length: uint32(r.Len())}
 	if c.ReturnPrevious {
-		out.Previous = r
+		out.Previous, err = e.whole(c.Key, r)
 	}
-	return out, nil
+	return out, err
 }
 
 // live returns the record of a key, nil if it is absent or has expired (R34).
@@ -279,9 +277,12 @@ func (e *Evaluator) live(key []byte) (*keys.Record, error) {
 	return r, nil
 }
 
-// get calls Store.Get, and adds the size of the value to bytesRead.
 func (e *Evaluator) get(key []byte) (r *keys.Record, expired bool, err error) {
-	r, expired, err = e.Store.Get(key)
+	return e.admit(e.Store.Get(key))
+}
+
+// admit checks a record that a command has read, and adds the size of its value to bytesRead.
+func (e *Evaluator) admit(r *keys.Record, expired bool, err error) (*keys.Record, bool, error) {
 	if r == nil {
 		return nil, expired, err
 	}

@@ -3,7 +3,6 @@ package effect
 import (
 	"math"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -14,14 +13,13 @@ type action uint8
 const (
 	reject  action = iota // the write is not applied
 	succeed               // the write counts as applied, but returns no version, as for a Delete of an absent key
-	keep                  // the write counts as applied and returns a version, but leaves the record unchanged
 	remove
 	store
 )
 
 // operate computes the record that results from a write. "before" is the old record, or nil for an absent key. The
-// operation's result or refusal goes into *out. The old value's bytes are modified in place only if e.Editor is set.
-func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
+// operation's result or refusal goes into *out.
+func operate(c *command.Command, before *keys.Record, now uint64, out *Outcome) (keys.Record, action) {
 	var r keys.Record
 	exists := before != nil
 	if exists {
@@ -43,26 +41,6 @@ func (e *Evaluator) operate(c *command.Command, before *keys.Record, now uint64,
 	case command.IncrementFloat:
 		r.Value, out.Refusal = addFloat(r.Value, exists, c.Value)
 		out.FloatSum = string(r.Value)
-	case command.Append:
-		r.Value, out.Refusal = e.overwrite(c.Key, r.Value, len(r.Value), c.Value)
-		out.Length = uint32(len(r.Value))
-	case command.SetRange:
-		if len(c.Value) == 0 {
-			out.Length = uint32(len(r.Value))
-			return r, keep
-		}
-		r.Value, out.Refusal = e.overwrite(c.Key, r.Value, int(c.Number), c.Value)
-		out.Length = uint32(len(r.Value))
-	case command.SetBit:
-		at := int(c.Number / 8)
-		var b byte
-		b, out.OldBit = withBit(r.Value, c.Number, string(c.Value) == "1")
-		// If the bit already has the requested value, write nothing. WATCH then sees no change, as in Redis. A shard
-		// whose feature level is below level.Split lacks this shortcut, and always writes.
-		if at < len(r.Value) && r.Value[at] == b && e.Store.Level() >= level.Split {
-			return r, keep
-		}
-		r.Value, out.Refusal = e.overwrite(c.Key, r.Value, at, []byte{b})
 	default:
 		out.Refusal = Unsupported
 	}
@@ -126,38 +104,4 @@ func allows(w command.When, current, requested uint64) (allowed, known bool) {
 		return current != 0 && requestedEnd < currentEnd, true
 	}
 	return false, false
-}
-
-// withBit computes the effect of SETBIT without modifying the value. It returns the new content of the one affected
-// byte, and the bit's old value.
-func withBit(value []byte, offset int64, set bool) (b, old byte) {
-	at, shift := int(offset/8), 7-offset%8
-	if at < len(value) {
-		b = value[at]
-	}
-	old = b >> shift & 1
-	b &^= 1 << shift
-	if set {
-		b |= 1 << shift
-	}
-	return b, old
-}
-
-// overwrite returns the value with the given bytes written at an offset. A value that is too short is padded with
-// zeros.
-func (e *Evaluator) overwrite(key, value []byte, at int, part []byte) ([]byte, Refusal) {
-	length := max(len(value), at+len(part))
-	if length > command.MaxValue {
-		return nil, TooLarge
-	}
-	var next []byte
-	if e.Editor != nil {
-		next = e.Editor.Edit(key, at, at+len(part))
-	}
-	if next == nil {
-		next = make([]byte, length)
-		copy(next, value)
-	}
-	copy(next[at:], part)
-	return next, 0
 }

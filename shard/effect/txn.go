@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -61,7 +62,11 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 		if err != nil {
 			return Outcome{}, err
 		}
-		if held, _ := holds(&compares[i].Condition, r); !held {
+		held, _, err := e.test(&compares[i], r)
+		if err != nil {
+			return Outcome{}, err
+		}
+		if !held {
 			out := Outcome{Else: true}
 			// Report the hash of the key that failed the comparison. A plain Txn must leave FailedHash at zero. Its
 			// outcome is stored for retries, and replicas that run different releases must store the same bytes.
@@ -121,12 +126,12 @@ func (e *Evaluator) rollBack(ops []command.Command, out Outcome, workBefore int)
 		case i == int(out.FailedOp) && result.Refusal == 0:
 			// Keep the error reply, if any, of the operation that caused the rollback.
 			result.Reply, result.OpRefused = out.Writes[i].Reply, out.Writes[i].OpRefused
-			result.Previous, err = e.live(ops[i].Key)
-			result.Existed, result.Previous = result.Previous != nil, visible(result.Previous)
-			if ops[i].Condition.Guard == command.Unguarded && !ops[i].ReturnPrevious {
-				// Withhold the key's record, because the client might lack the permission to read it. A write needs
-				// that permission only if it has a condition or asks for the old value.
-				result.Previous = nil
+			var r *keys.Record
+			r, err = e.live(ops[i].Key)
+			result.Existed = r != nil
+			// Only a write that has a condition or asks for the old value needs the permission to read the record.
+			if r != nil && (ops[i].Condition.Guard != command.Unguarded || ops[i].ReturnPrevious) {
+				result.Previous, err = e.visible(&ops[i], r)
 			}
 		}
 		if err != nil {

@@ -232,6 +232,9 @@ func (t *trial) Write(c Change) (version uint64, err error) {
 	if c.Op != nil && c.Op.From != nil {
 		t.renameNodes(c.Op.From, c.Key)
 	}
+	if c.String != nil {
+		t.writeNodes(c.Key, c.String.Chunks)
+	}
 	return 0, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"iter"
 
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -25,15 +26,18 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 		w.record.Collection = version
 	}
 	if old := c.Replaced; old.IsHead() && old.Collection != w.record.Collection {
-		children, err := collection.Children(old.Value)
+		children, err := old.Children()
 		if err != nil {
 			return err
 		}
 		m.discard(c.Key, old.Collection, children)
 	}
-	if c.Op != nil {
+	if c.Op != nil && c.Kind != command.Put {
 		w.cause.op = c.Op.Code
-		m.stageNodes(c.Key, w.record.Collection, c.Op)
+		m.stageNodes(c.Key, w.record.Collection, &c.Op.Changes)
+	}
+	if c.String != nil {
+		m.stageNodes(c.Key, w.record.Collection, &tree.Changes{Written: c.String.Chunks})
 	}
 	if c.Op != nil && c.Deleted {
 		// Keep the type of the deleted collection, so that it appears in the shard's history of recent writes.
@@ -53,7 +57,7 @@ func editOf(c *effect.Change) *headEdit {
 	switch {
 	case c.Op != nil && c.Op.Edit != nil:
 		return &headEdit{from: c.Replaced.Version, runs: c.Op.Edit}
-	case c.Kind == command.Expire && !c.Deleted && collection.HasEdits(c.Record.Type, c.Record.Value):
+	case c.Kind == command.Expire && c.Record.IsCollection() && collection.HasEdits(c.Record.Type, c.Record.Value):
 		return &headEdit{from: c.Replaced.Version}
 	}
 	return nil
@@ -61,7 +65,7 @@ func editOf(c *effect.Change) *headEdit {
 
 // stageNodes buffers an op's changes to the B+tree nodes that hold a collection's elements. The next Flush passes the
 // changes to the engine.
-func (m *Machine) stageNodes(key []byte, id uint64, op *effect.OpChange) {
+func (m *Machine) stageNodes(key []byte, id uint64, op *tree.Changes) {
 	if len(op.Written)+len(op.Freed)+len(op.Garbage) == 0 {
 		return
 	}

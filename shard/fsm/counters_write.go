@@ -49,7 +49,7 @@ func (t counting) write(c *effect.Change) error {
 	return nil
 }
 
-func hadNodes(r *keys.Record) bool { return r.IsHead() && collection.HadNodes(r.Value) }
+func hadNodes(r *keys.Record) bool { return r.IsCollection() && collection.HadNodes(r.Value) }
 
 func (t counting) add(to keys.Counter, hash partition.Hash, a keys.Amount) error {
 	return t.m.counters.add(t.m.view, to, hash, a)

@@ -118,8 +118,11 @@ func (f *feed) beginRecord(first uint64) {
 func (w *write) change() keys.Change {
 	c := keys.Change{
 		Type: w.record.Type, Op: w.cause.op,
-		Key: w.key, Value: w.record.Value, Length: len(w.record.Value) + int(w.droppedBytes), Expiry: w.record.Expiry,
+		Key: w.key, Value: w.record.Value, Length: w.record.Len() + int(w.droppedBytes), Expiry: w.record.Expiry,
 		Cause: uint8(w.cause.kind), Deleted: w.deleted, ExpiryGiven: w.cause.expiryGiven,
+	}
+	if w.record.IsChunked() {
+		c.Type, c.Value = c.Type.Visible(), nil
 	}
 	if e := w.cause.edit; e != nil {
 		c.Edit, c.EditAge = e.runs, w.record.Version-e.from

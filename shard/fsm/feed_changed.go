@@ -130,8 +130,11 @@ func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, erro
 	switch {
 	case err != nil, r.Version != c.version:
 		return nil, err
-	case r.Expired(p.TimeMs), r.IsHead() && collection.IsLoading(r.Value):
+	case r.Expired(p.TimeMs), r.IsCollection() && collection.IsLoading(r.Value):
 		return deletion, nil
+	}
+	if r, err = r.Assemble(keys.StoredNodes{Get: from.Get, Key: c.Key, ID: r.Collection}); err != nil {
+		return nil, err
 	}
 	record := &kvpb.Record{Key: deletion.Key, Version: r.Version, ExpiryMs: r.Expiry, Type: kvpb.ValueType(r.Type)}
 	if !r.IsHead() {

@@ -91,6 +91,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
 	m.evaluator.RangesHold = m.rangesHold
+	m.evaluator.Glance = records{m}.glance
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m
 }

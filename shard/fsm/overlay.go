@@ -88,7 +88,7 @@ func (o *overlay) replace(at int) {
 	}
 	w.former = former.former
 	o.bytes -= len(former.record.Value)
-	former.droppedBytes += uint32(len(former.record.Value))
+	former.droppedBytes += uint32(former.record.Len())
 	former.replaced, former.record.Value = true, nil
 }
 

@@ -1,6 +1,9 @@
 package fsm
 
 import (
+	"bytes"
+	"cmp"
+
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -30,6 +33,33 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 		return nil, false, err
 	}
 	return r, r.Expired(s.Now()), nil
+}
+
+// glance implements effect.Evaluator.Glance. It drops the value of a buffered record too, because replicas buffer
+// differently, and must count the same bytes.
+func (s records) glance(key []byte) (r *keys.Record, expired bool, err error) {
+	own := func(found *keys.Record) {
+		r, expired = found, found.Expired(s.Now())
+		if !expired && !r.IsHead() {
+			r.Value = nil
+		}
+		r.Value = bytes.Clone(r.Value)
+	}
+	if buffered, decided := s.m.overlay.get(key); decided {
+		if buffered != nil {
+			own(buffered)
+		}
+		return r, expired, nil
+	}
+	s.m.key = keys.AppendData(s.m.key[:0], key)
+	unread := s.m.view.GetMany([][]byte{s.m.key}, func(_ int, value []byte, ok bool) {
+		if ok {
+			var stored keys.Record
+			stored, err = keys.ParseRecord(value)
+			own(&stored)
+		}
+	})
+	return r, expired, cmp.Or(unread, err)
 }
 
 // AllowsBlindWrites reports whether a key may be written without reading its old record. The read is needed in three

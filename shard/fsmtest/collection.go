@@ -2,7 +2,6 @@ package fsmtest
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
@@ -12,7 +11,6 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
-	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -26,14 +24,18 @@ func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Respon
 	if s.machine.State().Level < level.Collections {
 		return write.Response(&command.Command{}, &effect.Outcome{Refusal: effect.AboveLevel}, s.id)
 	}
-	head := s.get(&kvpb.GetRequest{Key: r.Key, WithHead: true}, nowMs)
+	head := s.get(&kvpb.GetRequest{Key: r.Key, WithHead: true, WithChunks: true}, nowMs)
 	if head.GetError() != nil {
 		return head
 	}
 	got := &kvpb.FetchNodesResponse{Head: head.GetGet()}
-	if record := s.record(r.Key); got.Head.Found && record.IsHead() {
+	if record := s.record(r.Key); got.Head.Type != kvpb.ValueType_VALUE_TYPE_STRING {
 		room := min(int(cmp.Or(r.MaxBytes, maxFetchedBytes)), maxFetchedBytes)
-		nodes := &collectedNodes{shard: s, hash: partition.Of(r.Key), id: record.Collection, room: room, named: r.Number}
+		nodes := &collectedNodes{from: keys.StoredNodes{Get: s.view.Get, Key: r.Key, ID: record.Collection}, room: room, named: r.Number}
+		if !record.IsHead() {
+			nodes.from = collection.Undivided(record.Value)
+			*record = record.AsChunked()
+		}
 		// Add the requested tree node to the response. Ignore the error, because a write may have removed that node.
 		_, _ = nodes.Node(r.Number)
 		if op, invalid := collection.ParseOp(r.Op); invalid == nil {
@@ -48,9 +50,7 @@ func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Respon
 // A large collection is stored as a tree of nodes. collectedNodes reads such nodes, and collects them for a response
 // until the response is full.
 type collectedNodes struct {
-	shard *Shard
-	hash  partition.Hash
-	id    uint64
+	from collection.Nodes
 	// The field "named" identifies the tree node that the request asks for. That node is read first, and is returned
 	// whatever its size.
 	named uint64
@@ -59,12 +59,10 @@ type collectedNodes struct {
 }
 
 func (n *collectedNodes) Node(number uint64) ([]byte, error) {
-	key := keys.NodeKey(n.hash, n.id, number)
-	value, found, err := n.shard.view.Get(key[:])
-	if err != nil || !found {
-		return nil, cmp.Or(err, fmt.Errorf("node %d is missing", number))
+	data, err := n.from.Node(number)
+	if err != nil {
+		return nil, err
 	}
-	_, data, err := keys.ParseNode(value)
 	keep := len(n.read) == 0
 	if number != n.named {
 		n.room -= len(data)

@@ -102,8 +102,8 @@ func (s *counterScan) addKey(engineKey, value []byte) error {
 	if err != nil {
 		return err
 	}
-	a := keys.Amount{Keys: 1, Bytes: uint64(len(r.Value)), ExpirySum: r.Expiry, Expiring: min(1, r.Expiry)}
-	if r.IsHead() {
+	a := keys.Amount{Keys: 1, Bytes: uint64(r.Len()), ExpirySum: r.Expiry, Expiring: min(1, r.Expiry)}
+	if r.IsCollection() {
 		a.Bytes, err = s.measure(owner{partition.Of(key), r.Collection}, &r)
 	}
 	a.Bytes += uint64(len(key))

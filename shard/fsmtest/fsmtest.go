@@ -88,6 +88,7 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if c.Session.AnsweredBelow > c.Session.Sequence {
 		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the write says that it is answered"))
 	}
+	c.DropHints(s.machine.State().Level)
 	out := s.Apply(c, nowMs)
 	response := write.Response(&c, &out, s.id)
 	if out.Refusal == effect.SessionExpired {
@@ -98,6 +99,11 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 
 // get serves a get as a transaction of one operation.
 func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
+	if r.WithChunks {
+		if record := s.record(r.Key); record.ServedInChunks(s.machine.State().Level) {
+			return s.getChunkedHead(r.Key, record.AsChunked(), nowMs)
+		}
+	}
 	txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{{Is: &kvpb.TxnOp_Get{Get: r}}}}
 	response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, nowMs)
 	if response.GetError() != nil {
@@ -107,6 +113,14 @@ func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 	if got := response.GetGet(); got != nil && r.WithHead {
 		state := s.machine.State()
 		got.Level, got.NowMs = uint32(state.Level), state.Time
+	}
+	return response
+}
+
+func (s *Shard) getChunkedHead(key []byte, head keys.Record, nowMs uint64) *kvpb.Response {
+	response := s.get(&kvpb.GetRequest{Key: key, WithHead: true, OmitValue: true}, nowMs)
+	if got := response.GetGet(); got.GetFound() {
+		got.Type, got.Value, got.Length = kvpb.ValueType(head.Type), head.Value, 0
 	}
 	return response
 }

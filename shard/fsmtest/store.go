@@ -153,6 +153,8 @@ func (s *Store) records(r *kvpb.ScanPageRequest) iter.Seq[*kvpb.Record] {
 			if stored.Expired(now) {
 				continue
 			}
+			stored, err = stored.Assemble(keys.StoredNodes{Get: s.shard.view.Get, Key: keys.UserKey(it.Key()), ID: stored.Collection})
+			invariant.NoError(err, "read the chunks of a string")
 			record := &kvpb.Record{Key: bytes.Clone(keys.UserKey(it.Key())), Version: stored.Version, ExpiryMs: stored.Expiry}
 			record.Type = kvpb.ValueType(stored.Type)
 			if !r.KeysOnly && (!stored.IsHead() || r.WithHeads) {

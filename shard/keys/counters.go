@@ -58,8 +58,8 @@ func AmountOf(key []byte, r *Record) (a Amount, err error) {
 	if r == nil {
 		return Amount{}, nil
 	}
-	a = Amount{Keys: 1, Bytes: uint64(len(r.Value)), ExpirySum: r.Expiry}
-	if r.IsHead() {
+	a = Amount{Keys: 1, Bytes: uint64(r.Len()), ExpirySum: r.Expiry}
+	if r.IsCollection() {
 		a.Bytes, err = collection.HeadBytes(r.Value)
 	}
 	a.Bytes += uint64(len(key))

@@ -74,7 +74,8 @@ var errShortChange = errors.New("a change ends early")
 // longer than maxValue or MaxChangeValue bytes.
 func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	var flags byte
-	if c.Type == collection.String && maxValue < c.Length && c.Length <= MaxChangeValue {
+	leftOut := c.Length > min(maxValue, MaxChangeValue) || c.LacksValue()
+	if c.Type == collection.String && leftOut && c.Length <= MaxChangeValue {
 		flags |= changeLeavesOutValue
 	}
 	if c.Deleted {
@@ -108,7 +109,7 @@ func AppendChange(b []byte, c *Change, maxValue int) []byte {
 		return b
 	}
 	b = binary.AppendUvarint(b, uint64(c.Length))
-	if c.Length > min(maxValue, MaxChangeValue) {
+	if leftOut {
 		return b
 	}
 	return append(b, c.Value...)

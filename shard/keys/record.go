@@ -31,8 +31,8 @@ const (
 	headFormat = 2
 )
 
-// IsHead reports whether the record is a collection's top-level record (its head), rather than a string. It is false
-// for nil.
+// IsHead reports whether the record is the head of a collection or of a chunked string, and so holds no value. It is
+// false for nil.
 func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String }
 
 // Expired reports whether the record has expired at the given shard time.
@@ -101,6 +101,9 @@ func ParseRecord(b []byte) (Record, error) {
 	}
 	r.Type, r.Collection = collection.Type(rest[0]), binary.LittleEndian.Uint64(rest[1:])
 	r.Value = rest[1+8:]
+	if r.IsChunked() && r.Len() == 0 {
+		return Record{}, errors.New("record: the head of a string has no length")
+	}
 	return r, nil
 }
 

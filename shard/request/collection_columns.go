@@ -35,7 +35,7 @@ func hasInternals(r *kvpb.Request) bool {
 }
 
 func isInternalGet(get *kvpb.GetRequest) bool {
-	return len(get.GetOp()) > 0 || get.GetWithHead() || get.GetUnconfirmed()
+	return len(get.GetOp()) > 0 || get.GetWithHead() || get.GetWithChunks() || get.GetUnconfirmed()
 }
 
 func isOp(w *kvpb.GenericWrite) bool { return w.GetOp() == uint32(command.Collection) }

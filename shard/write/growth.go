@@ -69,4 +69,9 @@ func (w *Write) MaxAdded() int {
 
 // Offset returns the byte offset in the value at which the write begins. A shorter value is padded with zeros up to
 // that offset.
-func (w *Write) Offset() int { return int(min(max(0, w.Op.Offset(w.Number)), command.MaxValue)) }
+func (w *Write) Offset() int {
+	if w.Op == command.Collection {
+		return collection.PaddedLength(w.Value)
+	}
+	return int(min(max(0, w.Op.Offset(w.Number)), command.MaxValue))
+}

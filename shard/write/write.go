@@ -10,8 +10,8 @@
 // To add an operation:
 //
 //  1. Give it a Kind and a row with a name and a new feature level in shard/command/kinds.go.
-//  2. Add its case to the function operate in shard/effect/operations.go. If it returns a value, add that to Outcome,
-//     Result and SetResult in shard/effect/outcome.go.
+//  2. Add its case to the function operate in shard/effect/operations.go, or to edit in string.go. If it returns a
+//     value, add that to Outcome, Result and SetResult in shard/effect/outcome.go.
 //  3. Add an example to router/internal/redis/optimistic/kinds_test.go, which fails until there is one.
 //  4. Build its Write in a listener, as planSetBit does in router/internal/redis/commands.
 //
@@ -130,6 +130,7 @@ func (w *Write) fill(c *command.Command) {
 	switch is := w.Condition.GetIs().(type) {
 	case *kvpb.Condition_Absent:
 		c.Condition.Guard = command.IfAbsent
+		c.Condition.OmitValue = w.Condition.OmitValue && w.Op.IsWrite() && !w.ReturnPrevious
 	case *kvpb.Condition_Present:
 		c.Condition.Guard = command.IfPresent
 	case *kvpb.Condition_Version:

@@ -54,6 +54,10 @@ func (c *cluster) writeSamples(round string) {
 		}
 		must(kv.Delete(ctx, key("deleted")))
 	}
+	// Each round edits a large string that an earlier round has left, perhaps in an earlier release.
+	bitmap := []byte(samplePrefix + "bitmap")
+	must(kv.SetRange(ctx, bitmap, 70_000, []byte(round)))
+	must(kv.Append(ctx, bitmap, []byte(round)))
 	c.deleteSamples(round + "/range/")
 }
 

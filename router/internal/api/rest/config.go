@@ -40,6 +40,8 @@ type KV interface {
 type Config struct {
 	// KV executes the requests. Required.
 	KV KV
+	// GetRange runs a get whose value is only the bytes first to last of a string. It may be nil.
+	GetRange func(ctx context.Context, get *kvpb.GetRequest, first, last int64) (*kvpb.GetResponse, error)
 	// Watch runs one watch, and sends the changes of the watched keys to the sink. If it is nil, watches are refused.
 	Watch func(context.Context, *kvpb.WatchRequest, watch.Sink) error
 	// Guard identifies callers. If it is nil, no authentication is required.

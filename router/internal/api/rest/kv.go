@@ -42,12 +42,11 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 		refuse(w, d)
 		return
 	}
-	response, err := h.config.KV.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Get{Get: get}})
+	got, content, err := h.readContent(ctx, r, get)
 	if err != nil {
 		refuse(w, detailOf(err))
 		return
 	}
-	got := response.GetGet()
 	if !got.GetFound() {
 		if r.Header.Get("If-Match") != "" {
 			reply(w, http.StatusPreconditionFailed, absent{})
@@ -56,7 +55,7 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 		reply(w, http.StatusNotFound, absent{})
 		return
 	}
-	release, d := h.reserve(int64(len(got.Value)))
+	release, d := h.reserve(int64(len(content.data)))
 	if d != nil {
 		refuse(w, d)
 		return
@@ -74,7 +73,7 @@ func (h *handler) get(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Cache-Control", "no-cache") // cacheable, but always revalidated
 	// ServeContent handles conditional and range requests.
-	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(got.Value))
+	http.ServeContent(w, r, "", time.Time{}, content.reader())
 }
 
 func (h *handler) put(w http.ResponseWriter, r *http.Request) {

@@ -42,6 +42,7 @@ type Server struct {
 type KV interface {
 	kvpb.KVServer
 	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
+	GetRange(ctx context.Context, get *kvpb.GetRequest, first, last int64) (*kvpb.GetResponse, error)
 	Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 }
 

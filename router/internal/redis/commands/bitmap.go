@@ -14,22 +14,26 @@ const (
 
 // bitCommands returns the commands of Redis's bitmap group.
 func bitCommands() []Row {
-	const whole = "O(N) where N is the length of the value"
+	const (
+		whole  = "O(N) where N is the length of the value"
+		ranged = "O(N) where N is the length of the range"
+		each   = "O(1) for each subcommand"
+	)
 	row := rowsOf("bitmap")
 	return []Row{
 		{
 			Name: "setbit", Arity: 4, Flags: "write denyoom", Keys: OneKey, Categories: "bitmap", Group: "bitmap", Since: "2.2.0",
-			Complexity: whole, Summary: "Set or clear one bit of a value", Plan: planSetBit,
+			Complexity: "O(1)", Summary: "Set or clear one bit of a value", Plan: planSetBit,
 		},
 		{
 			Name: "getbit", Arity: 3, Flags: "readonly fast", Keys: OneKey, Categories: "bitmap", Group: "bitmap", Since: "2.2.0",
-			Complexity: whole, Summary: "Get one bit of a value", Plan: planGetBit,
+			Complexity: "O(1)", Summary: "Get one bit of a value", Plan: planGetBit,
 		},
-		row("bitcount", -2, "readonly", "2.6.0", whole, "Count the set bits of a value", planBitCount),
-		row("bitpos", -3, "readonly", "2.8.7", whole, "Find the first set or clear bit of a value", planBitPos),
+		row("bitcount", -2, "readonly", "2.6.0", ranged, "Count the set bits of a value", planBitCount),
+		row("bitpos", -3, "readonly", "2.8.7", ranged, "Find the first set or clear bit of a value", planBitPos),
 		row("bitop", -4, "write denyoom", "2.6.0", whole, "Combine values bit by bit, and store the result", planBitOp).on(keyRange(2, -1, 1)),
-		row("bitfield", -2, "write denyoom", "3.2.0", whole, "Get, set and increment integers within a value", planBitField(true)),
-		row("bitfield_ro", -2, "readonly fast", "6.0.0", whole, "Get integers within a value", planBitField(false)),
+		row("bitfield", -2, "write denyoom", "3.2.0", each, "Get, set and increment integers within a value", planBitField(true)),
+		row("bitfield_ro", -2, "readonly fast", "6.0.0", each, "Get integers within a value", planBitField(false)),
 	}
 }
 
@@ -56,7 +60,7 @@ func planGetBit(p *Planner, args [][]byte) Reply {
 	if offset/8 >= MaxValueBytes {
 		return p.exceed(errBitOffset)
 	}
-	return p.extract(args[1], func(value []byte, _ bool) collection.Value { return intValue(int64(bitAt(value, offset))) })
+	return p.stringOp(args[1], collection.Op{Code: collection.GetBit, Ints: []int64{offset}})
 }
 
 func parseBitOffset(arg []byte) (int64, bool) {

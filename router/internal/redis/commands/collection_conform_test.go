@@ -22,7 +22,7 @@ var generators = map[string]func() generator{
 	"sorted sets": sortedSetGenerator, "algebra of sorted sets": sortedSetAlgebraGenerator,
 	"ranges of scores": scoreRangeGenerator, "ranges of members": memberRangeGenerator,
 	"bitmaps": bitmapGenerator, "HyperLogLog": hyperLogLogGenerator, "SORT": sortGenerator, "geo": geoGenerator, "LCS": lcsGenerator,
-	"long names": longNameGenerator,
+	"long names": longNameGenerator, "edited strings": editedStringGenerator,
 }
 
 // longNameGenerator draws names that differ only at their ends. It asks for no order that Redis loses for long names.

@@ -67,9 +67,8 @@ type KeyRequest struct {
 	// Known holds the response if the router knows it without asking a store. The request is then not sent. For
 	// example, a read of an invalid key always finds nothing.
 	Known *kvpb.Response
-	// Extract, if set, computes the command's reply from the string that this request reads. For GETBIT, for example,
-	// it picks out one bit.
-	Extract Extract
+	// Extract, if set, is the encoded op that the router runs on the string which this request reads.
+	Extract []byte
 	// Derive is set for a command that the router computes itself, such as SORT. A job calls Derive to get the
 	// response. KeyRequest.Request is then never sent, and serves only to check permissions.
 	Derive func(Job) (*kvpb.Response, error)

@@ -153,11 +153,11 @@ func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool)
 		}
 	}
 	switch {
-	case t == collection.String:
-		err = k.copyString(from, into, to)
-	case into.movesHead(fullFrom, fullTo):
+	case k.job.Tx().HasHead(fullFrom) && into.movesHead(fullFrom, fullTo):
 		_, err = into.run(to, collection.Op{Code: collection.Rename, Args: [][]byte{fullFrom}})
 		return true, err == nil, err
+	case t == collection.String:
+		err = k.copyString(from, into, to)
 	default:
 		err = k.copyCollection(from, into, to)
 	}

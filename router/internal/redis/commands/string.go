@@ -77,19 +77,19 @@ func stringCommands() []Row {
 		},
 		{
 			Name: "getrange", Arity: 4, Flags: "readonly", Keys: OneKey, Categories: "string", Group: "string", Since: "2.4.0",
-			Complexity: "O(N) where N is the length of the value", Summary: "Get a part of a value", Plan: planGetRange,
+			Complexity: "O(N) where N is the length of the part", Summary: "Get a part of a value", Plan: planGetRange,
 		},
 		{
 			Name: "substr", Arity: 4, Flags: "readonly", Keys: OneKey, Categories: "string", Group: "string", Since: "1.0.0",
-			Complexity: "O(N) where N is the length of the value", Summary: "Get a part of a value (the old name of GETRANGE)", Plan: planGetRange,
+			Complexity: "O(N) where N is the length of the part", Summary: "Get a part of a value (the old name of GETRANGE)", Plan: planGetRange,
 		},
 		{
 			Name: "setrange", Arity: 4, Flags: "write denyoom", Keys: OneKey, Categories: "string", Group: "string", Since: "2.2.0",
-			Complexity: "O(N) where N is the length of the value", Summary: "Overwrite a part of a value", Plan: planSetRange,
+			Complexity: "O(N) where N is the length of the part", Summary: "Overwrite a part of a value", Plan: planSetRange,
 		},
 		{
 			Name: "append", Arity: 3, Flags: "write denyoom fast", Keys: OneKey, Categories: "string", Group: "string", Since: "2.0.0",
-			Complexity: "O(N) where N is the length of the value", Summary: "Append to a value", Plan: planAppend,
+			Complexity: "O(1)", Summary: "Append to a value", Plan: planAppend,
 		},
 	}
 }
@@ -157,7 +157,9 @@ func replyApplied(w *wire.Writer, responses []*kvpb.Response) {
 	}
 }
 
-func absent() *kvpb.Condition { return &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}} }
+func absent() *kvpb.Condition {
+	return &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}, OmitValue: true}
+}
 
 func present() *kvpb.Condition { return &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}} }
 

@@ -1,44 +1,37 @@
 package commands
 
 import (
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// Extract computes the reply of a command such as GETBIT from a string. It must not keep the string, which a job may
-// change in place afterwards.
-type Extract func(value []byte, exists bool) collection.Value
-
-// extract plans a command such as GETBIT or BITCOUNT. The plan reads the whole string, and f then computes the reply
-// from it.
-func (p *Planner) extract(key []byte, f Extract) Reply {
+// stringOp plans a command that is one op on a string. Until all shards know such ops, the router reads the whole
+// string and runs the op itself (C33).
+func (p *Planner) stringOp(key []byte, op collection.Op) Reply {
+	switch {
+	case p.Caller.ShardsHave(level.Large):
+		return p.op(key, op)
+	case op.Code.Writes():
+		return p.compose([][]byte{key}, [][]byte{key}, func(k *composer) (collection.Value, error) { return k.run(key, op) })
+	}
 	p.get(key)
-	p.Requests[len(p.Requests)-1].Extract = f
+	p.Requests[len(p.Requests)-1].Extract = collection.AppendOp(nil, &op)
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 		got := responses[0].GetGet()
 		if got.GetIsReply() {
 			writeNextValue(w, got.Value)
 			return
 		}
-		v := f(got.GetValue(), got.GetFound())
-		// If the result is a string, write it directly. writeValue would copy it, and no memory limit would account
-		// for the copy.
-		if v.Kind == collection.KindBulk {
-			w.Bulk(v.Bytes)
-			return
-		}
-		writeValue(w, v)
+		result, _ := collection.Run(&op, collection.Stored{Exists: got.GetFound(), Body: got.GetValue()}) // only reading a node can fail
+		writeNextValue(w, result.Reply)
 	})
 }
 
-// ReplaceValue calls f on the string in a get's response, and replaces the string with the encoded result. For
-// GETBIT, for example, a job then keeps only one bit in memory instead of the whole string. An error response is left
-// unchanged.
-func (f Extract) ReplaceValue(response *kvpb.Response) {
-	if got := response.GetGet(); got != nil {
-		got.Value, got.IsReply = encodeValue(f(got.Value, got.Found)), true
-	}
+// ReadsPart reports whether the request serves a command that reads a part of a string, such as GETBIT.
+func (req *KeyRequest) ReadsPart() bool {
+	return req.Extract != nil || collection.CodeOf(req.Request.GetGet().GetOp()).OnString()
 }
 
 func errorValue(text string) collection.Value {

@@ -62,26 +62,5 @@ func planGetRange(p *Planner, args [][]byte) Reply {
 	if !ok1 || !ok2 {
 		return Fails(ErrNotInteger)
 	}
-	return p.extract(args[1], func(value []byte, _ bool) collection.Value { return bulkValue(substring(value, start, end)) })
-}
-
-// substring returns the bytes between two offsets, both inclusive. Negative offsets count from the end.
-func substring(value []byte, start, end int64) []byte {
-	n := int64(len(value))
-	if start < 0 && end < 0 && start > end {
-		return nil
-	}
-	start = fromStart(start, n)
-	end = min(fromStart(end, n), n-1)
-	if start > end || n == 0 {
-		return nil
-	}
-	return value[start : end+1]
-}
-
-func fromStart(place, n int64) int64 {
-	if place < 0 {
-		place += n
-	}
-	return max(0, place)
+	return p.stringOp(args[1], collection.Op{Code: collection.GetRange, Ints: []int64{start, end}})
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // This file runs the requests of commands inside a job's transaction. Its exported methods may be called only while
@@ -114,18 +115,15 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 }
 
 // evaluate runs a request in the job's transaction.
-//
-// A command such as GETBIT reads a whole string, but needs only a small result. evaluate computes that result at
-// once, and returns it instead of the string. So the job neither keeps nor copies the string.
 func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
-	if req.Extract == nil {
-		return j.tx.Do(req.Request)
+	request := req.Request
+	if req.Extract != nil {
+		request = write.OpRead(req.Key, req.Extract) // a job runs ops at any feature level
 	}
-	response, err := j.tx.Peek(req.Request.GetGet())
-	if err != nil {
-		return nil, err
+	response, err := j.tx.Do(request)
+	if err != nil || !req.ReadsPart() {
+		return response, err
 	}
-	req.Extract.ReplaceValue(response)
 	// Give other jobs a chance to run, because a command such as BITCOUNT may have just processed megabytes. The
 	// job's limit on reply size would not stop a long series of these commands, because their replies are tiny.
 	if err := j.Pace(0); err != nil {

@@ -121,6 +121,6 @@ func TestWhatStoresReadForAScriptIsChargedToTheQuota(t *testing.T) {
 	store := resptest.NewStore()
 	store.Data.Put("large", strings.Repeat("x", 4<<20))
 	c := resptest.Dial(t, store, func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(&pdpb.Quota{RequestsPerSecond: 5}) })
-	resptest.Exchange(t, c, "eval return(redis.call('strlen',KEYS[1])) 1 large", ":4194304")
+	resptest.Exchange(t, c, "eval return(#redis.call('get',KEYS[1])) 1 large", ":4194304")
 	resptest.Exchange(t, c, "get a", "-TRYAGAIN")
 }

@@ -112,6 +112,7 @@ func TestATransactionReadsManyBitsOfALargeStringBetweenItsEdits(t *testing.T) {
 	}
 }
 
+// The guard names no level of the shards, so the router reads whole strings.
 func TestAnOrderedPipelineReadsAStringOnceForConsecutiveBits(t *testing.T) {
 	for _, refusesTxns := range []bool{false, true} {
 		var reads atomic.Int64
@@ -125,7 +126,7 @@ func TestAnOrderedPipelineReadsAStringOnceForConsecutiveBits(t *testing.T) {
 				}
 			}
 			return nil
-		}), func(c *resp.Config) { c.Pipelines = resp.PipelinesOrdered })
+		}), func(c *resp.Config) { c.Pipelines, c.Guard = resp.PipelinesOrdered, resptest.GuardWithQuota(nil) })
 		commands := strings.Split(strings.Repeat("getbit k 1;", 20)+"setbit k 1 1;"+strings.Repeat("getbit k 0;getbit k 1;", 10)+"getbit other 1", ";")
 		c.Send(resptest.Pipeline(commands...))
 		var replies strings.Builder

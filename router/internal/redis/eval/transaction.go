@@ -104,13 +104,13 @@ func (t *Transaction) MayPartlyFail() bool {
 }
 
 // RereadsString reports whether many commands of the transaction read parts of the same string. Such a transaction
-// should run as a job, which reads the string only once. A store would return the whole string for each command, and
-// might refuse so large a response.
+// should run as a job, which reads the string only once. A store may have to read or return the whole string for each
+// command, and might refuse that.
 func (t *Transaction) RereadsString() bool {
 	reads := map[string]int{}
 	for i := range t.Steps {
 		for _, req := range t.Steps[i].Requests {
-			if req.Extract == nil {
+			if !req.ReadsPart() {
 				continue
 			}
 			reads[string(req.Key)]++

@@ -1,8 +1,11 @@
 package execute
 
 import (
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -11,7 +14,7 @@ import (
 // A store copies the string for each edit, and refuses the request if the copies are too large in total. A job copies
 // the string only once. But a job must read and send the whole string, and clients that watch the key for changes see
 // all its edits as one change. So the request becomes a job only if the string is known to be large: either the edits
-// have large offsets, or a store has already refused the request.
+// have large offsets, or a store has already refused the request. Of a chunked string, a store copies only one chunk.
 
 // edits describes how a batch or a Txn edits strings.
 type edits struct {
@@ -21,19 +24,23 @@ type edits struct {
 	copiedBytes int
 }
 
-func editsOf(r *kvpb.Request) (e edits) {
+func editsOf(r *kvpb.Request, caller *guard.Caller) (e edits) {
 	batch, ops := r.GetBatchWrite().GetWrites(), r.GetTxn().GetThenOps()
 	if len(batch)+len(ops) < minEditsForJob {
 		return e
 	}
-	lengths := map[string]int{}
+	lengths, hasChunks := map[string]int{}, caller.ShardsHave(level.Large)
 	add := func(w write.Write) {
-		if !optimistic.IsEdit(w.Op) {
+		if !effect.IsEdit(w.Op) {
 			return
 		}
 		length, edited := lengths[string(w.Key)]
 		e.repeated = e.repeated || edited
-		e.copiedBytes += length
+		if hasChunks && collection.WorthChunks(length, level.Large) {
+			e.copiedBytes += collection.ChunkBytes
+		} else {
+			e.copiedBytes += length
+		}
 		lengths[string(w.Key)] = max(length, w.Offset())
 	}
 	for _, w := range batch {

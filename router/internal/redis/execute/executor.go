@@ -114,7 +114,7 @@ type Request struct {
 // Start chooses the first strategy for a command, and starts the command. The outcome is passed to Request.Respond
 // for each request, or to Job.Done if the command is a job.
 func (e *Executor) Start(c *Client, cmd Command) {
-	switch edits := editsOf(cmd.Request.Request); {
+	switch edits := editsOf(cmd.Request.Request, c.Caller); {
 	case cmd.Function != nil:
 		e.submit(c, cmd.Function)
 	case cmd.Atomic != nil:

@@ -134,7 +134,7 @@ func (tx *Tx) ensureShardTime(e *entry) error {
 // response's timestamp.
 func (tx *Tx) fetchShardTime(e *entry) error {
 	var response *kvpb.Response
-	tx.Blocked(func() { response = tx.runner.call(lookup{key: e.key}.request(tx.unconfirmed), tx.options()) })
+	tx.Blocked(func() { response = tx.runner.call(lookup{key: e.key}.request(tx), tx.options()) })
 	tx.job.chargeRead(response)
 	got := response.GetGet()
 	// If the read has failed, report a conflict. The next attempt then reads the key in the ordinary manner, which

@@ -180,6 +180,9 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 // version has changed since the transaction read the key.
 func (tx *Tx) addNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 	if got.GetHead().GetVersion() != tx.reads[string(key)].GetVersion() {
+		if collection.Type(tx.reads[string(key)].GetType()) == collection.Chunked {
+			tx.chunkConflicts++
+		}
 		return &conflict{hash: partition.Of(key)}
 	}
 	if err := tx.reserve(len(got.Nodes)*nodeOverhead + got.SizeVT()); err != nil {

@@ -22,6 +22,8 @@ type sentOp struct {
 	checksum uint64
 	// work estimates how many bytes the shard will process to execute the op (C11).
 	work int
+	// patches replaces encoded for the edits of a chunked string, which grow until the job ends.
+	patches []collection.Patch
 }
 
 // afterOp returns the state of a key after an op has changed its collection. It also records the op for the commit.
@@ -38,7 +40,7 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	if op.Time == 0 {
 		op.Time = s.Now()
 	}
-	sent := sentOp{collection.AppendOp(nil, &op), c.Op.Reply.Checksum(), c.Op.Work}
+	sent := sentOp{encoded: collection.AppendOp(nil, &op), checksum: c.Op.Reply.Checksum(), work: c.Op.Work}
 	// Record the op for the commit. The undo log may hold an older copy of e.ops with the same backing array.
 	// Appending is still safe, because the older slice ends before the new element.
 	e.ops = append(e.ops, sent)
@@ -69,7 +71,7 @@ func (e *entry) appendOps(writes []*kvpb.TxnOp, condition *kvpb.Condition) []*kv
 		writes = append(writes, write.ToTxn(remove.Request()))
 	}
 	for _, op := range e.ops {
-		request := write.OpWrite(e.key, op.encoded, op.checksum)
+		request := write.OpWrite(e.key, op.bytes(), op.checksum)
 		request.GetGeneric().Condition = condition
 		condition = nil
 		writes = append(writes, write.ToTxn(request))

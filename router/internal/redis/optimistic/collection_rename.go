@@ -2,6 +2,7 @@ package optimistic
 
 import (
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -23,6 +24,9 @@ type rename struct {
 func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	tx := s.tx
 	source, before := tx.entries[string(c.Op.From)], tx.undo[string(c.Op.From)]
+	if source.typ == collection.String { // the job may have put it, and the commit would lack that write
+		return e, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "a job must copy the string %.64q, which has no head to rename", source.key)
+	}
 	if p := &tx.savepoint; p.open {
 		p.entries = append(p.entries, source)
 	}

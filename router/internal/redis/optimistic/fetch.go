@@ -30,8 +30,7 @@ type fetch struct {
 // collection.
 type lookup struct {
 	key []byte
-	// node is the number of the node to read from the B+tree that stores the key's collection. It is used only if
-	// lookup.op is set.
+	// node is the number of the node to read from the B+tree that stores the key's collection, or zero.
 	node uint64
 	// op, if set, is an encoded op on a collection. Instead of the key's record, the read then returns the parts of
 	// the collection (B+tree nodes) that this op needs.
@@ -188,7 +187,7 @@ func (tx *Tx) sendReads(f *fetch) {
 	for results := f.results; len(f.unsent) > 0 && f.inFlight < fetchWindow; f.inFlight++ {
 		l := f.unsent[0]
 		f.unsent = f.unsent[1:]
-		tx.runner.config.Start(l.request(tx.unconfirmed), tx.options(), func(r *kvpb.Response) { results <- fetched{l.key, l.job, r} })
+		tx.runner.config.Start(l.request(tx), tx.options(), func(r *kvpb.Response) { results <- fetched{l.key, l.job, r} })
 	}
 }
 
@@ -230,11 +229,12 @@ func (tx *Tx) addFetched(result fetched) error {
 	return tx.addRead(result.key, read{GetResponse: result.response.GetGet()})
 }
 
-func (l lookup) request(unconfirmed bool) *kvpb.Request {
-	if l.op != nil {
+func (l lookup) request(tx *Tx) *kvpb.Request {
+	if l.op != nil || l.node != 0 {
 		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op, MaxBytes: l.maxBytes}}}
 	}
-	return &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: l.key, WithHead: true, Unconfirmed: unconfirmed}}}
+	get := &kvpb.GetRequest{Key: l.key, WithHead: true, WithChunks: tx.chunkConflicts < maxChunkConflicts, Unconfirmed: tx.unconfirmed}
+	return &kvpb.Request{Call: &kvpb.Request_Get{Get: get}}
 }
 
 func getRequest(key []byte) *kvpb.Request {

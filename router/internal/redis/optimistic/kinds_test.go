@@ -204,7 +204,7 @@ func TestOnlyTheShardExecutesItsOwnCommands(t *testing.T) {
 			t.Errorf("kind %d: the shard refuses it with %d", kind, out.Refusal)
 		}
 		runJob(t, fsmtest.New(), func(tx *Tx) error {
-			out, err := tx.evaluate(&c, true)
+			out, err := tx.evaluate(&c)
 			if out.Applied || !kind.IsRemoval() && out.Refusal != effect.Unsupported { // a job has nothing to reap
 				t.Errorf("kind %d in a job: %+v", kind, out)
 			}

@@ -63,7 +63,9 @@ func (p *prediction) Calls() int { return len(p.calls) }
 
 func (p *prediction) Arguments(call int) readahead.Arguments { return p.calls[call].arguments() }
 
-func (p *prediction) TypeOf(key []byte) collection.Type { return p.tx.entries[string(key)].typ }
+func (p *prediction) TypeOf(key []byte) collection.Type {
+	return p.tx.entries[string(key)].typ.Visible()
+}
 
 // Expect schedules the prefetch of a key that the job p.calls[call] will probably read. It skips the key if that
 // job's user may not read it.

@@ -92,6 +92,9 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 		p.entries = append(p.entries, e)
 	}
 	e.written = true
+	if c.String != nil && c.Record.IsChunked() {
+		return 0, s.storePatched(e, &c)
+	}
 	if c.Op == nil {
 		return 0, s.tx.store(s.changed(e, &c))
 	}
@@ -118,7 +121,7 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 	e.expiryMs = c.Record.Expiry
 	if c.Kind != command.Expire {
 		e.newValue = true
-		e.ownsValue = IsEdit(c.Kind)
+		e.ownsValue = c.String != nil
 		e.typ = collection.String
 		e.ops, e.opBytes = nil, 0
 	}

@@ -22,7 +22,7 @@ import (
 func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	if get := r.GetGet(); get != nil {
 		c := write.ReadOf(get)
-		return tx.get(&c, showsValues(&c))
+		return tx.get(&c)
 	}
 	c, known := write.CommandOf(r)
 	if !known {
@@ -31,7 +31,7 @@ func (tx *Tx) Do(r *kvpb.Request) (*kvpb.Response, error) {
 	if fails, err := tx.failsOnExistingKey(&c); fails || err != nil {
 		return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{}}}, err
 	}
-	out, err := tx.evaluate(&c, showsValues(&c))
+	out, err := tx.evaluate(&c)
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +54,8 @@ func (tx *Tx) correctTTLs(txn *kvpb.TxnRequest, result *kvpb.TxnResponse) {
 	}
 }
 
-func (tx *Tx) get(c *command.Command, sharesValue bool) (*kvpb.Response, error) {
-	out, err := tx.evaluate(c, sharesValue)
+func (tx *Tx) get(c *command.Command) (*kvpb.Response, error) {
+	out, err := tx.evaluate(c)
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +85,8 @@ func (tx *Tx) failsOnExistingKey(c *command.Command) (bool, error) {
 
 // evaluate executes a command on the Tx, with the same code that a shard uses. The bytes that the command processes
 // (its work) count towards the job's CPU use, and towards the estimated cost of the commit.
-func (tx *Tx) evaluate(c *command.Command, sharesValues bool) (effect.Outcome, error) {
-	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c), usesStream: usesStream(c), sharesValues: sharesValues}
+func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
+	tx.records = records{tx: tx, needsTime: needsTime(c), usesFieldTTL: usesFieldTTL(c), usesStream: usesStream(c), sharesValues: showsValues(c)}
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}
@@ -153,7 +153,7 @@ type UsedKey struct {
 func (tx *Tx) Used() iter.Seq[UsedKey] {
 	return func(yield func(UsedKey) bool) {
 		for _, e := range tx.entries {
-			if !yield(UsedKey{e.key, e.exists, e.typ}) {
+			if !yield(UsedKey{e.key, e.exists, e.typ.Visible()}) {
 				return
 			}
 		}

@@ -4,9 +4,8 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/write"
 )
 
 // This file lets a job edit a string in place, as with SETBIT. The job's first edit makes a private copy of the
@@ -20,25 +19,18 @@ type overwritten struct {
 	place, was []byte
 }
 
-// IsEdit reports whether a kind of write changes only a part of a string.
-func IsEdit(kind command.Kind) bool {
-	return kind == command.Append || kind == command.SetRange || kind == command.SetBit
-}
-
-// Edit implements effect.Editor. It returns a key's string so that the caller can change value[start:end] in place. A
-// string that is too short is padded with zeros. Edit returns nil if the string's memory is shared, and the caller
-// must then make a copy.
-func (s *records) Edit(key []byte, start, end int) []byte {
+// Edit implements effect.Editor.
+func (s *records) Edit(key []byte, length int, patches []collection.Patch) []byte {
 	e := s.tx.entries[string(key)]
 	if !e.ownsValue {
 		return nil
 	}
-	value := e.value
-	if end > len(value) {
-		value = append(value, make([]byte, end-len(value))...)
-	}
+	value := append(e.value, make([]byte, length-len(e.value))...)
 	if p := &s.tx.savepoint; p.open {
-		p.overwritten = append(p.overwritten, overwritten{value[start:end], bytes.Clone(value[start:end])})
+		for _, patch := range patches {
+			place := value[patch.At:patch.End()]
+			p.overwritten = append(p.overwritten, overwritten{place, bytes.Clone(place)})
+		}
 	}
 	return value
 }
@@ -48,12 +40,4 @@ func (s *records) Edit(key []byte, start, end int) []byte {
 func showsValues(c *command.Command) bool {
 	return c.ReturnPrevious || c.Condition.Guard != command.Unguarded ||
 		slices.ContainsFunc(c.Writes, func(part command.Command) bool { return showsValues(&part) })
-}
-
-// Peek executes a get like Tx.Do, but the returned value is valid only until the job's next request. That saves a
-// copy: a later command such as SETBIT can edit the string in place, whereas after Tx.Do it must copy the string
-// first.
-func (tx *Tx) Peek(r *kvpb.GetRequest) (*kvpb.Response, error) {
-	c := write.ReadOf(r)
-	return tx.get(&c, false)
 }

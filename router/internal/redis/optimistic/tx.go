@@ -45,6 +45,8 @@ type Tx struct {
 	unconfirmed bool
 	// restarted is true after the first attempt. Later attempts make no speculative reads.
 	restarted bool
+	// chunkConflicts counts, over all attempts, the strings that have changed before their chunks were read.
+	chunkConflicts int
 	// claimed holds the 64-bit digests of the keys that the round has claimed, or is nil if there are none. It does
 	// not change while a job runs.
 	claimed map[Fingerprint]bool

@@ -53,6 +53,9 @@ func (s *Sweep) NoteNode(number uint64, data []byte) {
 //   - args: the script's arguments
 func (s *Sweep) AfterMiss(t collection.Type, head, missed []byte, args [][]byte) []collection.Op {
 	s.misses++
+	if t == collection.Chunked {
+		return s.nextChunks(collection.ChunkedLen(head))
+	}
 	if code := collection.CodeOf(missed); code != collection.ZScore && code != collection.ZMScore && !s.needsRanks {
 		s.needsRanks, s.next = true, 0
 	}
@@ -107,6 +110,17 @@ func (s *Sweep) nextSegments(t collection.Type, head []byte) (ops []collection.O
 			cursor := collection.Cursors / length * s.next
 			ops = append(ops, collection.Op{Code: collection.ZScan, Ints: []int64{int64(cursor), int64(count + count/8)}})
 		}
+	}
+	return ops
+}
+
+// nextChunks returns ops that read the next segments of a string, once the misses have cost as much as all of it.
+func (s *Sweep) nextChunks(length int) (ops []collection.Op) {
+	if s.misses < sweepAfterMisses || uint64(length) > s.misses*(roundTripBytes+collection.ChunkBytes) {
+		return nil
+	}
+	for ; s.next < uint64(length) && len(ops) < segmentsPerMiss; s.next += segmentBytes {
+		ops = append(ops, collection.Op{Code: collection.BitCount, Ints: []int64{int64(s.next), int64(s.next + segmentBytes - 1)}})
 	}
 	return ops
 }

@@ -63,6 +63,8 @@ func appendWrite(targets []target, generic *kvpb.GenericWrite, setRange *kvpb.Se
 		return appendString(targets, setRange.Key, int64(setRange.Offset))
 	case generic.GetOp() == uint32(command.SetBit):
 		return appendString(targets, generic.Key, generic.Number/8)
+	case generic.GetOp() == uint32(command.Collection) && collection.CodeOf(generic.Value) == collection.SetBitFields:
+		return appendString(targets, generic.Key, int64(collection.PaddedLength(generic.Value)))
 	case generic.GetOp() == uint32(command.Collection):
 		return appendOp(targets, generic.Key, generic.Value)
 	}

@@ -60,6 +60,7 @@ type CollectionCounts struct {
 	Popped    int // elements that were popped from queues
 	Overtaken int // reads during which the simulated store applied further entries
 	Woken     int // requests that waited for a key to change, and were woken by a write
+	Chunked   int // writes that left a string in chunks
 	Reaps     int // removals of expired hash fields
 	Prunes    int // removals of stale names
 }
@@ -70,6 +71,7 @@ func (c *CollectionCounts) add(o CollectionCounts) {
 	c.Popped += o.Popped
 	c.Overtaken += o.Overtaken
 	c.Woken += o.Woken
+	c.Chunked += o.Chunked
 	c.Reaps += o.Reaps
 	c.Prunes += o.Prunes
 }
@@ -128,6 +130,9 @@ func newCollections(w *World, place placement) *collections {
 		t := pick(w, collection.Hash, collection.Set, collection.SortedSet, collection.List, collection.Stream)
 		if i == 0 && x.fieldsExpire {
 			t = collection.Hash
+		}
+		if w.seed%stringsEvery < 2 && (i == 1) == x.fieldsExpire {
+			t = collection.String
 		}
 		x.bags = append(x.bags, collectionKey{place(2, fmt.Sprint(bagPrefix, i, "-", t)), t})
 	}

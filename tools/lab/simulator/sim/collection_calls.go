@@ -156,6 +156,10 @@ func (x *collections) move(c *bankCall, from collectionKey) {
 // A bag is a test collection that is not used as a queue. useBag chooses an op that changes the bag k, and adds that
 // op to the call. If the key currently holds a string, useBag often adds a deletion of the key instead.
 func (x *collections) useBag(c *bankCall, k collectionKey) {
+	if k.typ == collection.String {
+		x.addOp(c, k.name, x.adding(c, k.typ, 1, 0))
+		return
+	}
 	if s := x.newest(k.name).stored(0); s.Exists && s.Type == collection.String && len(c.txn.ThenOps) == 0 && x.odds(0.7) {
 		c.txn.ThenOps = append(c.txn.ThenOps, blindDelete(k.name))
 		return
@@ -212,6 +216,10 @@ func (x *collections) readKeys(c *bankCall, all []collectionKey) {
 		all = []collectionKey{pick(x.World, all...)}
 	}
 	for _, k := range all {
+		if k.typ == collection.String && x.odds(0.5) {
+			c.txn.ThenOps = append(c.txn.ThenOps, getOp(k.name))
+			continue
+		}
 		x.addOp(c, k.name, pick(x.World, x.readAll(k.typ), x.readAll(k.typ), x.readSome(k.typ)))
 	}
 }
@@ -264,6 +272,9 @@ func elementID(element []byte) string { return string(element[bytes.IndexByte(el
 // padding is random.
 func (x *collections) adding(c *bankCall, t collection.Type, count, padding int) collection.Op {
 	c.adds[len(c.txn.ThenOps)] = true
+	if t == collection.String {
+		return x.editing(c)
+	}
 	if padding == 0 {
 		// A value or member of 300 bytes is large enough to get a node of its own in the collection's B+tree.
 		padding = pick(x.World, 10, 200, 200, 300)
@@ -330,6 +341,8 @@ func (x *collections) expiringFields() collection.Op {
 
 func (x *collections) readAll(t collection.Type) collection.Op {
 	switch t {
+	case collection.String:
+		return collection.Op{Code: collection.GetRange, Ints: []int64{0, -1}}
 	case collection.Hash:
 		return collection.Op{Code: collection.HGetAll}
 	case collection.Set:
@@ -347,6 +360,8 @@ func (x *collections) readAll(t collection.Type) collection.Op {
 // short.
 func (x *collections) readSome(t collection.Type) collection.Op {
 	switch t {
+	case collection.String:
+		return collection.Op{Code: collection.BitCount, Ints: []int64{x.rng.Int64N(20), -1}}
 	case collection.Hash:
 		return collection.Op{Code: collection.HRandField, Flags: collection.HashWithValues, Ints: []int64{3}}
 	case collection.Set:

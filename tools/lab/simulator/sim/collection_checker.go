@@ -256,6 +256,12 @@ func (k *callCheck) checkRead(s *step, index int, found map[string]*effect) {
 		k.checkFetched(c, state)
 		return
 	}
+	if len(encoded) == 0 {
+		if got, want := answer.GetGet(), state.stored(0).Body; got == nil || got.Type != kvpb.ValueType_VALUE_TYPE_STRING || !bytes.Equal(got.Value, want) {
+			k.fail("operation %d of %v gets %v, and version %d of %q is %q", index, c, answer, version, key, want)
+		}
+		return
+	}
 	// The error can be ignored, because collection.Run below refuses a malformed op too.
 	parsed, _ := collection.ParseOp(encoded)
 	want, err := collection.Run(&parsed, state.stored(0))

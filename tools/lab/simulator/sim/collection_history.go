@@ -16,6 +16,7 @@ import (
 // contents is what a collection's key holds after a write, and which call made that write.
 type contents struct {
 	nodes nodeMap // nodes holds the nodes of the collection's B+tree, including those that the tree no longer refers to.
+	text  string  // the value of a chunked string
 
 	// These fields say which client call made the write, and which of its operations did. The call is nil in two
 	// cases:
@@ -47,6 +48,9 @@ func (e *effect) stored(nowMs uint64) collection.Stored {
 	if e == nil || e.deleted {
 		return collection.Stored{Now: nowMs}
 	}
+	if e.typ == collection.Chunked {
+		return collection.Stored{Exists: true, Body: []byte(e.contents.text)}
+	}
 	return collection.Stored{Exists: true, Type: e.typ, Body: []byte(e.value), Nodes: e.contents.nodes, Now: nowMs}
 }
 
@@ -65,6 +69,9 @@ func (e *effect) awaitsPrune() bool {
 
 // shownValue returns the value that a scan or a watch shows after this write. For a collection, that value is empty.
 func (e *effect) shownValue() string {
+	if e.typ == collection.Chunked {
+		return e.contents.text
+	}
 	if e.typ != collection.String {
 		return ""
 	}
@@ -115,6 +122,9 @@ func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
 	}
 	if c.Op != nil {
 		e.source = &opSource{bytes.Clone(c.Op.Encoded), c.Op.NowMs}
+	}
+	if c.String != nil {
+		e.source = &opSource{bytes.Clone(c.String.Op), c.String.NowMs}
 	}
 	v.node.observed[id] = e
 }
@@ -180,11 +190,14 @@ func (x *collections) replay(before, e *effect) {
 	case e.deleted:
 	case e.expiry != 0:
 		c.call, c.found = x.expiries[e.expiry], true
-		if c.call == nil || before.deleted || before.value != e.value || before.typ != e.typ {
+		if c.call == nil || before.deleted || before.value != e.value && e.typ != collection.Chunked || before.typ.Visible() != e.typ.Visible() {
 			x.fail("%q gets the expiry %d, and no call has asked for just that", e.key, e.expiry)
 			return
 		}
 		c.index, c.nodes = len(c.call.txn.ThenOps)-1, before.contents.nodes
+		if e.typ == collection.Chunked {
+			x.setText(e, []byte(before.shownValue()))
+		}
 	case e.typ == collection.String:
 		c.call, c.index = x.operationOf(uint64(putNumber(e.value)))
 	default:
@@ -217,6 +230,10 @@ func (x *collections) replayOp(before, e *effect) {
 		x.fail("%s of %v fails on the copy of %q: %v", op.Code, c.call, e.key, err)
 	case result.Effect == collection.Unchanged || e.deleted != (result.Effect == collection.Deleted):
 		x.fail("%s of %v writes %q (deleted is %v), and has the effect %d on the copy", op.Code, c.call, e.key, e.deleted, result.Effect)
+	case op.Code.OnString():
+		c.reply = result.Reply
+		x.replayEdit(before, e, result.Patches)
+		return
 	case !e.deleted && (string(result.Body) != e.value || result.Type != e.typ || e.expiry != before.expiry):
 		x.fail("%s of %v leaves %q with another head or expiry than its copy", op.Code, c.call, e.key)
 	}

@@ -44,7 +44,8 @@ func compareNodes(view engine.View, e *effect) (differs error) {
 	if err != nil {
 		return err
 	}
-	err = collection.Check(e.stored(0), func(number uint64) {
+	stored := collection.Stored{Exists: true, Type: e.typ, Body: []byte(e.value), Nodes: e.contents.nodes}
+	err = collection.Check(stored, func(number uint64) {
 		key := keys.NodeKey(partition.Of([]byte(e.key)), head.Collection, number)
 		value, _, unread := view.Get(key[:])
 		_, data, malformed := keys.ParseNode(value)

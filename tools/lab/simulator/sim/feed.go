@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -167,12 +168,12 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 		}
 		want := h.at(due)
 		got := effect{key: string(change.Key), value: string(change.Value), deleted: change.Deleted, expiry: change.Expiry}
-		if change.LacksValue() && change.Length > keys.MaxStoredValue && change.Length == len(want.value) {
+		if change.LacksValue() && (change.Length > keys.MaxStoredValue || want.typ == collection.Chunked) && change.Length == len(want.shownValue()) {
 			// The change leaves out a large value, and gives only its length. The length is right, so fill in the
 			// expected value. A real router would fetch the value separately.
-			got.value = want.value
+			got.value = want.shownValue()
 		}
-		if change.Type == want.typ && got.value == want.shownValue() {
+		if change.Type == want.typ.Visible() && got.value == want.shownValue() {
 			got.value = want.value // A watch gets no value for a change to a collection, so there is none to compare.
 		}
 		if !sameEffect(got, *want) {

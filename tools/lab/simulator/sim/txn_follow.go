@@ -128,6 +128,7 @@ func (r *followerRound) scan(pin cut.Pin) {
 		for _, record := range response.GetPinPage().Records {
 			key := &savedKey{Record: record}
 			r.whole[string(record.Key)] = key
+			r.follower.bank.collections.checkSaved(record)
 			if record.Type != kvpb.ValueType_VALUE_TYPE_STRING {
 				r.dump(pin, key)
 			}

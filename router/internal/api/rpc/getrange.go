@@ -1,0 +1,35 @@
+package rpc
+
+import (
+	"context"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// GetRange returns a string's version, and its bytes first to last as the value. It serves HTTP's header Range.
+func (s *service) GetRange(ctx context.Context, get *kvpb.GetRequest, first, last int64) (*kvpb.GetResponse, error) {
+	key, d := fullKey(ctx, "get", get.Key)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	read := write.OpRead(key, collection.AppendOp(nil, &collection.Op{Code: collection.GetRange, Ints: []int64{first, last}}))
+	read.GetGet().Stale = get.Stale
+	if d := s.admitOwn(ctx, read); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	response, err := s.calls.Await(ctx, read)
+	if err != nil {
+		return nil, err
+	}
+	reply, d := write.ReplyOf(response)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	got := response.GetGet()
+	if got.Type != kvpb.ValueType_VALUE_TYPE_STRING {
+		return nil, kvpb.Error(write.WrongType())
+	}
+	return &kvpb.GetResponse{Found: got.Found, Version: got.Version, Value: reply.Decode().Bytes}, nil
+}
