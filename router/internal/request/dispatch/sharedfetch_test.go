@@ -123,13 +123,13 @@ func TestGetsThatShareAFetchAreCheckedAndCountedSingly(t *testing.T) {
 
 func TestAGetWithOptionsThatAFetchLacksGoesAlone(t *testing.T) {
 	withBurst(t, func(t *testing.T, b *burst) {
-		for _, get := range []*kvpb.GetRequest{{OmitValue: true}, {WithHead: true}, {NoTouch: true}, {Unconfirmed: true}, {Stale: &kvpb.Stale{}}} {
+		for _, get := range []*kvpb.GetRequest{{OmitValue: true}, {WithHead: true}, {WithChunks: true}, {NoTouch: true}, {Unconfirmed: true}, {Stale: &kvpb.Stale{}}} {
 			if _, fetched := b.getAll(get); fetched > 0 {
 				t.Errorf("%v has shared a fetch", get)
 			}
 		}
 	})
-	if (&kvpb.GetRequest{}).ProtoReflect().Descriptor().Fields().Len() != 8 {
+	if (&kvpb.GetRequest{}).ProtoReflect().Descriptor().Fields().Len() != 9 {
 		t.Error("a get has a new option: decide in mayShareFetch whether a fetch can serve it")
 	}
 }
