@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
 // fetchNodes returns parts of a collection to a router that is running an op on it. A large collection is stored as a
@@ -31,7 +32,7 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 			c.source = collection.Undivided(k.record.Value)
 			k.record = k.record.AsChunked()
 		}
-		err = c.collect(ask.Op, r.at)
+		err = c.collect(ask, r.at)
 		fetched.Nodes = c.nodes
 		r.work += int64(c.readBytes)
 		return err
@@ -75,9 +76,12 @@ type nodeCollector struct {
 // errCollected stops an op early, once enough of the collection has been gathered to fill the response to the router.
 var errCollected = errors.New("enough nodes are collected")
 
-func (c *nodeCollector) collect(encoded []byte, at readTime) error {
+func (c *nodeCollector) collect(ask *kvpb.FetchNodesRequest, at readTime) error {
+	if len(ask.Subtrees) > 0 {
+		return c.addSubtrees(ask.Subtrees, at)
+	}
 	c.reached = c.wanted == 0
-	if len(encoded) > 0 {
+	if encoded := ask.Op; len(encoded) > 0 {
 		op, err := collection.ParseOp(encoded)
 		if err != nil {
 			return malformedOp{err}
@@ -113,22 +117,32 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
+// addSubtrees serves an op of a large job. Running that op again for each response would take quadratic time (X33).
+func (c *nodeCollector) addSubtrees(roots []uint64, at readTime) error {
+	nodes, err := tree.ReadSubtrees(c.from, roots, c.limit)
+	for _, node := range nodes {
+		c.nodes = append(c.nodes, &kvpb.CollectionNode{Number: node.Number, Data: node.Data})
+		c.readBytes += len(node.Data)
+	}
+	return c.unlessOutdated(err, at)
+}
+
 // addWanted adds the requested node (a stored part of a collection) to the response for the router. It is needed if
 // running the router's op has not loaded that node.
-//
-// If the node does not exist, the result depends on the cause:
-//
-//   - If the router knows an outdated version of the collection, addWanted returns nil.
-//   - If a write has changed the collection during this read, addWanted returns an error. The read then starts over.
 func (c *nodeCollector) addWanted(at readTime) error {
 	data, err := c.source.Node(c.wanted)
 	if err == nil {
 		c.nodes = append(c.nodes, &kvpb.CollectionNode{Number: c.wanted, Data: data})
-		return nil
 	}
 	if errors.Is(err, collection.ErrNoChunk) {
 		return nil
 	}
+	return c.unlessOutdated(err, at)
+}
+
+// unlessOutdated drops the error for a node that is missing because the router knows an outdated version of the
+// collection. If a write has changed the collection during this read, the error stays, and the read starts over.
+func (c *nodeCollector) unlessOutdated(err error, at readTime) error {
 	if !errors.Is(err, errOvertaken) {
 		return err
 	}

@@ -351,3 +351,7 @@ const (
 	// counts of evicted and expired keys. A cluster cannot have this many namespaces.
 	maxTrackedNamespaces = 4096
 )
+
+// A transaction in pieces may take piecedMemoryFactor times Config.MaxInFlightBytes, which is an eighth of --memory.
+// The engine's batch and the memtable hold further copies of what it writes.
+const piecedMemoryFactor = 2

@@ -30,6 +30,7 @@ func (w *worker) parkForReservation(h *replicaHandle, r *Request) bool {
 	}
 	b := w.store.replies
 	known, unknown := outputOf(&r.proposal.Command)
+	known += r.piecedMemory()
 	switch {
 	case unknown == 0 && r.reserveReply(known):
 		return false

@@ -142,9 +142,9 @@ func (e writeLocked) handle(w *worker) {
 func (e writeLocked) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }
 
 // heldKeys lists the keys to reserve for a write that is waiting for a lock. New transactions may not lock these
-// keys. A range deletion reserves only the key at which it was blocked.
+// keys. A range deletion or a transaction in pieces reserves only the key at which it was blocked.
 func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
-	if c.Kind == command.DeleteRange {
+	if c.Kind == command.DeleteRange || c.Kind == command.TxnPiece {
 		return []string{string(lock.Key)}
 	}
 	for key := range c.Accesses() {

@@ -99,5 +99,8 @@ func (w *worker) admit(h *replicaHandle, r *Request, now uint64) *kvpb.ErrorDeta
 	if d := h.checkLevel(&r.proposal.Command); d != nil {
 		return h.ifLeading(d)
 	}
+	if piece := r.Call.GetLargeTxn().GetPiece(); piece != nil {
+		return w.store.checkPiece(h, piece)
+	}
 	return w.store.checkExpiries(h, &r.proposal.Command)
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // The ops that work on a collection of any type.
@@ -14,7 +16,7 @@ const (
 	Dump Code = 1
 	// Load restores a collection chunk by chunk. Args[0] holds one chunk of elements, as an encoded Piece. The first
 	// chunk replaces whatever the key holds. Until the last chunk is loaded, the only other ops allowed are Size and
-	// those that replace the key.
+	// those that replace the key. From level.Large on, further Args may hold the next chunks.
 	Load Code = 2
 	// DumpStretches is like Dump, but returns only selected ranges of elements. Ints[0] is the offset at which to
 	// start. The remaining Ints are counts: how many elements to take, how many to skip, how many to take, and so on.
@@ -23,7 +25,7 @@ const (
 
 var dumpOps = []spec{
 	{code: Dump, name: "dump", does: reads, ints: 1, valid: validDump, run: dumpPiece},
-	{code: Load, name: "load", event: "restore", does: writes | grows, args: 1, run: loadPiece},
+	{code: Load, name: "load", event: "restore", does: writes | grows, args: 1, run: loadPieces},
 	{code: DumpStretches, name: "dump|stretches", does: reads, ints: 2, valid: validStretches, run: dumpPiece},
 }
 
@@ -119,8 +121,25 @@ func beginsLoad(op *Op) bool {
 	return op.Code == Load && parsePieceHeader(&decoder{rest: op.Arg(0)}).Offset == 0
 }
 
-func loadPiece(c *call, op *Op) error {
-	p, err := ParsePiece(op.Arg(0))
+func loadPieces(c *call, op *Op) error {
+	pieces := op.Args
+	if c.level < level.Large {
+		pieces = pieces[:1]
+	}
+	for i, piece := range pieces {
+		if i > 0 && (c.loadedSoFar == 0 || parsePieceHeader(&decoder{rest: piece}).Type != c.typ) {
+			return invalid("the pieces belong to several collections")
+		}
+		if err := c.loadPiece(piece); err != nil {
+			return err
+		}
+	}
+	c.reply.OK()
+	return nil
+}
+
+func (c *call) loadPiece(encoded []byte) error {
+	p, err := ParsePiece(encoded)
 	if err != nil {
 		return err
 	}
@@ -133,7 +152,6 @@ func loadPiece(c *call, op *Op) error {
 			return err
 		}
 	}
-	c.reply.OK()
 	c.loadedSoFar += uint64(len(p.Elements))
 	if p.Last {
 		c.loadedSoFar = 0

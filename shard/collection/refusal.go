@@ -1,6 +1,10 @@
 package collection
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/miruvor/miruvor/shard/collection/tree"
+)
 
 // Reason says why an op was refused.
 type Reason uint8
@@ -50,9 +54,9 @@ const (
 	fewerMembers = "name fewer members or fields in one command"
 )
 
-func tooMuchWork(remedy string) error {
+func tooMuchWork(limits *tree.Limits, remedy string) error {
 	return tooLarge("the command would read more than %d records or work on more than %d bytes of the collection; nothing was changed: %s",
-		MaxNodes, MaxWork, remedy)
+		limits.Reads, limits.Work, remedy)
 }
 
 // failed returns the error for a command that Redis would reject too. The text must begin with Redis's error code,

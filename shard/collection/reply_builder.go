@@ -15,6 +15,8 @@ type Builder struct {
 	// bounded makes the Builder abort the running op if the reply exceeds MaxReply. It is set only while the function
 	// Run executes an op.
 	bounded bool
+	// large raises the bound to MaxLargeReply.
+	large bool
 	// grows, if set, is called with the new size before the buffer is enlarged. It enforces the op's memory limit.
 	grows interface{ replyGrows(bytes int) }
 }
@@ -117,7 +119,7 @@ func addWord[T string | []byte](b *Builder, k Kind, word T) {
 func (b *Builder) kind(k Kind, textBytes int) {
 	needed := len(b.buf) + 1 + binary.MaxVarintLen64 + textBytes
 	if b.bounded && needed > MaxReply {
-		tree.Abort(errReplyTooLarge)
+		b.checkLarge(needed)
 	}
 	if b.bounded && needed > max(cap(b.buf), smallReplyBytes) {
 		b.grow(needed)
@@ -128,14 +130,27 @@ func (b *Builder) kind(k Kind, textBytes int) {
 	b.buf = append(b.buf, byte(k))
 }
 
+func (b *Builder) checkLarge(needed int) {
+	switch {
+	case !b.large:
+		tree.Abort(errReplyTooLarge)
+	case needed > MaxLargeReply:
+		tree.Abort(errLargeReplyTooLarge)
+	}
+}
+
 // smallReplyBytes is the size up to which a reply's buffer grows by plain append. A larger buffer is enlarged by
 // Builder.grow, which wastes less memory.
 const smallReplyBytes = 4 << 10
 
 // grow enlarges the buffer so that it holds at least "needed" bytes. The capacity grows by 50 % or more, up to
-// MaxReply. Go's append grows in smaller steps, and would leave garbage of four times the reply's size.
+// the bound. Go's append grows in smaller steps, and would leave garbage of four times the reply's size.
 func (b *Builder) grow(needed int) {
-	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), MaxReply)
+	bound := MaxReply
+	if b.large {
+		bound = MaxLargeReply
+	}
+	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), bound)
 	if b.grows != nil {
 		b.grows.replyGrows(size)
 	}

@@ -24,6 +24,8 @@ type Stored struct {
 	Now uint64
 	// Meter bounds the op's memory. It may be nil.
 	Meter Meter
+	// Large runs the op with the limits of a large job.
+	Large bool
 	// WantsEdit asks Run to report in Result.Edit which elements the op has changed.
 	WantsEdit bool
 	// Level is the shard's feature level, on which a few ops depend (L3). Zero means the newest.
@@ -103,7 +105,10 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)
 	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, level: cmp.Or(s.Level, level.Newest)}
-	c.reply.bounded = true
+	c.reply.bounded, c.reply.large = true, s.Large
+	if s.Large {
+		limits = enlarged(*limits)
+	}
 	var err error
 	switch {
 	case !c.exists:
@@ -131,7 +136,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	}
 	err = tree.Guard(func() error { return spec.run(c, op) })
 	if errors.Is(err, tree.ErrTooMuch) {
-		err = tooMuchWork(cmp.Or(spec.remedy, smallerReply))
+		err = tooMuchWork(limits, cmp.Or(spec.remedy, smallerReply))
 	}
 	if err != nil {
 		return refused(err, c.work())

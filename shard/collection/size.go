@@ -114,7 +114,7 @@ func MaxAdded(encoded []byte) int {
 	// A Load op restores elements of any type, so assume that each is stored twice. That is true of a sorted set's
 	// members, and also of a stream's pending entries.
 	case op.Code == Load:
-		return 2*len(encoded) + 2*wordBytes*min(len(encoded)/2, maxPieceElements)
+		return 2*len(encoded) + 2*wordBytes*min(len(encoded)/2, len(op.Args)*maxPieceElements)
 	case op.Code.Type() == SortedSet:
 		return 2*len(encoded) + wordBytes*len(op.Args)
 	}

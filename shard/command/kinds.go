@@ -118,6 +118,8 @@ const (
 	Evict
 	// ResetTime sets the shard's time back to Command.Number (R86). It has no key.
 	ResetTime
+	// TxnPiece carries a [Piece]. Command.Key is any key of the transaction (X34).
+	TxnPiece
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -166,6 +168,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Count:          {level: level.Counters, operands: signedNumber},
 	Evict:          {level: level.Eviction},
 	ResetTime:      {level: level.Clocks, operands: signedNumber},
+	TxnPiece:       {level: level.Large, operands: numberAndValue, rewrites: true},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.

@@ -79,6 +79,17 @@ const (
 	MaxTxnAhead = 30_000
 )
 
+// These limits apply to a transaction in pieces, which also has at most MaxWideOps operations (txn_pieces.go).
+const (
+	// MaxPiecedBytes bounds its encoding. It holds 64 MiB of values with the keys and framing of their operations.
+	MaxPiecedBytes = 88 << 20
+	// MaxPiecedWork takes the place of MaxOutput. It allows for 100,000 pushes of short elements, each of which
+	// decodes a leaf with hundreds of them.
+	MaxPiecedWork = 3 << 30
+	// maxPieces is far more than pieces of MaxEntryBytes need, because tests send tiny ones.
+	maxPieces = 1 << 20
+)
+
 // This limit applies to a shard's change history (feed.go).
 const (
 	// MaxTrim is the most records that one FeedTrim command deletes from a shard's change history.

@@ -68,7 +68,7 @@ func (c *Command) ChangesKeys() bool {
 			return true
 		}
 	}
-	return c.Kind.IsWrite() || c.Kind == Evict || c.Kind == DeleteRange
+	return c.Kind.IsWrite() || c.Kind == Evict || c.Kind == DeleteRange || c.Kind == TxnPiece
 }
 
 func (c *Command) checkSetMode() error {

@@ -43,22 +43,30 @@ func (c *Command) checkTxn() error {
 	if c.Number < 0 || c.Number > int64(len(c.Writes)) {
 		return fmt.Errorf("the else branch starts at part %d of %d", c.Number, len(c.Writes))
 	}
-	compares, _, _ := c.Parts()
-	if err := c.checkRanges(compares); err != nil {
+	size, err := c.checkParts()
+	if err != nil {
 		return err
 	}
-	size := 0
+	return CheckTxn(len(c.Writes), c.Kind.maxWrites(), size)
+}
+
+// checkParts validates the comparisons and operations, and returns the size of their keys and values.
+func (c *Command) checkParts() (size int, err error) {
+	compares, _, _ := c.Parts()
+	if err := c.checkRanges(compares); err != nil {
+		return 0, err
+	}
 	for i := range c.Writes {
 		part := &c.Writes[i]
 		if part.Kind.IsComparison() && i >= len(compares) {
-			return fmt.Errorf("part %d: a comparison inside a branch", i)
+			return 0, fmt.Errorf("part %d: a comparison inside a branch", i)
 		}
 		if err := part.ValidateInTxn(); err != nil {
-			return fmt.Errorf("part %d: %w", i, err)
+			return 0, fmt.Errorf("part %d: %w", i, err)
 		}
 		size += len(part.Key) + len(part.Value) + len(part.Condition.Value)
 	}
-	return CheckTxn(len(c.Writes), c.Kind.maxWrites(), size)
+	return size, nil
 }
 
 // checkRanges allows comparisons of ranges only as the last comparisons of a LargeTxn. A transaction over several

@@ -45,6 +45,8 @@ func (c *Command) checkKey() error {
 		return c.checkTxn()
 	case LargeTxn, TxnPrepare, TxnDecide, TxnFinish, TxnAbort, TxnForget:
 		return c.checkStep()
+	case TxnPiece:
+		return c.checkPiece()
 	case Collection:
 		return c.checkOp()
 	case Reclaim:

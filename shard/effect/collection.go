@@ -134,7 +134,7 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 // expiry by e.Store.Now, never by the timestamp in the op. Otherwise an op with an older timestamp would revive an
 // expired key (C5).
 func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
-	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, Level: e.Store.Level()}
+	s := collection.Stored{Now: e.Store.Now(), WantsEdit: e.WantsEdits, Level: e.Store.Level(), Large: e.Large}
 	if r != nil {
 		s.Exists, s.Type, s.Body = true, r.Type, r.Value
 	}
@@ -142,9 +142,19 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 		s.Nodes = e.Store.Nodes(c.Key, r, c.Value)
 	}
 	result, err := collection.Run(op, s)
+	if result.Refused == collection.TooLarge && e.Enlarger != nil {
+		result, err = e.runEnlarged(c.Key, op, s, result)
+	}
 	e.Work += result.Work // counts towards the cost limit of the batch or transaction (C11)
 	e.OpRefusal = result.Refused
 	return result, err
+}
+
+func (e *Evaluator) runEnlarged(key []byte, op *collection.Op, s collection.Stored, refused collection.Result) (collection.Result, error) {
+	if err := e.Enlarger.Enlarge(key, op.Code, &s); err != nil || !s.Large {
+		return refused, err
+	}
+	return collection.Run(op, s)
 }
 
 // needsValue reports whether a write needs the key's current string value. Such a write cannot run on a key that

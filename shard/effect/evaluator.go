@@ -47,6 +47,12 @@ type Editor interface {
 	Edit(key []byte, length int, patches []collection.Patch) []byte
 }
 
+// Enlarger lets a router run an op again with the limits of a large job.
+type Enlarger interface {
+	// Enlarge sets s.Large if the op on this key may have those limits. It may also replace s.Nodes and s.Meter.
+	Enlarge(key []byte, code collection.Code, s *collection.Stored) error
+}
+
 // Change is one write to a Store: it either gives a key a new record, or deletes the key.
 type Change struct {
 	Key []byte
@@ -79,6 +85,10 @@ type Evaluator struct {
 	// RangesHold reports whether all the given CompareRange comparisons of a transaction hold. Only a shard's state
 	// machine sets this function.
 	RangesHold func(ranges []command.Command) (bool, error)
+	// Large gives transactions and ops the limits of a large job (X33).
+	Large bool
+	// Enlarger, if set, may give those limits to an op that exceeds the usual ones.
+	Enlarger Enlarger
 	// Glance, if set, is like Store.Get, but leaves out the value of a string that has not expired.
 	Glance func(key []byte) (r *keys.Record, expired bool, err error)
 	// WantsEdits makes ops report the changed elements in OpChange.Edit.

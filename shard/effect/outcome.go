@@ -179,7 +179,8 @@ const (
 	// Locked: a prepared transaction has locked a key of the command. The command was not executed and may be retried
 	// (X6). Outcome.Step has the lock.
 	Locked
-	// TxnsFull: the shard has reached its limit on prepared transactions or on stored commit decisions (X3).
+	// TxnsFull: the shard has reached its limit on prepared transactions or on stored commit decisions (X3), or on
+	// transactions in pieces (X34).
 	TxnsFull
 	// PartGone: the TxnPrepare is a late duplicate. This shard has already finished its part of the transaction
 	// (X10).

@@ -24,7 +24,7 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	}
 	e.Store.Savepoint()
 	workBefore := e.Work
-	out, err := e.runBranch(branch, c.Atomic, maxWork(compares))
+	out, err := e.runBranch(branch, c.Atomic, e.maxWork(compares))
 	if err == nil && !out.Applied { // Roll back a failed branch, so that none of its writes take effect (T3).
 		out, err = e.rollBack(branch, out, workBefore)
 	}
@@ -36,7 +36,10 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 
 // maxWork returns how many bytes one branch of a transaction may process. The limit is higher if the transaction
 // compares a range of keys. Range comparisons always come last, so it is enough to look at the last comparison.
-func maxWork(compares []command.Command) int {
+func (e *Evaluator) maxWork(compares []command.Command) int64 {
+	if e.Large {
+		return command.MaxPiecedWork
+	}
 	if n := len(compares); n > 0 && compares[n-1].Kind == command.CompareRange {
 		return command.MaxWideWork
 	}
@@ -88,7 +91,7 @@ func (e *Evaluator) compareRanges(ranges []command.Command) (Outcome, error) {
 
 // runBranch applies operations in order. Unless the outcome is Applied, the caller must roll
 // them back.
-func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int) (Outcome, error) {
+func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int64) (Outcome, error) {
 	results := make([]Outcome, len(ops))
 	workBefore, readBefore, returned := e.Work, e.bytesRead, 0
 	for i := range ops {
@@ -98,7 +101,7 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int) (
 		switch {
 		case err != nil:
 			return Outcome{}, err
-		case returned > command.MaxTxnReturned, e.Work-workBefore > maxWork, e.bytesRead-readBefore > command.MaxTxnRead:
+		case returned > command.MaxTxnReturned, int64(e.Work-workBefore) > maxWork, e.bytesRead-readBefore > command.MaxTxnRead:
 			return Outcome{Refusal: TxnTooLarge}, nil
 		case atomic && !results[i].Applied:
 			return Outcome{FailedOp: uint32(i), Writes: results}, nil

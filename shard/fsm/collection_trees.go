@@ -11,7 +11,8 @@ import (
 )
 
 // trees buffers the current batch's changes to the B+trees in which collections store their elements (C6). It holds
-// changes to tree nodes and to garbage records, which list the subtrees that await deletion.
+// changes to tree nodes and to garbage records, which list the subtrees that await deletion. The pieces of an
+// [upload] are buffered here too.
 //
 // Changes to trees are kept apart from the writes of user keys, because they use no version and watches do not see
 // them. Each change is appended to a list, and points to the previous change of the same node or record. A rollback
@@ -27,6 +28,9 @@ type trees struct {
 	changes []treeChange
 	newest  map[keys.TreeKey]int // for each key, the index of its last change in trees.changes
 	bytes   int                  // the total size of the changes' keys and data
+	// mark is the length of changes at the last savepoint. A rollback undoes all later changes together, so they may
+	// overwrite each other. Otherwise a transaction would keep a copy of a node for each of its ops.
+	mark int
 
 	hadNodes       bool
 	hadNodesStored bool
@@ -51,7 +55,12 @@ func (t *trees) add(c treeChange) {
 	if t.newest == nil {
 		t.newest = map[keys.TreeKey]int{}
 	}
-	if at, ok := t.newest[c.key]; ok {
+	if at, ok := t.newest[c.key]; ok && at >= t.mark {
+		c.before = t.changes[at].before
+		t.bytes += len(c.data) - len(t.changes[at].data)
+		t.changes[at] = c
+		return
+	} else if ok {
 		c.before = at + 1
 	}
 	t.newest[c.key] = len(t.changes)
@@ -80,7 +89,7 @@ func (t *trees) clear() {
 	}
 	t.changes = emptied(t.changes)
 	clear(t.newest)
-	t.bytes = 0
+	t.bytes, t.mark = 0, 0
 }
 
 // readTree reads a node of a collection's B+tree, or a stored list of nodes to delete. It sees the writes of the
@@ -130,7 +139,7 @@ func (m *Machine) flushTrees(b engine.Batch) {
 			b.Put(space, c.key[:], *value)
 		default:
 			b.Put(space, c.key[:], c.data)
-			t.newGarbage = true
+			t.newGarbage = t.newGarbage || keys.Garbage.Has(c.key[:])
 		}
 	}
 	if t.hadNodes && !t.hadNodesStored {

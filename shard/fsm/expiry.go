@@ -96,13 +96,16 @@ func (m *Machine) Expiries() uint64 { return m.expiry.indexed }
 // NoneDue is the result of Machine.NextDue if no record is waiting to expire.
 const NoneDue = math.MaxUint64
 
-// NextDue returns a lower bound on the time at which the next record expires, or NoneDue if there is no expiry to
+// NextDue returns a lower bound on the time at which the next record or [upload] expires, or NoneDue if there is no expiry to
 // wait for.
 func (m *Machine) NextDue() uint64 {
-	if m.loaded && m.expiry.indexed == 0 || m.conf.End != nil {
+	switch {
+	case m.conf.End != nil:
 		return NoneDue
+	case m.loaded && m.expiry.indexed == 0:
+		return m.nextLapse()
 	}
-	return m.expiry.due
+	return min(m.expiry.due, m.nextLapse())
 }
 
 // Reap returns the command that removes an expired key, provided that the key still has the given version. For a
@@ -116,6 +119,9 @@ func Reap(key []byte, version uint64) command.Command {
 func (m *Machine) Due(now uint64) (*command.Command, error) {
 	if err := m.Load(); err != nil || m.conf.End != nil {
 		return nil, err
+	}
+	if m.nextLapse() <= now {
+		return &command.Command{Kind: command.Tick}, nil
 	}
 	_, end := keys.Expiry.Bounds()
 	it, err := m.view.Iterate(keys.AppendExpiry(nil, m.expiry.due, nil), end)

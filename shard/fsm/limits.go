@@ -1,6 +1,9 @@
 package fsm
 
-import "github.com/miruvor/miruvor/shard/command"
+import (
+	"github.com/miruvor/miruvor/internal/threshold"
+	"github.com/miruvor/miruvor/shard/command"
+)
 
 // These constants apply to the cache of collection data (collection_cache.go).
 const (
@@ -156,3 +159,10 @@ const (
 	// the capacity exceeds usualWrites.
 	usualWrites = 4096
 )
+
+// maxUploads bounds the unfinished transactions in pieces of a shard (txn_pieces.go). Changing it or uploadIdleMs
+// needs a new feature level.
+const maxUploads = 16
+
+// uploadIdleMs is how long an upload waits for its next piece. It outlasts an election, and another large commit.
+var uploadIdleMs = threshold.Size{Normal: 30_000, Tiny: 300}

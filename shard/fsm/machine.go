@@ -64,6 +64,7 @@ type Machine struct {
 	sessions sessions
 	feed     feed
 	txns     txns
+	uploads  []upload
 	journal  journal
 	// evaluator runs commands on the machine's records. It also adds up their cost, which is limited for each log
 	// entry.
@@ -223,6 +224,9 @@ func (m *Machine) Load() error {
 	if err := m.loadTxns(); err != nil {
 		return err
 	}
+	if err := m.loadUploads(); err != nil {
+		return err
+	}
 	m.loaded = true
 	m.txns.table.loaded.Store(true)
 	return nil
@@ -327,6 +331,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	}
 	m.sessions.finishEntry(m.state.Time)
 	m.dropLapsedAborts()
+	m.dropLapsedUploads()
 	// If this replica proposed the entry, check that each proposal had a command. Commands are missing only if memory
 	// corruption has damaged the entry, so that decoding stopped early. Even then the replicas do not diverge,
 	// because they all stop at the same command.
@@ -367,6 +372,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out, err = m.deleteRange(c)
 	case command.Reclaim:
 		out, err = m.reclaim(c)
+	case command.TxnPiece:
+		out, err = m.applyPiece(c)
 	case command.Count:
 		out.Applied, err = true, counting{m}.advance(int(c.Number))
 	default:

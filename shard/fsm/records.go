@@ -16,10 +16,10 @@ type records struct{ m *Machine }
 
 // savepoint holds the state to which the machine returns if a command's writes are rolled back.
 type savepoint struct {
-	written, treeChanges int
-	counterChanges       int
-	sequence, indexed    uint64
-	hadNodes             bool
+	written           int
+	counterChanges    int
+	sequence, indexed uint64
+	hadNodes          bool
 }
 
 func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
@@ -103,9 +103,10 @@ func (s records) Level() level.Level { return s.m.state.Level }
 
 func (s records) Savepoint() {
 	m := s.m
+	m.trees.mark = len(m.trees.changes)
 	m.savepoint = savepoint{
 		written: len(m.overlay.written), sequence: m.state.Sequence, indexed: m.expiry.indexed,
-		treeChanges: len(m.trees.changes), hadNodes: m.trees.hadNodes,
+		hadNodes:       m.trees.hadNodes,
 		counterChanges: len(m.counters.changes),
 	}
 }
@@ -115,7 +116,7 @@ func (s records) Rollback() error {
 	m.overlay.rollback(m.savepoint.written)
 	m.state.Sequence = m.savepoint.sequence
 	m.expiry.indexed = m.savepoint.indexed
-	m.trees.rollback(m.savepoint.treeChanges)
+	m.trees.rollback(m.trees.mark)
 	m.trees.hadNodes = m.savepoint.hadNodes
 	m.counters.rollback(m.savepoint.counterChanges)
 	return nil

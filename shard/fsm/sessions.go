@@ -347,7 +347,7 @@ func (m *Machine) applyOnce(c *command.Command, index uint64) (effect.Outcome, e
 		return out, nil
 	}
 	out, err := m.apply(c)
-	if err == nil && out.Refusal != effect.EntryBudgetExceeded && out.Refusal != effect.Locked {
+	if err == nil && !isRetried(out.Refusal) {
 		m.sessions.record(c, &out, index, m.state.Time)
 	}
 	return out, err
@@ -424,4 +424,9 @@ func (s *sessions) read(key, value []byte) error {
 		s.insert(at, &entries[i])
 	}
 	return nil
+}
+
+// isRetried reports whether a refused command will come again with the same sequence, and must then be able to run.
+func isRetried(why effect.Refusal) bool {
+	return why == effect.EntryBudgetExceeded || why == effect.Locked || why == effect.TxnsFull
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/tree"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -41,6 +42,9 @@ func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Respon
 		if op, invalid := collection.ParseOp(r.Op); invalid == nil {
 			_, err := collection.Run(&op, collection.Stored{Exists: true, Type: record.Type, Body: record.Value, Nodes: nodes, Now: got.Head.NowMs})
 			invariant.NoError(err, "run an op")
+		}
+		if len(r.Subtrees) > 0 {
+			_, _ = tree.ReadSubtrees(nodes, r.Subtrees, room) // The router may know an outdated version.
 		}
 		got.Nodes = nodes.read
 	}

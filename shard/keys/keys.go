@@ -9,6 +9,7 @@
 //	'k' + namespace           the counters of a namespace (counters.go)
 //	'm' + name                the state machine's metadata
 //	'n' + hash + ...          a node of a collection (collection.go)
+//	'p' + hash + ...          a piece of a large transaction (txn.go)
 //	's' + index               the outcomes of an entry's session writes
 //	't' + ...                 prepared parts and decisions of transactions (txn.go)
 //	'x' + expiry + user key   when a record expires, in order of time
@@ -33,6 +34,7 @@ const (
 	Counts  Prefix = 'k'
 	Meta    Prefix = 'm'
 	Nodes   Prefix = 'n'
+	Pieces  Prefix = 'p'
 	Session Prefix = 's'
 	Txn     Prefix = 't'
 	Expiry  Prefix = 'x'

@@ -15,6 +15,9 @@ func HashOf(key []byte) (hash partition.Hash, hashed bool) {
 		return partition.Of(UserKey(key)), true
 	case Expiry.Has(key) && len(key) >= expiryHeadBytes:
 		return partition.Of(key[expiryHeadBytes:]), true
+	case Pieces.Has(key):
+		hash, _, hashed = ParsePieceKey(key)
+		return hash, hashed
 	}
 	if k, ok := ParseTreeKey(key); ok {
 		hash, _ = k.Owner()

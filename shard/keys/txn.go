@@ -51,3 +51,20 @@ func ParsePart(key []byte) (piece uint8, ok bool) {
 	}
 	return key[partKeyBytes-1], true
 }
+
+// PieceKey returns the engine key of a piece of a large transaction (X34). Key and value have the layout of a node,
+// with the time of the piece in place of a version.
+func PieceKey(hash partition.Hash, id uint64, number int) TreeKey {
+	k := NodeKey(hash, id, uint64(number))
+	k[0] = byte(Pieces)
+	return k
+}
+
+// ParsePieceKey returns the hash and ID in the result of PieceKey. It reports false for any other key.
+func ParsePieceKey(key []byte) (hash partition.Hash, id uint64, ok bool) {
+	if len(key) != TreeKeyBytes || !Pieces.Has(key) {
+		return 0, 0, false
+	}
+	hash, id = (*TreeKey)(key).Owner()
+	return hash, id, true
+}

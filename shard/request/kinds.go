@@ -291,7 +291,7 @@ var kinds = [NumKinds]row{
 	},
 	LargeTxn: {
 		name:  "large_txn",
-		check: checkLargeTxn, key: largeTxnKey, writes: txnWrites, onlyDeletes: txnOnlyDeletes, stale: neverStale, parts: txnParts,
+		check: checkLargeTxn, key: largeTxnKey, writes: largeTxnWrites, onlyDeletes: largeTxnOnlyDeletes, stale: neverStale, parts: txnParts,
 		matches: largeTxnMatches, valueBytes: txnValueBytes, omitValues: omitTxnValues,
 	},
 	// The response to a TxnPrepare can contain values. If they exceed the router's memory budget, failRead turns the

@@ -52,7 +52,16 @@ func TxnOf(r *kvpb.Request) *kvpb.TxnRequest {
 
 func checkLargeTxn(r *kvpb.Request) *kvpb.ErrorDetail { return write.CheckLargeTxn(r.GetLargeTxn()) }
 
+func largeTxnWrites(r *kvpb.Request) bool { return r.GetLargeTxn().GetPiece() != nil || txnWrites(r) }
+
+func largeTxnOnlyDeletes(r *kvpb.Request) bool {
+	return r.GetLargeTxn().GetPiece() == nil && txnOnlyDeletes(r)
+}
+
 func largeTxnKey(r *kvpb.Request) []byte {
+	if piece := r.GetLargeTxn().GetPiece(); piece != nil {
+		return piece.Key
+	}
 	// If the transaction has conditions on key ranges, route it by the start of the first range. It may consist only
 	// of such conditions, and then txnKey would find no key.
 	if ranges := r.GetLargeTxn().GetRanges(); len(ranges) > 0 {

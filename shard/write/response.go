@@ -27,7 +27,7 @@ func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvp
 		return kvpb.ErrorResponse(d)
 	case c.Kind == command.Txn:
 		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: txnResponse(c, out, shard)}}
-	case c.Kind == command.LargeTxn:
+	case c.Kind == command.LargeTxn, c.Kind == command.TxnPiece:
 		large := &kvpb.LargeTxnResponse{Txn: txnResponse(c, out, shard), FailedHash: uint32(out.FailedHash)}
 		return &kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: large}}
 	case c.Kind == command.Batch:

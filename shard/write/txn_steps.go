@@ -34,6 +34,9 @@ func AttemptMessage(a command.Attempt) *kvpb.TxnAttempt {
 func stepCommand(r *kvpb.Request) (c command.Command, ok bool) {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_LargeTxn:
+		if piece := call.LargeTxn.GetPiece(); piece != nil {
+			return pieceCommand(piece), true
+		}
 		c, ok = txnCommand(call.LargeTxn.GetTxn(), call.LargeTxn.GetRanges()...)
 		c.Kind, c.Quiet = command.LargeTxn, call.LargeTxn.GetQuiet()
 		return c, ok

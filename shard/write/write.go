@@ -23,6 +23,7 @@
 //	a response; the text of a refusal         response.go
 //	ops on collections; a get of a head       collection.go
 //	transactions over shards                  txn_steps.go, txn_divide.go, txn_merge.go
+//	transactions in pieces                    txn_pieces.go
 package write
 
 import (

@@ -57,6 +57,7 @@ type CollectionCounts struct {
 	Ops int // ops that changed a collection
 	// DeepTrees counts the ops that left a collection so large that its storage tree had at least three levels.
 	DeepTrees int
+	InPieces  int // transactions that were applied from pieces
 	Popped    int // elements that were popped from queues
 	Overtaken int // reads during which the simulated store applied further entries
 	Woken     int // requests that waited for a key to change, and were woken by a write
@@ -68,6 +69,7 @@ type CollectionCounts struct {
 func (c *CollectionCounts) add(o CollectionCounts) {
 	c.Ops += o.Ops
 	c.DeepTrees += o.DeepTrees
+	c.InPieces += o.InPieces
 	c.Popped += o.Popped
 	c.Overtaken += o.Overtaken
 	c.Woken += o.Woken

@@ -51,7 +51,9 @@ func (x *collections) drawCall() *bankCall {
 		return left < 0
 	}
 	switch {
-	case drawn(m.queue):
+	case drawn(m.queue / 4):
+		x.pushInPieces(c, queue)
+	case drawn(m.queue - m.queue/4):
 		x.useQueue(c, queue)
 	case drawn(m.move):
 		x.move(c, queue)

@@ -98,6 +98,9 @@ func (x *collections) unsettled() string {
 			if count, _ := n.sumRecords(engine.Space(n.rows[id].GetSpace()), keys.Garbage); count > 0 {
 				return fmt.Sprintf("store %v has %d garbage records in shard %v", n.id, count, id)
 			}
+			if count, _ := n.sumRecords(engine.Space(n.rows[id].GetSpace()), keys.Pieces); count > 0 {
+				return fmt.Sprintf("store %v has %d pieces of transactions in shard %v", n.id, count, id)
+			}
 		}
 	}
 	return x.behind()

@@ -17,6 +17,8 @@ import (
 // The checker treats every call as a transaction: a plain write has one operation, and a scan has a read for each
 // key. Every written value contains the number of its call, and shows whether it comes from ThenOps or from ElseOps.
 type bankCall struct {
+	inPieces bool // the transaction travels in pieces (X34)
+
 	number int
 	kind   callKind
 	txn    *kvpb.TxnRequest

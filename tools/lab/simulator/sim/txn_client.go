@@ -51,6 +51,8 @@ func (t *teller) do(c *bankCall, then func()) {
 	b := t.bank
 	switch {
 	case !c.writes(), c.kind == rangeDeletion:
+	case c.inPieces:
+		c.options = transact.Options{Quiet: true}
 	case b.odds(0.7):
 		c.session = t.nextSession()
 	default: // no session, like a call from a Redis client
@@ -177,6 +179,10 @@ func (a *callRun) end(f outcome) {
 func (r *router) serve(c *bankCall, respond func(*kvpb.Response)) {
 	switch c.kind {
 	case transaction:
+		if c.inPieces {
+			r.serveInPieces(c, respond)
+			return
+		}
 		r.transact(c, c.request(), respond)
 	case plainCall, staleRead, nodeFetch:
 		step := r.stepFor(c.request())

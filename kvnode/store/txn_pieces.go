@@ -1,0 +1,33 @@
+package store
+
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// checkPiece makes the checks for which a leader would have to see the whole transaction, from what the router says
+// about it (X35). Once the last piece is in the log, no replica can refuse it for lack of memory.
+func (s *Store) checkPiece(h *replicaHandle, p *kvpb.TxnPiece) *kvpb.ErrorDetail {
+	if d := h.checkHash(p.Key); d != nil {
+		return d
+	}
+	if limit := uint64(piecedMemoryFactor * s.config.MaxInFlightBytes); p.MemoryBytes > limit {
+		return h.ifLeading(refused(kvpb.Reason_REASON_TOO_LARGE, h.shard,
+			"the commit needs %d bytes of memory, and store %v has %d for one; nothing was written: write less at once, or raise the stores' --memory",
+			p.MemoryBytes, s.config.Store, limit))
+	}
+	for _, ms := range p.ExpiriesMs {
+		if d := s.checkExpiries(h, &command.Command{Expiry: command.Expiry{Lifetime: command.Until, Ms: ms}}); d != nil {
+			return d
+		}
+	}
+	return nil
+}
+
+// piecedMemory returns what the transaction needs that this request completes, or zero.
+func (r *Request) piecedMemory() int {
+	if p := r.Call.GetLargeTxn().GetPiece(); p.GetLast() {
+		return int(p.MemoryBytes)
+	}
+	return 0
+}

@@ -1,0 +1,81 @@
+package write
+
+import (
+	"iter"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/threshold"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+)
+
+// pieceBytes leaves room in a log entry for the key and the session.
+var pieceBytes = threshold.Size{Normal: command.MaxEntryBytes - 8<<10, Tiny: 700}
+
+// Pieces yields the requests that carry a quiet transaction of one hash, which has only comparisons and writes (X34).
+// Send each after the previous one has succeeded. The response to the last is that of the transaction.
+//
+// The transaction is encoded while the pieces are consumed, so the sender holds no second copy of it.
+func Pieces(r *kvpb.LargeTxnRequest, id, memoryBytes uint64) iter.Seq[*kvpb.Request] {
+	return func(yield func(*kvpb.Request) bool) {
+		key, number := TxnKey(r.Txn), uint32(0)
+		send := func(p *kvpb.TxnPiece) bool {
+			p.Key, p.Id, p.Number, p.MemoryBytes = key, id, number, memoryBytes
+			number++
+			return yield(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Piece: p}}})
+		}
+		data, size := command.BeginPieced(!r.Txn.NonAtomic), pieceBytes.Get()
+		var expiries []uint64
+		for part := range partsOf(r) {
+			expiries = appendExpiry(expiries, &part)
+			if cap(data)-len(data) < part.Size() {
+				data = slices.Grow(data, size+part.Size())
+			}
+			for data = part.AppendTo(data); len(data) > size; data = data[size:] {
+				if !send(&kvpb.TxnPiece{Data: data[:size]}) {
+					return
+				}
+			}
+		}
+		slices.Sort(expiries)
+		send(&kvpb.TxnPiece{Data: data, Last: true, ExpiriesMs: slices.Compact(expiries)})
+	}
+}
+
+func partsOf(r *kvpb.LargeTxnRequest) iter.Seq[command.Command] {
+	return func(yield func(command.Command) bool) {
+		for _, compare := range r.Txn.Compare {
+			if !yield(compareCommand(compare)) {
+				return
+			}
+		}
+		for _, compare := range r.Ranges {
+			if !yield(rangeCommand(compare)) {
+				return
+			}
+		}
+		for _, op := range r.Txn.ThenOps {
+			var part command.Command
+			w := ofTxnOp(op)
+			w.fill(&part)
+			if !yield(part) {
+				return
+			}
+		}
+	}
+}
+
+func appendExpiry(expiries []uint64, c *command.Command) []uint64 {
+	switch {
+	case c.Expiry.Lifetime == command.Until:
+		return append(expiries, c.Expiry.Ms)
+	case c.Expiry.Timed(), c.Kind == command.Collection && collection.ExpiresFields(c.Value):
+		return append(expiries, 0)
+	}
+	return expiries
+}
+
+func pieceCommand(p *kvpb.TxnPiece) command.Command {
+	return command.Piece{ID: p.Id, Number: int(p.Number), Last: p.Last, Data: p.Data}.Command(p.Key)
+}
