@@ -36,6 +36,9 @@ const (
 
 // Divide distributes a router's total memory. It gives defaults to the limits in r that are still zero, except Scans.
 func (r *Router) Divide(total Size) Plan {
+	// A Redis command that moves 64 MiB needs up to eight times that, so this budget grows faster than the others. A
+	// router of up to 512 MiB has no room for more than their share.
+	r.Redis = cmp.Or(r.Redis, max(fraction(total, 8, 32, 256), fraction(total-320*MiB, 3, 0, 512)))
 	var buffers, largest Size
 	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
 		*b = cmp.Or(*b, fraction(total, 8, 32, 256))

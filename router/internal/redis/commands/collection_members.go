@@ -1,7 +1,7 @@
 package commands
 
 import (
-	"fmt"
+	"cmp"
 	"iter"
 
 	"github.com/miruvor/miruvor/shard/collection"
@@ -40,13 +40,13 @@ func (k *composer) replace(key []byte, store collection.Op) (collection.Value, e
 	if len(store.Args) == 0 {
 		return intValue(0), k.del(key)
 	}
-	return k.run(key, store)
+	if store.Size() <= collection.MaxOp {
+		return k.run(key, store)
+	}
+	return k.replaceInSteps(key, store)
 }
 
-var errResultTooLarge = fmt.Sprintf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", collection.MaxReply)
-
-// resultList collects the elements of the result of a command such as SORT or SUNION. Their total size is limited to
-// collection.MaxReply.
+// resultList collects the elements of the result of a command such as SORT or SUNION.
 type resultList struct {
 	composer *composer
 	items    [][]byte
@@ -59,10 +59,7 @@ type resultList struct {
 func (l *resultList) add(items [][]byte) bool {
 	l.items = append(l.items, items...)
 	l.bytes += ArgBytes(items)
-	l.err = l.composer.hold(len(items) * resultOverhead)
-	if l.bytes > collection.MaxReply {
-		l.err = l.composer.exceed(errResultTooLarge)
-	}
+	l.err = cmp.Or(l.composer.checkResult(l.bytes), l.composer.hold(len(items)*resultOverhead))
 	return l.err == nil
 }
 

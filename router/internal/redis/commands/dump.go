@@ -28,11 +28,11 @@ func dumpCommands() []Row {
 	return []Row{dump, restore, asking}
 }
 
-var (
-	errTooLargeToDump = fmt.Sprintf("ERR the value is too large for DUMP, which reads up to %d bytes: "+
-		"read its elements in several commands, or use miructl export redis", optimistic.MaxCommitBytes)
-	errTooLargeToRestore = fmt.Sprintf("ERR the value is too large for RESTORE, which writes up to %d bytes, and less of small elements; nothing was written: "+
-		"add its elements in several commands, or use miructl import redis", optimistic.MaxCommitBytes)
+const (
+	errTooLargeToDump = "ERR the value is too large for DUMP, which reads up to %d bytes here: " +
+		"read its elements in several commands, or use miructl export redis"
+	errTooLargeToRestore = "ERR the value is too large for RESTORE, which writes up to %d bytes, and less of small elements; nothing was written: " +
+		"add its elements in several commands, or use miructl import redis"
 )
 
 func planDump(p *Planner, args [][]byte) Reply {
@@ -46,7 +46,7 @@ func planDump(p *Planner, args [][]byte) Reply {
 		if t == collection.String {
 			v.String, _, err = k.get(key)
 		} else {
-			v.Pieces, err = k.readPieces(key)
+			v.Pieces, err = k.readPieces(t, key)
 		}
 		if err != nil {
 			return nullValue, err
@@ -57,21 +57,40 @@ func planDump(p *Planner, args [][]byte) Reply {
 }
 
 // readPieces reads a whole collection, piece by piece, and returns the encoded pieces. The key must exist.
-func (k *composer) readPieces(key []byte) (pieces [][]byte, err error) {
-	size := 0
+func (k *composer) readPieces(t collection.Type, key []byte) (pieces [][]byte, err error) {
+	size, elements := 0, k.job.Tx().Len(k.db.Key(key))
+	if err := k.checkSortedMembers(t, elements); err != nil {
+		return nil, err
+	}
 	for read := (collection.Extent{}); !read.Last; {
 		piece, err := k.run(key, collection.DumpOp(read.End))
 		if err != nil {
 			return nil, err
 		}
 		size += len(piece.Bytes)
-		if size > optimistic.MaxCommitBytes {
-			return nil, k.exceed(errTooLargeToDump)
+		if err := k.checkDump(size, int(elements)); err != nil {
+			return nil, err
 		}
 		pieces = append(pieces, piece.Bytes)
 		read = collection.ExtentOf(piece.Bytes)
 	}
 	return pieces, nil
+}
+
+// checkDump refuses a value that RESTORE could not write with this router's memory.
+func (k *composer) checkDump(bytes, elements int) error {
+	limit := optimistic.MaxCommitBytes
+	if bytes <= limit {
+		return nil
+	}
+	large, err := k.job.Tx().Enlarge()
+	if large {
+		limit = max(limit, k.job.Tx().MaxCopyBytes()-elements*dumpedElementBytes)
+	}
+	if err != nil || bytes <= limit {
+		return err
+	}
+	return k.exceed(fmt.Sprintf(errTooLargeToDump, limit))
 }
 
 // holdAndPace charges memory to the job, checks the time limit, and may let other jobs run. It is for long
@@ -158,12 +177,10 @@ func parseRestoreTTL(name string, arg []byte, absolute bool) (*kvpb.Expiry, stri
 
 // restore replaces whatever a key holds with the value of a payload.
 func (k *composer) restore(key, payload []byte, expiry *kvpb.Expiry) error {
-	v, err := rdb.Decode(payload, optimistic.MaxCommitBytes, k.holdAndPace)
+	v, err := k.decode(key, payload, optimistic.MaxCommitBytes)
 	switch {
 	case errors.As(err, new(rdb.Refusal)):
 		return commandError(err.Error())
-	case errors.Is(err, rdb.ErrTooLarge):
-		return k.exceed(errTooLargeToRestore)
 	case err != nil:
 		return err
 	case v.Type == collection.String:
@@ -178,15 +195,35 @@ func (k *composer) restore(key, payload []byte, expiry *kvpb.Expiry) error {
 	return err
 }
 
+// decode starts again with a higher limit if the value needs a commit in pieces. The size of a compressed payload does
+// not tell that in advance.
+func (k *composer) decode(key, payload []byte, limit uint64) (rdb.Value, error) {
+	held := k.job.Held()
+	v, err := rdb.Decode(payload, limit, k.holdAndPace)
+	if !errors.Is(err, rdb.ErrTooLarge) {
+		return v, err
+	}
+	k.job.ReleaseTo(held)
+	switch ok, err := k.usePieces(key); {
+	case err != nil:
+		return v, err
+	case ok && limit < optimistic.MaxLargeBytes:
+		return k.decode(key, payload, optimistic.MaxLargeBytes)
+	}
+	return v, k.exceed(fmt.Sprintf(errTooLargeToRestore, limit))
+}
+
 func (k *composer) loadCollection(key []byte, v rdb.Value) error {
-	tx := k.job.Tx()
-	workBefore := tx.OpWork()
+	if err := k.checkSortedMembers(v.Type, collection.ExtentOf(v.Pieces[len(v.Pieces)-1]).End); err != nil {
+		return err
+	}
+	target := loader{into: k, key: key, typ: v.Type}
 	for _, piece := range v.Pieces {
-		if _, err := k.run(key, collection.LoadOp(piece)); err != nil {
+		switch err := target.add(piece); {
+		case errors.Is(err, errNoPieces):
+			return k.exceed(fmt.Sprintf(errTooLargeToRestore, optimistic.MaxCommitBytes))
+		case err != nil:
 			return err
-		}
-		if tx.OpWork()-workBefore > shardcmd.MaxOutput {
-			return k.exceed(errTooLargeToRestore)
 		}
 	}
 	if v.FirstFieldExpiry() != 0 {

@@ -59,3 +59,15 @@ const (
 	// scoredMemberBytes is roughly the memory overhead of a sorted set's member in a growing slice or map.
 	scoredMemberBytes = 72
 )
+
+// These limits apply to commands that write a large collection (collection_large.go).
+const (
+	// One op takes elements until it has stepElements or stepBytes. With a last element of any size, it stays within
+	// collection.MaxOp, and usually within the work of an op.
+	stepElements = 32 << 10
+	stepBytes    = 3 << 20
+	// maxCopiedMembers is the size of a sorted set that such ops can write within the work of one commit.
+	maxCopiedMembers = 1_200_000
+	// dumpedElementBytes is added for each element of a large DUMP, for the index entries that RESTORE builds.
+	dumpedElementBytes = 8
+)

@@ -2,15 +2,14 @@ package commands
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
-	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -159,7 +158,7 @@ func (k *composer) copyKey(from []byte, into *composer, to []byte, replace bool)
 	case t == collection.String:
 		err = k.copyString(from, into, to)
 	default:
-		err = k.copyCollection(from, into, to)
+		err = k.copyCollection(t, from, into, to)
 	}
 	if err != nil {
 		return true, false, err
@@ -186,33 +185,25 @@ func (k *composer) movesHead(from, to []byte) bool {
 
 // copyCollection copies a collection piece by piece. It fails as soon as the copy exceeds what one commit can
 // hold.
-func (k *composer) copyCollection(from []byte, into *composer, to []byte) error {
-	tx := k.job.Tx()
-	workBefore, copiedBytes := tx.OpWork(), 0
-	for offset := uint64(0); ; {
-		dumped, err := k.run(from, collection.DumpOp(offset))
-		if err != nil {
-			return err
-		}
-		piece, err := collection.ParsePiece(dumped.Bytes)
-		if err != nil {
-			return err
-		}
-		copiedBytes += len(dumped.Bytes)
-		if copiedBytes > optimistic.MaxCommitBytes {
-			return into.errTooLargeToCopy(k.db.Key(from), into.db.Key(to))
-		}
-		if _, err := into.run(to, collection.LoadOp(dumped.Bytes)); err != nil {
-			return err
-		}
-		if tx.OpWork()-workBefore > shardcmd.MaxOutput {
-			return into.errTooLargeToCopy(k.db.Key(from), into.db.Key(to))
-		}
-		if piece.Last {
-			return nil
-		}
-		offset += uint64(len(piece.Elements))
+func (k *composer) copyCollection(t collection.Type, from []byte, into *composer, to []byte) error {
+	if err := k.checkSortedMembers(t, k.job.Tx().Len(k.db.Key(from))); err != nil {
+		return err
 	}
+	target, held := loader{into: into, key: to, typ: t}, k.job.Held()
+	for read := (collection.Extent{}); !read.Last; k.job.ReleaseTo(held) {
+		dumped, err := k.run(from, collection.DumpOp(read.End))
+		if err != nil {
+			return err
+		}
+		switch err := target.add(dumped.Bytes); {
+		case errors.Is(err, errNoPieces):
+			return into.errTooLargeToCopy(k.db.Key(from), into.db.Key(to))
+		case err != nil:
+			return err
+		}
+		read = collection.ExtentOf(dumped.Bytes)
+	}
+	return nil
 }
 
 // errTooLargeToCopy returns the error for a collection that does not fit into one commit. The error ends the whole
@@ -220,6 +211,8 @@ func (k *composer) copyCollection(from []byte, into *composer, to []byte) error 
 func (k *composer) errTooLargeToCopy(from, to []byte) error {
 	remedy := "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
 	switch {
+	case k.move == guard.NoMove && partition.Of(from) != partition.Of(to):
+		remedy = "copy its elements in several commands, give both keys one {tag}, or use a namespace of one shard"
 	case k.move == guard.NoMove:
 		remedy = "copy its elements in several commands"
 	case partition.Of(from) == partition.Of(to):

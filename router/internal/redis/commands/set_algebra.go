@@ -89,6 +89,11 @@ func uniteSets(k *composer, keys [][]byte, emit func([][]byte) bool) error {
 	if err != nil {
 		return err
 	}
+	for _, set := range sets {
+		if err := k.expect(set.size, resultOverhead); err != nil {
+			return err
+		}
+	}
 	seen := map[string]bool{}
 	isRepeated := func(member []byte) bool {
 		repeated := seen[string(member)]

@@ -151,6 +151,9 @@ func (s sorting) read(k *composer, from, to int64) ([][]byte, error) {
 	if from == to {
 		return nil, nil
 	}
+	if err := k.expect(to-from, resultOverhead); err != nil {
+		return nil, err
+	}
 	result := resultList{composer: k}
 	for chunk, err := range k.members(s.key, uint64(from)) {
 		if err != nil {

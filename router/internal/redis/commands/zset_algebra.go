@@ -232,6 +232,9 @@ func (q *scoredQuery) unite(k *composer, emit func([]scoredMember) bool) error {
 		return err
 	}
 	smallestFirst(inputs)
+	if err := k.expect(inputs[len(inputs)-1].size, 2*scoredMemberBytes); err != nil {
+		return err
+	}
 	totals := map[string]float64{}
 	for _, in := range inputs {
 		for page, err := range in.pages(k) {

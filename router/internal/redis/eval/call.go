@@ -143,7 +143,7 @@ func (c *Call) run(j *Job) (err error) {
 	j.script = c.script
 	c.output, err = c.session.evaluator.engine.Run(j.ctx, c.script.Script, script.Request{
 		Keys: c.keys, Args: c.args, Proto: c.proto,
-		Pacer: j.tx, Wide: j.tx.Wide, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(),
+		Pacer: j.tx, Wide: j.tx.Extended, Large: j.tx.Large, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(),
 		Allowed: func(args [][]byte) (allowed, known bool) { return c.allowed(j, args) },
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer

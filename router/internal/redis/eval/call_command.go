@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -125,6 +126,7 @@ func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (refu
 	if err := c.chargeReply(j, size); err != nil {
 		return "", err
 	}
+	scratch.writer.Buf = slices.Grow(scratch.writer.Buf, size+size/16) // growing by appends would copy a large reply five times
 	step.Reply(&scratch.writer, step.Responses)
 	return "", nil
 }

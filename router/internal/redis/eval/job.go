@@ -219,8 +219,8 @@ func (j *Job) discarded() bool {
 // Hold reserves n bytes of the memory budget for data that the job keeps, such as a reply. The bytes are released
 // when the job restarts after a conflict, or once its reply has been written.
 func (j *Job) Hold(n int) error {
-	if j.heldBytes+n > maxJobReplyBytes {
-		return j.errRepliesTooLarge()
+	if err := j.checkReplies(j.heldBytes+n, maxLargeJobBytes); err != nil {
+		return err
 	}
 	cost := costOf(j.heldBytes+n) - costOf(j.heldBytes)
 	if !j.config().Budget.TryAcquire(cost) {

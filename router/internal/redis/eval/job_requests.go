@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -66,8 +67,8 @@ func (j *Job) execute(s *Step) (size int, err error) {
 			return 0, err
 		}
 		size += response.SizeVT()
-		if size > maxJobReplyBytes {
-			return 0, j.errRepliesTooLarge()
+		if err := j.checkReplies(size, collection.MaxLargeReply); err != nil {
+			return 0, err
 		}
 		s.Responses = append(s.Responses, response)
 	}
@@ -75,9 +76,16 @@ func (j *Job) execute(s *Step) (size int, err error) {
 	return size, nil
 }
 
-func (j *Job) errRepliesTooLarge() error {
+// checkReplies refuses a size above maxJobReplyBytes, or in a large job above the given limit.
+func (j *Job) checkReplies(bytes, limit int) error {
+	if !j.tx.Large() {
+		limit = maxJobReplyBytes
+	}
+	if bytes <= limit {
+		return nil
+	}
 	return script.Error(fmt.Sprintf("ERR '%s' reads or returns more than %d bytes; nothing was written: ask for less at once",
-		j.submission.Name, maxJobReplyBytes))
+		j.submission.Name, limit))
 }
 
 // prefetch reads the keys of a multi-key command in one round trip. It leaves out the keys that the command only
@@ -168,7 +176,11 @@ func (j *Job) Pace(bytes int) error {
 // this limit, one command could delay other jobs indefinitely. An example is a ZUNION that lists the same large set
 // many times.
 func (j *Job) CheckTime(name string, began time.Time) error {
-	if limit := j.config().RunTime; time.Since(began) > limit {
+	limit := j.config().RunTime
+	if j.tx.Large() {
+		limit *= optimistic.WideTimes
+	}
+	if time.Since(began) > limit {
 		return script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit))
 	}
 	return context.Cause(j.ctx)

@@ -1,6 +1,10 @@
 package eval
 
-import "time"
+import (
+	"time"
+
+	"github.com/miruvor/miruvor/shard/collection"
+)
 
 // Limits on jobs. The limits on their keys are in package optimistic, and those on the interpreter in package script.
 const (
@@ -8,6 +12,9 @@ const (
 	//   - All replies that one job keeps in memory for its client.
 	//   - The data that any single command of the job reads.
 	maxJobReplyBytes = 64 << 20
+	// In a large job, collection.MaxLargeReply bounds one command, and maxLargeJobBytes all that the job holds. A
+	// command such as DUMP or ZUNIONSTORE holds several copies of its data.
+	maxLargeJobBytes = 4 * collection.MaxLargeReply
 	// freeJobBytes is how much memory a job may use without reserving it in the memory budget. A connection has at
 	// most 1,024 jobs in flight, so at most 1 MiB per connection goes uncounted.
 	freeJobBytes = 1 << 10

@@ -27,6 +27,9 @@ func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
 	return true
 }
 
+// MaxTxnBytes is the size of requests that one Txn holds with their framing.
+const MaxTxnBytes = command.MaxBatchBytes - 16*command.MaxBatch
+
 // ExecForm says how the commands between MULTI and EXEC run: as one Txn per partition hash, as one Txn over any
 // shards, or as a job.
 type ExecForm uint8
@@ -46,6 +49,8 @@ const (
 type Exec struct {
 	// Keys holds the keys of all commands, and the watched keys.
 	Keys [][]byte
+	// Bytes is the size of the requests of all commands.
+	Bytes int
 	// Watches is true if the connection watches any key.
 	Watches bool
 	// NeedsFunction is true if the EXEC must run as a job, because it has a command that a Txn cannot express, such
@@ -62,9 +67,9 @@ func (e *Executor) FormOfExec(x Exec) ExecForm {
 	switch _, oneHash := optimistic.HashOf(x.Keys); {
 	// Return Function, which runs the EXEC as a job, in two cases:
 	//   - A command needs a job, as a script does.
-	//   - The keys share one partition hash, but are too many for one Txn. A job can take more, because its commit
-	//     merges all writes to the same key.
-	case x.NeedsFunction, oneHash && len(x.Keys) > command.MaxBatch:
+	//   - The keys share one partition hash, but one Txn cannot hold the commands. A job can take more, because its
+	//     commit merges all writes to the same key, and may travel in pieces.
+	case x.NeedsFunction, oneHash && (len(x.Keys) > command.MaxBatch || x.Bytes > MaxTxnBytes):
 		return Function
 	case !oneHash && e.config.SplitMulti && !x.Watches:
 		return TxnPerHash

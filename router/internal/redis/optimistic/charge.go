@@ -110,7 +110,7 @@ func (j *Job) chargeWork(work int) {
 // consists of one job with expensive ops, the options name that job's user.
 func (r *round) commitOptions(tx *Tx) transact.Options {
 	o := tx.options()
-	if len(r.jobs) == 1 && r.jobs[0].commitCost.costly() {
+	if len(r.jobs) == 1 && (r.jobs[0].commitCost.costly() || tx.large.on) {
 		o.CostlyFor = r.jobs[0].User
 	}
 	return o

@@ -165,15 +165,23 @@ func (r *nodeReader) Node(number uint64) ([]byte, error) {
 	if data := tx.findNode(id); data != nil {
 		return data, nil
 	}
-	missing := lookup{key: []byte(id.storedAt), node: number, op: r.op, job: tx.job}
-	if err := tx.fetchOne(missing, partition.Of(r.key)); err != nil {
+	data, err := tx.fetchNode(id, lookup{op: r.op}, e.hash)
+	if err == nil {
+		tx.sweep(id, r.op)
+	}
+	return data, err
+}
+
+// fetchNode reads a missing node, and with it those that the lookup describes.
+func (tx *Tx) fetchNode(id nodeID, l lookup, hash partition.Hash) ([]byte, error) {
+	l.key, l.node, l.job = []byte(id.storedAt), id.number, tx.job
+	if err := tx.fetchOne(l, hash); err != nil {
 		return nil, err
 	}
 	if data := tx.nodes.find(id); data != nil {
-		tx.sweep(id, r.op)
 		return data, nil
 	}
-	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", r.key, number)
+	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", l.key, id.number)
 }
 
 // addNodes stores fetched parts of a collection (B+tree nodes) in the Tx. It returns a conflict if the collection's

@@ -107,15 +107,23 @@ var errRolledBack = opsRefused{kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 // A commit with several partition hashes is not checked. Its ops may be spread over several shards, each with its own
 // limit.
 func (c *commit) checkWork() error {
-	limit := command.MaxOutput
-	if c.wide {
-		limit = command.MaxWideWork
-	}
-	if !c.oneHash || c.opWork <= limit {
+	if !c.oneHash || c.opWork <= c.maxWork() {
 		return nil
 	}
-	return opsRefused{kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit)}
+	return opsRefused{errTooMuchWork(int64(c.maxWork()))}
+}
+
+// maxWork returns the shard's limit for a commit that is not sent in pieces.
+func (c *commit) maxWork() int {
+	if len(c.ranges) > 0 {
+		return command.MaxWideWork
+	}
+	return command.MaxOutput
+}
+
+func errTooMuchWork(limit int64) error {
+	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
+		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit)
 }
 
 // refusesOps reports whether a commit may have been refused because of one job's ops on collections. The round's

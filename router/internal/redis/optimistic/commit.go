@@ -12,8 +12,8 @@ import (
 // commit is the request that ends one attempt of a round. It compares the version of each key that the jobs have
 // read, and applies their writes only if all versions are unchanged. Without writes it only validates the reads.
 //
-// It is sent in one of four forms: a conditional put, an ordinary Txn of one partition hash, a transaction that may
-// span shards, or a LargeTxn for a job with very many keys.
+// It is sent in one of five forms: a conditional put, an ordinary Txn of one partition hash, a transaction that may
+// span shards, a LargeTxn for a job with very many keys, or pieces for a [large] job.
 type commit struct {
 	txn *kvpb.TxnRequest
 	// put, if set, is a conditional put that is sent instead of the Txn. commitAsPut builds it.
@@ -41,6 +41,8 @@ type commit struct {
 	// ranges are the key ranges that the commit checks for changes. Only a job with very many keys has any. The
 	// checks of single keys are in commit.txn.
 	ranges []*kvpb.RangeCompare
+	// storeBytes is set if the commit is sent in pieces. It is the memory that a store needs to apply them.
+	storeBytes int
 }
 
 // commitRequest builds the commit for the jobs that have succeeded. If they wrote nothing and their reads are known
@@ -52,7 +54,11 @@ func (tx *Tx) commitRequest() commit {
 	}
 	c := tx.comparison()
 	c.txn.ThenOps = writes
-	tx.requestVersions(&c)
+	if tx.needsPieces(&c) {
+		c.txn.ElseOps, c.storeBytes = nil, tx.storeBytes(&c)
+	} else {
+		tx.requestVersions(&c)
+	}
 	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
 	c.opWork = tx.accepted.opWork
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
@@ -132,6 +138,9 @@ func conditionOf(was *kvpb.GetResponse) *kvpb.Condition {
 // send executes a commit and waits for its response. If the error is a conflict or a refusal, the commit had no
 // effect, and the jobs can safely run again. After any other error, the commit may have taken effect (X20).
 func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
+	if c.storeBytes > 0 {
+		return r.sendPieces(c, o)
+	}
 	if err := c.checkWork(); err != nil {
 		return nil, err
 	}

@@ -11,8 +11,7 @@ import (
 
 // A job must get its answer by its deadline (X26). So an attempt stops at the earliest deadline among the round's
 // jobs. If nothing was committed, only the overdue jobs fail. Jobs that are still in the queue arrived later, and so
-// are not overdue yet. There is one exception: a job with very many keys can delay others beyond their deadlines
-// (wide.go).
+// are not overdue yet. There is one exception: a wide or large job can delay others beyond their deadlines.
 //
 // A slow job needs extra time to run again after a conflict. So a round measures the time that it loses to conflicts
 // and to waiting for claims. It adds that time to its jobs' deadlines, up to a limit. This extension is called a
@@ -32,8 +31,8 @@ func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 	j.margin = j.allowed / marginShare
 }
 
-// extendDeadline multiplies the job's timeout by WideTimes. It is for a job that turns out to use very many keys
-// (wide.go). Further calls have no effect.
+// extendDeadline multiplies the job's timeout by WideTimes. It is for a job that turns out to be wide or
+// large. Further calls have no effect.
 func (j *Job) extendDeadline() {
 	if j.extended {
 		return
@@ -42,6 +41,14 @@ func (j *Job) extendDeadline() {
 	j.Deadline = j.Deadline.Add((WideTimes - 1) * j.allowed)
 	j.allowed *= WideTimes
 	j.margin *= WideTimes
+}
+
+// extendDeadline gives the attempt the extended time of the current job, which will commit alone.
+func (tx *Tx) extendDeadline() {
+	tx.job.extendDeadline()
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	tx.lastStart, tx.deadline = tx.job.lastStart(), tx.job.Deadline
 }
 
 // refund extends the deadlines of all jobs in the round and in its queue. The argument is the time that the round has

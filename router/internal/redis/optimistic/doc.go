@@ -41,7 +41,7 @@
 //	when a job may use the router's clock           clock_check.go
 //	what a round does after repeated conflicts      claims*.go, backoff.go
 //	deadlines, and shards without a leader          deadline.go, parked.go
-//	jobs with too many keys or bytes                size.go, wide.go
+//	jobs with too many keys or bytes                size.go, wide.go, large*.go
 //	what a job is charged                           charge.go
 //	what happens if the feature level is too low    fallback.go
 package optimistic

@@ -35,6 +35,8 @@ type lookup struct {
 	// op, if set, is an encoded op on a collection. Instead of the key's record, the read then returns the parts of
 	// the collection (B+tree nodes) that this op needs.
 	op []byte
+	// subtrees, instead of op, lists nodes to return with all below them.
+	subtrees []uint64
 	// maxBytes, if not zero, limits how many bytes of a collection the read returns.
 	maxBytes uint32
 	// job is the job whose user's quota is charged for the read.
@@ -116,6 +118,15 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 		return asRefusal(kvpb.Error(d))
 	}
 	return nil
+}
+
+// askShard reads a key's metadata, for the feature level and the time of its shard.
+func (tx *Tx) askShard(key []byte) *kvpb.Response {
+	get := &kvpb.GetRequest{Key: key, WithHead: true, OmitValue: true}
+	var response *kvpb.Response
+	tx.Blocked(func() { response = tx.runner.call(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}}, tx.options()) })
+	tx.job.chargeRead(response)
+	return response
 }
 
 // await sends the reads in f and waits for them. inRun is true if the caller is a running job.
@@ -231,7 +242,8 @@ func (tx *Tx) addFetched(result fetched) error {
 
 func (l lookup) request(tx *Tx) *kvpb.Request {
 	if l.op != nil || l.node != 0 {
-		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op, MaxBytes: l.maxBytes}}}
+		ask := &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op, Subtrees: l.subtrees, MaxBytes: l.maxBytes}
+		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: ask}}
 	}
 	get := &kvpb.GetRequest{Key: l.key, WithHead: true, WithChunks: tx.chunkConflicts < maxChunkConflicts, Unconfirmed: tx.unconfirmed}
 	return &kvpb.Request{Call: &kvpb.Request_Get{Get: get}}

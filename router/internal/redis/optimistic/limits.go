@@ -3,6 +3,7 @@ package optimistic
 import (
 	"time"
 
+	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -64,6 +65,25 @@ const (
 	// with more than MaxKeys keys is exempt from this limit.
 	pagesShare = 8
 )
+
+// These limits apply to [large] jobs.
+const (
+	// MaxLargeBytes takes the place of MaxCommitBytes for a commit in pieces. It holds 64 MiB of values with their
+	// keys, and leaves room for the framing of command.MaxWideOps operations.
+	MaxLargeBytes = command.MaxPiecedBytes - 8<<20
+	// maxCopyBytes holds 64 MiB of elements with their lengths and scores.
+	maxCopyBytes = 68 << 20
+	// copyMemoryFactor is the memory that a job needs to copy a sorted set, as a multiple of its size. The job holds
+	// the nodes or the payload, the elements, the ops, and the two new indexes.
+	copyMemoryFactor = 7
+	// subtreeBytes is what a [largeOp] fetches at a miss. It may waste that much at each end of its range.
+	subtreeBytes = 1 << 20
+	// storeOpBytes is roughly what a store holds for each operation of a transaction: its command, outcome and write.
+	storeOpBytes = 640
+)
+
+// piecedBytes is the size of a request above which a commit is sent in pieces, if it can be.
+var piecedBytes = threshold.Size{Normal: command.MaxBatchBytes, Tiny: 96}
 
 // When a commit conflicts, the shard can return the current records of the checked keys. The next attempt then need
 // not read them. Only a commit within the following limits asks for these records. The limits keep the commit's

@@ -54,10 +54,7 @@ func (p *pageReader) open(tx *Tx, key []byte) bool {
 		return false
 	}
 	p.prefix, p.hash = key[:end+1:end+1], partition.Of(key)
-	get := &kvpb.GetRequest{Key: key, WithHead: true, OmitValue: true}
-	var response *kvpb.Response
-	tx.Blocked(func() { response = tx.runner.call(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}}, tx.options()) })
-	tx.job.chargeRead(response)
+	response := tx.askShard(key)
 	p.usable = level.Of(response.GetGet().GetLevel()) >= level.WideTxns
 	if p.usable && tx.clock.shardMs(p.hash) == 0 {
 		tx.clock.set(p.hash, response.GetGet().NowMs)

@@ -90,12 +90,15 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}
-	evaluator := effect.Evaluator{Store: &tx.records, Editor: &tx.records}
+	evaluator := effect.Evaluator{Store: &tx.records, Editor: &tx.records, Enlarger: &tx.records}
 	out, err := evaluator.Apply(c)
 	tx.opRefusal = evaluator.OpRefusal
 	tx.pacer.AddWork(evaluator.Work)
 	tx.commitCost.add(evaluator.Work, tx.records.changedBy)
-	return out, err
+	if err != nil {
+		return out, err
+	}
+	return out, tx.enlargeIfDue()
 }
 
 // OpRefusal returns the reason for which the op of the last request was refused, or zero if it was not.

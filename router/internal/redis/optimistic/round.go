@@ -149,7 +149,7 @@ func (r *round) attempt(tx *Tx) error {
 	if err := r.runJobs(tx); err != nil {
 		return err
 	}
-	if tx.wide {
+	if tx.Extended() {
 		r.deadline = tx.lastStart
 	}
 	if err := tx.checkFieldExpiry(); err != nil {
@@ -179,6 +179,9 @@ func (r *round) attempt(tx *Tx) error {
 			return asRefusal(err)
 		}
 		return err
+	}
+	if tx.large.on {
+		r.refund(time.Since(began)) // the workers that poll a queue should outlast the move of its backlog
 	}
 	r.runner.Commits.Add(1)
 	tx.fillCache(c.versionsIn(response))
@@ -276,7 +279,7 @@ func (r *round) runJobs(tx *Tx) error {
 		waits, last = tx.waits, nil
 		tx.limit = tx.limitAfter(len(r.jobs))
 		err := tx.run(j)
-		j.alone = j.alone || tx.commitCost.costly() || tx.wide
+		j.alone = j.alone || tx.commitCost.costly() || tx.Extended()
 		if err == nil && j.alone && len(r.jobs) > 0 {
 			tx.rollBack()
 			break

@@ -102,7 +102,15 @@ func (tx *Tx) TooManyKeys(limit int) error {
 }
 
 func (tx *Tx) tooManyBytes(limit int) error {
-	return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once", limit)}
+	remedy := "use a namespace of one shard, or keys with one {tag}"
+	if tx.large.unsupported || tx.confined {
+		remedy = "raise the cluster's feature level"
+	}
+	return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once, or "+remedy, limit)}
+}
+
+func (tx *Tx) tooManyOps() error {
+	return tooLarge{tx.exceeds("has more than %d keys and changes of collections; nothing was written: split it", command.MaxWideOps)}
 }
 
 var errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
@@ -121,7 +129,7 @@ func (tx *Tx) NoMemory(more int) error {
 		return errNoMemory
 	}
 	return neverFits{tx.exceeds("needs more than the %d bytes of memory that this router has for commands; nothing was written: "+
-		"use less data at once, or raise --redis-max-held-bytes", all.Max)}
+		"use less data at once, or raise --redis-max-held-bytes or --memory", all.Max)}
 }
 
 // exceeds returns a TOO_LARGE error whose message begins with the name of the current job's command.

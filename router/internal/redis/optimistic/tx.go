@@ -122,6 +122,7 @@ type Tx struct {
 	example readahead.Example
 	// commitCost is the work that the job's writes will cause in the stores.
 	commitCost commitCost
+	large      large
 
 	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold the mutex to
 	// change any of these fields: reads, readBytes, entries, compared, speculative, wide, lastStart, deadline.
@@ -259,6 +260,9 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	if tx.confined {
 		return e, used, tx.checkConfined(key, e.hash)
 	}
+	if tx.large.inPieces && e.hash != tx.large.hash {
+		return e, used, tx.tooManyBytes(MaxCommitBytes)
+	}
 	if !used {
 		if err := tx.widen(&e); err != nil {
 			return e, used, err
@@ -308,7 +312,7 @@ func (tx *Tx) store(e entry) error {
 		keys++
 	}
 	tx.grown = tx.grown || keys > maxReusedKeys
-	if err := tx.check(keys, grown); err != nil {
+	if err := tx.checkOrUsePieces(e.key, keys, grown); err != nil {
 		return err
 	}
 	if err := tx.reserve(grown.memory() - tx.memory()); err != nil {

@@ -18,6 +18,7 @@ func (tx *Tx) begin(j *Job) {
 	}
 	tx.wrote = false
 	tx.commitCost = commitCost{}
+	tx.large = large{bytesBefore: tx.readBytes + tx.nodes.bytes}
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
@@ -31,7 +32,7 @@ func (tx *Tx) begin(j *Job) {
 // shards stay in tx.reads.
 func (tx *Tx) rollBack() {
 	tx.validated = 0
-	tx.wide = false
+	tx.wide, tx.large = false, large{}
 	tx.nodes.restore(tx.nodes.undo)
 	for key, old := range tx.undo {
 		e := tx.entries[key]
@@ -77,7 +78,7 @@ func (tx *Tx) reset() {
 	tx.renames = nil
 	tx.nodes = nodes{}
 	tx.pages = pageReader{}
-	tx.wide = false
+	tx.wide, tx.large = false, large{}
 	tx.predicted = nil
 	tx.waited = 0
 	tx.held = 0

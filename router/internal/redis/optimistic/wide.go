@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // A job with many keys reads them by range scans. If it has at most MaxKeys keys, its commit still checks each key
@@ -18,10 +19,6 @@ import (
 //     key is created.
 //   - The job gets more time. Later jobs in its queue wait for it, even beyond their own deadlines.
 
-// Wide reports whether the current job uses more than MaxKeys keys. Such a job is called wide, and is allowed only in
-// a one-shard namespace.
-func (tx *Tx) Wide() bool { return tx.wide }
-
 // widen is called for each new key of the attempt. It decides whether the job becomes "wide", which means that its
 // commit checks whole key ranges instead of single keys. A job becomes wide when it exceeds Config.WideAfterKeys
 // keys, all in the same one-shard namespace. From then on, widen returns an error for any key with another partition
@@ -33,28 +30,35 @@ func (tx *Tx) widen(e *entry) error {
 	if tx.wide || len(tx.entries) != tx.runner.config.WideAfterKeys || tx.limit != largeTx || !tx.pages.open(tx, e.key) {
 		return nil
 	}
-	for _, other := range tx.entries {
-		if other.hash != e.hash {
-			return nil
-		}
+	if !tx.hasOnlyHash(e.hash) {
+		return nil
 	}
-	tx.job.extendDeadline()
+	tx.extendDeadline()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	tx.wide = true
-	tx.lastStart, tx.deadline = tx.job.lastStart(), tx.job.Deadline
 	return nil
 }
+
+func (tx *Tx) hasOnlyHash(hash partition.Hash) bool {
+	for _, e := range tx.entries {
+		if e.hash != hash {
+			return false
+		}
+	}
+	return true
+}
+
+func (tx *Tx) wideComparisons() int { return len(tx.reads) - tx.pages.reads + tx.pages.loaded.Len() }
 
 // checkWide returns an error if a wide job (one with more than MaxKeys keys) exceeds a size limit. It ignores the
 // encoding overhead of the commit request. sendWide checks the encoded size later.
 func (tx *Tx) checkWide(keys int, s size) error {
-	singles := len(tx.reads) - tx.pages.reads
 	switch {
 	case keys > MaxWideKeys:
 		return tx.TooManyKeys(MaxWideKeys)
-	case singles+tx.pages.loaded.Len()+keys+s.writes > command.MaxWideOps:
-		return tooLarge{tx.exceeds("has more than %d keys and changes of collections; nothing was written: split it", command.MaxWideOps)}
+	case tx.wideComparisons()+keys+s.writes > command.MaxWideOps:
+		return tx.tooManyOps()
 	case s.commitBytes-tx.pages.readKeyBytes > MaxCommitBytes:
 		return tx.tooManyBytes(MaxCommitBytes)
 	}
@@ -77,14 +81,24 @@ func (tx *Tx) wideComparison() commit {
 // sendWide sends the commit of a wide job (one with more than MaxKeys keys) as one LargeTxn. The commit needs no
 // cross-shard transaction, because all its keys have one partition hash, and so stay in one shard through any split.
 func (r *Runner) sendWide(c commit, o transact.Options) (*kvpb.Response, error) {
-	large := &kvpb.LargeTxnRequest{Txn: c.txn, Ranges: c.ranges, Quiet: true}
-	if large.SizeVT() > command.MaxBatchBytes {
+	txn := c.asLarge()
+	if txn.SizeVT() > command.MaxBatchBytes {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
 			"the keys and writes of the command take more than %d bytes; nothing was written: use fewer keys at once", command.MaxBatchBytes)
 	}
-	response := r.call(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: large}}, o)
-	if got := response.GetLargeTxn(); got != nil {
-		response = &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: got.Txn}}
-	}
+	response := r.callLarge(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: txn}}, o)
 	return response, c.errorOfTxn(response)
+}
+
+func (c *commit) asLarge() *kvpb.LargeTxnRequest {
+	return &kvpb.LargeTxnRequest{Txn: c.txn, Ranges: c.ranges, Quiet: true}
+}
+
+// callLarge sends a LargeTxn, and returns its response as that of a Txn.
+func (r *Runner) callLarge(request *kvpb.Request, o transact.Options) *kvpb.Response {
+	response := r.call(request, o)
+	if got := response.GetLargeTxn(); got != nil {
+		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: got.Txn}}
+	}
+	return response
 }

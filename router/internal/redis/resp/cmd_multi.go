@@ -54,8 +54,6 @@ const (
 	errNotInMulti = "ERR Command not allowed inside a transaction"
 )
 
-var errMultiTooLarge = fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", wire.MaxCommandBytes)
-
 func transactionCommands() []command {
 	const flags = "noscript loading stale fast allow_busy"
 	rows := []command{
@@ -226,8 +224,12 @@ func (c *conn) enqueue(cmd *command, q wire.Command) {
 }
 
 func (c *conn) growTransaction(n int) (errText string) {
-	if c.tx.bytes+n > wire.MaxCommandBytes {
-		return errMultiTooLarge
+	limit := wire.MaxCommandBytes
+	if c.database.Namespace.OneShard() {
+		limit = wire.MaxLargeBytes(c.server.budget.Max)
+	}
+	if c.tx.bytes+n > limit {
+		return fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", limit)
 	}
 	if c.tx.lasting == 0 {
 		c.tx.owner = c.caller.Owner()

@@ -25,6 +25,8 @@ type execution struct {
 	eval.Transaction
 	database *commands.Database // the database in which the next queued command is planned
 	needJob  bool
+	// requestBytes is the size of the planned requests.
+	requestBytes int
 	// local is set if a queued command, such as SELECT, may change the connection's state. The EXEC must then finish
 	// before the next command is parsed.
 	local bool
@@ -79,11 +81,13 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	}
 	x.local = x.local || x.database.DB != c.database.DB
 	x.needJob = x.needJob || !c.server.config.SplitMulti && x.RereadsString()
-	form := c.server.executor.FormOfExec(execute.Exec{Keys: x.Keys, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayPartlyFail: x.MayPartlyFail()})
+	form := c.server.executor.FormOfExec(execute.Exec{
+		Keys: x.Keys, Bytes: x.requestBytes, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayPartlyFail: x.MayPartlyFail(),
+	})
 	if form != execute.Function {
 		return x.asTxns(c, form == execute.TxnOverAnyKeys)
 	}
-	if !x.needJob && x.tryAppends(c) {
+	if !x.needJob && x.requestBytes <= execute.MaxTxnBytes && x.tryAppends(c) {
 		// The reply is already written. This empty plan only releases the memory of the queued commands.
 		return commandPlan{reply: func(*wire.Writer, []*kvpb.Response) {}}
 	}
@@ -96,6 +100,7 @@ func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 		s = eval.PlanStep(&commands.Planner{Caller: c.caller, Database: x.database}, in.inJob())
 		for _, req := range s.Requests {
 			x.Keys = req.AppendKeys(x.Keys)
+			x.requestBytes += req.Request.SizeVT()
 			x.needJob = x.needJob || req.Derive != nil || req.Request.GetBatchWrite() != nil || req.Request.GetTxn() != nil
 		}
 		if c.tracker != nil {

@@ -51,9 +51,11 @@ type Request struct {
 	// Allowed reports whether the user may run a command, for the Lua function redis.acl_check_cmd. If it is nil,
 	// every command counts as allowed.
 	Allowed func(args [][]byte) (allowed, known bool)
-	// Wide, if set, reports whether the script uses very many keys. It is called after each of the script's Redis
+	// Wide, if set, reports whether the script uses many keys or bytes. It is called after each of the script's Redis
 	// commands. Once it returns true, the script gets a longer time limit.
 	Wide func() bool
+	// Large, if set, reports whether the script reads or writes much stored data. It may then exceed Config.MaxBytes.
+	Large func() bool
 	// OnLimit, if set, is called whenever the script exceeds a limit on nesting depth, even if the script catches the
 	// resulting Lua error. Redis has higher limits, so the same script might succeed there.
 	OnLimit func(errText string)

@@ -12,6 +12,10 @@ const (
 // Once a script is found to be wide, it may run for wideTimeouts times Config.Timeout.
 const wideTimeouts = 6
 
+// raisedMemoryFactor multiplies Config.MaxBytes for a script that moves much data (Request.Large). Such a script holds
+// the data once as Lua strings, and up to one and a half times in its growing reply.
+const raisedMemoryFactor = 3
+
 // These constants bound the memory of all running scripts together. Without them, every script could take
 // Config.MaxBytes. A growing script passes through three stages:
 //   - Up to freeRunBytes, it needs no reservation.

@@ -1,10 +1,12 @@
 package script
 
 import (
+	"fmt"
 	"reflect"
 	"strings"
 	"unsafe"
 
+	"github.com/dustin/go-humanize"
 	lua "github.com/yuin/gopher-lua"
 )
 
@@ -34,6 +36,8 @@ type memory struct {
 	scratch int64
 	small   bool // the script has reserved smallRunBytes from the memory budget that all scripts share
 	large   bool // Engine.largeRuns has allowed the script to hold more than smallRunBytes
+	// raised is what the script has reserved beyond Config.MaxBytes.
+	raised int
 }
 
 // charge accounts for n bytes that the caller is about to allocate.
@@ -60,7 +64,7 @@ func (s *state) account(n int) {
 	}
 	s.used = s.scratch + s.reachableBytes()
 	if s.used > limit {
-		s.abort(s.engine.errMemory)
+		limit = s.raiseLimit()
 	}
 	allowed := int64(freeRunBytes)
 	if s.small {
@@ -75,6 +79,24 @@ func (s *state) account(n int) {
 	// Measure again only after the script has allocated at least a quarter of its limit. Otherwise a script that is
 	// near the limit would be measured at every allocation.
 	s.measureAt = max(limit, s.used+limit/4)
+}
+
+// raiseLimit returns a higher limit for a script that exceeds Config.MaxBytes, or aborts the script.
+func (s *state) raiseLimit() int64 {
+	if s.req.Large == nil || !s.req.Large() {
+		s.abort(s.engine.errMemory)
+	}
+	limit := raisedMemoryFactor * s.engine.cfg.MaxBytes
+	if s.used > limit {
+		s.abort(Error(fmt.Sprintf("ERR Script exceeded the memory limit of %s and had no effect: split the work into smaller scripts, "+
+			"or give the router 2 GiB of --memory", humanize.IBytes(uint64(limit)))))
+	}
+	more := int(limit-s.engine.cfg.MaxBytes) - s.raised
+	if !s.engine.memory.TryAcquire(more) {
+		s.abort(Error("TRYAGAIN this router's memory for scripts is in use, and the script had no effect: try again"))
+	}
+	s.raised += more
+	return limit
 }
 
 // grow makes room for n more bytes.

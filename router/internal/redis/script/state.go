@@ -143,6 +143,7 @@ func (s *state) addThread() {
 // interpreter instead if the script was aborted, used much memory, or left it with a larger stack or many Lua
 // threads.
 func (s *state) release(reusable bool) {
+	s.engine.memory.Release(s.raised)
 	if s.small {
 		s.engine.memory.Release(smallRunBytes)
 	}

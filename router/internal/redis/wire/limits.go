@@ -21,6 +21,12 @@ const (
 	arenaBytes   = 4 << 10
 )
 
+// MaxLargeBytes takes the place of MaxCommandBytes for RESTORE, and for a MULTI in a namespace of one shard. Running
+// either takes at least four times its size from the budget. The maximum holds 64 MiB in commands of 1 KB.
+func MaxLargeBytes(budgetBytes int64) int {
+	return int(min(max(budgetBytes/4, MaxCommandBytes), 96<<20))
+}
+
 // The limits of a Writer.
 const (
 	// ownReplyBytes is the size of a Writer's own reply buffer. maxReplyBytes is the size of the larger buffer that

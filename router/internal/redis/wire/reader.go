@@ -250,20 +250,35 @@ func (r *Reader) header() (bool, error) {
 	}
 	r.bulk = n + len("\r\n")
 	r.admit(ArgOverhead)
-	if r.size+n > r.Limit {
-		r.SkipCommand(r.OverLimit)
+	if why := r.checkSize(n); why != "" {
+		r.SkipCommand(why)
 	}
 	return true, nil
+}
+
+// checkSize returns the error reply if the command may not grow by n bytes, and otherwise "".
+func (r *Reader) checkSize(n int) string {
+	if r.size+n <= r.Limit {
+		return ""
+	}
+	if r.Limit != MaxCommandBytes || len(r.args) == 0 || !strings.HasPrefix(Lower(r.args[0]), "restore") {
+		return r.OverLimit
+	}
+	if limit := MaxLargeBytes(r.budget.Max); r.size+n > limit {
+		return fmt.Sprintf("ERR the command has more than %d bytes, the maximum with this router's --memory: use miructl import redis", limit)
+	}
+	return ""
 }
 
 // admit charges n received bytes to the reader's memory budget. If they exceed that budget or r.Limit, the reader
 // starts to skip the command.
 func (r *Reader) admit(n int) {
-	switch {
-	case r.refusal != "":
+	if r.refusal != "" {
 		return
-	case r.size+n > r.Limit:
-		r.SkipCommand(r.OverLimit)
+	}
+	switch why := r.checkSize(n); {
+	case why != "":
+		r.SkipCommand(why)
 	case !r.budget.TryGrow(r.size, r.size+n):
 		r.SkipCommand(ErrTooMuchHeld)
 	default:

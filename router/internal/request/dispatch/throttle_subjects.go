@@ -45,6 +45,10 @@ func appendTargets(targets []target, r *kvpb.Request) []target {
 	for _, w := range r.GetBatchWrite().GetWrites() {
 		targets = appendWrite(targets, w.GetGeneric(), w.GetSetRange())
 	}
+	if piece := r.GetLargeTxn().GetPiece(); piece.GetLast() {
+		// The ops of a transaction in pieces are not visible here, so it counts as one that loads a collection.
+		targets = append(targets, target{subject: subject{op: collection.Load}, key: piece.Key})
+	}
 	txn := request.TxnOf(r)
 	for _, branch := range [...][]*kvpb.TxnOp{txn.GetThenOps(), txn.GetElseOps()} {
 		for _, op := range branch {

@@ -20,7 +20,7 @@ func TestEveryScenarioWithCollectionsChangesSomeAndRepeats(t *testing.T) {
 		sum.add(&r)
 	}
 	if sum.DeepTrees == 0 || sum.Popped == 0 || sum.Overtaken == 0 || sum.Woken == 0 || sum.Reaps == 0 || sum.Prunes == 0 ||
-		sum.Chunked == 0 || sum.Decided == 0 || sum.Splits == 0 {
+		sum.InPieces == 0 || sum.Chunked == 0 || sum.Decided == 0 || sum.Splits == 0 {
 		t.Errorf("the seeds miss a part of the protocol: %+v", sum)
 	}
 }

@@ -133,7 +133,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	var d *kvpb.ErrorDetail
 	switch {
 	// These requests are not checked, because only the router itself can send them (StartInternal).
-	case r.GetFetchNodes() != nil, r.GetScanPage() != nil:
+	case r.GetFetchNodes() != nil, r.GetScanPage() != nil, r.GetLargeTxn().GetPiece() != nil:
 	// Do not validate a LargeTxn in a one-shard namespace. The router commits jobs with such requests, and a job can
 	// have more keys than the validation allows.
 	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)):

@@ -1,0 +1,72 @@
+package optimistic
+
+import (
+	"cmp"
+	"math/rand/v2"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// checkOrUsePieces is like Tx.check, but changes to a commit in pieces where that lifts the limit (X34).
+func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
+	if keys > MaxWideKeys || keys > tx.limit.keys && !tx.wide {
+		return tx.check(keys, s)
+	}
+	if !tx.large.inPieces {
+		exceeded := tx.check(keys, s)
+		if exceeded == nil {
+			return nil
+		}
+		if ok, err := tx.UsePieces(key); !ok {
+			return cmp.Or(err, exceeded)
+		}
+	}
+	comparisons := keys
+	if tx.wide {
+		comparisons = tx.wideComparisons()
+	}
+	switch {
+	case comparisons+keys+s.writes > command.MaxWideOps:
+		return tx.tooManyOps()
+	case s.commitBytes > MaxLargeBytes:
+		return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once", MaxLargeBytes)}
+	}
+	return nil
+}
+
+// needsPieces reports whether a commit with writes must be sent in pieces.
+func (tx *Tx) needsPieces(c *commit) bool {
+	if !tx.large.on || !c.oneHash || len(c.txn.ThenOps) == 0 {
+		return false
+	}
+	return tx.large.inPieces || tx.commitCost.work > c.maxWork() || c.asLarge().SizeVT() > piecedBytes.Get()
+}
+
+// storeBytes estimates the memory in which a store applies the commit (X35).
+func (tx *Tx) storeBytes(c *commit) int {
+	bytes := tx.commitBytes + tx.headBytes + tx.large.opBytes + (len(c.txn.Compare)+len(c.txn.ThenOps))*storeOpBytes
+	for _, data := range tx.nodes.changed {
+		bytes += nodeOverhead + len(data)
+	}
+	return bytes
+}
+
+// sendPieces sends a commit piece by piece. Only the last piece can write, so any earlier failure is a refusal.
+func (r *Runner) sendPieces(c commit, o transact.Options) (*kvpb.Response, error) {
+	var response *kvpb.Response
+	for request := range write.Pieces(c.asLarge(), rand.Uint64(), uint64(c.storeBytes)) {
+		response = r.callLarge(request, o)
+		if request.GetLargeTxn().Piece.Last {
+			break
+		}
+		if err := c.errorOfTxn(response); err != nil {
+			return nil, asRefusal(err)
+		}
+		// A new leader has the pieces too, and an election takes less time than another run.
+		o.FailFast = false
+	}
+	return response, c.errorOfTxn(response)
+}
