@@ -23,7 +23,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.RedisAddr, "redis-addr", defaults.RedisAddr, "serve the Redis protocol on this `address`, or \"off\"")
 	f.IntVar(&c.RedisMaxClients, "redis-max-clients", 0, "maximum Redis client `connections`, and as many for Sentinel"+clientsDefault)
 	f.Int64Var(&c.RedisMaxHeldBytes, "redis-max-held-bytes", 0,
-		"maximum `bytes` of large commands and replies, over all Redis clients (default 1/8 of --memory, at most 256 MiB)")
+		"maximum `bytes` of large commands and replies, over all Redis clients (default 1/8 to 1/4 of --memory, at most 512 MiB)")
 	f.IntVar(&c.RedisMaxCursors, "redis-max-cursors", defaults.RedisMaxCursors, "maximum stored SCAN `cursors`")
 	f.BoolVar(&c.RedisSplitMulti, "redis-split-multi", false,
 		"run a MULTI over several tags as one transaction per tag; it is then cheaper, but not atomic as a whole")

@@ -86,6 +86,7 @@
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
 //	transactions over shards; waiting for a lock    txn.go; txn_locks.go
+//	admitting a transaction in pieces               txn_pieces.go
 //	how long a cut pauses writes, or stays unused   config.go (CutPause, PinLifetime)
 //	a long op's pauses; the cost that is reported   applier_pause.go; cost.go
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go

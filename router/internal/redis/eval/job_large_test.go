@@ -1,0 +1,218 @@
+package eval_test
+
+import (
+	"flag"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/process/memory"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsmtest"
+)
+
+var fullSize = flag.Bool("full-size", false, "move 64 MiB with the budget of a router of 2 GiB, instead of 16 MiB with that of the playground")
+
+// migrate is the script with which Laravel moves the jobs that are due.
+const migrate = `local val = redis.call('zrangebyscore', KEYS[1], '-inf', ARGV[1])
+if next(val) ~= nil then
+	redis.call('zremrangebyrank', KEYS[1], 0, #val - 1)
+	for i = 1, #val, 100 do
+		redis.call('rpush', KEYS[2], unpack(val, i, math.min(i+99, #val)))
+		for j = i, math.min(i+99, #val) do redis.call('rpush', KEYS[3], 1) end
+	end
+end
+return val`
+
+// largeScene is a client in a namespace of one shard.
+type largeScene struct {
+	t *testing.T
+	*redis.Client
+}
+
+func newLargeScene(t *testing.T, store resp.Store, routerMiB memory.Size) largeScene {
+	var budgets memory.Router
+	budgets.Divide(routerMiB * memory.MiB)
+	_, addr := resptest.Serve(t, store, func(c *resp.Config) {
+		resptest.InShop(c)
+		c.MaxHeldBytes, c.RunTime, c.RetryTime = int64(budgets.Redis), time.Minute, time.Minute
+	})
+	c := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: 10 * time.Minute, MaxRetries: -1})
+	t.Cleanup(func() { c.Close() })
+	return largeScene{t, c}
+}
+
+// expect compares the beginning of a command's reply or error.
+func (s largeScene) expect(want any, args ...any) {
+	s.t.Helper()
+	got, err := s.Do(s.t.Context(), args...).Result()
+	if err != nil && !strings.HasPrefix(err.Error(), fmt.Sprint(want)) || err == nil && fmt.Sprint(got) != fmt.Sprint(want) {
+		s.t.Errorf("%.60s: got %.80s, %v, want %.80s", fmt.Sprint(args[:2]), fmt.Sprint(got), err, fmt.Sprint(want))
+	}
+}
+
+func member(i, bytes int) string { return fmt.Sprintf("%07d", i) + strings.Repeat("x", bytes-7) }
+
+func (s largeScene) fill(add, key string, members, bytes int) {
+	for i := 0; i < members; {
+		args, first := []any{add, key}, i
+		for ; i < min(members, first+min(50_000, 4<<20/bytes)); i++ {
+			if add == "zadd" {
+				args = append(args, i)
+			}
+			args = append(args, member(i, bytes))
+		}
+		s.expect(i-first, args...)
+	}
+}
+
+// X33.
+func TestLargeJobsFitARoutersBudget(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it moves much data")
+	}
+	n, routerMiB := 16<<10, memory.Size(768)
+	if *fullSize {
+		n, routerMiB = 64<<10, 2048
+	}
+	store := resptest.NewStore()
+	var fetches atomic.Int64
+	s := newLargeScene(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+		if r.GetFetchNodes() != nil {
+			fetches.Add(1)
+		}
+		// A store of 1 GiB, as in the playground, allows 128 MiB, and one of 2 GiB twice that.
+		if p := r.GetLargeTxn().GetPiece(); p != nil && (r.SizeVT() > command.MaxEntryBytes || p.MemoryBytes > uint64(max(1024, routerMiB)<<20/8)) {
+			return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, fmt.Sprintf("a piece has %d bytes, and needs %d", r.SizeVT(), p.MemoryBytes))
+		}
+		return store.Do(r)
+	}), routerMiB)
+	last := member(n-1, 1024)
+	s.fill("zadd", "z", n, 1024)
+	s.expect(n, "eval", "return #redis.call('zrevrange','z',0,-1)", 0)
+	if got := fetches.Load(); got > int64(n/100) {
+		t.Errorf("reading %d members takes %d requests", n, got)
+	}
+	payload, err := s.Dump(t.Context(), "z").Result()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range [][]any{{n, "zrangestore", "to", "z", 0, -1}, {n, "zunionstore", "to", 1, "z"}, {1, "copy", "z", "to"}, {"OK", "restore", "to", 0, payload}} {
+		s.expect(c[0], c[1:]...)
+		s.expect(n-1, "zrank", "to", last)
+		s.expect(n-1, "zscore", "to", last)
+		s.expect(1, "del", "to")
+	}
+	s.expect(n, "sort", "z", "alpha", "store", "to")
+	s.expect(last, "lindex", "to", n-1)
+	s.fill("sadd", "s", n, 1024)
+	s.expect(n, "sunionstore", "to", "s")
+	s.expect(n, "scard", "to")
+
+	moved, err := s.Eval(t.Context(), migrate, []string{"z", "ready", "notify"}, n).StringSlice()
+	if err != nil || len(moved) != n {
+		t.Fatalf("%d jobs were moved: %v", len(moved), err)
+	}
+	s.expect(0, "exists", "z")
+	s.expect(last, "lindex", "ready", n-1)
+	s.expect(n, "llen", "notify")
+	s.expect(n, "eval", "return #redis.call('lpop','ready',ARGV[1])", 0, n)
+	s.expect(0, "exists", "ready")
+
+	for _, bytes := range []int{1 << 20, 2 << 10} {
+		multi, jobs := s.TxPipeline(), n<<10/bytes
+		for i := range jobs {
+			multi.HSet(t.Context(), fmt.Sprint("job:", bytes, ":", i), "data", member(i, bytes))
+			multi.RPush(t.Context(), fmt.Sprint("queue:", bytes), i)
+		}
+		if _, err := multi.Exec(t.Context()); err != nil {
+			t.Errorf("a MULTI with jobs of %d bytes: %v", bytes, err)
+		}
+		s.expect(jobs, "llen", fmt.Sprint("queue:", bytes))
+	}
+}
+
+func TestRestoreAcceptsTheDumpOfManyShortMembers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it moves much data")
+	}
+	s := newLargeScene(t, resptest.NewStore(), 768)
+	s.fill("zadd", "z", 100_000, 10)
+	s.expect("OK", "restore", "to", 0, s.Dump(t.Context(), "z").Val())
+	s.expect(99_999, "zrank", "to", member(99_999, 10))
+}
+
+// writeMiB increments n, and writes strings of 1 MiB.
+const writeMiB = "for i=1,ARGV[1] do redis.call('set',i,('v'):rep(2^20)) end return redis.call('incr','n')"
+
+// X34.
+func TestACommitInPiecesIsWholeOrNothing(t *testing.T) {
+	type fault = func(*resptest.Store, *kvpb.Request) *kvpb.Response
+	lose := func(m *resptest.Store, r *kvpb.Request) *kvpb.Response {
+		m.Do(r)
+		return resptest.Refuse(kvpb.Reason_REASON_CONNECTION_LOST, "lost")
+	}
+	for name, test := range map[string]struct {
+		piece  uint32
+		fault  fault
+		reply  string
+		exists int
+	}{
+		"an early response is lost": {3, lose, "TRYAGAIN", 0},
+		"the last response is lost": {9, lose, "UNKNOWN", 3},
+		"a power failure loses a piece": {3, func(*resptest.Store, *kvpb.Request) *kvpb.Response {
+			return &kvpb.Response{Answer: &kvpb.Response_LargeTxn{LargeTxn: &kvpb.LargeTxnResponse{Txn: &kvpb.TxnResponse{Succeeded: true, Applied: true}}}}
+		}, "1", 3},
+		"a read key changes": {3, func(m *resptest.Store, r *kvpb.Request) *kvpb.Response {
+			m.Data.Put(string(r.GetLargeTxn().Piece.Key), "7")
+			return nil
+		}, "8", 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := resptest.NewStore()
+			var struck atomic.Bool
+			s := newLargeScene(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+				if r.GetLargeTxn().GetPiece().GetNumber() == test.piece && !struck.Swap(true) {
+					return test.fault(m, r)
+				}
+				return nil
+			}), 768)
+			s.expect(test.reply, "eval", writeMiB, 0, 9)
+			s.expect(test.exists, "exists", 1, 9, "n")
+		})
+	}
+}
+
+func TestAJobThatCannotBeLargeEnoughWritesNothing(t *testing.T) {
+	old := resptest.NewStore()
+	old.Data = fsmtest.NewStore(fsmtest.Options{Level: level.Large - 1})
+	for want, s := range map[string]largeScene{
+		"writes more than 8126464 bytes; nothing was written: write less at once, or raise the cluster's": newLargeScene(t, old, 2048),
+		"needs more than the 33554432 bytes of memory":                                                    newLargeScene(t, resptest.NewStore(), 256),
+		"writes more than 83886080 bytes":                                                                 newLargeScene(t, resptest.NewStore(), 2048),
+	} {
+		s.expect("ERR 'eval' "+want, "eval", writeMiB, 0, 81)
+		s.expect(0, "exists", 1, "n")
+	}
+}
+
+func TestOutsideANamespaceALargeCommitNeedsOneTag(t *testing.T) {
+	const write = "for i=1,9 do redis.call('set','{t}'..i,('v'):rep(2^20)) end "
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.RunTime = time.Minute })
+	for _, source := range []string{write + "redis.call('get','other')", "redis.call('get','other') " + write} {
+		if got := c.Do("eval", source, "0"); !strings.Contains(got, "one {tag}") {
+			t.Errorf("got %q", got)
+		}
+	}
+	resptest.Exchange(t, c, "exists {t}1 {t}9", ":0")
+	c.Do("eval", write, "0")
+	resptest.Exchange(t, c, "exists {t}1 {t}9", ":2")
+}

@@ -1,0 +1,94 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// migrateDueJobs is the script that each worker of Laravel runs when it polls.
+const migrateDueJobs = `local val = redis.call('zrangebyscore', KEYS[1], '-inf', ARGV[1])
+if next(val) ~= nil then
+	redis.call('zremrangebyrank', KEYS[1], 0, #val - 1)
+	for i = 1, #val, 100 do
+		redis.call('rpush', KEYS[2], unpack(val, i, math.min(i+99, #val)))
+		for j = i, math.min(i+99, #val) do redis.call('rpush', KEYS[3], 1) end
+	end
+end
+return val`
+
+func TestEndToEndABacklogMovesWholeWhileItsLeaderIsKilled(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it moves 30 MB")
+	}
+	const due, later = 30_000, 1000
+	c := startCluster(t, 3, 1, "--memory=1GiB")
+	router := c.startRouterInNamespace("jobs")
+	r := redis.NewClient(&redis.Options{Addr: router.redis, ReadTimeout: 4 * time.Minute, MaxRetries: -1})
+	defer r.Close()
+	job := func(i int) string { return fmt.Sprintf("%06d", i) + strings.Repeat("x", 1018) }
+	for first := 0; first < due+later; first += 1000 {
+		jobs := make([]redis.Z, 1000)
+		for i := range jobs {
+			jobs[i] = redis.Z{Score: float64(first + i), Member: job(first + i)}
+		}
+		eventually(t, time.Minute, "jobs to be added", func() error { return r.ZAdd(t.Context(), "delayed", jobs...).Err() })
+	}
+
+	leader := c.stores[c.shardList()[0].LeaderStore-1]
+	ctx, stop := context.WithCancel(t.Context())
+	var workers sync.WaitGroup
+	defer workers.Wait()
+	defer stop()
+	for range 4 {
+		workers.Go(func() {
+			for ctx.Err() == nil {
+				moved, err := r.Eval(ctx, migrateDueJobs, []string{"delayed", "ready", "notify"}, due-1).StringSlice()
+				t.Logf("a worker has moved %d jobs: %v", len(moved), err)
+				if err == nil {
+					return
+				}
+			}
+		})
+	}
+	// Each of the 33 pieces counts as a transaction.
+	eventually(t, 3*time.Minute, "the first pieces", func() error {
+		if sent := router.metric(t, "METRIC", `"txn"`); sent < 8 {
+			return fmt.Errorf("%v transactions were sent", sent)
+		}
+		return nil
+	})
+	leader.kill()
+	t.Logf("the leader was killed after %v transactions", router.metric(t, "METRIC", `"txn"`))
+
+	const count = "return {redis.call('zcard','delayed'), redis.call('llen','ready'), redis.call('llen','notify')}"
+	eventually(t, 5*time.Minute, "the jobs to move", func() error {
+		switch got, err := r.Eval(ctx, count, nil).Int64Slice(); {
+		case err != nil:
+			return err
+		case slices.Equal(got, []int64{due + later, 0, 0}):
+			return fmt.Errorf("%d jobs are delayed", got[0])
+		case !slices.Equal(got, []int64{later, due, due}):
+			t.Fatalf("the jobs have moved in part: %v", got)
+		}
+		return nil
+	})
+	for first := 0; first < due; first += 2000 {
+		var jobs []string
+		eventually(t, time.Minute, "the jobs to be read", func() (err error) {
+			jobs, err = r.LRange(ctx, "ready", int64(first), int64(first+1999)).Result()
+			return err
+		})
+		for i := range 2000 {
+			if jobs[i] != job(first+i) {
+				t.Fatalf("job %d is %.10s", first+i, jobs[i])
+			}
+		}
+	}
+}
