@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -49,7 +50,7 @@ func (h *harness) expectPieces(want int) {
 
 // Watches, deltas, standbys and quotas read only these records.
 func TestPiecesStoreWhatOneTransactionStores(t *testing.T) {
-	const prefix = "{__ns:shop__}"
+	prefix := string(keyspace.Namespace{Name: "shop"}.Database(0).Prefix())
 	parts := []command.Command{pushOf(prefix+"l", 100, 300), expiringPut(prefix+"s", 5000), pushOf(prefix+"l", 100, 10), pushOf(prefix+"l", 1, 10)}
 	whole, pieced := pieceHarness(t), pieceHarness(t)
 	for _, h := range []*harness{whole, pieced} {

@@ -32,7 +32,7 @@ func (s *Shard) fetchNodes(r *kvpb.FetchNodesRequest, nowMs uint64) *kvpb.Respon
 	got := &kvpb.FetchNodesResponse{Head: head.GetGet()}
 	if record := s.record(r.Key); got.Head.Type != kvpb.ValueType_VALUE_TYPE_STRING {
 		room := min(int(cmp.Or(r.MaxBytes, maxFetchedBytes)), maxFetchedBytes)
-		nodes := &collectedNodes{from: keys.StoredNodes{Get: s.view.Get, Key: r.Key, ID: record.Collection}, room: room, named: r.Number}
+		nodes := &collectedNodes{from: keys.StoredNodes{Get: s.view.Get, Key: r.Key, ID: record.Collection}, limit: room, room: room, named: r.Number}
 		if !record.IsHead() {
 			nodes.from = collection.Undivided(record.Value)
 			*record = record.AsChunked()
@@ -57,9 +57,9 @@ type collectedNodes struct {
 	from collection.Nodes
 	// The field "named" identifies the tree node that the request asks for. That node is read first, and is returned
 	// whatever its size.
-	named uint64
-	room  int
-	read  []*kvpb.CollectionNode
+	named       uint64
+	limit, room int
+	read        []*kvpb.CollectionNode
 }
 
 func (n *collectedNodes) Node(number uint64) ([]byte, error) {
@@ -71,6 +71,8 @@ func (n *collectedNodes) Node(number uint64) ([]byte, error) {
 	if number != n.named {
 		n.room -= len(data)
 		keep = n.room >= 0
+	} else if !keep && n.room < 0 {
+		n.read, n.room = n.read[:1], n.limit // the router has all that the op has read so far
 	}
 	if keep {
 		n.read = append(n.read, &kvpb.CollectionNode{Number: number, Data: data})

@@ -59,13 +59,13 @@ func TestEndToEndABacklogMovesWholeWhileItsLeaderIsKilled(t *testing.T) {
 	}
 	// Each of the 33 pieces counts as a transaction.
 	eventually(t, 3*time.Minute, "the first pieces", func() error {
-		if sent := router.metric(t, "METRIC", `"txn"`); sent < 8 {
+		if sent := router.metric(t, "miruvor_router_requests_total", `"txn"`); sent < 8 {
 			return fmt.Errorf("%v transactions were sent", sent)
 		}
 		return nil
 	})
 	leader.kill()
-	t.Logf("the leader was killed after %v transactions", router.metric(t, "METRIC", `"txn"`))
+	t.Logf("the leader was killed after %v transactions", router.metric(t, "miruvor_router_requests_total", `"txn"`))
 
 	const count = "return {redis.call('zcard','delayed'), redis.call('llen','ready'), redis.call('llen','notify')}"
 	eventually(t, 5*time.Minute, "the jobs to move", func() error {

@@ -16,7 +16,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/shard/command"
-	"github.com/miruvor/miruvor/shard/fsmtest"
 )
 
 var fullSize = flag.Bool("full-size", false, "move 64 MiB with the budget of a router of 2 GiB, instead of 16 MiB with that of the playground")
@@ -192,8 +191,7 @@ func TestACommitInPiecesIsWholeOrNothing(t *testing.T) {
 }
 
 func TestAJobThatCannotBeLargeEnoughWritesNothing(t *testing.T) {
-	old := resptest.NewStore()
-	old.Data = fsmtest.NewStore(fsmtest.Options{Level: level.Large - 1})
+	old := resptest.NewStoreAt(level.Large - 1)
 	for want, s := range map[string]largeScene{
 		"writes more than 8126464 bytes; nothing was written: write less at once, or raise the cluster's": newLargeScene(t, old, 2048),
 		"needs more than the 33554432 bytes of memory":                                                    newLargeScene(t, resptest.NewStore(), 256),

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -98,7 +99,7 @@ func TestADeletingScriptPassesALowDiskAmongRefusedOnes(t *testing.T) {
 
 func limitCases() []limitCase {
 	value, longName := strings.Repeat("v", commands.MaxValueBytes), strings.Repeat("n", 64<<10)
-	largeList := withData("; rpush l "+value+"; rpush l "+value, nil)
+	largeList := withData("; rpush l "+value+"; rpush l "+value, func(c *resp.Config) { c.Store = resptest.NewStoreAt(level.Large - 1) })
 	largeString := "; set large " + value
 	littleMemory := func(c *resp.Config) { c.MaxHeldBytes = wire.MaxCommandBytes }
 	oldLevel := withData("", func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(nil) })

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -40,9 +41,12 @@ type Store struct {
 }
 
 // NewStore returns an empty Store.
-func NewStore() *Store {
+func NewStore() *Store { return NewStoreAt(level.Newest) }
+
+// NewStoreAt returns an empty Store whose shard has the given feature level.
+func NewStoreAt(l level.Level) *Store {
 	s := &Store{}
-	s.Data = fsmtest.NewStore(fsmtest.Options{Now: s.now})
+	s.Data = fsmtest.NewStore(fsmtest.Options{Now: s.now, Level: l})
 	return s
 }
 
