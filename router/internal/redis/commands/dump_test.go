@@ -85,7 +85,7 @@ func TestARefusedRestoreWritesNothing(t *testing.T) {
 		{"\x07module", "-ERR Bad data format: the value of a module", "*2 -ERR :1"},
 		{"\x00" + compressedRun(5<<20), "-ERR the value has more than", "-EXECABORT"},
 		{"\x02\x01" + compressedRun(70000), "-ERR a field, member or name has", "-EXECABORT"},
-		{"\x01\x03" + strings.Repeat(compressedRun(3<<20), 3), "-ERR the value is too large for RESTORE", "-EXECABORT"},
+		{"\x01\x1b" + strings.Repeat(compressedRun(3<<20), 27), "-ERR the value is too large for RESTORE", "-EXECABORT"},
 	} {
 		expectReply(t, c, bad.reply, "restore", "k", "0", sealed(bad.body), "replace")
 		expectReply(t, c, "$3\r\nold", "eval", "redis.pcall('restore', 'k', 0, ARGV[1], 'replace') return redis.call('get', 'k')", "0", sealed(bad.body))
@@ -93,7 +93,14 @@ func TestARefusedRestoreWritesNothing(t *testing.T) {
 		c.Do("restore", "k", "0", sealed(bad.body), "replace")
 		resptest.Exchange(t, c, "incr n; exec; get k; set n 0", "+QUEUED "+bad.exec+" old +OK")
 	}
+}
+
+func TestDumpWritesOnlyWhatRestoreHasTheMemoryFor(t *testing.T) {
+	m := resptest.NewStore()
+	c := resptest.Dial(t, m, func(c *resp.Config) { c.MaxHeldBytes = 70 << 20 })
 	fillList(t, c, "large")
+	expectReply(t, c, "+OK", "restore", "copy", "0", dumpOf(t, c, "large"))
+	resptest.Exchange(t, c, "llen copy; rpush large "+strings.Repeat("v", 1e6), ":10 :11")
 	expectReply(t, c, "-ERR the value is too large for DUMP", "dump", "large")
 }
 

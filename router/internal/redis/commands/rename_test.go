@@ -22,7 +22,7 @@ func TestRenameAndCopyWorkOverAnyKeys(t *testing.T) {
 	resptest.Exchange(t, c, "expireat other 4102444800; copy other a; expiretime a; rename a a", ":1 :1 :4102444800 +OK")
 }
 
-// fillList pushes 10 MB, which is more than a job may copy.
+// fillList pushes 10 MB, which is more than a job may copy to another hash.
 func fillList(t *testing.T, c *redistest.Conn, key string) {
 	t.Helper()
 	for i := range 10 {
@@ -40,7 +40,7 @@ func TestACollectionOfAnySizeMovesWithinItsHash(t *testing.T) {
 	resptest.Exchange(t, c, "watch {t}d; rename {t}d {t}e; multi; llen {t}d; exec", "+OK +OK +OK +QUEUED *-1")
 	fillList(t, c, "plain")
 	for command, remedy := range map[string]string{
-		"rename {t}e other": "one {tag}", "copy {t}e {t}f": "several commands", "move plain 2": "give the key a {tag}",
+		"rename {t}e other": "one {tag}", "copy {t}e other": "several commands", "move plain 2": "give the key a {tag}",
 	} {
 		if reply := c.Do(strings.Fields(command)...); !strings.Contains(reply, remedy) {
 			t.Errorf("%s: %s", command, reply)

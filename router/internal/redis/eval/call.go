@@ -55,9 +55,6 @@ type Call struct {
 
 	// selected is the database that the running script uses now. SELECT changes it until the run ends.
 	selected *commands.Database
-	// bufferedBytes is the memory that this run of the script has reserved for replies to redis.call. The replies
-	// reuse one buffer, so this is the size of the largest reply so far.
-	bufferedBytes int
 	// usedKeys has the keys that the run has used. Each key counts as one request towards the user's rate quota. The
 	// map is nil if the user has no such quota.
 	usedKeys map[string]bool
@@ -152,10 +149,10 @@ func (c *Call) run(j *Job) (err error) {
 			return w.Buf, err
 		},
 	}, nil)
-	j.config().Budget.Release(budget.Cost(c.bufferedBytes))
+	j.config().Budget.Release(budget.Cost(j.bufferedBytes))
 	chargedAtAdmission := max(1, len(c.keys))
 	j.ChargeRequests(max(0, len(c.usedKeys)+len(c.afterCommit)-chargedAtAdmission))
-	c.bufferedBytes = 0
+	j.bufferedBytes = 0
 	c.usedKeys = nil
 	c.killed = errors.Is(err, script.ErrKilled)
 	j.limits.mayExceedQuota = false

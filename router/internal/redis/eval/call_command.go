@@ -123,7 +123,7 @@ func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (refu
 		j.tx.SawTTL(step.Requests[0].Key)
 	}
 	c.recordUsedKeys(j, step.Requests)
-	if err := c.chargeReply(j, size); err != nil {
+	if err := j.chargeReply(size); err != nil {
 		return "", err
 	}
 	scratch.writer.Buf = slices.Grow(scratch.writer.Buf, size+size/16) // growing by appends would copy a large reply five times
@@ -161,12 +161,12 @@ func (c *Call) recordUsedKey(j *Job, key []byte) {
 
 // chargeReply charges the memory budget for a reply to redis.call. All replies of a run share one buffer,
 // so only the largest counts.
-func (c *Call) chargeReply(j *Job, size int) error {
-	size = max(size, c.bufferedBytes)
-	if !j.config().Budget.TryGrow(c.bufferedBytes, size) {
-		return j.tx.NoMemory(budget.Cost(size))
+func (j *Job) chargeReply(size int) error {
+	size = max(size, j.bufferedBytes)
+	if !j.config().Budget.TryGrow(j.bufferedBytes, size) {
+		return j.tx.NoMemory(budget.Cost(size) - budget.Cost(j.bufferedBytes))
 	}
-	c.bufferedBytes = size
+	j.bufferedBytes = size
 	return nil
 }
 
@@ -202,7 +202,7 @@ func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 		return err
 	}
 	j.noteDenial(refusal)
-	return c.chargeReply(j, len(w.Buf))
+	return j.chargeReply(len(w.Buf))
 }
 
 // publishAfterCommit handles a script's call of PUBLISH or a similar command. The message is held back until the

@@ -71,6 +71,9 @@ type Job struct {
 	script *Script
 	// heldBytes is the memory that the job's current run has reserved with Job.Hold, for example for replies.
 	heldBytes int
+	// bufferedBytes is the memory that the running script has reserved for replies to redis.call. The replies
+	// reuse one buffer, so this is the size of the largest reply so far.
+	bufferedBytes int
 	// trafficBytes counts the bytes that the job's current run has read and written. They count towards the user's
 	// rate quota.
 	trafficBytes int
@@ -248,7 +251,9 @@ func (j *Job) release() {
 }
 
 // chargedBytes returns how much of the memory budget the job's command and its replies take.
-func (j *Job) chargedBytes() int { return budget.Cost(j.commandBytes) + costOf(j.heldBytes) }
+func (j *Job) chargedBytes() int {
+	return budget.Cost(j.commandBytes) + budget.Cost(j.bufferedBytes) + costOf(j.heldBytes)
+}
 
 // costOf returns how much the memory budget is charged for a job that holds the given number of bytes.
 func costOf(heldBytes int) int { return max(0, heldBytes-freeJobBytes) }
