@@ -15,8 +15,9 @@ import (
 func TestASplitKnowsEveryPrefix(t *testing.T) {
 	user := []byte("{tag}key")
 	node, garbage := NodeKey(partition.Of(user), 7, 2), GarbageKey(9, partition.Of(user), 7)
+	piece := PieceKey(partition.Of(user), 7, 0)
 	hashed := map[string][]byte{
-		"Nodes": node[:], "Garbage": garbage[:],
+		"Nodes": node[:], "Garbage": garbage[:], "Pieces": piece[:],
 		"Data": AppendData(nil, user), "Expiry": AppendExpiry(nil, '{', user), "Txn": AppendDecision(nil, partition.Of(user), [16]byte{1}),
 	}
 	// Package fsm decides on these.

@@ -16,12 +16,11 @@ func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
 		return tx.check(keys, s)
 	}
 	if !tx.large.inPieces {
-		exceeded := tx.check(keys, s)
-		if exceeded == nil {
+		if tx.check(keys, s) == nil {
 			return nil
 		}
 		if ok, err := tx.UsePieces(key); !ok {
-			return cmp.Or(err, exceeded)
+			return cmp.Or(err, tx.check(keys, s)) // only now does the check know which remedy applies
 		}
 	}
 	comparisons := keys
