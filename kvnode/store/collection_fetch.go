@@ -119,7 +119,7 @@ func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 
 // addSubtrees serves an op of a large job. Running that op again for each response would take quadratic time (X33).
 func (c *nodeCollector) addSubtrees(roots []uint64, at readTime) error {
-	nodes, err := tree.ReadSubtrees(c.from, roots, c.limit)
+	nodes, err := tree.ReadSubtrees(c.source, roots, c.limit)
 	for _, node := range nodes {
 		c.nodes = append(c.nodes, &kvpb.CollectionNode{Number: node.Number, Data: node.Data})
 		c.readBytes += len(node.Data)

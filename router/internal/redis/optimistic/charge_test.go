@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/fsmtest"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -36,8 +38,11 @@ func (c *cluster) startBilled(user string, run func(*Tx) error) (*bill, <-chan e
 // listBytes is the least size of the list of withLongList, whose last element is "last".
 const listBytes = 2_000_000
 
-func withLongList(t *testing.T) *cluster {
+func withLongList(t *testing.T) *cluster { return withLongListAt(t, level.Newest) }
+
+func withLongListAt(t *testing.T, l level.Level) *cluster {
 	c := newCluster(t)
+	c.data = fsmtest.NewStore(fsmtest.Options{Level: l})
 	c.data.Do(pushMany("list", listBytes/100))
 	c.data.Do(opOn("list", collection.RPush, "last"))
 	return c
@@ -114,7 +119,7 @@ func TestACostlyJobCommitsAloneInTheNameOfItsUser(t *testing.T) {
 // C11. Each op reads the whole list, and so stays far below the limit of one op.
 func TestACommitWithTooMuchWorkIsNeverSent(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		c := withLongList(t)
+		c := withLongListAt(t, level.Large-1)
 		search := sends(opOn("list", collection.LRem, 0, "last"), opOn("list", collection.RPush, "last"))
 		searches := func(tx *Tx, work int) error {
 			for tx.commitCost.work < work {
