@@ -29,7 +29,7 @@ var layers = [][]string{
 var neighbours = map[string][]string{
 	"proto":            {"proto"},
 	"internal":         {"proto", "internal"},
-	"shard/collection": {"shard/collection/tree", "shard/collection/edit", "shard/number"},
+	"shard/collection": {"shard/collection/tree", "shard/collection/edit", "shard/collection/geo", "shard/number"},
 	"shard/command":    {"shard/partition", "shard/collection"},
 	"shard/effect":     {"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys"},
 	"shard/engine/mem": {"shard/engine"},

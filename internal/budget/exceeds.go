@@ -4,6 +4,9 @@ package budget
 // eighths of the budget's limit. The threshold is below the full limit because callers often underestimate n.
 func (b *Budget) Exceeds(n int) bool { return exceeds(n, b.Max) }
 
+// Largest returns the largest request for which Exceeds is false.
+func (b *Budget) Largest() int { return int(b.Max - b.Max/sparedPart) }
+
 // Exceeds reports whether a request for n units is too large ever to succeed. The given user could not acquire that
 // much even if the whole budget were free.
 func (s *Shared) Exceeds(owner string, n int) bool {

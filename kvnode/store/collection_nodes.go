@@ -28,6 +28,8 @@ type keyReader struct {
 	key   []byte
 	long  bool
 	meter opMeter
+	// short becomes Stored.Short of the next op.
+	short bool
 
 	// These fields describe the key that is being read. setHead sets them.
 	record keys.Record
@@ -146,15 +148,19 @@ func (k *keyReader) setHead(value []byte, ok bool, at readTime) (err error) {
 // run computes the result of an op on the key's collection. It writes nothing, even if the op is a write. The op
 // loads the stored data through "nodes", which is k or a wrapper around k.
 func (k *keyReader) run(op *collection.Op, encoded []byte, nodes collection.Nodes, nowMs uint64) (collection.Result, error) {
-	if !k.exists {
-		return collection.Run(op, collection.Stored{Now: nowMs})
-	}
 	k.meter.key, k.meter.op = k.key, encoded
-	result, err := collection.Run(op, collection.Stored{Exists: true, Type: k.record.Type, Body: k.record.Value, Nodes: nodes, Now: nowMs, Meter: &k.meter})
+	result, err := collection.Run(op, k.stored(nodes, nowMs))
 	if err == nil {
 		k.meter.finish()
 	}
 	return result, err
+}
+
+func (k *keyReader) stored(nodes collection.Nodes, nowMs uint64) collection.Stored {
+	if !k.exists {
+		return collection.Stored{Now: nowMs}
+	}
+	return collection.Stored{Exists: true, Type: k.record.Type, Body: k.record.Value, Nodes: nodes, Now: nowMs, Meter: &k.meter, Short: k.short}
 }
 
 // Node reads one node of the tree in which a large collection is stored. It implements collection.Nodes.

@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // Reads of collections add no entry to the log. There are four kinds:
@@ -85,6 +86,9 @@ func (r *Request) finishRead(err error) {
 }
 
 func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
+	if code := collection.CodeOf(get.Op); code == collection.LongRead || code == collection.NextPart {
+		return r.readLong(get)
+	}
 	got := &kvpb.GetResponse{}
 	err := r.readKey(get.Key, func(k *keyReader) error {
 		r.noteExpiry(get.Key, &k.record, r.at)
@@ -106,11 +110,15 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	if err != nil {
 		return 0, malformedOp{err}
 	}
+	k.short = r.pin == nil && r.replica.level.load() >= level.Large
 	result, err := k.run(&op, encoded, k, r.at.leader)
 	if err != nil {
 		return 0, err
 	}
 	r.work += int64(result.Work)
+	if result.Long {
+		return 0, kvpb.Error(write.ResultNotKept())
+	}
 	got.Reset()
 	if k.exists {
 		r.describe(&k.record, got)

@@ -68,7 +68,7 @@
 //	a step of eviction; what counts as a use        eviction.go; eviction_recency.go
 //	the uses that the next leader learns            eviction_handover.go
 //	which routers may evict                         eviction_fence.go
-//	ops that read a collection                      collection_read.go
+//	ops that read a collection                      collection_read.go, collection_longread.go
 //	the memory of replies; who waits for it         replies.go
 //	when writes are applied; what they do           applyqueue.go; shard/effect
 //	an instruction of the driver; the report        instructions.go; report.go

@@ -194,6 +194,11 @@ const (
 	freeReplyBytes = 1 << 10
 	// smallReplyBytes is the most that one request may reserve in the pool for small replies.
 	smallReplyBytes = 256 << 10
+	// maxLongReads is how many long reads run at once, so that searches cannot occupy all readers. Each reserves so much
+	// of the pool for large replies that no further one fits.
+	maxLongReads = 2
+	// heldReplyMs is how long the reply of a long read waits for the request for its next part.
+	heldReplyMs = 3000
 	// maxReservationWaitMs is how long a request may wait for memory for its reply before it is refused. In this
 	// time, the store can send a few dozen replies of the maximum size. The wait also slows down clients that retry
 	// without a pause, which would otherwise use up the CPU.

@@ -45,6 +45,7 @@ type replyBudget struct {
 	maxQueuedBytes int64
 	// sizes remembers how much memory large ops have recently needed.
 	sizes    opSizes
+	held     heldReplies
 	refusals prometheus.Counter
 
 	// mu guards the fields below.
@@ -63,6 +64,7 @@ func newReplyBudget(c *Config) *replyBudget {
 		small: budget.Budget{Max: c.ReplyBytes / 4}, maxLarge: int(c.ReplyBytes - c.ReplyBytes/4),
 		maxQueuedBytes: c.MaxShardBytes / 2,
 	}
+	b.held = heldReplies{budget: b, byID: map[int64]*heldReply{}}
 	f := promauto.With(c.Metrics)
 	f.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "miruvor_store_reply_bytes", Help: "Memory reserved for replies that are being built or await sending.",
@@ -198,6 +200,7 @@ func (r *Request) resume() {
 // expire refuses the requests that have waited too long for memory for their replies. The store calls it at each
 // tick.
 func (b *replyBudget) expire(nowMs uint64) {
+	b.held.expire(nowMs)
 	for _, r := range b.remove(func(r *Request) bool { return r.reservation.untilMs <= nowMs }) {
 		if r.isStepOfLongCall() {
 			b.refuse(r, reservationRetryMs)
@@ -207,7 +210,7 @@ func (b *replyBudget) expire(nowMs uint64) {
 	}
 }
 
-// isStepOfLongCall reports whether the request is one step of a scan, a watch or a backup. If such a step is refused
+// isStepOfLongCall reports whether the request is one step of a scan, a watch, a backup or a long read. If it is refused
 // for lack of memory, the router is asked to retry it, so that the client need not repeat the whole call.
 func (r *Request) isStepOfLongCall() bool {
 	switch request.KindOf(r.Call) {
@@ -215,7 +218,7 @@ func (r *Request) isStepOfLongCall() bool {
 		return true
 	default:
 		code := collection.CodeOf(r.Call.GetGet().GetOp())
-		return code == collection.Dump || code == collection.DumpStretches
+		return code == collection.Dump || code == collection.DumpStretches || code == collection.LongRead
 	}
 }
 

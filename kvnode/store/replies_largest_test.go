@@ -302,6 +302,9 @@ func TestEveryOpStaysWithinTheBudgetAtItsLargest(t *testing.T) {
 	for number := range math.MaxUint8 + 1 {
 		code := collection.Code(number)
 		op, listed := byName[code.String()]
+		if code.OutsideLog() { // collection_longread_test.go
+			continue
+		}
 		if code.Known() && !listed && code != collection.Rename { // which reads no node, and replies OK
 			t.Errorf("add %v to largestOps", code)
 		}

@@ -21,6 +21,7 @@
 //	the bytes of a head; of a node     head.go; package tree
 //	ops on strings; their chunks       string_ops.go and string_fields.go; string.go and string_chunks.go
 //	Dump and Load; their pieces        dump.go; piece.go
+//	large replies; long searches       longread.go; list_search.go
 //	which elements an op has changed   edits.go; package edit
 //	the removal of a sorted range      zset_trim.go
 //	how a command becomes an op        router/internal/redis/resp

@@ -72,7 +72,9 @@ func dumpPiece(c *call, op *Op) error {
 	}
 	p := Piece{Type: c.typ, Offset: uint64(op.Int(0)), Last: true}
 	if op.Code == Dump {
-		c.dumpStretch(&p, p.Offset, math.MaxInt64)
+		count := c.pageLen(op, math.MaxInt64)
+		c.dumpStretch(&p, p.Offset, count)
+		p.Last = p.Last && int64(len(p.Elements)) < count
 	} else {
 		for i, from := 1, p.Offset; i < len(op.Ints) && p.Last; i += 2 {
 			c.dumpStretch(&p, from, op.Int(i))

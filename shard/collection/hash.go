@@ -47,7 +47,7 @@ var hashLayout = layout{
 		{code: HVals, name: "hvals", does: reads, run: listMembers(KindArray, writeFieldValue)},
 		{code: HGetAll, name: "hgetall", does: reads, run: listMembers(KindMap, writeField)},
 		{code: HRandField, name: "hrandfield", does: reads, run: hashRandom},
-		{code: HScan, name: "hscan", does: reads, ints: 2, run: scanMembers(writeField)},
+		{code: HScan, name: "hscan", does: reads, ints: 2, run: scanFields},
 		{code: HExpire, name: "hexpire", event: "hexpire", does: writes | grows, ints: 1, args: 1, run: hashExpire, remedy: fewerMembers},
 		{code: HPersist, name: "hpersist", event: "hpersist", does: writes, args: 1, run: hashPersist, remedy: fewerMembers},
 		{code: HPTTL, name: "hpttl", does: reads, args: 1, run: hashExpiries, remedy: fewerMembers},

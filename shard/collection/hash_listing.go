@@ -20,6 +20,7 @@ func writeName(b *Builder, e tree.Entry) { b.Bulk(memberName(e)) }
 
 func listMembers(kind Kind, write memberWriter) func(*call, *Op) error {
 	return func(c *call, _ *Op) error {
+		c.expectElements(c.members(), sortedElementBytes)
 		c.replyMembers(kind, c.tree.Ascend(0, c.members()), write)
 		return nil
 	}
@@ -43,7 +44,10 @@ func scanMembers(write memberWriter) func(*call, *Op) error {
 // before it sorts them. Encoded entries take far less memory than tree.Entry values, and a reply that is too large is
 // detected early.
 func (c *call) replyMembers(kind Kind, entries iter.Seq[tree.Entry], write memberWriter) {
-	unsorted, starts := Builder{bounded: true}, []int{0}
+	unsorted, starts := Builder{limit: c.reply.limit}, []int{0}
+	if c.long {
+		unsorted.grows = c.reply.grows
+	}
 	order := c.listingOrder(func(yield func(tree.Entry) bool) {
 		for e := range entries {
 			write(&unsorted, e)
@@ -53,6 +57,9 @@ func (c *call) replyMembers(kind Kind, entries iter.Seq[tree.Entry], write membe
 			}
 		}
 	})
+	if c.long {
+		c.reply.grow(len(unsorted.Reply()) + smallReplyBytes)
+	}
 	c.reply.Begin(kind)
 	for _, p := range order {
 		for rest := unsorted.Reply()[starts[p.index]:starts[p.index+1]]; len(rest) > 0; {

@@ -11,8 +11,6 @@ const (
 	maxLargeWork  = 4 * MaxWork
 )
 
-var errLargeReplyTooLarge = tooLarge("the reply would have more than %d bytes; nothing was changed: %s", MaxLargeReply, smallerReply)
-
 func enlarged(limits tree.Limits) *tree.Limits {
 	limits.Reads, limits.Work = maxLargeNodes, maxLargeWork
 	return &limits

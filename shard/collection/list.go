@@ -34,6 +34,8 @@ const (
 	// SortStore stores the result of SORT ... STORE. It replaces whatever the key holds with a list of the elements
 	// in Args.
 	SortStore Code = 92
+	// LLocate takes the arguments of LRem, and returns where its matches are, as one string for [Op.Located].
+	LLocate Code = 93
 )
 
 // These are the bits of Op.Flags for ops on lists.
@@ -69,6 +71,10 @@ var listLayout = layout{
 		{
 			code: LPos, name: "lpos", does: reads, ints: 2, args: 1, valid: validListPositions,
 			run: listPositions, remedy: "give MAXLEN, or a negative RANK to search from the tail",
+		},
+		{
+			code: LLocate, name: "llocate", does: reads | outsideLog, ints: 1, args: 1,
+			run: listLocate, remedy: "keep so many elements in a sorted set",
 		},
 	},
 	dump:  dumpList,
@@ -117,7 +123,9 @@ func listLen(c *call, _ *Op) error {
 }
 
 func listRange(c *call, op *Op) error {
-	c.replyValues(c.walk(indexRanks(op.Int(0), op.Int(1), c.tree.Len()), false))
+	r := indexRanks(op.Int(0), op.Int(1), c.tree.Len())
+	c.expectElements(r.len(), elementBytes)
+	c.replyValues(c.walk(r, false))
 	return nil
 }
 

@@ -16,29 +16,38 @@ type metered struct {
 	call  *call
 	nodes Nodes
 	meter Meter
+	// streams is true for a long read that keeps none of the nodes that it passes.
+	streams bool
 }
 
 // meter puts the op under the memory limit s.Meter, if that is set. It returns the reader through which the op must
 // load the nodes of the collection's B+tree.
-func (c *call) meter(s *Stored) Nodes {
+func (c *call) meter(op *Op, s *Stored) Nodes {
 	if s.Meter == nil {
 		return s.Nodes
 	}
-	m := &metered{call: c, nodes: s.Nodes, meter: s.Meter}
+	m := &metered{call: c, nodes: s.Nodes, meter: s.Meter, streams: c.long && op.Code.streams()}
 	c.reply.grows = m
 	return m
 }
 
 // Node reads a node of the collection's B+tree, after checking that the op is within its memory limit.
 func (m *metered) Node(number uint64) ([]byte, error) {
-	if err := m.meter.Allow(m.call.tree.Work() + cap(m.call.reply.buf)); err != nil {
+	if err := m.meter.Allow(m.memory(cap(m.call.reply.buf))); err != nil {
 		return nil, err
 	}
 	return m.nodes.Node(number)
 }
 
 func (m *metered) replyGrows(bytes int) {
-	if err := m.meter.Allow(m.call.tree.Work() + bytes); err != nil {
+	if err := m.meter.Allow(m.memory(bytes)); err != nil {
 		tree.Abort(err)
 	}
+}
+
+func (m *metered) memory(replyBytes int) int {
+	if m.streams {
+		return 2 * replyBytes // a reply is copied when it grows or is sorted
+	}
+	return m.call.tree.Work() + replyBytes
 }

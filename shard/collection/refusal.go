@@ -1,6 +1,8 @@
 package collection
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -44,7 +46,9 @@ var (
 	errWrongType = &Refusal{WrongType, WrongTypeText}
 	errLoading   = &Refusal{Loading, LoadingText}
 
-	errReplyTooLarge = tooLarge("the reply would have more than %d bytes; nothing was changed: %s", MaxReply, smallerReply)
+	// These errors abort an op, and [call.refuse] explains them.
+	errReplyFull  = errors.New("the reply is too large")
+	errLongSearch = errors.New("the search is too long")
 )
 
 // These texts appear in the error message of an op that exceeds a limit. They tell the user what to do instead.
@@ -53,6 +57,30 @@ const (
 	smallerRange = "ask for a smaller range"
 	fewerMembers = "name fewer members or fields in one command"
 )
+
+// refuse returns the result of an op that has ended with an error.
+func (c *call) refuse(op *Op, limits *tree.Limits, err error) (Result, error) {
+	long := false
+	switch {
+	case errors.Is(err, errLongSearch):
+		long, err = true, tooLarge("the command would work on more than %d bytes of a list; nothing was changed: send it alone", shortSearchWork.Get())
+	case errors.Is(err, errReplyFull):
+		long, err = true, replyTooLarge(c.reply.limit)
+	case errors.Is(err, tree.ErrTooMuch):
+		long, err = !op.Code.Writes(), tooMuchWork(limits, cmp.Or(table[op.Code].remedy, smallerReply))
+	}
+	result, err := refused(err, c.work())
+	result.Long = long && c.short && op.Code.Type().IsCollection()
+	return result, err
+}
+
+func replyTooLarge(limit int) error {
+	remedy := smallerReply
+	if limit != MaxReply && limit != MaxLargeReply {
+		remedy += "; or raise --memory of the routers and stores"
+	}
+	return tooLarge("the reply would have more than %d bytes; nothing was changed: %s", limit, remedy)
+}
 
 func tooMuchWork(limits *tree.Limits, remedy string) error {
 	return tooLarge("the command would read more than %d records or work on more than %d bytes of the collection; nothing was changed: %s",

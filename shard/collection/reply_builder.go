@@ -12,11 +12,8 @@ type Builder struct {
 	buf []byte
 	// open is a stack of the unfinished aggregates (arrays, sets and maps). The innermost is last.
 	open []aggregate
-	// bounded makes the Builder abort the running op if the reply exceeds MaxReply. It is set only while the function
-	// Run executes an op.
-	bounded bool
-	// large raises the bound to MaxLargeReply.
-	large bool
+	// limit, if not zero, is the size of the reply at which the Builder aborts the running op.
+	limit int
 	// grows, if set, is called with the new size before the buffer is enlarged. It enforces the op's memory limit.
 	grows interface{ replyGrows(bytes int) }
 }
@@ -118,10 +115,10 @@ func addWord[T string | []byte](b *Builder, k Kind, word T) {
 // follow, and is used to check the size limit and to grow the buffer.
 func (b *Builder) kind(k Kind, textBytes int) {
 	needed := len(b.buf) + 1 + binary.MaxVarintLen64 + textBytes
-	if b.bounded && needed > MaxReply {
-		b.checkLarge(needed)
+	if b.limit > 0 && needed > b.limit {
+		tree.Abort(errReplyFull)
 	}
-	if b.bounded && needed > max(cap(b.buf), smallReplyBytes) {
+	if b.limit > 0 && needed > max(cap(b.buf), smallReplyBytes) {
 		b.grow(needed)
 	}
 	if n := len(b.open); n > 0 {
@@ -130,12 +127,13 @@ func (b *Builder) kind(k Kind, textBytes int) {
 	b.buf = append(b.buf, byte(k))
 }
 
-func (b *Builder) checkLarge(needed int) {
-	switch {
-	case !b.large:
-		tree.Abort(errReplyTooLarge)
-	case needed > MaxLargeReply:
-		tree.Abort(errLargeReplyTooLarge)
+// expect checks the op's limits for a reply that is not built yet.
+func (b *Builder) expect(bytes int) {
+	if bytes > b.limit {
+		tree.Abort(errReplyFull)
+	}
+	if b.grows != nil {
+		b.grows.replyGrows(bytes)
 	}
 }
 
@@ -144,13 +142,9 @@ func (b *Builder) checkLarge(needed int) {
 const smallReplyBytes = 4 << 10
 
 // grow enlarges the buffer so that it holds at least "needed" bytes. The capacity grows by 50 % or more, up to
-// the bound. Go's append grows in smaller steps, and would leave garbage of four times the reply's size.
+// the limit. Go's append grows in smaller steps, and would leave garbage of four times the reply's size.
 func (b *Builder) grow(needed int) {
-	bound := MaxReply
-	if b.large {
-		bound = MaxLargeReply
-	}
-	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), bound)
+	size := min(max(needed, cap(b.buf)+cap(b.buf)/2), b.limit)
 	if b.grows != nil {
 		b.grows.replyGrows(size)
 	}

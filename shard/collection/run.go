@@ -26,6 +26,10 @@ type Stored struct {
 	Meter Meter
 	// Large runs the op with the limits of a large job.
 	Large bool
+	// Short says that the caller has a fallback for [Result.Long]. The op then gives up early.
+	Short bool
+	// longReplyBytes is the limit on the reply of a [LongRead], and zero for any other op.
+	longReplyBytes int
 	// WantsEdit asks Run to report in Result.Edit which elements the op has changed.
 	WantsEdit bool
 	// Level is the shard's feature level, on which a few ops depend (L3). Zero means the newest.
@@ -54,7 +58,9 @@ type Result struct {
 	// Reply is the op's reply. If the op was refused, it holds the Redis error.
 	Reply   Reply
 	Refused Reason
-	Effect  Effect
+	// Long says that the op was refused at a limit that a [LongRead] or a job does not have (C34).
+	Long   bool
+	Effect Effect
 	// Type, Body and Changes are set if the effect is Updated or Created. They may share memory with the op.
 	Type Type
 	Body []byte
@@ -81,6 +87,8 @@ type call struct {
 	tree   *tree.Tree
 	exists bool
 	typ    Type
+	// short is Stored.Short, and long is true within a LongRead.
+	short, long bool
 	header
 	// "now" is the time that the op treats as the present, in ms since 1970. The op's sender can fix it with Op.Time.
 	// Otherwise the caller of Run supplies it in Stored.Now.
@@ -105,9 +113,10 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	spec := &table[op.Code]
 	replacing := spec.does&replaces != 0 || beginsLoad(op)
 	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, level: cmp.Or(s.Level, level.Newest)}
-	c.reply.bounded, c.reply.large = true, s.Large
+	c.reply.limit = cmp.Or(s.longReplyBytes, MaxReply)
+	c.short, c.long = s.Short, s.longReplyBytes > 0
 	if s.Large {
-		limits = enlarged(*limits)
+		c.reply.limit, limits = MaxLargeReply, enlarged(*limits)
 	}
 	var err error
 	switch {
@@ -119,7 +128,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		err = errLoading
 	default:
 		c.typ = s.Type
-		err = c.open(s.Body, c.meter(&s), limits)
+		err = c.open(s.Body, c.meter(op, &s), limits)
 	}
 	if err != nil {
 		return refused(err, 0)
@@ -135,11 +144,8 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		c.tree.Track()
 	}
 	err = tree.Guard(func() error { return spec.run(c, op) })
-	if errors.Is(err, tree.ErrTooMuch) {
-		err = tooMuchWork(limits, cmp.Or(spec.remedy, smallerReply))
-	}
 	if err != nil {
-		return refused(err, c.work())
+		return c.refuse(op, limits, err)
 	}
 	result := Result{Reply: c.reply.Reply(), Work: c.work()}
 	if c.tree.Changed() || c.header != before || op.Code == Load {

@@ -103,6 +103,8 @@ const (
 	// replaces marks an op that overwrites the key with a new collection, as SUNIONSTORE does. Such an op must add at
 	// least one element.
 	replaces
+	// outsideLog marks an op that only a store's readers run, because replicas might not agree on its reply.
+	outsideLog
 )
 
 var table = newTable()
@@ -118,6 +120,7 @@ func newTable() (t [256]spec) {
 		}
 	}
 	add(String, dumpOps)
+	add(String, longReadOps)
 	add(String, usageOps)
 	add(String, sizeOps)
 	add(String, renameOps)
@@ -140,6 +143,9 @@ func (c Code) Reads() bool { return table[c].does&reads != 0 }
 
 // Writes reports whether the op may change its key.
 func (c Code) Writes() bool { return table[c].does&writes != 0 }
+
+// OutsideLog reports whether the op must be a get of its own.
+func (c Code) OutsideLog() bool { return table[c].does&outsideLog != 0 }
 
 // Grows reports whether the op may add data.
 func (c Code) Grows() bool { return table[c].does&grows != 0 }

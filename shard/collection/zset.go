@@ -94,6 +94,10 @@ var sortedSetLayout = layout{
 		{code: ZPopMin, name: "zpopmin", event: "zpopmin", does: reads | writes, valid: validPopCount, run: zsetPop},
 		{code: ZPopMax, name: "zpopmax", event: "zpopmax", does: reads | writes, valid: validPopCount, run: zsetPop},
 		{code: ZRandMember, name: "zrandmember", does: reads, run: zsetRandom},
+		{
+			code: ZGeoSearch, name: "geosearch", does: reads | outsideLog, ints: 6, valid: validGeoSearch,
+			run: zsetGeoSearch, remedy: "search a smaller area",
+		},
 		{code: ZScan, name: "zscan", does: reads, ints: 2, run: zsetScan},
 		storeSortedSpec(ZUnionStore, "zunionstore"),
 		storeSortedSpec(ZInterStore, "zinterstore"),

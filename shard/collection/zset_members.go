@@ -233,7 +233,7 @@ func zsetInputScores(c *call, op *Op) error {
 }
 
 func zsetInputPage(c *call, op *Op) error {
-	const pageMembers = 4096
+	pageMembers := uint64(c.pageLen(op, 4096))
 	offset, size := uint64(op.Int(0)), 0
 	add := func(member []byte, score float64) bool {
 		c.reply.Bulk(member)

@@ -37,6 +37,7 @@ func zsetRange(c *call, op *Op) error {
 		// count takes all members.
 		r = r.window(uint64(op.Ints[2]), uint64(op.Ints[3]), op.Has(ZReverse))
 	}
+	c.expectElements(r.len(), elementBytes)
 	c.replyScored(z.members(r, op.Has(ZReverse)), op.Has(ZWithScores))
 	return nil
 }

@@ -26,6 +26,9 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 		if out.Writes[i], err = e.one(&c.Writes[i]); err != nil {
 			return Outcome{}, err
 		}
+		if out.Writes[i].Refusal == ResultNotKept {
+			return Outcome{Refusal: ResultNotKept}, e.Store.Rollback()
+		}
 		previous.add(&out.Writes[i])
 		if c.Atomic && !out.Writes[i].Applied {
 			out.Applied = false

@@ -40,7 +40,7 @@ type OpChange struct {
 // separate B+tree nodes. That one version therefore tells whether anything in the collection has changed.
 func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out *Outcome) error {
 	op, invalid := collection.ParseOp(c.Value)
-	if invalid != nil || e.lacksOp(c, &op) {
+	if invalid != nil || op.Code.OutsideLog() || e.lacksOp(c, &op) {
 		out.Refusal = InvalidOp
 		return nil
 	}
@@ -51,6 +51,10 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 		return e.editByOp(c, &op, before, stored, out)
 	}
 	result, err := e.runOp(c, &op, before)
+	if result.Long {
+		out.Refusal = ResultNotKept
+		return err
+	}
 	if err != nil || !out.takeReply(c, &result) {
 		return err
 	}
@@ -114,6 +118,9 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	if invalid != nil || op.Code.Writes() || e.lacksOp(c, &op) {
 		return Outcome{Refusal: InvalidOp}, nil
 	}
+	if op.Code.OutsideLog() {
+		return Outcome{Refusal: ResultNotKept}, nil
+	}
 	r, err := e.live(c.Key)
 	if err != nil {
 		return Outcome{}, err
@@ -121,6 +128,9 @@ func (e *Evaluator) readOp(c *command.Command) (Outcome, error) {
 	result, err := e.runOp(c, &op, r)
 	if err != nil {
 		return Outcome{}, err
+	}
+	if result.Long {
+		return Outcome{Refusal: ResultNotKept}, nil
 	}
 	out := Outcome{Applied: true, Length: uint32(len(result.Reply)), Previous: &keys.Record{Value: result.Reply}}
 	if r != nil {
@@ -141,7 +151,7 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 	if r.IsHead() {
 		s.Nodes = e.Store.Nodes(c.Key, r, c.Value)
 	}
-	result, err := collection.Run(op, s)
+	result, err := e.runShort(c, op, r, s)
 	if result.Refused == collection.TooLarge && e.Enlarger != nil {
 		result, err = e.runEnlarged(c.Key, op, s, result)
 	}

@@ -91,6 +91,8 @@ type Evaluator struct {
 	Enlarger Enlarger
 	// Glance, if set, is like Store.Get, but leaves out the value of a string that has not expired.
 	Glance func(key []byte) (r *keys.Record, expired bool, err error)
+	// Searcher is set in a job, and only there.
+	Searcher Searcher
 	// WantsEdits makes ops report the changed elements in OpChange.Edit.
 	WantsEdits bool
 	// StopsAtExpiredFields says what happens when a command reads a Redis hash with expired fields. If it is true,

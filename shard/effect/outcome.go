@@ -193,7 +193,8 @@ const (
 	// compared by checksum (C15).
 	ReplyDiffers
 	// ResultNotKept: a write to a collection was rolled back, because its outcome is too large to store. The shard
-	// must store such outcomes so that a retry gets the same reply (C12).
+	// must store such outcomes so that a retry gets the same reply (C12). A command with a long op is refused in the same
+	// way, because it needs the same fallbacks (C34).
 	ResultNotKept
 	// ReadOnly and Standby: clients may not write, because the shard is read-only or belongs to a standby cluster
 	// (B12).

@@ -103,6 +103,8 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int64)
 			return Outcome{}, err
 		case returned > command.MaxTxnReturned, int64(e.Work-workBefore) > maxWork, e.bytesRead-readBefore > command.MaxTxnRead:
 			return Outcome{Refusal: TxnTooLarge}, nil
+		case results[i].Refusal == ResultNotKept:
+			return Outcome{Refusal: ResultNotKept}, nil
 		case atomic && !results[i].Applied:
 			return Outcome{FailedOp: uint32(i), Writes: results}, nil
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -30,6 +31,8 @@ type Shard struct {
 	view    engine.View
 	machine *fsm.Machine
 	changes map[string]int // for each user key, how often it was written to the engine
+	// longReplies has the replies of long reads, by ID.
+	longReplies []collection.Reply
 }
 
 // New returns an empty shard at the newest feature level.
@@ -103,6 +106,9 @@ func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 		if record := s.record(r.Key); record.ServedInChunks(s.machine.State().Level) {
 			return s.getChunkedHead(r.Key, record.AsChunked(), nowMs)
 		}
+	}
+	if collection.CodeOf(r.Op).OutsideLog() {
+		return s.readOutsideLog(r, nowMs)
 	}
 	txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{{Is: &kvpb.TxnOp_Get{Get: r}}}}
 	response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, nowMs)

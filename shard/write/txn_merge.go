@@ -26,7 +26,7 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 	default:
 		return nil
 	}
-	if outcome.Home.GetResultNotKept() {
+	if outcome.Home.GetResultNotKept() || outcome.Home.GetTooLarge() && d.hasLongOp() {
 		return kvpb.ErrorResponse(refused(effect.ResultNotKept, d.Parts[0].Shard))
 	}
 	if outcome.Home.GetTooLarge() {
@@ -37,6 +37,16 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 		return kvpb.ErrorResponse(invalid("the sequence of the session was used for a different request: give each write its own"))
 	}
 	return d.wrap(txn, outcome.FailedHash)
+}
+
+// hasLongOp reports whether a prepared part has refused an op as long (C34). The home learns only that it is too large.
+func (d *Division) hasLongOp() bool {
+	for _, p := range d.Parts[1:] {
+		if p.Prepared.GetThenBranch().GetResultNotKept() {
+			return true
+		}
+	}
+	return false
 }
 
 func isGet(op *kvpb.TxnOp) bool { return op.GetGet() != nil }

@@ -11,7 +11,7 @@ const (
 	// LockedOut means that the request gave up because other transactions held locks on its keys (X18).
 	LockedOut
 	// ResultNotKept means that a shard has refused the request because it could not store the result. A shard needs
-	// the stored result to answer retries (C12).
+	// the stored result to answer retries (C12). It also stands for an op that needs a long read (C34).
 	ResultNotKept
 	// Unavailable means that a shard's feature level is too low for transactions over arbitrary keys (X13).
 	Unavailable

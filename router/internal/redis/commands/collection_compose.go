@@ -32,6 +32,8 @@ type composer struct {
 	// Quotas are more lenient with a command that only moves data between keys, such as LMOVE. This field says
 	// whether the command does that. The method moveTo sets it.
 	move guard.Move
+	// enough is set by a command with a LIMIT: so many elements may already decide its result.
+	enough int64
 }
 
 // Job gives a multi-step command, such as LMOVE or RENAME, access to its job's transaction, permissions and limits. A

@@ -12,8 +12,8 @@ import (
 // the key's type, and may keep or modify each chunk.
 func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 	return func(yield func([][]byte, error) bool) {
-		for {
-			dump, err := k.run(key, collection.DumpOp(from))
+		for first := from; ; {
+			dump, err := k.run(key, k.shortened(collection.DumpOp(from), int64(from-first)))
 			if err == nil && dump.Kind == collection.KindNull {
 				return
 			}
@@ -31,6 +31,14 @@ func (k *composer) members(key []byte, from uint64) iter.Seq2[[][]byte, error] {
 			from += uint64(len(chunk))
 		}
 	}
+}
+
+// shortened limits the op that reads a page, so that the pages begin with k.enough elements and then double.
+func (k *composer) shortened(page collection.Op, readSoFar int64) collection.Op {
+	if k.enough > 0 {
+		page.Flags, page.Ints = collection.ShortPage, append(page.Ints, max(k.enough, readSoFar))
+	}
+	return page
 }
 
 // replace overwrites a key with a computed collection, such as the result of SUNIONSTORE. It does so by running the

@@ -19,8 +19,8 @@
 //	how a key gets the prefix of its database   database.go
 //	which commands block, and on what           blocking.go
 //	how LMOVE, ZUNION or SORT run               collection_compose.go
-//	the score of a position; distances          geo_grid.go
-//	a geo search: options; cells; reading       geo_query.go; geo_area.go; geo_search.go
+//	the score of a position; distances          shard/collection/geo
+//	a geo search: options; reading              geo_query.go; geo_search.go
 //	which numbers are cursors                   scan_cursor.go
 //	how the reply of an op is written           collection_reply.go, collection_pop.go
 //	the payloads of DUMP and RESTORE            package rdb

@@ -10,10 +10,10 @@ import (
 
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/geo"
 )
 
-// geoCommands returns the GEO commands. The router implements them on ordinary sorted sets, whose scores encode
-// positions (geo_grid.go). Stores know nothing about positions.
+// geoCommands returns the GEO commands. They work on ordinary sorted sets, whose scores encode positions.
 func geoCommands() []Row {
 	const (
 		perMember = "O(log N) for each member"
@@ -56,7 +56,7 @@ func planGeoAdd(p *Planner, args [][]byte) Reply {
 		if errText != "" {
 			return Fails(errText)
 		}
-		op.Ints = append(op.Ints, collection.FromFloat(where.score()))
+		op.Ints = append(op.Ints, collection.FromFloat(where.Score()))
 		op.Args = append(op.Args, triple[2])
 	}
 	return p.op(args[1], op)
@@ -64,7 +64,7 @@ func planGeoAdd(p *Planner, args [][]byte) Reply {
 
 // planPositions plans GEOPOS or GEOHASH. "found" writes the reply for a member that exists, and "missing" for one
 // that does not.
-func planPositions(found func(*wire.Writer, position), missing func(*wire.Writer)) planFunc {
+func planPositions(found func(*wire.Writer, geo.Position), missing func(*wire.Writer)) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
 		if len(args) == 2 {
 			// Without members, the reply is an empty array. Run ZCARD anyway, so that a key of another type gets
@@ -82,7 +82,7 @@ func planPositions(found func(*wire.Writer, position), missing func(*wire.Writer
 					missing(w)
 					continue
 				}
-				found(w, positionOf(score.Float))
+				found(w, geo.PositionOf(score.Float))
 			}
 		})
 	}
@@ -106,22 +106,22 @@ func planGeoDist(p *Planner, args [][]byte) Reply {
 			w.Null()
 			return
 		}
-		writeDistance(w, positionOf(from.Float).metersTo(positionOf(to.Float))/unitMeters)
+		writeDistance(w, geo.PositionOf(from.Float).MetersTo(geo.PositionOf(to.Float))/unitMeters)
 	})
 }
 
 // parsePosition parses the first two arguments as longitude and latitude.
-func parsePosition(args [][]byte) (p position, errText string) {
+func parsePosition(args [][]byte) (p geo.Position, errText string) {
 	longitude, ok1 := parseFloat(args[0])
 	latitude, ok2 := parseFloat(args[1])
 	switch {
 	case !ok1 || !ok2:
 		return p, errNotFloat
-	case math.Abs(longitude) > maxLongitude || math.Abs(latitude) > maxLatitude:
+	case math.Abs(longitude) > geo.MaxLongitude || math.Abs(latitude) > geo.MaxLatitude:
 		pair := strings.NewReplacer("+Inf", "inf", "-Inf", "-inf").Replace(fmt.Sprintf("%f,%f", longitude, latitude))
 		return p, "ERR invalid longitude,latitude pair " + pair
 	}
-	return position{longitude, latitude}, ""
+	return geo.Position{Longitude: longitude, Latitude: latitude}, ""
 }
 
 var metersPerUnit = map[string]float64{"m": 1, "km": 1000, "ft": 0.3048, "mi": 1609.34}
@@ -136,16 +136,16 @@ func parseUnit(arg []byte) (meters float64, errText string) {
 
 // writePosition writes a longitude and a latitude to the reply. Each has up to 17 decimal places, as in Redis 7 and
 // Valkey.
-func writePosition(w *wire.Writer, p position) {
+func writePosition(w *wire.Writer, p geo.Position) {
 	var space [32]byte
 	w.Array(2)
-	for _, degrees := range []float64{p.longitude, p.latitude} {
+	for _, degrees := range []float64{p.Longitude, p.Latitude} {
 		text := strconv.AppendFloat(space[:0], degrees, 'f', 17, 64)
 		w.Double(bytes.TrimSuffix(bytes.TrimRight(text, "0"), []byte(".")))
 	}
 }
 
-func writeGeohash(w *wire.Writer, p position) { w.Bulk(p.geohash()) }
+func writeGeohash(w *wire.Writer, p geo.Position) { w.Bulk(p.Geohash()) }
 
 func writeDistance(w *wire.Writer, distance float64) {
 	w.Text(strconv.FormatFloat(distance, 'f', 4, 64))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/shard/collection/geo"
 )
 
 // The options of GEOSEARCH that give the center and the shape.
@@ -22,6 +23,7 @@ type geoSyntax struct {
 
 // geoQuery holds the parsed arguments of a command such as GEOSEARCH or GEORADIUS.
 type geoQuery struct {
+	geo.Query
 	syntax geoSyntax
 	key    []byte
 	store  [][]byte // the destination key, or nil if the result is not stored
@@ -32,13 +34,8 @@ type geoQuery struct {
 	// members holds the member named by each FROMMEMBER option. If the option is repeated, all these members must
 	// exist, and the last one is the center of the search.
 	members    [][]byte
-	area       geoArea
 	unitMeters float64
-
-	order     int   // 1 for the nearest first, -1 for the farthest, 0 for none
-	count     int64 // the COUNT option; 0 returns all matches
-	takesAny  bool  // ANY: the search ends once it has q.count matches
-	storeDist bool
+	storeDist  bool
 
 	withDist, withHash, withCoord bool
 
@@ -53,7 +50,7 @@ func (s geoSyntax) parse(args [][]byte) *geoQuery {
 	q, options := &geoQuery{syntax: s, key: args[1], from: s.center}, args[2:]
 	switch {
 	case s.center == fromPosition:
-		q.area.center, q.badOptions = parsePosition(args[2:])
+		q.Area.Center, q.badOptions = parsePosition(args[2:])
 		q.badOptions = cmp.Or(q.badOptions, q.parseRadius(args[4:]))
 		options = args[6:]
 	case s.center == fromMember:
@@ -66,8 +63,8 @@ func (s geoSyntax) parse(args [][]byte) *geoQuery {
 		options, q.badOptions = q.parseOption(wire.Lower(options[0]), options[1:])
 	}
 	q.badOptions = cmp.Or(q.badOptions, q.validate(string(args[0])))
-	if q.count > 0 && !q.takesAny {
-		q.order = cmp.Or(q.order, 1)
+	if q.Count > 0 && !q.TakesAny {
+		q.Order = cmp.Or(q.Order, 1)
 	}
 	return q
 }
@@ -81,16 +78,16 @@ func (q *geoQuery) parseOption(option string, args [][]byte) (rest [][]byte, err
 	case option == "withcoord":
 		q.withCoord = true
 	case option == "any":
-		q.takesAny = true
+		q.TakesAny = true
 	case option == "asc":
-		q.order = 1
+		q.Order = 1
 	case option == "desc":
-		q.order = -1
+		q.Order = -1
 	case option == "count" && len(args) > 0:
 		if _, ok := wire.ParseInt(args[0]); !ok {
 			return nil, ErrNotInteger
 		}
-		q.count, errText = parseAtLeast(args[0], 1, "ERR COUNT must be > 0")
+		q.Count, errText = parseAtLeast(args[0], 1, "ERR COUNT must be > 0")
 		return args[1:], errText
 	case q.syntax.center == "":
 		return q.parseSearchOption(option, args)
@@ -116,7 +113,7 @@ func (q *geoQuery) parseSearchOption(option string, args [][]byte) (rest [][]byt
 		return args[1:], ""
 	case option == fromPosition && len(args) >= 2 && q.from != fromMember:
 		q.from = option
-		q.area.center, errText = parsePosition(args)
+		q.Area.Center, errText = parsePosition(args)
 		return args[2:], errText
 	case option == byRadius && len(args) >= 2 && q.by != byBox:
 		return args[2:], q.parseRadius(args)
@@ -139,7 +136,7 @@ func (q *geoQuery) parseRadius(args [][]byte) (errText string) {
 }
 
 func (q *geoQuery) parseBox(args [][]byte) (errText string) {
-	q.by, q.area.isBox = byBox, true
+	q.by, q.Area.IsBox = byBox, true
 	width, hasWidth := parseFloat(args[0])
 	height, hasHeight := parseFloat(args[1])
 	switch {
@@ -153,9 +150,9 @@ func (q *geoQuery) parseBox(args [][]byte) (errText string) {
 	return q.setSize(width/2, height/2, args[2])
 }
 
-func (q *geoQuery) setSize(halfWidth, halfHeight float64, unit []byte) (errText string) {
+func (q *geoQuery) setSize(HalfWidth, HalfHeight float64, unit []byte) (errText string) {
 	q.unitMeters, errText = parseUnit(unit)
-	q.area.halfWidth, q.area.halfHeight = halfWidth*q.unitMeters, halfHeight*q.unitMeters
+	q.Area.HalfWidth, q.Area.HalfHeight = HalfWidth*q.unitMeters, HalfHeight*q.unitMeters
 	return errText
 }
 
@@ -172,7 +169,7 @@ func (q *geoQuery) validate(name string) (errText string) {
 		return "ERR exactly one of FROMMEMBER or FROMLONLAT can be specified for " + name
 	case q.by == "":
 		return "ERR exactly one of BYRADIUS and BYBOX can be specified for " + name
-	case q.takesAny && q.count == 0:
+	case q.TakesAny && q.Count == 0:
 		return "ERR the ANY argument requires COUNT argument"
 	}
 	return ""

@@ -1,26 +1,25 @@
 package commands
 
 import (
-	"bytes"
 	"cmp"
-	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/collection/geo"
 )
 
-// geoMatch is a member within the area of a search.
-type geoMatch struct {
-	scoredMember
-	meters float64 // the member's distance from the center of the search
-}
-
+// plan makes a search one read of a store if it can (C35). Otherwise a job reads the area in pages.
 func (s geoSyntax) plan(p *Planner, args [][]byte) Reply {
 	q := s.parse(args)
 	if q.store != nil {
 		return p.compose([][]byte{q.key}, q.store, q.storeMatches)
 	}
-	p.compose([][]byte{q.key}, nil, q.listMatches)
+	if p.Alone && p.Caller.ShardsHave(level.Large) && q.badOptions == "" && q.badRadius == "" {
+		p.op(q.key, collection.GeoSearchOp(q.Query, q.members))
+	} else {
+		p.compose([][]byte{q.key}, nil, q.listMatches)
+	}
 	return onEncoded(q.reply)
 }
 
@@ -31,15 +30,15 @@ func (q *geoQuery) storeMatches(k *composer) (collection.Value, error) {
 	}
 	members := make([]scoredMember, len(matches))
 	for i, m := range matches {
-		members[i] = m.scoredMember
+		members[i] = scoredMember{m.Member, m.Score}
 		if q.storeDist {
-			members[i].score = m.meters / q.unitMeters
+			members[i].score = m.Meters / q.unitMeters
 		}
 	}
 	return k.storeScored(q.store[0], collection.ZRangeStore, members)
 }
 
-// listMatches returns a flat array with the member, the score and the distance of each match.
+// listMatches returns the same reply as [collection.ZGeoSearch].
 func (q *geoQuery) listMatches(k *composer) (collection.Value, error) {
 	matches, err := q.search(k)
 	if err == nil {
@@ -50,13 +49,12 @@ func (q *geoQuery) listMatches(k *composer) (collection.Value, error) {
 	}
 	items := make([]collection.Value, 0, 3*len(matches))
 	for _, m := range matches {
-		items = append(items, bulkValue(m.member), doubleValue(m.score), doubleValue(m.meters/q.unitMeters))
+		items = append(items, bulkValue(m.Member), doubleValue(m.Score), doubleValue(m.Meters))
 	}
 	return listValue(collection.KindArray, items...), nil
 }
 
-// reply writes the matches of a search to the client. r comes from listMatches, and holds a member, a score and a
-// distance for each match. The WITH options decide what is written besides the member.
+// reply writes the matches of a search. The WITH options decide what is written besides the member.
 func (q *geoQuery) reply(w *wire.Writer, r collection.Reply) {
 	list, items := r.Next()
 	w.Array(list.Len / 3)
@@ -70,57 +68,52 @@ func (q *geoQuery) reply(w *wire.Writer, r collection.Reply) {
 		}
 		w.Bulk(member.Bytes)
 		if q.withDist {
-			writeDistance(w, distance.Float)
+			writeDistance(w, distance.Float/q.unitMeters)
 		}
 		if q.withHash {
 			w.Int(int64(score.Float))
 		}
 		if q.withCoord {
-			writePosition(w, positionOf(score.Float))
+			writePosition(w, geo.PositionOf(score.Float))
 		}
 	}
 }
 
-// search returns the matches in the order of the reply. It reads the members in pages. With COUNT it keeps only the
-// best matches so far, so even a search over very many members takes little memory.
-func (q *geoQuery) search(k *composer) (matches []geoMatch, err error) {
+// search returns the matches in the order of the reply.
+func (q *geoQuery) search(k *composer) ([]geo.Match, error) {
 	area, exists, err := q.locate(k)
 	if err != nil || !exists {
 		return nil, err
 	}
-	held := k.job.Held()
-	for _, cell := range area.cells() {
-		for offset, more := 0, true; more; offset += geoPageMembers {
-			var page []geoMatch
-			if page, more, err = q.readPage(k, area, cell, offset); err != nil {
+	s, held := geo.Search{Query: q.Query}, k.job.Held()
+	s.Area = area
+	for _, cell := range area.Cells() {
+		for offset, more := 0, true; more && !s.Done(); offset += geoPageMembers {
+			page, err := q.readPage(k, cell, offset)
+			if err != nil {
 				return nil, err
 			}
-			matches = append(matches, page...)
-			uncharged := page
-			if q.count > 0 && !q.takesAny && int64(len(matches)/2) > q.count {
-				matches = q.best(matches)
-				uncharged = matches
-				k.job.ReleaseTo(held)
+			for _, m := range page {
+				s.Add(m.member, m.score)
 			}
-			if err := k.hold(bytesOfMatches(uncharged)); err != nil {
+			more = len(page) == geoPageMembers
+			k.job.ReleaseTo(held)
+			if err := k.hold(s.Bytes() + s.Bytes()/2); err != nil { // the slice of matches grows by copying
 				return nil, err
-			}
-			if q.takesAny && int64(len(matches)) >= q.count {
-				return q.best(matches[:q.count]), nil
 			}
 		}
 	}
-	return q.best(matches), nil
+	return s.Matches(), nil
 }
 
 // locate returns the area of the search. If the center is given as a member, locate looks up the member's position.
 // It reports errors in the same order as Redis.
-func (q *geoQuery) locate(k *composer) (area geoArea, exists bool, err error) {
+func (q *geoQuery) locate(k *composer) (area geo.Area, exists bool, err error) {
 	size, err := k.run(q.key, collection.Op{Code: collection.ZCard})
 	if err != nil {
 		return area, false, err
 	}
-	area, exists = q.area, size.Int > 0
+	area, exists = q.Area, size.Int > 0
 	errText := q.badOptions
 	if exists {
 		for _, member := range q.members {
@@ -129,9 +122,9 @@ func (q *geoQuery) locate(k *composer) (area geoArea, exists bool, err error) {
 				return area, false, err
 			}
 			if score.IsNull() {
-				return area, false, commandError("ERR could not decode requested zset member")
+				return area, false, commandError(collection.NoCenterText)
 			}
-			area.center = positionOf(score.Float)
+			area.Center = geo.PositionOf(score.Float)
 		}
 		errText = cmp.Or(q.badRadius, errText)
 	}
@@ -141,42 +134,11 @@ func (q *geoQuery) locate(k *composer) (area geoArea, exists bool, err error) {
 	return area, exists, nil
 }
 
-// readPage reads up to geoPageMembers members from one grid cell of the world map, and returns those that lie in the
-// search area. The caller must charge the job for the memory of the returned matches.
-func (q *geoQuery) readPage(k *composer, area geoArea, cell gridCell, offset int) (matches []geoMatch, more bool, err error) {
-	defer k.job.ReleaseTo(k.job.Held())
-	from, to := cell.scores()
+func (q *geoQuery) readPage(k *composer, cell geo.Cell, offset int) ([]scoredMember, error) {
+	from, to := cell.Scores()
 	pairs, err := k.run(q.key, collection.Op{
 		Code: collection.ZRange, Flags: collection.ZByScore | collection.ZMaxOpen | collection.ZWithScores,
 		Ints: []int64{collection.FromFloat(from), collection.FromFloat(to), int64(offset), geoPageMembers},
 	})
-	members := scoredMembersOf(pairs)
-	for _, m := range members {
-		if meters, inside := area.measure(positionOf(m.score)); inside {
-			// Copy the member's name. Otherwise it would point into the op's reply, and keep that whole reply in
-			// memory.
-			m.member = bytes.Clone(m.member)
-			matches = append(matches, geoMatch{m, meters})
-		}
-	}
-	return matches, len(members) == geoPageMembers, err
-}
-
-// best sorts the matches by distance if the query asks for an order. With COUNT it keeps only the first q.count
-// matches.
-func (q *geoQuery) best(matches []geoMatch) []geoMatch {
-	if q.order != 0 {
-		slices.SortStableFunc(matches, func(a, b geoMatch) int { return q.order * cmp.Compare(a.meters, b.meters) })
-	}
-	if q.count > 0 && int64(len(matches)) > q.count {
-		return slices.Delete(matches, int(q.count), len(matches))
-	}
-	return matches
-}
-
-func bytesOfMatches(matches []geoMatch) (size int) {
-	for _, m := range matches {
-		size += scoredMemberBytes + len(m.member)
-	}
-	return size
+	return scoredMembersOf(pairs), err
 }

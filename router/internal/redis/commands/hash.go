@@ -106,7 +106,7 @@ func parseDrawCount(arg []byte) (count int64, errText string) {
 // its value.
 func planMemberScan(scan, length collection.Code, width int) planFunc {
 	return func(p *Planner, args [][]byte) Reply {
-		o, errText := parseScanOptions(args[2:], scan == collection.HScan)
+		o, errText := parseScanOptions(args[2:], scan)
 		if _, validCursor := parseCursor(args[2]); !validCursor {
 			return Fails(errText)
 		}
@@ -122,7 +122,7 @@ func planMemberScan(scan, length collection.Code, width int) planFunc {
 				writeScanStep(w, 0, nil)
 			})
 		}
-		p.op(args[1], collection.Op{Code: scan, Ints: []int64{int64(o.Cursor), int64(o.Count)}})
+		p.op(args[1], o.op(scan))
 		return onOp(func(w *wire.Writer, step collection.Value) {
 			next, items := o.filterStep(uint64(step.Items[0].Int), step.Items[1].Items, width)
 			writeScanStep(w, next, items)
@@ -130,8 +130,21 @@ func planMemberScan(scan, length collection.Code, width int) planFunc {
 	}
 }
 
+// op tells the store which values filterStep will drop, so that it need not read them.
+func (o ScanOptions) op(scan collection.Code) collection.Op {
+	op := collection.Op{Code: scan, Ints: []int64{int64(o.Cursor), int64(o.Count)}}
+	switch {
+	case scan != collection.HScan:
+	case o.noValues:
+		op.Flags = collection.HScanNoValues
+	case !o.Match.All():
+		op.Flags, op.Args = collection.HScanMatch, [][]byte{o.Match}
+	}
+	return op
+}
+
 // filterStep turns a store's result for one HSCAN, SSCAN or ZSCAN into the cursor and the items for the client. It
-// applies MATCH and NOVALUES.
+// applies MATCH, NOVALUES and NOSCORES.
 //
 // The cursor is rounded down, because Lua prints only 14 digits of a number. Elements at or after the rounded cursor
 // are left for the client's next call.

@@ -5,6 +5,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -23,6 +24,8 @@ type Planner struct {
 	// NeedsJob is true if the command must run as a job. One example is RENAME, whose writes depend on its reads.
 	// Another is an MSETNX with more keys than a store accepts in one batch.
 	NeedsJob bool
+	// Alone is true if the command is part of no transaction or job, so its op may be [collection.Code.OutsideLog].
+	Alone bool
 }
 
 // Reset drops the planned requests, so that an idle connection does not keep the keys and values of its last command
@@ -153,6 +156,11 @@ func ReplyOK(w *wire.Writer, _ []*kvpb.Response) { w.OK() }
 
 func TxnRequest(key []byte, txn *kvpb.TxnRequest) KeyRequest {
 	return KeyRequest{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, Key: key, WholeTag: true}
+}
+
+// OutsideLog reports whether the request cannot share a Txn or a commit with other commands.
+func (req *KeyRequest) OutsideLog() bool {
+	return collection.CodeOf(req.Request.GetGet().GetOp()).OutsideLog()
 }
 
 // AppendKeys appends the keys of a planned request to a slice. It skips a request whose response is known without

@@ -48,6 +48,7 @@ func planSInterCard(p *Planner, args [][]byte) Reply {
 	}
 	limit = cmp.Or(limit, math.MaxInt64)
 	return p.compose(keys, nil, func(k *composer) (collection.Value, error) {
+		k.enough = limit
 		count := int64(0)
 		err := intersectSets(k, keys, func(members [][]byte) bool {
 			count += int64(len(members))

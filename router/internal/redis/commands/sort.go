@@ -154,6 +154,7 @@ func (s sorting) read(k *composer, from, to int64) ([][]byte, error) {
 	if err := k.expect(to-from, resultOverhead); err != nil {
 		return nil, err
 	}
+	k.enough = to - from
 	result := resultList{composer: k}
 	for chunk, err := range k.members(s.key, uint64(from)) {
 		if err != nil {

@@ -71,6 +71,7 @@ func planZInterCard(p *Planner, args [][]byte) Reply {
 	}
 	limit := cmp.Or(q.limit, math.MaxInt64)
 	return p.compose(q.keys, nil, func(k *composer) (collection.Value, error) {
+		k.enough = limit
 		count := int64(0)
 		err := q.intersect(k, func(members []scoredMember) bool {
 			count += int64(len(members))
@@ -323,7 +324,7 @@ func (in scoredInput) pages(k *composer) iter.Seq2[[]scoredMember, error] {
 
 func (in scoredInput) page(k *composer, offset int64) ([]scoredMember, error) {
 	defer k.job.ReleaseTo(k.job.Held())
-	pairs, err := k.run(in.key, collection.Op{Code: collection.ZInputPage, Ints: []int64{offset}})
+	pairs, err := k.run(in.key, k.shortened(collection.Op{Code: collection.ZInputPage, Ints: []int64{offset}}, offset))
 	page := scoredMembersOf(pairs)
 	for i := range page {
 		page[i].score = zeroIfNaN(page[i].score * in.weight)

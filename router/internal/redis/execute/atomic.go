@@ -111,6 +111,6 @@ func (e *Executor) NthRead(c *Client, ops *kvpb.TxnRequest, all *kvpb.Response, 
 	}
 	responses := make(chan *kvpb.Response, 1)
 	alone := &kvpb.Request{Call: &kvpb.Request_Get{Get: ops.ThenOps[n].GetGet()}}
-	e.config.Store.Start(c.Context, alone, func(r *kvpb.Response) { responses <- r })
+	e.Start(c, Command{Request: Request{Request: alone, Respond: func(r *kvpb.Response) { responses <- r }}, MayReadMuch: true})
 	return <-responses, true
 }

@@ -24,6 +24,7 @@
 //	the strategy that follows a refusal                    strategies.go
 //	how a transaction or an op runs as a job               queue.go
 //	when many edits of a string run as a job               edits.go
+//	large replies, and searches of long lists              longread.go
 //	how requests share the commits of scripts              chain.go
 //	how MSET, MGET and DEL become one Txn, or run per key  atomic.go
 //	how pipelined reads share one Txn                      atomic.go

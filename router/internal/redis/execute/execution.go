@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -18,8 +19,8 @@ import (
 //   - Only one strategy is in progress at a time. The execution belongs to the goroutine that has received the latest
 //     result, so it needs no lock.
 //   - A further strategy starts only after a refusal, so the command takes effect at most once (X10).
-//   - All strategies share one deadline.
-//   - Every cycle of strategies contains a job, so Config.RetryTime bounds it.
+//   - All strategies share one deadline, which the first long read extends.
+//   - Every cycle of strategies contains a job or a long read. Config.RetryTime and maxLongReads bound these.
 type execution struct {
 	executor *Executor
 	client   *Client
@@ -37,8 +38,9 @@ type execution struct {
 	// anyKeys is true if the request is a transaction that may span shards. Otherwise it goes straight to one shard.
 	anyKeys bool
 	// ops is true if the request changes collections, and all its keys have one partition hash.
-	ops   bool
-	edits edits
+	ops         bool
+	mayReadMuch bool
+	edits       edits
 	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
 	// does not start as a job unless it has to, because a job's response has no versions.
 	needsVersions bool
@@ -51,6 +53,9 @@ type execution struct {
 	noMoreJobs bool
 	// exceedsStore is true once a store has refused the request itself as too large.
 	exceedsStore bool
+	// jobRefusal is the error of the command's last job.
+	jobRefusal *kvpb.ErrorDetail
+	longReads  int
 }
 
 func (e *Executor) newExecution(c *Client, r Request) *execution {
@@ -84,6 +89,10 @@ func (x *execution) run() {
 	switch x.strategy {
 	case queued, onlyQueued, editing:
 		x.enqueue()
+	case longRead:
+		x.handleResponse(x.readLong(x.request.GetGet().Key, x.request.GetGet().Op))
+	case located:
+		x.locate()
 	case perKey:
 		x.executor.startPerKey(x.client, x.atomic)
 	default:
@@ -119,6 +128,12 @@ func (x *execution) handle(result transact.Result) {
 		x.exceedsStore = true
 	}
 	next := x.strategy.after(why, x.mayUse)
+	if next == noStrategy && why == transact.ResultNotKept && x.jobRefusal != nil {
+		// Only a job could have run the command, so its error names the obstacle.
+		d := kvpb.Detail(x.jobRefusal.Reason, "%s", x.jobRefusal.Message)
+		d.ResultNotKept = true
+		result.Response = kvpb.ErrorResponse(d)
+	}
 	if next == noStrategy {
 		x.finish(result.Response)
 		return
@@ -141,7 +156,12 @@ func (x *execution) mayUse(next strategy) bool {
 	case direct:
 		return time.Until(x.deadline) > x.executor.config.Store.Timeout()/minTimeLeftShare
 	case queued, onlyQueued:
-		return !x.noMoreJobs
+		return !x.noMoreJobs && x.request.GetGet() == nil
+	case longRead:
+		return x.request.GetGet() != nil && x.longReads < maxLongReads
+	case located:
+		w := x.request.GetGeneric()
+		return x.ops && collection.CodeOf(w.GetValue()).Searches() && x.longReads == 0 && x.client.Caller.MayRead(w.Key)
 	case editing:
 		return x.edits.repeated && !x.noMoreJobs
 	case persistent:

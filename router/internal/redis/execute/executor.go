@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -31,6 +32,8 @@ type Config struct {
 	Store Store
 	// Runner runs the commands that become jobs.
 	Runner *optimistic.Runner
+	// Budget is the memory for commands and replies.
+	Budget *budget.Budget
 	// Sample adds a request to the router's load statistics. The Executor calls it for requests that have run as
 	// jobs. Those requests bypass Config.Store, and would otherwise go uncounted.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
@@ -87,6 +90,8 @@ type Command struct {
 	AnyKeys bool
 	// WritesOps is true if the request writes and contains an op on a collection.
 	WritesOps bool
+	// MayReadMuch is true if the request only reads, and has an op that may need a long read.
+	MayReadMuch bool
 	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. A job's
 	// response has no versions, so the Executor then avoids running the request as a job.
 	NeedsVersions bool
@@ -123,9 +128,9 @@ func (e *Executor) Start(c *Client, cmd Command) {
 		cmd.Respond(cmd.Known)
 	case cmd.SharedRead:
 		e.startSharedRead(c, cmd.Request)
-	case cmd.AnyKeys, cmd.WritesOps, edits.repeated:
+	case cmd.AnyKeys, cmd.WritesOps, cmd.MayReadMuch, edits.repeated:
 		x := e.newExecution(c, cmd.Request)
-		x.anyKeys, x.edits = cmd.AnyKeys, edits
+		x.anyKeys, x.mayReadMuch, x.edits = cmd.AnyKeys, cmd.MayReadMuch, edits
 		if !cmd.AnyKeys {
 			x.ops, x.needsVersions = cmd.WritesOps, cmd.NeedsVersions
 		}

@@ -1,6 +1,9 @@
 package execute
 
-import "github.com/miruvor/miruvor/proto/kvpb"
+import (
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
+)
 
 // Strategy and its values let a test name the path that a command must take.
 type Strategy = strategy
@@ -8,6 +11,7 @@ type Strategy = strategy
 const (
 	Direct, Queued, OnlyQueued, Persistent, Editing = direct, queued, onlyQueued, persistent, editing
 	SharedRead, PerKey, Joined, Chained, PerCommand = sharedRead, perKey, joined, chained, perCommand
+	LongRead, Located                               = longRead, located
 	StrategyCount                                   = strategyCount
 )
 
@@ -16,6 +20,7 @@ func (e *Executor) StartWith(s Strategy, c *Client, r *kvpb.Request, respond fun
 	request := Request{Request: r, Respond: respond}
 	x := e.newExecution(c, request)
 	x.strategy, x.anyKeys = s, r.GetTxn() != nil
+	x.mayReadMuch = x.anyKeys && !write.TxnWrites(r.GetTxn())
 	if s == perKey {
 		x.atomic = []Request{request}
 	}

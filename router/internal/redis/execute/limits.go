@@ -1,6 +1,9 @@
 package execute
 
-import "github.com/miruvor/miruvor/shard/command"
+import (
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
+)
 
 const (
 	// maxQueuedRuns is how many times a transaction is tried as a job. If every run conflicts, the transaction takes
@@ -10,6 +13,11 @@ const (
 	// unless more than 1/minTimeLeftShare of the request timeout remains. With less time, it would often time out and
 	// leave the outcome unknown.
 	minTimeLeftShare = 10
+	// maxLongReads is how often a long read starts. It starts again if the shard changes its leader between two parts.
+	maxLongReads = 3
+	// maxLocatedBytes bounds the encoded matches of an LREM outside a job. Each takes two bytes or more, and may need
+	// two nodes, so further ones could make every replica work up to the limit of an op in vain.
+	maxLocatedBytes = collection.MaxNodes / 2
 	// maxInFlight limits the concurrent requests of a command, such as a non-atomic MSET, that sends one request for
 	// each key.
 	maxInFlight = 256

@@ -28,7 +28,7 @@ var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kep
 //   - It changes collections, or has keys with several hashes.
 func (x *execution) writesQueuedKeys() bool {
 	runner, txn := x.executor.config.Runner, x.request.GetTxn()
-	if runner.Jobs() == 0 && !runner.HasClaims() || txn != nil && !write.TxnWrites(txn) {
+	if runner.Jobs() == 0 && !runner.HasClaims() || x.request.GetGet() != nil || txn != nil && !write.TxnWrites(txn) {
 		return false
 	}
 	keys, _ := keysOf(x.request)
@@ -91,7 +91,11 @@ func (x *execution) enqueue() {
 			if err := tx.Prefetch(read); err != nil {
 				return err
 			}
-			response, err = tx.Do(x.request)
+			if txn := x.request.GetTxn(); x.mayReadMuch && txn != nil {
+				response, err = x.readEach(tx, txn)
+			} else {
+				response, err = tx.Do(x.request)
+			}
 			return err
 		},
 		Done: func(err error) {
@@ -121,5 +125,6 @@ func (x *execution) handleJobError(err error) {
 		d = kvpb.Detail(kvpb.Reason_REASON_FAULT, "%s", err.Error())
 	}
 	x.noMoreJobs = !errors.Is(err, errTooManyConflicts) || time.Since(x.queuedAt) > x.executor.config.RetryTime
+	x.jobRefusal = d
 	x.handleResponse(kvpb.ErrorResponse(d))
 }

@@ -28,6 +28,10 @@ const (
 	persistent
 	// editing runs many edits of one string as a job, which copies the string only once (edits.go).
 	editing
+	// longRead has a store run a reading op with higher limits, and fetches the reply in parts (longread.go).
+	longRead
+	// located finds the matches of an LREM or LINSERT by a long read, and then writes if the list has not changed.
+	located
 	// sharedRead runs the reads of several commands as one read-only Txn (atomic.go).
 	sharedRead
 	// perKey sends each request of the command by itself, which is not atomic (atomic.go).
@@ -59,6 +63,8 @@ var anyRefusal []transact.Refusal
 // transitions lists every change of strategy (X15). After a refusal, a command follows the first matching row whose
 // target it may use.
 var transitions = []transition{
+	{direct, on(transact.ResultNotKept), longRead},
+	{direct, on(transact.ResultNotKept), located},
 	// Transactions that keep aborting each other can share a commit as jobs. A job also computes its result in the
 	// router, so the shard need not keep it (C12).
 	{direct, on(transact.LockedOut, transact.ResultNotKept), queued},
@@ -78,7 +84,11 @@ var transitions = []transition{
 	{editing, on(transact.Busy), editing},
 	{editing, on(transact.TooLarge), persistent},
 
-	{sharedRead, on(transact.Unimplemented, transact.TooLarge), perKey},
+	{longRead, on(transact.Busy), longRead},
+	// Only a job can hold back the writers that keep changing the list (X18), or has the limits for very many matches.
+	{located, on(transact.Busy, transact.TooLarge), queued},
+
+	{sharedRead, on(transact.Unimplemented, transact.TooLarge, transact.ResultNotKept), perKey},
 
 	// The refusal may be due to the size of the Txn, to the feature level, or to a single command.
 	{joined, on(transact.TooLarge, transact.ResultNotKept, transact.Unimplemented, transact.CrossShard, transact.NotAllowed), perCommand},

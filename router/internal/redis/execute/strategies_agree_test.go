@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -40,6 +41,7 @@ var paths = map[execute.Strategy]path{
 	execute.Queued: (*scene).asTxn, execute.OnlyQueued: (*scene).asTxn, execute.Editing: (*scene).asTxn,
 	execute.Joined: (*scene).asTxn, execute.SharedRead: (*scene).asTxn,
 	execute.PerKey: (*scene).singly, execute.PerCommand: (*scene).singly,
+	execute.LongRead: (*scene).singly, execute.Located: (*scene).singly,
 	execute.Chained: (*scene).asChain,
 }
 
@@ -80,7 +82,7 @@ func newScene(t *testing.T) *scene {
 		Budget: memory, RetryTime: time.Minute,
 	})
 	e := execute.New(execute.Config{
-		Store: store, Runner: runner, RetryTime: time.Minute,
+		Store: store, Runner: runner, Budget: memory, RetryTime: time.Minute,
 		Sample: func(*guard.Caller, []byte, *kvpb.Request, *kvpb.Response) {},
 	})
 	client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller("redis", nil), Abandoned: func() bool { return false }}
@@ -130,6 +132,12 @@ func (s *scene) await(strategy execute.Strategy, r *kvpb.Request) *kvpb.Response
 }
 
 func (s *scene) singly(strategy execute.Strategy, requests []*kvpb.Request) (responses []*kvpb.Response) {
+	if slices.ContainsFunc(requests, func(r *kvpb.Request) bool {
+		return strategy == execute.LongRead && r.GetGet().GetOp() == nil ||
+			strategy == execute.Located && !collection.CodeOf(r.GetGeneric().GetValue()).Searches()
+	}) {
+		return nil
+	}
 	for _, r := range requests {
 		responses = append(responses, s.await(strategy, r))
 	}

@@ -123,8 +123,12 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 // askShard reads a key's metadata, for the feature level and the time of its shard.
 func (tx *Tx) askShard(key []byte) *kvpb.Response {
 	get := &kvpb.GetRequest{Key: key, WithHead: true, OmitValue: true}
-	var response *kvpb.Response
-	tx.Blocked(func() { response = tx.runner.call(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}}, tx.options()) })
+	return tx.readOnce(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}})
+}
+
+// readOnce makes a read whose result the Tx does not keep.
+func (tx *Tx) readOnce(r *kvpb.Request) (response *kvpb.Response) {
+	tx.Blocked(func() { response = tx.runner.call(r, tx.options()) })
 	tx.job.chargeRead(response)
 	return response
 }

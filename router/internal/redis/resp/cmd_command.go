@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/glob"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
@@ -190,7 +191,7 @@ func runCommandList(c *conn, w *wire.Writer, args [][]byte) {
 		case "aclcat":
 			keep = func(cmd *command) bool { return slices.Contains(cmd.aclCategories(), "@"+arg) }
 		case "pattern":
-			keep = func(cmd *command) bool { return commands.Glob(arg).Matches([]byte(cmd.Name)) }
+			keep = func(cmd *command) bool { return glob.Pattern(arg).Matches([]byte(cmd.Name)) }
 		case "module":
 			keep = func(*command) bool { return false }
 		default:

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/glob"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -76,13 +77,13 @@ func (s *Server) appendFsync() string {
 }
 
 func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
-	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return commands.Glob(wire.Lower(pattern)).Matches([]byte(eventsSetting)) }) {
+	if slices.ContainsFunc(args[2:], func(pattern []byte) bool { return glob.Pattern(wire.Lower(pattern)).Matches([]byte(eventsSetting)) }) {
 		c.server.syncEventsOf(c.namespace.Name)
 	}
 	var found [][2]string
 	for _, row := range c.server.settings(c.namespace.Namespace) {
 		for _, pattern := range args[2:] {
-			if commands.Glob(wire.Lower(pattern)).Matches([]byte(row[0])) {
+			if glob.Pattern(wire.Lower(pattern)).Matches([]byte(row[0])) {
 				found = append(found, row)
 				break
 			}

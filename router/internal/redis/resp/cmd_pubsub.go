@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/miruvor/miruvor/internal/glob"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -33,7 +34,7 @@ func matchesChannel(pattern, channel []byte) bool {
 	case len(channel) == 0: // in Redis, not even the pattern * matches the empty channel name
 		return len(pattern) == 0
 	}
-	return commands.Glob(pattern).Matches(channel)
+	return glob.Pattern(pattern).Matches(channel)
 }
 
 func cutNamespace(full []byte) (prefix, name []byte) {
@@ -114,7 +115,7 @@ func (f family) permitSubscribe(c *conn, names [][]byte) string {
 func (f family) permitSubscription(c *conn, full []byte) string {
 	literal := full
 	if f.kind == pubsub.Pattern {
-		literal = commands.Glob(full).Prefix()
+		literal = glob.Pattern(full).Prefix()
 	}
 	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(full)))
 }

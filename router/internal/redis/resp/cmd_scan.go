@@ -8,6 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/glob"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -78,7 +79,7 @@ func resumeKey(after, start []byte) []byte {
 }
 
 // rangeOf returns the key range that holds all matches of a pattern.
-func rangeOf(g commands.Glob) keyRange {
+func rangeOf(g glob.Pattern) keyRange {
 	prefix := g.Prefix()
 	// Cut the prefix to the maximum key length. A pattern with a longer prefix matches no key anyway.
 	prefix = prefix[:min(len(prefix), commands.MaxKeyBytes)]
@@ -112,7 +113,7 @@ func (l *listing) walk(r keyRange, o commands.ScanOptions) (scanPage, error) {
 // runKeys serves KEYS. The reply is buffered, so its size is limited.
 func runKeys(l *listing, w *wire.Writer, args [][]byte) {
 	c := l.conn
-	pattern := commands.Glob(args[1])
+	pattern := glob.Pattern(args[1])
 	var keys [][]byte
 	size, tooMuch := 0, false
 	defer func() { c.server.budget.Release(budget.Cost(size)) }()

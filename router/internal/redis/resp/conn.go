@@ -377,6 +377,7 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	if cmd.Solo {
 		c.executeBatch()
 	}
+	c.planner.Alone = true
 	r := cmd.Plan(&c.planner, q.Args)
 	if c.server.refusesReturningWrite(c.planner.Requests) {
 		c.planner.Refusal = wire.ErrTooMuchHeld

@@ -97,7 +97,7 @@ func (ch *chain) admits(p *commandPlan, cmd *command) bool {
 	for _, req := range p.requests {
 		switch txn := req.Request.GetTxn(); {
 		case req.Known != nil:
-		case req.Request.GetBatchWrite() != nil, len(txn.GetCompare()) > 0:
+		case req.Request.GetBatchWrite() != nil, len(txn.GetCompare()) > 0, req.OutsideLog():
 			return false
 		case txn != nil:
 			ops = append(ops, txn.ThenOps...)

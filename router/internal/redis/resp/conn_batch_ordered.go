@@ -184,7 +184,7 @@ func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool)
 	for i := range p.requests {
 		switch req := &p.requests[i]; {
 		case req.Known != nil:
-		case req.Request.GetBatchWrite() != nil:
+		case req.Request.GetBatchWrite() != nil, req.OutsideLog():
 			return r, false
 		case req.Request.GetTxn() != nil:
 			if !o.addTxn(&r, req.Request.GetTxn()) {

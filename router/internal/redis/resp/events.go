@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/miruvor/miruvor/internal/glob"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -159,7 +160,7 @@ func (s *Server) publishEventsOf(change *kvpb.Change, k keyspace.Keyspace, prefi
 func (f family) getsEvents(name []byte) bool {
 	literal := name
 	if f.kind == pubsub.Pattern {
-		literal = commands.Glob(name).Prefix()
+		literal = glob.Pattern(name).Prefix()
 	}
 	if f.kind == pubsub.ShardChannel || !bytes.HasPrefix(literal, []byte(eventPatternPrefix)) {
 		return false

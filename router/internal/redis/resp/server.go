@@ -107,7 +107,7 @@ func New(c Config) (*Server, error) {
 		WideAfterKeys: c.WideAfterKeys, Account: c.Memory.Jobs, Claims: c.Claims,
 	})
 	s.executor = execute.New(execute.Config{
-		Store: c.Store, Runner: s.runner, Sample: s.sampleInJob, RetryTime: c.RetryTime,
+		Store: c.Store, Runner: s.runner, Budget: &s.budget, Sample: s.sampleInJob, RetryTime: c.RetryTime,
 		PerKey: c.MultiKey == MultiKeyPerKey, SplitMulti: c.SplitMulti,
 	})
 	s.evaluator = eval.New(eval.Config{

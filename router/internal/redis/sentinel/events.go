@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/glob"
 	"github.com/miruvor/miruvor/internal/security/access"
-	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
@@ -138,7 +138,7 @@ func (c *conn) publish(channel, event string) (sent int64) {
 		sent++
 	}
 	for _, pattern := range c.patterns {
-		if commands.Glob(pattern).Matches([]byte(channel)) {
+		if glob.Pattern(pattern).Matches([]byte(channel)) {
 			w.Push(4, "pmessage")
 			w.Text(pattern)
 			w.Text(channel)

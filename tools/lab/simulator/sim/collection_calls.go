@@ -325,10 +325,20 @@ func (x *collections) removing(k collectionKey, length int) collection.Op {
 	case collection.SortedSet:
 		return pick(x.World, popping(k.typ, int(some)), collection.Op{Code: collection.ZRemRangeByRank, Ints: []int64{1, some}})
 	case collection.List:
-		return pick(x.World, popping(k.typ, int(some)), collection.Op{Code: collection.LTrim, Ints: []int64{some, -1}})
+		return pick(x.World, popping(k.typ, int(some)), collection.Op{Code: collection.LTrim, Ints: []int64{some, -1}}, x.searching(k, some-1))
 	default:
 		return collection.Op{Code: collection.XTrim, Flags: collection.XMaxLen, Ints: []int64{max(0, int64(length)-some), 0, 0}}
 	}
+}
+
+// searching returns an LREM of the element that the list now has at an index. With tiny thresholds, a shard refuses
+// the whole call if the element is far from the head (C35).
+func (x *collections) searching(k collectionKey, index int64) collection.Op {
+	found, err := collection.Run(&collection.Op{Code: collection.LIndex, Ints: []int64{index}}, x.newest(k.name).stored(0))
+	if err != nil {
+		x.fail("element %d of %q: %v", index, k.name, err)
+	}
+	return collection.Op{Code: collection.LRem, Ints: []int64{1}, Args: [][]byte{found.Reply.Decode().Bytes}}
 }
 
 // expiringFields returns an op that gives a TTL to some or all fields of a hash.

@@ -212,6 +212,10 @@ func (s Intercepted) Start(ctx context.Context, r *kvpb.Request, respond func(*k
 	}()
 }
 
+func (s Intercepted) StartUntil(ctx context.Context, r *kvpb.Request, _ time.Time, respond func(*kvpb.Response)) {
+	s.Start(ctx, r, respond)
+}
+
 func (s Intercepted) StartInternal(r *kvpb.Request, _ transact.Options, respond func(*kvpb.Response)) {
 	s.Start(context.Background(), r, respond)
 }

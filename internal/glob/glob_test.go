@@ -1,4 +1,4 @@
-package commands
+package glob
 
 import (
 	"bytes"
@@ -14,11 +14,11 @@ func FuzzGlob(f *testing.F) {
 		if len(pattern) > 12 || len(key) > 12 || len(key) == 0 {
 			return
 		}
-		if got, want := Glob(pattern).Matches(key), slowly(pattern, key); got != want {
+		if got, want := Pattern(pattern).Matches(key), slowly(pattern, key); got != want {
 			t.Fatalf("%q with %q: %v, want %v", pattern, key, got, want)
 		}
-		if Glob(pattern).Matches(key) && !bytes.HasPrefix(key, Glob(pattern).Prefix()) {
-			t.Fatalf("%q matches %q, which does not begin with %q", pattern, key, Glob(pattern).Prefix())
+		if Pattern(pattern).Matches(key) && !bytes.HasPrefix(key, Pattern(pattern).Prefix()) {
+			t.Fatalf("%q matches %q, which does not begin with %q", pattern, key, Pattern(pattern).Prefix())
 		}
 	})
 }

@@ -1,24 +1,25 @@
-package commands
+// Package glob matches the patterns of Redis. It has no state, and imports nothing of the project.
+package glob
 
 import "bytes"
 
-// Glob is a Redis pattern: * ? [a-c] [^x], and \ to escape. Matching backtracks only to the
+// Pattern is a Redis pattern: * ? [a-c] [^x], and \ to escape. Matching backtracks only to the
 // last star, so it never takes exponential time.
-type Glob []byte
+type Pattern []byte
 
 // All reports whether every key matches.
-func (g Glob) All() bool { return len(g) == 1 && g[0] == '*' }
+func (g Pattern) All() bool { return len(g) == 1 && g[0] == '*' }
 
 // Prefix returns the part of the pattern before its first special character. Every matching key begins with that
 // prefix.
-func (g Glob) Prefix() []byte {
+func (g Pattern) Prefix() []byte {
 	if i := bytes.IndexAny(g, `*?[\`); i >= 0 {
 		return g[:i]
 	}
 	return g
 }
 
-func (g Glob) Matches(key []byte) bool {
+func (g Pattern) Matches(key []byte) bool {
 	pattern := []byte(g)
 	var starred, retry []byte
 	for len(key) > 0 {
