@@ -372,13 +372,16 @@ func (x *replyRig) checkFlood(call func(client int) *kvpb.Request) *kvpb.Respons
 		requests = append(requests, call(client))
 	}
 	probe := heaptest.Start(x.replies.used)
-	x.sample = probe.Sample
+	x.sample = func(when string) {
+		x.config.Engine.Sync() // until then the engine of tests keeps all that was overwritten
+		probe.Sample(when)
+	}
 	var calls []*pendingCall
 	for _, r := range requests {
 		calls = append(calls, x.submitUnread(r))
 	}
 	x.settle()
-	probe.Sample("unsent")
+	x.sample("unsent")
 	x.sample = func(string) {}
 	probe.Check(x.t, unchargedBytes)
 	runtime.KeepAlive(requests)
