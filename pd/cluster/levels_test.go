@@ -119,7 +119,7 @@ func TestANewClusterStartsAtTheLevelOfItsOldestStore(t *testing.T) {
 }
 
 func TestRoutersLearnALevelOnceEveryShardHasIt(t *testing.T) {
-	w := upgradedWorld(t)
+	w := formed(t)
 	w.SetLevel(level.Newest)
 	for _, r := range []*pdpb.ReplicaReport{running(1, 1, 1, 5), running(2, 1, 1, 5)} {
 		w.wants(w.ShardsLevel(), level.First)

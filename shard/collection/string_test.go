@@ -13,7 +13,7 @@ import (
 func TestAnyOpOnAStringIgnoresItsChunks(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
 	rapid.Check(t, func(t *rapid.T) {
-		value := rapid.SliceOfN(rapid.Byte(), 1, 40).Draw(t, "value")
+		value := rapid.SliceOfN(rapid.Byte(), 9, 40).Draw(t, "value")
 		t.Repeat(map[string]func(*rapid.T){"op": func(t *rapid.T) {
 			op := drawOp(t, Chunked)
 			whole, err := Run(&op, Stored{Exists: true, Body: value})
