@@ -238,7 +238,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
+.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog queue-bursts applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test queue-bursts
 
 test: deps ## Run all tests of the module.
 	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) ./...
@@ -309,6 +309,11 @@ queue-faults: build ## Run JOBS (20000) jobs of BullMQ while stores are killed a
 queue-backlog: build ## Clean and drain 100,000 jobs of BullMQ in a namespace of one shard; a drain of 140,000 must be refused.
 	@command -v npm >/dev/null || scripts/system-packages npm
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BACKLOG=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
+
+queue-bursts: build ## Run jobs of 1 MB and 30,000 delayed ones with five queue libraries while a leader is killed; installs them.
+	scripts/system-packages --no-start php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-rq
+	@command -v npm >/dev/null || scripts/system-packages npm
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BURSTS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run LargeJobsAndABurst ./tools/lab/e2e
 
 applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cluster while routers and stores are killed; installs them.
 	scripts/system-packages --no-start rspamd php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-redis
@@ -471,7 +476,7 @@ real-pairs: build ## Inject the pairs that depend on RocksDB's files, or those t
 .PHONY: release-check release-status scheduled-steps version tag-check release publish
 
 RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
-	combined-faults split-faults link-faults bank backup-faults queues queue-backlog pipelines power-cuts disk-faults bad-disks pairs real-pairs \
+	combined-faults split-faults link-faults bank backup-faults queues queue-backlog queue-bursts pipelines power-cuts disk-faults bad-disks pairs real-pairs \
 	sdk-faults applications ssh-test two-releases package-test years-test blackouts endurance
 
 # settings lists those of some variables that the user has set. scripts/run-steps keeps results apart

@@ -2,6 +2,7 @@
 //   - features.ts uses each part of the library once.
 //   - load.ts adds and processes many jobs.
 //   - backlog.ts removes many jobs.
+//   - burst.ts runs large jobs, and many that are due together.
 //   - sentinel.ts finds its server through Sentinel.
 //
 // A Ledger records what load.ts reports, and finds lost jobs.
@@ -51,6 +52,9 @@ func (p Programs) Features() string { return filepath.Join(string(p), "features.
 
 // Backlog returns the path of the compiled backlog.ts.
 func (p Programs) Backlog() string { return filepath.Join(string(p), "backlog.js") }
+
+// Burst returns the path of the compiled burst.ts.
+func (p Programs) Burst() string { return filepath.Join(string(p), "burst.js") }
 
 // Sentinel returns the path of the compiled sentinel.ts.
 func (p Programs) Sentinel() string { return filepath.Join(string(p), "sentinel.js") }
