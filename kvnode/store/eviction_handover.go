@@ -41,7 +41,7 @@ func (we *workerEviction) acceptHandover(h *replicaHandle, m *raftpb.Message) {
 	}
 	var table *lru.Table
 	rest, nowMs := m.Context[1:], we.now()
-	for range maxTrackedNamespaces {
+	for range maxTrackedNamespaces + 1 {
 		prefix, n := protowire.ConsumeBytes(rest)
 		if n < 0 {
 			return

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 )
@@ -84,6 +85,9 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 			// Block readers from the first expiry on, whether of the key or of a field in a Redis hash. Reading a
 			// hash triggers the removal of its expired fields, and a locked key must not change.
 			l.expiry = r.Due()
+			if r.Type == collection.SortedSet {
+				l.expiry = r.Expiry // No read prunes.
+			}
 		}
 	}
 	return nil
