@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -32,6 +33,9 @@ type spooled struct {
 }
 
 const smallBytes = 16 << 10
+
+// maxShortName bounds a field or member below level.Large.
+const maxShortName = 64 << 10
 
 func (c spooled) expiry() time.Time {
 	if c.ExpiryMs == 0 {
@@ -81,6 +85,9 @@ func (s *Snapshot) begin(key string, t collection.Type, expiryMs int64) *builder
 func (b *builder) add(words ...string) error {
 	if excess := excessOf(b.piece.Type, words); excess != "" {
 		return uncarriable(fmt.Sprintf("%v with %s", b.piece.Type, excess))
+	}
+	if lacks := b.to.lacksLargeMembers; b.piece.Type != collection.List && len(words[0]) > maxShortName && lacks != nil && lacks() {
+		return uncarriable(fmt.Sprintf("%v with a field or member over %d KiB, which needs feature level %d", b.piece.Type, maxShortName>>10, level.Large))
 	}
 	e := make(collection.Element, len(words))
 	for i, word := range words {

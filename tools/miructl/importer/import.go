@@ -9,8 +9,10 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
+	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -65,6 +67,18 @@ func (r Result) Check() error {
 	return nil
 }
 
+func (r *Import) isBelow(ctx context.Context, needed level.Level) (below bool) {
+	err := r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		status, err := pd.ClusterStatus(ctx)
+		below = err == nil && level.Of(status.GetLevel().GetLevel()) < needed
+		return err
+	})
+	if err != nil {
+		r.Terminal.Warnf("the import needs feature level %d, and cannot check it: %v", needed, err)
+	}
+	return below
+}
+
 // FindKeyspace looks up the import's destination namespace by name, and stores its details in r.Into and
 // database.Into. An import into database 0 of the root namespace needs no lookup, and so works even if no placement
 // driver is reachable.
@@ -83,6 +97,7 @@ func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 		}
 		return err == nil
 	})
+	database.LacksLargeMembers = sync.OnceValue(func() bool { return r.isBelow(ctx, level.Large) })
 	if r.Into != (keyspace.Keyspace{}) {
 		if err := checkDatabases(); err != nil {
 			return err

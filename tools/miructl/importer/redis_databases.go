@@ -24,6 +24,8 @@ type Database struct {
 	//   - If it is false, or HasDatabases is nil, those databases are skipped. The import's summary tells the user
 	//     so.
 	HasDatabases func() bool
+	// LacksLargeMembers, if set, reports whether the cluster is known to be below level.Large.
+	LacksLargeMembers func() bool
 }
 
 // fate is what an import does with the keys of one of the source's databases.
@@ -38,11 +40,14 @@ const (
 // enterDatabase prepares the snapshot for the keys of the source's database with the given number. leaveDatabase must
 // follow them.
 func (s *Snapshot) enterDatabase(d Database, number int) fate {
+	s.lacksLargeMembers = d.LacksLargeMembers
 	switch {
 	case number == d.Number:
 		s.into = d.Into
 	case d.Chosen:
-		s.Ignored = append(s.Ignored, number)
+		if !slices.Contains(s.Ignored, number) {
+			s.Ignored = append(s.Ignored, number)
+		}
 		return ignoredDatabase
 	case number < keyspace.Databases && d.HasDatabases != nil && d.HasDatabases():
 		s.into = d.Into.Namespace.Database(number)

@@ -70,6 +70,8 @@ type Snapshot struct {
 	keyPrefix  []byte
 	kindSuffix string
 
+	lacksLargeMembers func() bool // see [Database]
+
 	warnings []string
 }
 
