@@ -81,6 +81,7 @@ var rows = []row{
 	)},
 	{Other, "a size or count", "follow the advice in the error", startsWith(
 		`[^']*more than [^']*(; nothing was (written|changed)|, the maximum)`,
+		`a router has more than \d+ bytes of such names`, `a script can ask about at most`,
 	)},
 }
 

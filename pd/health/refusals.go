@@ -15,7 +15,7 @@ import (
 // noticeRefusals reports the commands that routers keep refusing at a limit that Redis lacks. Any client can cause
 // these, so they are notices: an issue would let it hold up an upgrade that waits for a healthy cluster.
 func (c *check) noticeRefusals() (all []Issue) {
-	repeated := c.sumRepeatedRefusals()
+	repeated := eachNamespaceFirst(c.sumRepeatedRefusals())
 	for _, r := range repeated[:min(len(repeated), maxRefusalsNamed)] {
 		where := "the root"
 		if r.Namespace != "" {
@@ -33,6 +33,21 @@ func (c *check) noticeRefusals() (all []Issue) {
 		all[i].Kind, all[i].Notice = pdpb.NoticeLimitRefusals, true
 	}
 	return all
+}
+
+// eachNamespaceFirst moves the first entry of each namespace to the front, so that one cannot crowd out the others.
+func eachNamespaceFirst(all []*pdpb.LimitRefusals) []*pdpb.LimitRefusals {
+	var first, further []*pdpb.LimitRefusals
+	seen := map[string]bool{}
+	for _, r := range all {
+		if seen[r.Namespace] {
+			further = append(further, r)
+		} else {
+			first = append(first, r)
+		}
+		seen[r.Namespace] = true
+	}
+	return append(first, further...)
 }
 
 // sumRepeatedRefusals adds up the counts of all routers, and returns the highest first.

@@ -29,8 +29,10 @@ func TestOnlyTheMostFrequentRefusalsAreNamed(t *testing.T) {
 	for i := range uint64(30) {
 		state.LimitRefusals = append(state.LimitRefusals, &pdpb.LimitRefusals{Command: fmt.Sprint("c", i), Limit: "unknown", Count: 3 + i, LastMsAgo: 1000})
 	}
+	state.LimitRefusals = append(state.LimitRefusals, &pdpb.LimitRefusals{Namespace: "shop", Command: "set", Limit: "key", Count: 3, LastMsAgo: 1000})
 	w.attach(state)
 	notices := w.status().Notices
 	w.wants(notices[0].What, "in the root, c29 was refused 32 times at the limit on a size or count, last 1 s ago")
-	w.wants(notices[len(notices)-1].What, "and 20 more commands refused at limits")
+	w.wants(notices[1].What, "in namespace shop, set was refused 3 times at the limit on the length of a key, last 1 s ago")
+	w.wants(notices[len(notices)-1].What, "and 21 more commands refused at limits")
 }
