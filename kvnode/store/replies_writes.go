@@ -115,11 +115,15 @@ func (w *worker) beginMeasuring(h *replicaHandle, r *Request) {
 func (r *Request) measureWrite() {
 	c := &r.proposal.Command
 	bytes, _ := outputOf(c)
+	for op := range operations(c) {
+		bytes -= op.Offset() // It is added again below, together with measureValue, which may cancel it.
+	}
 	work := 0
 	for op := range operations(c) {
 		if bytes >= r.store.replies.maxLarge {
 			break
 		}
+		bytes += op.Offset()
 		if valueCopies(op) > 0 && op.Kind != command.CollectionRead {
 			bytes += r.measureValue(op)
 		}

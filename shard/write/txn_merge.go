@@ -167,6 +167,9 @@ func (d *Division) answer(op *kvpb.TxnOp, r *kvpb.TxnResult) *kvpb.TxnAnswer {
 	result := Result{Op: w.Op, Applied: r.Applied, Existed: r.Existed, Version: r.Version, ExpiryMs: r.ExpiryMs, Number: r.Number, Text: string(r.Text)}
 	if was := r.Previous; was != nil {
 		result.Previous = &kvpb.Record{Key: w.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.ExpiryMs, ValueOmitted: was.ValueOmitted, Type: was.Type}
+		if w.Condition.GetOmitValue() && !w.ReturnPrevious && len(was.Value) == 0 && was.Type == kvpb.ValueType_VALUE_TYPE_STRING {
+			result.Previous.ValueOmitted = true
+		}
 	}
 	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Write{Write: result.BatchItem()}}
 }

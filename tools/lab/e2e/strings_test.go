@@ -91,3 +91,16 @@ func (c *cluster) expectHTTPValue(method string, header http.Header, status int,
 	}
 	return response.Header
 }
+
+// A store would copy the string for each command, which exceeds the work of a transaction.
+func TestEndToEndOneTransactionSetsThousandsOfBitFields(t *testing.T) {
+	t.Parallel()
+	conn := redistest.Dial(t, startCluster(t, 1, 1, fewReplicas).router.redis)
+	conn.Do("setrange", "k", "60000", "x")
+	conn.Do("multi")
+	for range 2500 {
+		conn.Do("bitfield", "k", "incrby", "u16", "0", "1")
+	}
+	conn.Do("exec")
+	expectText(t, conn.Do("bitfield_ro", "k", "get", "u16", "0"), "2500")
+}

@@ -5,11 +5,12 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// This file decides how to run a request that edits one string many times, with SETBIT, SETRANGE or APPEND.
+// This file decides how to run a request that edits one string many times, with SETBIT, BITFIELD, SETRANGE or APPEND.
 //
 // A store copies the string for each edit, and refuses the request if the copies are too large in total. A job copies
 // the string only once. But a job must read and send the whole string, and clients that watch the key for changes see
@@ -31,7 +32,8 @@ func editsOf(r *kvpb.Request, caller *guard.Caller) (e edits) {
 	}
 	lengths, hasChunks := map[string]int{}, caller.ShardsHave(level.Large)
 	add := func(w write.Write) {
-		if !effect.IsEdit(w.Op) {
+		setsFields := w.Op == command.Collection && collection.CodeOf(w.Value) == collection.SetBitFields
+		if !effect.IsEdit(w.Op) && !setsFields {
 			return
 		}
 		length, edited := lengths[string(w.Key)]
