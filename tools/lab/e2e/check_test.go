@@ -114,7 +114,7 @@ func TestEndToEndTheCheckFindsDifferentSettingsALocalBackupAndAnotherPlan(t *tes
 	c.newFollower("@backup").start()
 	c.run("cluster init a.invalid b.invalid c.invalid --dir @plan")
 
-	want := map[string]string{"settings": `failed: feed-retain is "1h0m0s" for the store at ` + odd.addr, "plan": "failed: store 1 at "}
+	want := map[string]string{"settings": `failed: feed-retain is "1h0m0s" for the store at ` + odd.addr, "plan": "unknown: " + c.dir + "/plan has none"}
 	if diskspace.IsOnOwnDisk("", c.dir) {
 		want["backup"] = "failed: the backup process"
 	}
