@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // newDrivers adds n hosts whose placement drivers form one etcd.
@@ -50,6 +52,28 @@ func loseDrivers(t *trial, _ *host) error {
 func (t *trial) emptyDrivers() error {
 	t.logf("the administrator empties the drivers' directories")
 	return t.wipe(t.drivers...)
+}
+
+func emptyDriver(t *trial, name string) error {
+	i := slices.IndexFunc(t.drivers, func(h *host) bool { return h.name == name })
+	if i < 0 {
+		return fmt.Errorf("there is no driver %s", name)
+	}
+	return t.wipe(t.drivers[i])
+}
+
+// leftOutDrivers returns the issues that an embedded etcd would add to health (R88). Simulated drivers take their etcd
+// for an external one, whose members they cannot see.
+func (t *trial) leftOutDrivers() (issues []*pdpb.Finding) {
+	for _, h := range t.drivers {
+		if m, ok := h.Machine.(Simulated); ok && m.IsLeftOut() {
+			issues = append(issues, &pdpb.Finding{
+				What: fmt.Sprintf("placement driver %s runs on the directory of another cluster", h.name),
+				Todo: "stop it, move its directory away and start it again",
+			})
+		}
+	}
+	return issues
 }
 
 // changeLeadingDriver stops the leading driver until another one leads. It also restarts the router, whose routes and

@@ -25,6 +25,10 @@ func expectations() []expectation {
 			why: "Most placement drivers lack the current records.",
 		},
 		{
+			one: []string{"lost-drivers"}, other: []string{"old-driver"}, remedies: []string{replaceDriver},
+			why: "The old records can regain a majority after an empty driver has joined a new cluster.",
+		},
+		{
 			one: oneDriver, other: oneDriver, remedies: []string{recoverDriver},
 			why: "Two of three placement drivers are a majority.",
 		},

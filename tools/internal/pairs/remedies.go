@@ -17,6 +17,7 @@ import (
 const (
 	mountVolume    = "mount the volume"
 	recoverDriver  = "pd recover"
+	replaceDriver  = "replace a driver"
 	approveReplace = "store replace"
 	discardLog     = "--copied-raft-log=discard"
 	forceRecovery  = "shard recover"
@@ -43,6 +44,7 @@ type remedy struct {
 func remedies() []remedy {
 	return []remedy{
 		{recoverDriver, "=> .*`miructl (pd recover)`", recoverRecords},
+		{replaceDriver, `^placement driver (\S+) runs on the directory of another cluster => stop it`, emptyDriver},
 		{mountVolume, `=> .*start stores? (` + idList + `)`, mountStores},
 		{mountVolume, `^store (\d+) .*=> .*(?:is it running|its current data directory)`, mountStores},
 		{resetTime, "=> .*`miructl (cluster reset-time)`", command},

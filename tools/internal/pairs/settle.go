@@ -144,6 +144,6 @@ func (t *trial) status() (*pdpb.ClusterStatusResponse, error) {
 	if slices.ContainsFunc(status.Details, isLoss) {
 		t.outcome.note(checkWrites)
 	}
-	status.Details = slices.DeleteFunc(status.Details, isLoss)
+	status.Details = append(slices.DeleteFunc(status.Details, isLoss), t.leftOutDrivers()...)
 	return status, nil
 }

@@ -70,4 +70,6 @@ const (
 // Simulated is a Machine into which a Trouble, such as a hung disk, can be injected.
 type Simulated interface {
 	Begin(Trouble) (end func())
+	// IsLeftOut reports whether a driver's disk stems from another bootstrap than those of etcd's quorum.
+	IsLeftOut() bool
 }

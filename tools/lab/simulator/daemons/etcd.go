@@ -100,6 +100,16 @@ func (e *etcd) quorum() ([]*etcdClient, history) {
 	return nil, history{}
 }
 
+func (e *etcd) leavesOut(m *machine) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	quorum, h := e.quorum()
+	return quorum != nil && slices.ContainsFunc(e.members, func(c *etcdClient) bool {
+		bootstrap := c.disk.history.Load().bootstrap
+		return c.machine == m && c.life.Err() == nil && bootstrap != 0 && bootstrap != h.bootstrap
+	})
+}
+
 // etcdDisk simulates the files of one member.
 type etcdDisk struct {
 	addr    string // of the last driver that ran on it; only the test's main goroutine uses it

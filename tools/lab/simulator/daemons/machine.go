@@ -34,6 +34,7 @@ type machine struct {
 	host        string
 	dir         string
 	driverAddrs []string
+	etcd        *etcd // only on a driver
 	newDaemon   func(life context.Context, discardLog bool) (daemon, error)
 	log         *slog.Logger
 
@@ -72,7 +73,7 @@ func (m *machine) Start(discardLog bool) error {
 	return nil
 }
 
-func (m *machine) newDriver(life context.Context, shared *etcd) (daemon, error) {
+func (m *machine) newDriver(life context.Context, _ bool) (daemon, error) {
 	disk, err := m.site.etcds.open(m.dir)
 	if err == nil {
 		err = disk.startOn(life, m)
@@ -83,9 +84,11 @@ func (m *machine) newDriver(life context.Context, shared *etcd) (daemon, error) 
 	network := m.site.network.attach(life, m)
 	return pd.New(pd.Config{
 		Name: filepath.Base(m.dir), DataDir: m.dir, Addr: m.Addr(), InitialStores: pairs.Stores, Shards: pairs.Shards, Log: m.log,
-		Listen: network.listen, Dial: network.dial, Etcd: shared.connect(life, m, disk),
+		Listen: network.listen, Dial: network.dial, Etcd: m.etcd.connect(life, m, disk),
 	})
 }
+
+func (m *machine) IsLeftOut() bool { return m.etcd.leavesOut(m) }
 
 func (m *machine) newRouter(life context.Context, _ bool) (daemon, error) {
 	network := m.site.network.attach(life, m)

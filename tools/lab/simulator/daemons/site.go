@@ -47,7 +47,7 @@ func (s *Site) NewDrivers(dirs []string) (drivers []pairs.Machine, err error) {
 	shared := newEtcd(len(dirs))
 	for _, dir := range dirs {
 		m := s.newMachine(dir)
-		m.newDaemon = func(life context.Context, _ bool) (daemon, error) { return m.newDriver(life, shared) }
+		m.etcd, m.newDaemon = shared, m.newDriver
 		drivers = append(drivers, m)
 	}
 	return drivers, nil
