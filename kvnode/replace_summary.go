@@ -12,7 +12,6 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,7 +45,8 @@ type summaryWriter struct {
 	dir dataDir
 	log *slog.Logger
 
-	mu sync.Mutex // serializes the methods "update" and addShard
+	// lock serializes update and addShard. It is held while the disk hangs, where a mutex would stop a simulator's time.
+	lock chan struct{}
 	// current is what the SUMMARY file should say. It is nil until the begin method has run.
 	current *metapb.DirectorySummary
 	// failure is set while the last attempt to write the file has failed.
@@ -73,6 +73,7 @@ func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.
 // begin adds the current boot to the SUMMARY file, which lists the data directory's boots and shards. "found" is the
 // last boot and sequence number that the database had at startup. "contents" describes the database's shards.
 func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, contents *metapb.DirectorySummary) error {
+	w.lock = make(chan struct{}, 1)
 	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
 	fillGenerations(contents, nil)
 	w.passive = w.dir.summary()
@@ -109,8 +110,8 @@ func knowsBetter(file *metapb.DirectorySummary, ancestors []*metapb.BootMark, fo
 // too late. A new replica can acknowledge writes at once, and the placement driver assumes that the directory has no
 // writes of an unlisted shard.
 func (w *summaryWriter) addShard(shard ident.ShardID, generation uint32) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.lock <- struct{}{}
+	defer func() { <-w.lock }()
 	next := proto.CloneOf(w.current)
 	next.Generations = map[uint64]uint32{uint64(shard): generation}
 	// If the shard is listed already, keep its older generation, because the directory still has that data.
@@ -120,8 +121,8 @@ func (w *summaryWriter) addShard(shard ident.ShardID, generation uint32) error {
 
 // update brings the SUMMARY file up to date with the result of "describe". A nil result changes nothing.
 func (w *summaryWriter) update(describe func() *metapb.DirectorySummary) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+	w.lock <- struct{}{}
+	defer func() { <-w.lock }()
 	contents := describe()
 	if contents == nil {
 		return nil
@@ -141,7 +142,7 @@ func fillGenerations(s *metapb.DirectorySummary, listed map[uint64]uint32) {
 	maps.DeleteFunc(s.Generations, func(_ uint64, generation uint32) bool { return generation == 0 })
 }
 
-// replace writes the given summary, unless the file has it already. The caller holds w.mu.
+// replace writes the given summary, unless the file has it already. The caller holds w.lock.
 //
 // If the write fails, it removes the file, because an outdated summary could get the directory deleted. A directory
 // without a summary is always kept. An error means that the outdated file may still be there.
@@ -166,7 +167,7 @@ func (w *summaryWriter) replace(s *metapb.DirectorySummary) error {
 	return nil
 }
 
-// problems does not take w.mu, which a hung disk can hold.
+// problems does not take w.lock, which a hung disk can hold.
 func (w *summaryWriter) problems() []*pdpb.StoreProblem {
 	cause := w.failure.Load()
 	if cause == nil {

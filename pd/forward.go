@@ -41,15 +41,14 @@ func (f *forwarder) setLeader(addr string) {
 	if addr == f.server.Addr() {
 		addr = ""
 	}
+	var former *grpc.ClientConn
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	if addr == f.addr {
-		return
+	if addr != f.addr {
+		former, f.addr, f.conn = f.conn, addr, nil
 	}
-	f.addr = addr
-	if f.conn != nil {
-		_ = f.conn.Close()
-		f.conn = nil
+	f.mu.Unlock()
+	if former != nil {
+		_ = former.Close() // This can take seconds if the former leader is cut off.
 	}
 }
 
