@@ -24,6 +24,9 @@ func (r *Request) readLong(get *kvpb.GetRequest) (*kvpb.Response, error) {
 		if err != nil {
 			return nil, err
 		}
+		if r.reaps != nil {
+			return expiryPending, nil
+		}
 		id, offset = held.add(get.Key, reply, &r.reservation, now()), 0
 	}
 	got.Value = held.part(get.Key, id, offset, now()).Encode()
@@ -41,6 +44,9 @@ func (r *Request) runLong(get *kvpb.GetRequest, op *collection.Op, got *kvpb.Get
 	reader := keyReader{key: get.Key, long: true, meter: opMeter{request: r}}
 	err = reader.readSnapshot(r.read.View, r.at, func(k *keyReader) error {
 		r.noteExpiry(get.Key, &k.record, r.at)
+		if r.reaps != nil {
+			return nil
+		}
 		k.meter.key, k.meter.op = get.Key, get.Op
 		result, err := collection.RunLong(op, k.stored(nodesUntilDeadline{k}, r.at.leader), pool)
 		reply = result.Reply

@@ -129,7 +129,10 @@ func (e writeLocked) handle(w *worker) {
 		r.wait = &lockWait{}
 	}
 	h.txns.unhold(r.wait.held)
-	r.wait.held = heldKeys(&p.Command, lock)
+	if p.Command.Kind != command.TxnPiece { // It keeps its earlier keys, or two busy ones could block it in turn.
+		r.wait.held = nil
+	}
+	r.wait.held = append(r.wait.held, heldKeys(&p.Command, lock)...)
 	h.txns.hold(r.wait.held)
 	p.Outcome, p.Done = effect.Outcome{}, heldWriteDone
 	var blockers []fsm.Blocker
