@@ -12,16 +12,19 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// migrateDueJobs is the script that each worker of Laravel runs when it polls.
-const migrateDueJobs = `local val = redis.call('zrangebyscore', KEYS[1], '-inf', ARGV[1])
-if next(val) ~= nil then
-	redis.call('zremrangebyrank', KEYS[1], 0, #val - 1)
-	for i = 1, #val, 100 do
-		redis.call('rpush', KEYS[2], unpack(val, i, math.min(i+99, #val)))
-		for j = i, math.min(i+99, #val) do redis.call('rpush', KEYS[3], 1) end
-	end
+// migrateDueJobs sends the commands that each worker of Laravel sends when it polls.
+const migrateDueJobs = `local delayed, ready, signals = KEYS[1], KEYS[2], KEYS[3]
+local due = redis.call('zrangebyscore', delayed, '-inf', ARGV[1])
+if #due == 0 then return due end
+redis.call('zremrangebyrank', delayed, 0, #due - 1)
+local moved = 0
+while moved < #due do
+	local count = math.min(100, #due - moved)
+	redis.call('rpush', ready, unpack(due, moved + 1, moved + count))
+	for _ = 1, count do redis.call('rpush', signals, 1) end
+	moved = moved + count
 end
-return val`
+return due`
 
 func TestEndToEndABacklogMovesWholeWhileItsLeaderIsKilled(t *testing.T) {
 	if testing.Short() {

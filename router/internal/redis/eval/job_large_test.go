@@ -20,16 +20,19 @@ import (
 
 var fullSize = flag.Bool("full-size", false, "move 64 MiB with the budget of a router of 2 GiB, instead of 16 MiB with that of the playground")
 
-// migrate is the script with which Laravel moves the jobs that are due.
-const migrate = `local val = redis.call('zrangebyscore', KEYS[1], '-inf', ARGV[1])
-if next(val) ~= nil then
-	redis.call('zremrangebyrank', KEYS[1], 0, #val - 1)
-	for i = 1, #val, 100 do
-		redis.call('rpush', KEYS[2], unpack(val, i, math.min(i+99, #val)))
-		for j = i, math.min(i+99, #val) do redis.call('rpush', KEYS[3], 1) end
-	end
+// migrate sends the commands with which Laravel moves the jobs that are due.
+const migrate = `local delayed, ready, signals = KEYS[1], KEYS[2], KEYS[3]
+local due = redis.call('zrangebyscore', delayed, '-inf', ARGV[1])
+if #due == 0 then return due end
+redis.call('zremrangebyrank', delayed, 0, #due - 1)
+local moved = 0
+while moved < #due do
+	local count = math.min(100, #due - moved)
+	redis.call('rpush', ready, unpack(due, moved + 1, moved + count))
+	for _ = 1, count do redis.call('rpush', signals, 1) end
+	moved = moved + count
 end
-return val`
+return due`
 
 // largeScene is a client in a namespace of one shard.
 type largeScene struct {
