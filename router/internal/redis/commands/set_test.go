@@ -52,5 +52,8 @@ func TestSetResultsAboveTheLimitChangeNothing(t *testing.T) {
 	for _, key := range []string{"a", "b"} {
 		resptest.Exchange(t, c, "sadd "+key+" "+resptest.Numbered(strings.Repeat(key, 60_000), 75), ":75")
 	}
-	resptest.Exchange(t, c, "set result old; sunionstore result a b; sunion a b; get result", "+OK -ERR -ERR old")
+	resptest.Exchange(t, c, "set result old; sunionstore result a b; get result", "+OK -ERR old")
+	if reply := c.Do("sunion", "a", "b"); !strings.HasPrefix(reply, "*150\r\n") {
+		t.Errorf("the same result as a reply is %.80q", reply)
+	}
 }
