@@ -46,7 +46,7 @@ func (l *listing) scan(r keyRange, visit visitFunc) error {
 	}
 	spans = l.database.Span(r.start, r.end).Within(spans)
 	if l.job != nil {
-		return l.scanInJob(spans, r.reverse, func(full []byte, t collection.Type) bool { return visit(l.database.Name(full), t) })
+		return l.scanInJob(spans, r, func(full []byte, t collection.Type) bool { return visit(l.database.Name(full), t) })
 	}
 	return l.conn.whileConnected(func(ctx context.Context) error {
 		return l.scanSpans(ctx, spans, r, func(full []byte, t collection.Type) bool {

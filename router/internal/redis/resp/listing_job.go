@@ -34,10 +34,10 @@ func (l *listing) exceed(w *wire.Writer, errText string) {
 }
 
 // scanInJob visits the keys in the given sorted spans, as the job's transaction sees them. The keys include their
-// database's prefix.
-func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) error {
+// database's prefix. Of r, only the direction and the limit are used.
+func (l *listing) scanInJob(spans guard.Spans, r keyRange, visit visitFunc) error {
 	compare := bytes.Compare
-	if reverse {
+	if r.reverse {
 		compare = func(a, b []byte) int { return bytes.Compare(b, a) }
 	}
 	var used []optimistic.UsedKey
@@ -47,6 +47,9 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 		}
 	}
 	slices.SortFunc(used, func(a, b optimistic.UsedKey) int { return compare(a.Key, b.Key) })
+	if r.limit > 0 {
+		r.limit += len(used) // The transaction may have deleted each of them.
+	}
 	more := true
 	// Merge two sorted lists: the keys from the stores, and the keys that the transaction has used (read or written).
 	// For a key in both lists, the transaction's state wins.
@@ -60,7 +63,7 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 		}
 		return found
 	}
-	err := l.scanStores(spans, reverse, func(full []byte, t collection.Type) bool {
+	err := l.scanStores(spans, r, func(full []byte, t collection.Type) bool {
 		if found := visitUsed(full); more && !found {
 			more = visit(full, t)
 		}
@@ -74,11 +77,11 @@ func (l *listing) scanInJob(spans guard.Spans, reverse bool, visit visitFunc) er
 
 // scanStores scans the stores for a job. The scan has a time limit, because the other jobs of the round wait for it.
 // If the scan fails, the whole job fails, so that it does not commit only some of its commands.
-func (l *listing) scanStores(spans []guard.Span, reverse bool, visit visitFunc) (err error) {
+func (l *listing) scanStores(spans []guard.Span, r keyRange, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
 	ctx, cancel := context.WithTimeout(j.Context(), limit)
 	defer cancel()
-	j.Tx().Blocked(func() { err = l.scanSpans(ctx, slices.Clone(spans), keyRange{reverse: reverse}, visit) })
+	j.Tx().Blocked(func() { err = l.scanSpans(ctx, slices.Clone(spans), r, visit) })
 	switch {
 	case err == nil:
 	case j.Context().Err() != nil:
@@ -118,7 +121,7 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	// deleted.
 	all.database = commands.NewDatabase(l.database.Keyspace, false)
 	var keys [][]byte
-	err := all.scanInJob(spans, false, func(full []byte, _ collection.Type) bool {
+	err := all.scanInJob(spans, keyRange{}, func(full []byte, _ collection.Type) bool {
 		keys = append(keys, full)
 		return len(keys) <= optimistic.MaxKeys
 	})
