@@ -6,7 +6,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/version"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -46,7 +45,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	l, err := listen.TCP(r.config.RedisAddr, "redis-addr")
+	l, err := r.config.Listen.On(r.config.RedisAddr, "redis-addr")
 	if err != nil {
 		return err
 	}

@@ -27,6 +27,11 @@ func Dial(t testing.TB, addr string) *Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return Over(t, nc)
+}
+
+// Over uses an open connection, and closes it at the end of the test.
+func Over(t testing.TB, nc net.Conn) *Conn {
 	t.Cleanup(func() { _ = nc.Close() })
 	return &Conn{t, nc, bufio.NewReader(nc)}
 }

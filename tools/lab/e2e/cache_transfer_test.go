@@ -8,6 +8,9 @@ import (
 
 // The hot keys have the oldest writes, so a leader that knows no uses evicts them first.
 func TestEndToEndATransferOfLeadershipKeepsTheHotKeysOfACache(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for some 30 rounds of eviction")
+	}
 	const capacity, hot, batch, tag = 1000, 50, 100, "{__ns:pages__}"
 	c := console{startCluster(t, 3, 1), t.TempDir()}
 	c.run("namespace create pages", "user add pages --role readwrite --no-password --namespace pages",

@@ -18,6 +18,8 @@ const latency = 2 * time.Millisecond
 
 // network carries streams of bytes as TCP does. During a partition, the bytes are delayed until the partition ends.
 type network struct {
+	latency time.Duration
+
 	mu        sync.Mutex
 	listeners map[string]*listener
 }
@@ -54,7 +56,7 @@ func (e *endpoint) dial(ctx context.Context, addr string) (net.Conn, error) {
 	e.network.mu.Lock()
 	l := e.network.listeners[addr]
 	e.network.mu.Unlock()
-	err := pause(ctx, latency)
+	err := pause(ctx, e.network.latency)
 	for err == nil && l != nil && !e.reaches(l.owner) {
 		err = pause(ctx, troubleInterval)
 	}
@@ -169,7 +171,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	to.mu.Lock()
 	defer to.mu.Unlock()
 	if to.received.Len() == 0 {
-		to.arrives = time.Now().Add(latency)
+		to.arrives = time.Now().Add(c.owner.network.latency)
 	}
 	return to.received.Write(p)
 }

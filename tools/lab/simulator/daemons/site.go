@@ -1,5 +1,6 @@
 // Package daemons runs whole stores, placement drivers, a router and miructl in the virtual time of testing/synctest.
-// It provides the simulated machines for tools/internal/pairs, which tests two faults at a time.
+// It provides the simulated machines for tools/internal/pairs, which tests two faults at a time. The test of
+// what Redis commands cost (costs_test.go) uses them too.
 //
 // It covers code that the deterministic simulator in package sim leaves out: registration, the detection of outdated
 // data directories, store replacement (R48), the schedulers and health reports. The daemons use ordinary goroutines,
@@ -35,7 +36,7 @@ type Site struct {
 
 // NewSite returns an environment for simulated machines. All their daemons write log messages to the given writer.
 func NewSite(log io.Writer) *Site {
-	s := &Site{log: slog.New(slog.NewTextHandler(log, nil)), network: &network{listeners: map[string]*listener{}}}
+	s := &Site{log: slog.New(slog.NewTextHandler(log, nil)), network: &network{latency: latency, listeners: map[string]*listener{}}}
 	s.clients = s.network.attach(context.Background(), nil)
 	s.databases.create, s.etcds.create = newDatabase, newEtcdDisk
 	s.databases.marker, s.etcds.marker = "SIMULATED-DATABASE", "SIMULATED-ETCD"
