@@ -67,7 +67,6 @@ func newApplier(s *Store, w *worker) *applier {
 	return &applier{
 		store: s, worker: w, jobs: newMailbox[job](),
 		batchBytes: s.config.TurnBytes, batch: s.config.Engine.NewBatch(),
-		cache:  s.collections.Share(),
 		pauses: pauses{counts: map[ident.ShardID]int{}},
 	}
 }

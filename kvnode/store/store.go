@@ -175,6 +175,7 @@ func Open(c Config) (*Store, error) {
 		w := newWorker(s, i)
 		w.joinServices()
 		w.applier = newApplier(s, w)
+		w.applier.cache = s.collections.Share()
 		w.logSyncer = &logSyncer{store: s, worker: w, jobs: newMailbox[*logSync]()}
 		w.logs.disk = c.Segments.Disk()
 		// Assume that the worker leads one shard, until it first counts its leaders. With a count of zero, a stopping
