@@ -6,7 +6,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +58,10 @@ func miructlOnce(t *testing.T, input, endpoint string, args ...string) answer {
 // ctl runs a miructl command that must succeed.
 func (c *cluster) ctl(args ...string) string {
 	c.t.Helper()
+	if slices.Contains(args, "--password-file") || os.Getenv("MIRUVOR_PROFILE") != "" {
+		// The router and the driver each hash a new password, which takes seconds on starved cores.
+		args = append([]string{"--timeout=30s"}, args...)
+	}
 	got := miructl(c.t, "", c.router.addr, args...)
 	if got.code != 0 {
 		c.t.Fatalf("miructl %s: exit code %d\n%s%s", strings.Join(args, " "), got.code, got.out, got.err)
