@@ -80,7 +80,7 @@ func (s *Store) traces(t *testing.T, since []*kvpb.CutPosition) (all string) {
 		all += fmt.Sprintln(page.Version, c)
 	}
 	s.shard.machine.VisitCache([]byte(stringsNamespace), nil, nil, func(k *fsm.CachedKey) bool {
-		all += fmt.Sprintln(k.Key, k.Bytes)
+		all += fmt.Sprintln(string(k.Key), k.Bytes)
 		return true
 	})
 	return all + fmt.Sprint(s.shard.machine.SizeOf([]byte(stringsNamespace)))

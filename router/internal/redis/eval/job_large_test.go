@@ -107,7 +107,9 @@ func TestLargeJobsFitARoutersBudget(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, c := range [][]any{{n, "zrangestore", "to", "z", 0, -1}, {n, "zunionstore", "to", 1, "z"}, {1, "copy", "z", "to"}, {"OK", "restore", "to", 0, payload}} {
+	for _, c := range [][]any{
+		{n, "zrangestore", "to", "z", 0, -1}, {n, "zunionstore", "to", 1, "z"}, {1, "copy", "z", "to"}, {"OK", "restore", "to", 0, payload},
+	} {
 		s.expect(c[0], c[1:]...)
 		s.expect(n-1, "zrank", "to", last)
 		s.expect(n-1, "zscore", "to", last)

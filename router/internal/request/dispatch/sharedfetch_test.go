@@ -123,7 +123,9 @@ func TestGetsThatShareAFetchAreCheckedAndCountedSingly(t *testing.T) {
 
 func TestAGetWithOptionsThatAFetchLacksGoesAlone(t *testing.T) {
 	withBurst(t, func(t *testing.T, b *burst) {
-		for _, get := range []*kvpb.GetRequest{{OmitValue: true}, {WithHead: true}, {WithChunks: true}, {NoTouch: true}, {Unconfirmed: true}, {Stale: &kvpb.Stale{}}} {
+		for _, get := range []*kvpb.GetRequest{
+			{OmitValue: true}, {WithHead: true}, {WithChunks: true}, {NoTouch: true}, {Unconfirmed: true}, {Stale: &kvpb.Stale{}},
+		} {
 			if _, fetched := b.getAll(get); fetched > 0 {
 				t.Errorf("%v has shared a fetch", get)
 			}
