@@ -207,7 +207,9 @@ func (c *cluster) addSamples(before contents, round string) contents {
 	c.writeSamples(round)
 	after, want := c.samples(), maps.Clone(before)
 	for key, f := range after {
-		if old, existed := before[key]; strings.Contains(key, "/"+round+"/") || existed && f.Version > old.Version {
+		old, existed := before[key]
+		isFirstBitmap := !existed && key == `"`+samplePrefix+`bitmap"` // older stored clusters have none
+		if strings.Contains(key, "/"+round+"/") || isFirstBitmap || existed && f.Version > old.Version {
 			want[key] = f
 		}
 	}
