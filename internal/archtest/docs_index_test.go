@@ -8,12 +8,15 @@ import (
 	"testing"
 )
 
-const index = "docs/README.md"
+const (
+	index          = "docs/README.md"
+	internalsIndex = "docs/internals/README.md"
+)
 
-// unlistedPages returns the pages of the manual that its index does not link to.
+// unlistedPages returns the pages of the manual that neither index links to.
 func (r repository) unlistedPages() (unlisted []string) {
 	listed := map[string]bool{index: true}
-	for _, target := range r.links(index) {
+	for _, target := range slices.Concat(r.links(index), r.links(internalsIndex)) {
 		page, _, _ := strings.Cut(target, "#")
 		listed[page] = true
 	}
@@ -29,7 +32,7 @@ func (r repository) unlistedPages() (unlisted []string) {
 
 func TestDocIndexListsEveryPage(t *testing.T) {
 	for _, page := range readRepository(t, os.DirFS("../..")).unlistedPages() {
-		t.Errorf("add %s to %s", page, index)
+		t.Errorf("add %s to %s or %s", page, index, internalsIndex)
 	}
 }
 
