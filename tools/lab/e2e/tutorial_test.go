@@ -172,7 +172,7 @@ func freePortBase(t *testing.T) int {
 	return 0
 }
 
-// The quick start runs as printed, in one shell. Only the ports are replaced.
+// The quick start runs as printed, in one shell up to the restart. Only the ports and bin/ are replaced.
 func TestEndToEndQuickStart(t *testing.T) {
 	t.Parallel()
 	tool(t, "redis-cli")
@@ -183,12 +183,18 @@ func TestEndToEndQuickStart(t *testing.T) {
 			os.RemoveAll(strings.TrimSpace(string(logs)))
 		}
 	})
-	r.follow(example{"miructl playground --shards 2", "...\n  REDISCLI_AUTH=$(cat data/playground/demo.token) redis-cli ...\n...\nCtrl-C stops everything."})
+	r.follow(example{"miructl playground", "...\n  REDISCLI_AUTH=$(cat data/playground/demo.token) redis-cli ...\n...\nCtrl-C stops everything."})
+	steps := examples(t, "../README.md", "$ ")
+	restart := slices.IndexFunc(steps, func(e example) bool { return strings.Contains(e.command, "miructl playground") })
 	var session example
-	for _, step := range examples(t, "../README.md", "$ ") {
+	for _, step := range steps[:restart] {
 		session.command += strings.ReplaceAll(step.command, "redis-cli", "redis-cli --no-raw")
 		session.output += step.output
 	}
 	r.follow(session)
 	r.follow(example{"miructl kv get {__ns:demo__}0:user:7; redis-cli -p 7401 EXISTS user:7", "(hash)\nname Ann\n0"})
+	r.closeTerminals()
+	for _, step := range steps[restart:] {
+		r.follow(example{strings.TrimPrefix(step.command, "bin/"), step.output})
+	}
 }
