@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -67,4 +69,51 @@ func TestLongReadsWaitForTheMemoryOfHeldReplies(t *testing.T) {
 	x.pass(heldReplyMs*time.Millisecond + time.Second)
 	x.readResponses()
 	x.wantNoRoomInUse()
+}
+
+// iteratedView reports the start of each long read.
+type iteratedView struct {
+	engine.View
+	begins func()
+}
+
+func (v iteratedView) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	v.begins()
+	return v.View.Iterate(lower, upper)
+}
+
+var searchInVain = collection.AppendOp(nil, &collection.Op{Code: collection.LLocate, Ints: []int64{0}, Args: [][]byte{[]byte("absent")}})
+
+func TestLongSearchesWaitOnlyForEachOther(t *testing.T) {
+	x := newRigForOps(t, collection.List)
+	var last *pendingCall
+	begun := 0
+	x.handle().view = iteratedView{x.handle().view, func() {
+		switch begun++; {
+		case begun < maxLongReads:
+			x.must(longReadCall(searchInVain))
+		case begun == maxLongReads:
+			last = x.waits(longReadCall(searchInVain))
+			x.mustReply(x.must(write.OpRead([]byte("c"), wholeList)))
+		}
+	}}
+	x.must(longReadCall(searchInVain))
+	if !last.GetGet().GetIsReply() {
+		t.Errorf("the search that waited got %v", last.Response)
+	}
+	x.wantNoRoomInUse()
+}
+
+func TestALongReadThatOutlastsTheLeaseRunsOnce(t *testing.T) {
+	now, runs := shard.Instant(1), 0
+	x := newCollectionRig(t, func(c *Config) { c.Leases, c.Boottime = true, func() shard.Instant { return now } })
+	x.must(opCall("c", collection.RPush, "a"))
+	x.must(getCall("k")) // its round starts the lease
+	x.handle().view = iteratedView{x.handle().view, func() {
+		runs++
+		now += shard.Instant(time.Minute)
+	}}
+	if x.must(longReadCall(searchInVain)); runs != 1 {
+		t.Errorf("the read ran %d times", runs)
+	}
 }

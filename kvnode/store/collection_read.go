@@ -86,7 +86,7 @@ func (r *Request) finishRead(err error) {
 }
 
 func (r *Request) getWithOp(get *kvpb.GetRequest) (*kvpb.Response, error) {
-	if code := collection.CodeOf(get.Op); code == collection.LongRead || code == collection.NextPart {
+	if isOfLongRead(get) {
 		return r.readLong(get)
 	}
 	got := &kvpb.GetResponse{}

@@ -194,8 +194,7 @@ const (
 	freeReplyBytes = 1 << 10
 	// smallReplyBytes is the most that one request may reserve in the pool for small replies.
 	smallReplyBytes = 256 << 10
-	// maxLongReads is how many long reads run at once, so that searches cannot occupy all readers. Each reserves so much
-	// of the pool for large replies that no further one fits.
+	// maxLongReads is how many long reads run at once, so that searches cannot occupy all readers.
 	maxLongReads = 2
 	// heldReplyMs is how long the reply of a long read waits for the request for its next part.
 	heldReplyMs = 3000

@@ -19,6 +19,7 @@ import (
 type readers struct {
 	jobs mailbox[*Request]
 	disk *iowait.Detector
+	long longReadSlots
 	// steps lets the disk watchdog see the progress of each reader goroutine.
 	steps []watchdog.Step
 }
@@ -91,6 +92,9 @@ func (p *readers) serve(batch []*Request, step *watchdog.Step) {
 			p.disk.Measure(batch[0].serveMergedPage)
 		case batch[0].txnRead != nil:
 			p.disk.Measure(batch[0].serveTxnRead)
+		case batch[0].long && collection.CodeOf(batch[0].Call.GetGet().GetOp()) == collection.LongRead:
+			r := batch[0]
+			p.disk.Measure(func() { p.long.serve(r) })
 		case batch[0].readsCollection():
 			p.disk.Measure(batch[0].serveCollection)
 		case batch[0].Call.GetCounters() != nil:

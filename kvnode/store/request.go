@@ -150,6 +150,10 @@ func (r *Request) prepare() *kvpb.ErrorDetail {
 	if r.isRead() {
 		r.read = shard.Read{Done: readFailed, Owner: r}
 		if get := r.Call.GetGet(); get != nil {
+			if isOfLongRead(get) {
+				// It takes a read round, because a lease that ended meanwhile would waste the whole reply.
+				r.long, r.read.Lapsed = true, true
+			}
 			return r.checkKey(get.Key)
 		}
 		if r.Call.GetFetchNodes() != nil || r.Call.GetWait() != nil {

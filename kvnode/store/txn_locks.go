@@ -129,7 +129,10 @@ func (e writeLocked) handle(w *worker) {
 		r.wait = &lockWait{}
 	}
 	h.txns.unhold(r.wait.held)
-	if p.Command.Kind != command.TxnPiece { // It keeps its earlier keys, or two busy ones could block it in turn.
+	if p.Command.Kind == command.TxnPiece {
+		// Its reservation may be the whole pool. It keeps its earlier keys, or two busy ones could block it in turn.
+		r.releaseReservation()
+	} else {
 		r.wait.held = nil
 	}
 	r.wait.held = append(r.wait.held, heldKeys(&p.Command, lock)...)
@@ -241,6 +244,11 @@ func (wl *workerLocks) advanceWaiter(r *Request) {
 	wl.endWait(r)
 	if r.isRead() {
 		wl.worker.retainView(r)
+		return
+	}
+	if bytes := r.piecedMemory(); bytes > 0 && !r.reserveReply(bytes) { // The router's retry waits in the queue for memory.
+		h.txns.unhold(wait.held)
+		wl.store.replies.refuse(r, reservationRetryMs)
 		return
 	}
 	h.raft.Propose(r.proposal)
