@@ -34,23 +34,25 @@ func (e *Evaluator) runShort(c *command.Command, op *collection.Op, head *keys.R
 func (e *Evaluator) search(c *command.Command, op *collection.Op, head *keys.Record, s collection.Stored) (collection.Result, error) {
 	locator := op.Locator()
 	reply, err := e.Searcher.Search(c.Key, &locator)
+	// The work of a search in the router counts as the op's, because a shard below level.Large repeats it.
+	var local collection.Result
 	if reply == nil && err == nil {
-		var local collection.Result
 		local, err = collection.Run(&locator, s)
 		reply = local.Reply
-		e.Work += local.Work
 	}
 	found, _ := reply.Next()
 	switch {
 	case err != nil:
 		return collection.Result{}, err
 	case found.Kind == collection.KindError: // the short search has ruled out all other errors
-		return collection.Result{Reply: reply, Refused: collection.TooLarge}, nil
+		return collection.Result{Reply: reply, Refused: collection.TooLarge, Work: local.Work}, nil
 	case !op.Code.Writes():
-		return collection.Result{Reply: reply}, nil
+		return collection.Result{Reply: reply, Work: local.Work}, nil
 	}
 	*op = op.Located(found.Bytes)
 	c.Value = collection.AppendOp(nil, op)
 	s.Nodes = e.Store.Nodes(c.Key, head, c.Value)
-	return collection.Run(op, s)
+	result, err := collection.Run(op, s)
+	result.Work += local.Work
+	return result, err
 }

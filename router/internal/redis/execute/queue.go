@@ -82,7 +82,8 @@ func (x *execution) enqueue() {
 	runs := 0
 	var response *kvpb.Response
 	e.submit(x.client, &optimistic.Job{
-		User: x.user, Keys: keys, Overwrites: len(read) == 0, JoinsOnly: x.ops && x.strategy != editing, Deadline: x.deadline,
+		User: x.user, Keys: keys, Overwrites: len(read) == 0, JoinsOnly: x.ops && x.strategy != editing,
+		Deadline: x.deadline, Extended: x.longReads > 0,
 		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
 			runs++
 			if runs > maxQueuedRuns && len(read) > 0 {

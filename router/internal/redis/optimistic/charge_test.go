@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -137,6 +138,23 @@ func TestACommitWithTooMuchWorkIsNeverSent(t *testing.T) {
 		applied := slices.ContainsFunc(c.commits[sent:], func(txn *kvpb.TxnRequest) bool { return len(txn.ThenOps) > 0 })
 		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_TOO_LARGE || applied {
 			t.Errorf("%v; the shard has got the ops: %v", err, applied)
+		}
+	})
+}
+
+func TestALongSearchCountsTowardsTheCommitIfTheShardRepeatsIt(t *testing.T) {
+	t.Cleanup(threshold.UseTiny())
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		work := 0
+		err := <-withLongListAt(t, level.Large-1).start("list", func(tx *Tx) error {
+			if err := sends(opOn("list", collection.LRem, 0, "last"))(tx); err != nil {
+				return err
+			}
+			work = tx.entries["list"].ops[0].work
+			return nil
+		})
+		if err != nil || work < listBytes {
+			t.Errorf("the op counts as %d bytes: %v", work, err)
 		}
 	})
 }

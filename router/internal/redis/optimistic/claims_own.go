@@ -195,7 +195,7 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 // waitUntil returns the time at which the round must stop waiting for other rounds' claims, if it starts waiting now.
 func (r *round) waitUntil() time.Time {
 	now, wait := time.Now(), r.runner.defaultTimeout()/100*claimWaitPercent
-	if len(r.jobs) == 1 && r.jobs[0].extended {
+	if len(r.jobs) == 1 && r.jobs[0].Extended {
 		wait *= WideTimes
 	}
 	for _, j := range r.jobs {

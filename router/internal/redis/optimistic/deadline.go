@@ -34,10 +34,10 @@ func (j *Job) setDeadline(now time.Time, timeout time.Duration) {
 // extendDeadline multiplies the job's timeout by WideTimes. It is for a job that turns out to be wide or
 // large. Further calls have no effect.
 func (j *Job) extendDeadline() {
-	if j.extended {
+	if j.Extended {
 		return
 	}
-	j.extended = true
+	j.Extended = true
 	j.Deadline = j.Deadline.Add((WideTimes - 1) * j.allowed)
 	j.allowed *= WideTimes
 	j.margin *= WideTimes

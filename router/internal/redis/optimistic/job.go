@@ -37,6 +37,8 @@ type Job struct {
 	// submission. The Runner extends the deadline if the job uses very many keys, or loses time to conflicts
 	// (deadline.go).
 	Deadline time.Time
+	// Extended says that Deadline already allows WideTimes the usual time. The Runner sets it for a wide or large job.
+	Extended bool
 	// Keys are the job's declared keys: those that it is expected to use. The job may use other keys too.
 	//
 	// The declared keys also decide the order of jobs. Two jobs of the same user and client take effect in submission
@@ -84,8 +86,6 @@ type Job struct {
 	allowed time.Duration
 	// margin is the time before the job's deadline that is reserved for the commit.
 	margin time.Duration
-	// extended is true once the job's deadline has been extended because the job uses very many keys (wide.go).
-	extended bool
 	// queue is the queue to which the job is assigned.
 	queue queueRef
 	// serial is the job's sequence number. A job that was queued later has a higher number.

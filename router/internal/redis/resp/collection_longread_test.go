@@ -10,8 +10,10 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -94,5 +96,33 @@ func TestALongReadStartsAgainIfAPartIsLost(t *testing.T) {
 	resptest.Exchange(t, c, "rpush l x x x; lpos l x count 0", ":2006 *5 :2000 :2002 :2003 :2004 :2005")
 	if !lost.Load() {
 		t.Error("the reply had one part")
+	}
+}
+
+// timedStore notes how much time the last request of a job had.
+type timedStore struct {
+	resptest.Intercepted
+	allowed *atomic.Int64
+}
+
+func (s timedStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
+	s.allowed.Store(int64(time.Until(o.Until)))
+	s.Intercepted.StartInternal(r, o, respond)
+}
+
+func TestALongSearchThatBecomesAJobGetsMoreTimeOnlyOnce(t *testing.T) {
+	t.Cleanup(threshold.UseTiny())
+	var refused atomic.Bool
+	store := timedStore{allowed: new(atomic.Int64), Intercepted: resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+		if collection.CodeOf(r.GetGet().GetOp()) == collection.LongRead && !refused.Swap(true) {
+			return resptest.Refuse(kvpb.Reason_REASON_BUSY, "")
+		}
+		return nil
+	})}
+	c := resptest.Dial(t, store, func(*resp.Config) {})
+	resptest.Exchange(t, c, "rpush l "+resptest.Numbered("e", 2000), ":2000")
+	resptest.Exchange(t, c, "lrem l 0 e1999", ":1")
+	if got := time.Duration(store.allowed.Load()); got <= 0 || got > optimistic.WideTimes*store.Timeout() {
+		t.Errorf("the job has %v, and a request %v", got, store.Timeout())
 	}
 }
