@@ -28,6 +28,7 @@ const (
 	// other writes.
 	pruneHash
 	pruneSkip
+	burstEndMs // see [pruneBurstMs]
 )
 
 const (
@@ -41,7 +42,7 @@ const (
 	maxRebuiltNames = 1 << 18
 
 	// The pause before a ZPrune is prunePauseMs divided by the share of stale names, up to maxPrunePauseMs. So the
-	// effort follows the gain, and a script has time to commit between two steps.
+	// effort follows the gain.
 	prunePauseMs = 20
 )
 
@@ -49,6 +50,12 @@ var (
 	eagerNames      = threshold.Size{Normal: 2048, Tiny: 1}
 	pruneWork       = threshold.Size{Normal: reapWork, Tiny: 128 << 10}
 	maxPrunePauseMs = threshold.Size{Normal: 10_000, Tiny: 100}
+
+	// Each ZPrune makes WATCH and scripts conflict. So pruning runs in bursts, which end before a job gives up (X32), with
+	// gaps that outlast a script's time limit. Each large removal starts a burst, so that steady ones cannot pile up
+	// stale names in the gaps.
+	pruneBurstMs = threshold.Size{Normal: 4000, Tiny: 200}
+	pruneGapMs   = threshold.Size{Normal: 6000, Tiny: 300}
 )
 
 // NextPrune returns when a sorted set needs its next ZPrune, in ms since 1970, or zero if it needs none.
@@ -124,7 +131,18 @@ func (z zset) addStale(count, lowest, highest uint64) {
 	z.counters[staleNames] += count
 	at := z.endOfPause()
 	z.counters[pruneAtMs] = min(at, cmp.Or(z.counters[pruneAtMs], at))
+	z.counters[burstEndMs] = z.now + uint64(pruneBurstMs.Get())
 	z.layoutLevel = level.Large
+}
+
+func (z zset) scheduleNextPrune() {
+	at, burst := z.endOfPause(), uint64(pruneBurstMs.Get())
+	end := min(z.counters[burstEndMs], z.now+burst) // The time may have been set back.
+	if at > end {
+		at = max(at, z.now+uint64(pruneGapMs.Get()))
+		end = at + burst
+	}
+	z.counters[pruneAtMs], z.counters[burstEndMs] = at, end
 }
 
 func (z zset) endOfPause() uint64 {
@@ -167,7 +185,7 @@ func zsetPrune(c *call, _ *Op) error {
 		case spent:
 			hash := hashInKey(byName, name.KeyPrefix())
 			z.counters[pruneHash], z.counters[pruneSkip] = hash, next-z.firstWithHash(hash)
-			z.counters[pruneAtMs] = z.endOfPause()
+			z.scheduleNextPrune()
 			return nil
 		case z.isStale(name):
 			z.tree.Remove(next, next+1)

@@ -72,3 +72,29 @@ func TestTrimmingAListOrStreamReadsOnlyTheEdgesOfTheRange(t *testing.T) {
 	stream.run(Op{Code: XAdd, Flags: XAutoID | XMaxLen, Ints: []int64{1000, 0, 0, 0, 0}, Args: entry})
 	stream.expectPlain(Op{Code: XLen}, "1000")
 }
+
+func TestPruningLeavesGapsUnlessTrimsKeepComing(t *testing.T) {
+	t.Cleanup(threshold.UseTiny())
+	for _, steady := range []bool{false, true} {
+		k := numberedMembers(t, 8000)
+		k.unchecked = true
+		k.run(Op{Code: ZRemRangeByRank, Ints: []int64{0, 5999}})
+		gaps, burstBegan := 0, k.stored.Now
+		for range 16 {
+			if steady {
+				k.run(Op{Code: ZRemRangeByRank, Ints: []int64{0, 9}})
+			}
+			k.stored.Now = NextPrune(k.stored.Body)
+			if lasted := k.stored.Now - burstBegan; !steady && lasted > uint64(pruneBurstMs.Get()) {
+				t.Fatalf("a burst lasts for %d ms", lasted)
+			}
+			k.run(Op{Code: ZPrune})
+			if next := NextPrune(k.stored.Body); next >= k.stored.Now+uint64(pruneGapMs.Get()) {
+				gaps, burstBegan = gaps+1, next
+			}
+		}
+		if steady != (gaps == 0) || gaps > 4 {
+			t.Errorf("16 steps have %d gaps; steady trims: %t", gaps, steady)
+		}
+	}
+}

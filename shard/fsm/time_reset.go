@@ -91,7 +91,8 @@ func (m *Machine) predatesReset(ms uint64) bool {
 	return m.state.LastReset != TimeReset{} && command.IsFromFuture(ms, m.state.Time)
 }
 
-// PlanRedating returns a command that gives keys the time to live that they had just before the last reset.
+// PlanRedating returns a command that gives keys the time to live that they had just before the last reset. It
+// also resumes the pruning of sorted sets (C31).
 //
 // The search begins at the cursor, which is nil at first. The command is nil if it has found nothing, and "next" is nil at
 // its end. Call it only when all applied writes have been committed to the engine.
@@ -121,6 +122,9 @@ func (m *Machine) PlanRedating(cursor []byte) (c *command.Command, next []byte, 
 				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.Until, Ms: r.Expiry - reset.stepMs()},
 				Condition: command.Condition{Guard: command.IfVersion, Version: r.Version},
 			})
+		}
+		if r.NeedsPrune(m.state.Time) {
+			writes = append(writes, Reap(key, r.Version))
 		}
 	}
 	if len(writes) > 0 {

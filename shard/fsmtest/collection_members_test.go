@@ -35,14 +35,19 @@ func TestALargeNameIsStoredOnlyFromItsLevelOn(t *testing.T) {
 	}
 }
 
-// C31.
-func TestATrimmedSetIsListedForAReapUntilItIsPruned(t *testing.T) {
-	s, add := newScene(t), collection.Op{Code: collection.ZAdd}
+func (s *scene) leaveStaleNames() {
+	add := collection.Op{Code: collection.ZAdd}
 	for i := range int64(6000) {
 		add.Ints, add.Args = append(add.Ints, i), append(add.Args, fmt.Append(nil, i))
 	}
 	s.run("z", add)
 	s.run("z", collection.Op{Code: collection.ZRemRangeByRank, Ints: []int64{0, 2999}})
+}
+
+// C31.
+func TestATrimmedSetIsListedForAReapUntilItIsPruned(t *testing.T) {
+	s := newScene(t)
+	s.leaveStaleNames()
 	for _, want := range []int{1, 0} { // the first Reap is too early
 		out := s.Apply(command.Command{Kind: command.Batch, Writes: []command.Command{fsm.Reap([]byte("z"), 1)}}, s.nowMs)
 		members, listed := s.run("z", collection.Op{Code: collection.ZCard}).Int, len(s.stored(keys.Expiry))
@@ -50,5 +55,24 @@ func TestATrimmedSetIsListedForAReapUntilItIsPruned(t *testing.T) {
 			t.Errorf("after %+v, the set has %d members and is listed %d times, want %d", out, members, listed, want)
 		}
 		s.nowMs += 1000
+	}
+}
+
+// C31, R86.
+func TestPruningGoesOnAfterAResetOfTheTime(t *testing.T) {
+	s := newScene(t)
+	rightMs := s.nowMs
+	s.nowMs += 10 * command.MinResetMs
+	s.leaveStaleNames()
+	s.nowMs = rightMs
+	if !s.apply(command.Command{Kind: command.ResetTime, Number: int64(rightMs)}).Applied {
+		t.Fatal("the time is not reset")
+	}
+	c, _, err := s.machine.PlanRedating(nil)
+	if c == nil {
+		t.Fatalf("nothing is planned: %v", err)
+	}
+	if out := s.apply(*c); len(s.stored(keys.Expiry)) != 0 {
+		t.Errorf("after %+v, the set is not pruned", out)
 	}
 }

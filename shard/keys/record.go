@@ -44,9 +44,14 @@ func (r *Record) HasExpiredFields(now uint64) bool {
 	return r.Type == collection.Hash && !r.Expired(now) && r.Due() != 0 && r.Due() <= now
 }
 
-// NeedsPrune reports whether the record is a live sorted set that is due for [collection.ZPrune] (C31).
+// NeedsPrune reports whether the record is a live sorted set that is due for [collection.ZPrune] (C31). A step
+// that lies further ahead than any pause was planned in a wrong time (R86), and is due too.
 func (r *Record) NeedsPrune(now uint64) bool {
-	return r.Type == collection.SortedSet && !r.Expired(now) && r.Due() != 0 && r.Due() <= now
+	if r.Type != collection.SortedSet || r.Expired(now) {
+		return false
+	}
+	at := collection.NextPrune(r.Value)
+	return at != 0 && (at <= now || at > now+collection.MaxLeadMs)
 }
 
 // Due returns when the record next needs a Reap, or 0 for never. That is its expiry, unless a field of its hash expires
