@@ -44,7 +44,7 @@ func TestDocsMatchTheCommandTable(t *testing.T) {
 	served := newTable()
 	for name, state := range said {
 		switch _, ok := served.byName[name]; {
-		case state != "same" && state != "different":
+		case state != "same" && state != "limited" && state != "different":
 			t.Errorf("%s is said to be %q", name, state)
 		case !ok:
 			t.Errorf("%s is said to be %s, but is not served", name, state)
