@@ -13,11 +13,11 @@ import (
 const (
 	// MaxName bounds the length of a hash's field name, and of a member of a set or sorted set.
 	MaxName = MaxValue
-	// maxShortName takes the place of MaxName below level.Large.
-	maxShortName = 64 << 10
+	// MaxShortName takes the place of MaxName below level.Large.
+	MaxShortName = 64 << 10
 	// MaxField bounds a field's name and value together. They must fit into one Piece, in a reply and in an op, or the
 	// hash could not be backed up and restored.
-	MaxField = MaxValue + maxShortName
+	MaxField = MaxValue + MaxShortName
 	// MaxValue is the maximum size in bytes of one hash value, list element or stream entry.
 	MaxValue = 4 << 20
 	// MaxOp and MaxReply bound the sizes of an encoded op and of an encoded reply. They are 16 KiB short of 8 MiB, so
@@ -44,7 +44,7 @@ func checkNames(names ...[]byte) error { return checkNamesAt(level.Newest, names
 func checkNamesAt(l level.Level, names ...[]byte) error {
 	limit := MaxName
 	if l < level.Large {
-		limit = maxShortName
+		limit = MaxShortName
 	}
 	for _, name := range names {
 		if len(name) > limit {

@@ -5,11 +5,20 @@ import "slices"
 // NeedsLargeSets reports whether an encoded op stores a field or member of over 64 KiB (C30), or is ZPrune (C31). Such
 // an op needs level.Large.
 func NeedsLargeSets(encoded []byte) bool {
-	if code := CodeOf(encoded); !code.Grows() || len(encoded) <= maxShortName {
+	if code := CodeOf(encoded); !code.Grows() || len(encoded) <= MaxShortName {
 		return code == ZPrune
 	}
 	op, _ := ParseOp(encoded) // The error can be ignored, because a malformed op is refused when it runs.
-	return slices.ContainsFunc(op.storedNames(), func(name []byte) bool { return len(name) > maxShortName })
+	return op.storesLargeName()
+}
+
+// HasLargeName reports whether an encoded [Piece] has a field or member that needs level.Large.
+func HasLargeName(piece []byte) bool {
+	return len(piece) > MaxShortName && (&Op{Code: Load, Args: [][]byte{piece}}).storesLargeName()
+}
+
+func (op *Op) storesLargeName() bool {
+	return slices.ContainsFunc(op.storedNames(), func(name []byte) bool { return len(name) > MaxShortName })
 }
 
 // storedNames returns the fields or members that a growing op may add.

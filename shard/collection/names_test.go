@@ -66,7 +66,7 @@ func TestLongMembersKeepTheirOrderBesideThoseOfAnOlderLevel(t *testing.T) {
 				k.stored.Level--
 			}
 			rank := i * 37 % n
-			members[rank] = fmt.Sprintf("%0*d", maxShortName, rank)
+			members[rank] = fmt.Sprintf("%0*d", MaxShortName, rank)
 			k.expectPlain(Op{Code: ZAdd, Ints: []int64{0}, Args: argsOf(members[rank])}, "1")
 			if apart := slices.ContainsFunc(k.last.Written, func(n tree.Node) bool { return tree.IsValue(n.Number) }); apart == (i < older) {
 				t.Fatalf("at level %d, the member has a node of its own: %v", k.stored.Level, apart)

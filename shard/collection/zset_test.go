@@ -311,7 +311,7 @@ func TestAScanOfFewLongMembersTakesSeveralSteps(t *testing.T) {
 	k := newModelKey(t)
 	k.limits, k.unchecked = &treeLimits, true
 	for i := range oneStepElements {
-		k.run(Op{Code: ZAdd, Ints: []int64{0}, Args: [][]byte{fmt.Appendf(nil, "%0*d", maxShortName, i)}})
+		k.run(Op{Code: ZAdd, Ints: []int64{0}, Args: [][]byte{fmt.Appendf(nil, "%0*d", MaxShortName, i)}})
 	}
 	members := 0
 	for cursor, done := int64(0), false; !done; done = cursor == 0 {

@@ -157,7 +157,7 @@ func TestTheFilesOfDeltasAreReadConcurrentlyAndOnce(t *testing.T) {
 					return err
 				}
 				defer p.Close()
-				return p.verify(t.Context(), new(bulk.Progress), new(bulk.Probes))
+				return p.verify(t.Context(), new(bulk.Progress), new(levelNeeds).note)
 			},
 		} {
 			began := time.Now()

@@ -38,6 +38,8 @@ type Applier struct {
 	From Location
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
+	// LacksLevel, if set, is asked before large members are written.
+	LacksLevel LevelCheck
 	// Checked, if set, is called when Apply has read and verified all that it needs, before its first write to the
 	// cluster.
 	Checked func(context.Context) error
@@ -55,7 +57,8 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 	if err := d.Verify(ctx); err != nil {
 		return err
 	}
-	r := &restoration{to: a.To, done: done, options: RestoreOptions{Existing: Overwrite, Patience: a.Patience, Checked: a.Checked}.withDefaults()}
+	o := RestoreOptions{Existing: Overwrite, Patience: a.Patience, LacksLevel: a.LacksLevel, Checked: a.Checked}
+	r := &restoration{to: a.To, done: done, options: o.withDefaults()}
 	states := &deltaStates{delta: d, from: a.From, to: r, hasPrevious: a.applied == d.Previous}
 	defer states.edited.close()
 	if err := states.prepare(ctx); err != nil {

@@ -39,14 +39,16 @@ type deltaStates struct {
 
 // prepare handles the collections for which the incremental backup has only changes, not the whole value. If the
 // cluster holds the value to which the changes apply, prepare adds the key to s.held. Otherwise it rebuilds the
-// collection from the backup files.
+// collection from the backup files. It fails if the cluster cannot hold the delta's members.
 func (s *deltaStates) prepare(ctx context.Context) error {
 	unknown := map[string]bool{}
 	var edits []*kvpb.Record
+	var needs levelNeeds
 	for r, err := range s.delta.records(ctx) {
 		if err != nil {
 			return err
 		}
+		needs.note(r)
 		if r.Edit == nil || hasExpired(r) {
 			continue
 		}
@@ -54,6 +56,9 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 		if s.hasPrevious {
 			edits = append(edits, &kvpb.Record{Key: r.Key})
 		}
+	}
+	if err := s.to.checkLargeNames(ctx, needs); err != nil {
+		return err
 	}
 	s.held = map[string]bool{}
 	for batch := range slices.Chunk(edits, batchRecords) {
@@ -201,7 +206,7 @@ func (s *deltaStates) rebuild(ctx context.Context, keys map[string]bool) error {
 	// full backup if the newer one is corrupt. The switch must happen before the loop below starts to collect
 	// records.
 	if _, found := point.olderBase(); found {
-		if err := point.verify(ctx, new(bulk.Progress), new(bulk.Probes)); err != nil {
+		if err := point.verify(ctx, new(bulk.Progress), func(*kvpb.Record) {}); err != nil {
 			return err
 		}
 	}

@@ -41,6 +41,7 @@
 //	the check of free space                    directory.go
 //	the batches of a restore                   restore_write.go
 //	its retries, and keys that exist already   restore_write.go, restore_compare.go
+//	the feature level that it needs            restore_level.go
 //	how settings and users are merged          settings.go, users.go
 //	what is encrypted                          encryption.go
 //	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go

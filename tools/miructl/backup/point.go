@@ -233,11 +233,11 @@ func (p *Point) Close() {
 
 // verify reads all data that the restore needs. If the full backup is corrupt, it switches to the next older full
 // backup and tries again.
-func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
+func (p *Point) verify(ctx context.Context, done *bulk.Progress, visit func(*kvpb.Record)) error {
 	if err := p.sortDeltas(ctx, done); err != nil {
 		return p.chain.explainPruned(ctx, p.Base, err)
 	}
-	damaged := p.verifyMerged(ctx, done, probes)
+	damaged := p.verifyMerged(ctx, done, visit)
 	base, found := p.olderBase()
 	if !found || !errors.Is(damaged, ErrDamaged) {
 		return damaged
@@ -251,7 +251,7 @@ func (p *Point) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Pr
 	}
 	p.Close()
 	p.Base, p.deltas = base, older.deltas
-	if err := p.verify(ctx, done, probes); err != nil {
+	if err := p.verify(ctx, done, visit); err != nil {
 		return errors.Join(damaged, err)
 	}
 	return nil
@@ -268,18 +268,15 @@ func (p *Point) olderBase() (_ Base, found bool) {
 }
 
 // verifyMerged checks that the incremental backups can be applied to the full backup, by reading all resulting
-// records. It also passes the key of each collection to probes.Note. The restore later uses some of these keys to
-// test whether the cluster supports collections.
-func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
+// records. It passes each to visit.
+func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, visit func(*kvpb.Record)) error {
 	for r, err := range p.records(ctx) {
 		if err != nil {
 			return err
 		}
 		done.Bytes.Add(sizeOf(r))
 		done.Records.Add(keysIn(r))
-		if isPiece(r) && keysIn(r) > 0 {
-			probes.Note(r.Key)
-		}
+		visit(r)
 	}
 	return nil
 }

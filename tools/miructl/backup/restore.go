@@ -49,6 +49,8 @@ type RestoreOptions struct {
 	DryRun bool
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
+	// LacksLevel, if set, is asked before large members are written.
+	LacksLevel LevelCheck
 	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
 	// error ends the restore.
 	Checked func(context.Context) error
@@ -120,12 +122,12 @@ type Restored struct {
 // write. After a later failure, the writes are not rolled back. To resume, call Restore again with the option Merge.
 func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	o = o.withDefaults()
-	var probes bulk.Probes
-	if err := from.verify(ctx, done, &probes); err != nil {
+	needs := levelNeeds{selection: o.Selection}
+	if err := from.verify(ctx, done, needs.note); err != nil {
 		return Restored{}, err
 	}
 	r := &restoration{to: to, options: o, done: done}
-	if err := r.checkLevel(ctx, probes); err != nil {
+	if err := r.checkLevel(ctx, needs); err != nil {
 		return Restored{}, err
 	}
 	if !o.Merge {
@@ -203,18 +205,6 @@ func (r *restoration) reset() {
 	r.expired.Store(0)
 	r.leftOut.Store(0)
 	r.notSelected.Store(0)
-}
-
-// checkLevel fails if the cluster's feature level is too low for the collections that are to be written.
-func (r *restoration) checkLevel(ctx context.Context, probes bulk.Probes) error {
-	if r.options.StringsOnly {
-		return nil
-	}
-	err := bulk.Probes(r.options.Selection.probes(probes)).Check(ctx, r.to, r.retries(), r.done)
-	if hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED) {
-		return fmt.Errorf("%w\n--strings-only restores the other keys.", err)
-	}
-	return err
 }
 
 // mustBeEmpty fails with ErrNotEmpty if the cluster has any key under the prefixes that the restore writes to.
@@ -377,9 +367,8 @@ func keysOf(records []*kvpb.Record) [][]byte {
 // Contents is the data that a restore writes. Manifest.In provides it for a single full backup, and Point provides it
 // for one moment of a continuous backup.
 type Contents interface {
-	// verify reads and checks all files. It also passes the keys of collections to probes.Note. The restore later
-	// uses some of these keys to test whether the cluster supports collections.
-	verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error
+	// verify reads and checks all files, and passes each record to visit.
+	verify(ctx context.Context, done *bulk.Progress, visit func(*kvpb.Record)) error
 	recordSource
 }
 
@@ -399,8 +388,8 @@ type fullBackup struct {
 	at       Location
 }
 
-func (b fullBackup) verify(ctx context.Context, done *bulk.Progress, probes *bulk.Probes) error {
-	return b.manifest.verify(ctx, b.at, done, probes)
+func (b fullBackup) verify(ctx context.Context, done *bulk.Progress, visit func(*kvpb.Record)) error {
+	return b.manifest.verify(ctx, b.at, done, visit)
 }
 
 func (b fullBackup) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {

@@ -33,8 +33,8 @@ const (
 	standbyPolls = 10
 	// standbyRetry is the pause before a standby retries after a failure.
 	standbyRetry = time.Second
-	// A standby keeps retrying if it meets a gap (a missing or corrupt incremental backup). Each retry is expensive,
-	// because it may read a full backup. So the pause between retries doubles each time, up to maxGapRetry.
+	// A standby keeps retrying if it meets a gap (a missing or corrupt incremental backup) or ErrLowLevel. Each retry is
+	// expensive, because it may read a full backup. So the pause between retries doubles each time, up to maxGapRetry.
 	maxGapRetry = 30 * time.Second
 )
 
@@ -55,6 +55,8 @@ type StandbyOptions struct {
 	// CheckClock, if set, fails while this machine's clock must not decide which keys have expired. It is called before
 	// keys are written, and again before they count as applied.
 	CheckClock func(context.Context) error
+	// LacksLevel, if set, is asked before large members are written.
+	LacksLevel LevelCheck
 	// Progress counts the records and bytes that are read and written.
 	Progress *bulk.Progress
 }
@@ -147,7 +149,7 @@ func (s *Standby) Follow(ctx context.Context) error {
 			return err
 		}
 		pause = min(2*pause, maxGapRetry)
-		if !isGap(err) || s.note.At != before {
+		if !isGap(err) && !errors.Is(err, ErrLowLevel) || s.note.At != before {
 			pause = standbyRetry
 		}
 		sleep(ctx, pause)
@@ -229,7 +231,8 @@ func (s *Standby) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, Checked: func(ctx context.Context) error { return s.touch(ctx, d) }}
+	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, LacksLevel: s.options.LacksLevel}
+	applier.Checked = func(ctx context.Context) error { return s.touch(ctx, d) }
 	// The incremental backup d can contain edits of collections, and no edit may be applied twice. If this is the
 	// first attempt at d, let the applier use the edits directly. After a failed attempt, some edits may already be
 	// applied, so the applier rebuilds those collections from the backup files.

@@ -238,7 +238,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	if err := s.options.CheckClock(ctx); err != nil {
 		return err
 	}
-	o := RestoreOptions{Merge: true, Existing: Overwrite}
+	o := RestoreOptions{Merge: true, Existing: Overwrite, LacksLevel: s.options.LacksLevel}
 	o.Checked = func(ctx context.Context) error {
 		attached, err := point.Attachments(ctx)
 		if err != nil {

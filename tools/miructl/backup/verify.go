@@ -68,7 +68,7 @@ func damage(at Location, name, how string) error {
 // given, it checks only the files' sizes and checksums.
 func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
 	if !m.isLocked() {
-		return m.verify(ctx, at, done, new(bulk.Probes))
+		return m.verify(ctx, at, done, func(*kvpb.Record) {})
 	}
 	if _, err := m.Check(ctx, at); err != nil {
 		return err
@@ -118,7 +118,7 @@ func (f File) compareSum(ctx context.Context, at Location) error {
 	return nil
 }
 
-func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, probes *bulk.Probes) error {
+func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, visit func(*kvpb.Record)) error {
 	if _, err := m.Check(ctx, at); err != nil {
 		return err
 	}
@@ -127,6 +127,7 @@ func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, 
 		if err != nil {
 			return err
 		}
+		visit(r)
 		done.Bytes.Add(sizeOf(r))
 		if keysIn(r) == 0 {
 			continue
@@ -137,7 +138,6 @@ func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, 
 		}
 		if isPiece(r) {
 			collections++
-			probes.Note(r.Key)
 		}
 	}
 	if expiring != m.Expiring {

@@ -34,9 +34,6 @@ type spooled struct {
 
 const smallBytes = 16 << 10
 
-// maxShortName bounds a field or member below level.Large.
-const maxShortName = 64 << 10
-
 func (c spooled) expiry() time.Time {
 	if c.ExpiryMs == 0 {
 		return time.Time{}
@@ -86,8 +83,9 @@ func (b *builder) add(words ...string) error {
 	if excess := excessOf(b.piece.Type, words); excess != "" {
 		return uncarriable(fmt.Sprintf("%v with %s", b.piece.Type, excess))
 	}
-	if lacks := b.to.lacksLargeMembers; b.piece.Type != collection.List && len(words[0]) > maxShortName && lacks != nil && lacks() {
-		return uncarriable(fmt.Sprintf("%v with a field or member over %d KiB, which needs feature level %d", b.piece.Type, maxShortName>>10, level.Large))
+	if lacks := b.to.lacksLargeMembers; b.piece.Type != collection.List && len(words[0]) > collection.MaxShortName && lacks != nil && lacks() {
+		return uncarriable(fmt.Sprintf("%v with a field or member over %d KiB, which needs feature level %d",
+			b.piece.Type, collection.MaxShortName>>10, level.Large))
 	}
 	e := make(collection.Element, len(words))
 	for i, word := range words {

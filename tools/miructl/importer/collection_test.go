@@ -180,7 +180,7 @@ func TestNoBatchStartsAfterAnError(t *testing.T) {
 
 func TestALargeMemberIsOmittedBelowItsLevel(t *testing.T) {
 	s := startRedis(t)
-	long := strings.Repeat("m", maxShortName+1)
+	long := strings.Repeat("m", collection.MaxShortName+1)
 	s.do("sadd", "large", long)
 	s.do("sadd", "short", long[1:])
 	s.do("rpush", "list", long)

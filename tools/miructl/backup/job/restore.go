@@ -180,6 +180,7 @@ func (r *Restore) restoreKeys(ctx context.Context, kv *client.Client) error {
 	var p bulk.Progress
 	var differing differingKeys
 	r.Options.Differs = differing.add
+	r.Options.LacksLevel = newLevelCheck(r.Cluster, func(warning string) { r.Terminal.Warnf("%s", warning) })
 	finish := r.Terminal.ShowBytes(r.source.bytes*r.Options.Passes(), p.Bytes.Load)
 	restored, err := backup.Restore(ctx, backup.To(kv), r.source.contents, r.Options, &p)
 	finish()

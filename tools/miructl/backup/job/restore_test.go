@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -172,4 +173,16 @@ func TestARefusalAfterTheKeysDoesNotPromiseThatNothingChanged(t *testing.T) {
 	to.Driver.OnChange(func(string) error { return status.Error(codes.PermissionDenied, "no") })
 	_, err := r.Run(t.Context())
 	admintest.ExpectExit(t, err, exit.CodeIncomplete, "the keys are restored, but not their namespaces")
+}
+
+func TestARestoreAsksTheDriverWhetherLargeMembersFit(t *testing.T) {
+	r, to := newRestore(t, nil, nil) // the fake driver reports the first level
+	from := admintest.New(t, nil)
+	check(t, from.Redis.SAdd(t.Context(), "jobs", strings.Repeat("j", 70_000)).Err())
+	r.From = backup.Directory(t.TempDir())
+	_, err := (&Create{Cluster: from.Admin, Terminal: r.Terminal, Shortfalls: r.Shortfalls, To: r.From, Cut: CutOff}).Run(t.Context())
+	check(t, err)
+	_, err = r.Run(t.Context())
+	admintest.ExpectExit(t, err, exit.CodeRefused, "needs level 12")
+	expectCluster(t, to, untouched)
 }

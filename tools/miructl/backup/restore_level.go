@@ -1,0 +1,65 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// ErrLowLevel says that the backup has data which the cluster cannot hold yet.
+var ErrLowLevel = errors.New("the cluster's feature level is too low")
+
+// LevelCheck reports whether the cluster is known to be below a feature level. No read shows whether a shard accepts
+// large members, as [bulk.Probes] does for collections.
+type LevelCheck func(context.Context, level.Level) bool
+
+// levelNeeds gathers what the records of a backup need of the cluster's feature level.
+type levelNeeds struct {
+	selection Selection
+	probes    bulk.Probes
+	// withLargeName is the first key to be written that has a large field or member.
+	withLargeName []byte
+}
+
+func (n *levelNeeds) note(r *kvpb.Record) {
+	if !isPiece(r) {
+		return
+	}
+	if keysIn(r) > 0 {
+		n.probes.Note(r.Key)
+	}
+	if n.withLargeName != nil || !collection.HasLargeName(r.Value) || hasExpired(r) {
+		return
+	}
+	if _, selected := n.selection.rename(r.Key); selected {
+		n.withLargeName = r.Key
+	}
+}
+
+// checkLevel fails if the cluster's feature level is too low for the collections that are to be written.
+func (r *restoration) checkLevel(ctx context.Context, needs levelNeeds) error {
+	if r.options.StringsOnly {
+		return nil
+	}
+	err := bulk.Probes(r.options.Selection.probes(needs.probes)).Check(ctx, r.to, r.retries(), r.done)
+	if hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED) {
+		return fmt.Errorf("%w\n--strings-only restores the other keys.", err)
+	}
+	if err != nil {
+		return err
+	}
+	return r.checkLargeNames(ctx, needs)
+}
+
+func (r *restoration) checkLargeNames(ctx context.Context, needs levelNeeds) error {
+	if lacks := r.options.LacksLevel; needs.withLargeName == nil || lacks == nil || !lacks(ctx, level.Large) {
+		return nil
+	}
+	return fmt.Errorf("nothing was written: %w: key %.80q has a field or member of over %d KiB, which needs level %d; "+
+		"upgrade the cluster, and see miructl cluster level", ErrLowLevel, needs.withLargeName, collection.MaxShortName>>10, level.Large)
+}
