@@ -3,7 +3,6 @@ package rdb
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
 	"iter"
 	"math"
@@ -109,7 +108,7 @@ func (f *File) explain() error {
 	if err := f.d.err; !errors.Is(err, errMalformed) && !errors.Is(err, ErrTooLarge) {
 		return err
 	}
-	return fmt.Errorf("is damaged before byte %d: copy it again", f.d.offset())
+	return undecodable("is damaged before byte %d: copy it again", f.d.offset())
 }
 
 var libraryName = regexp.MustCompile(`(?i)^#!.* name=["']?(\w+)`)
@@ -178,11 +177,11 @@ func (f *File) readKey(of format, expiryMs int64) Entry {
 	case of == moduleValue:
 		e.Kind, e.Name, e.Module = ModuleKey, string(d.string()), d.skipModuleValue()
 	case of == sparseArray && !of.isAmbiguous(f.version):
-		d.fail(fmt.Errorf("has the array %.80q, which cannot be skipped: %s", d.string(), useAServer))
+		d.fail(undecodable("has the array %.80q, which cannot be skipped", d.string()))
 	case of == opSlotImport && f.version == valkey9:
 		d.fail(errors.New("was saved while slots moved to its node, and has only some of their keys: save it again after the move"))
 	default:
-		d.fail(fmt.Errorf("has a record of the unknown type %d at byte %d: copy it again, or %s", of, d.offset()-1, useAServer))
+		d.fail(undecodable("has a record of the unknown type %d at byte %d, so it is damaged or of a newer server", of, d.offset()-1))
 	}
 	return e
 }

@@ -10,11 +10,18 @@ import (
 
 // This file checks the start and the end of an RDB file.
 
-const useAServer = "start a server on it, and import from that server"
+// UndecodableError says that a file has something which [File] does not understand. The server that wrote it may.
+type UndecodableError string
+
+func (e UndecodableError) Error() string { return string(e) }
+
+func undecodable(format string, args ...any) error {
+	return UndecodableError(fmt.Sprintf(format, args...))
+}
 
 var (
 	errTruncated  = errors.New("is truncated, or has a damaged length: copy it again")
-	errAppendOnly = errors.New("is an append-only file, not an RDB file: " + useAServer)
+	errAppendOnly = errors.New("is an append-only file, not an RDB file: start a server on it, and import from that server")
 )
 
 const signatureBytes = 9
@@ -53,8 +60,20 @@ func (f *File) readSignature() {
 	case len(start) < signatureBytes:
 		d.fail(errTruncated)
 	case ofValkey && version != valkey9, !ofValkey && version > redis88:
-		d.fail(fmt.Errorf("is of a newer version (%s) than those of Redis 8.8 and Valkey 9.1: %s", start, useAServer))
+		if hasAppendOnlyField(d.bytes(min(firstFieldsBytes, d.remaining()))) {
+			d.fail(errAppendOnly)
+		}
+		d.fail(undecodable("is of a newer version (%s) than those of Redis 8.8 and Valkey 9.1", start))
 	}
+}
+
+// firstFieldsBytes covers the fields with which a server begins a file.
+const firstFieldsBytes = 512
+
+// hasAppendOnlyField recognizes the base of an append-only file without decoding it. A server would load it, and miss the
+// writes that follow.
+func hasAppendOnlyField(start []byte) bool {
+	return bytes.Contains(start, []byte("\x0caof-preamble\xc0\x01")) || bytes.Contains(start, []byte("\x08aof-base\xc0\x01"))
 }
 
 // extendSum adds what the decoder has passed to the checksum. It reads these bytes again, because the decoder jumps.

@@ -20,14 +20,15 @@ func newImportRedis(e *env) *cobra.Command {
 		Short: "Copy the keys of a Redis server or an RDB file",
 		Long: `Copy all databases of Redis into the root or a namespace: strings, hashes, sets, sorted
 sets, lists, and streams with their consumer groups, all with their expiries. Of a Redis Cluster
-only the named master is read. An RDB file may be of Redis up to 8.8 or Valkey up to 9.1.` + importHelp,
+only the named master is read. miructl decodes the RDB files of Redis up to 8.8 and Valkey up to
+9.1. A newer file, or one with arrays, needs --redis-server, and memory for all its data.` + importHelp,
 		Args: cobra.MaximumNArgs(1),
 	}
 	run, source := newImportRun(e, cmd), addServerFlags(cmd, "source")
-	var path string
+	var path, server string
 	var database importer.Database
 	cmd.Flags().StringVar(&path, "rdb", "", "read this RDB `file` instead of a server")
-	cmd.Flags().String("redis-server", "", "ignored: --rdb needs no other `program`")
+	cmd.Flags().StringVar(&server, "redis-server", "redis-server", "the `program` that loads --rdb if miructl cannot decode it")
 	cmd.Flags().IntVar(&database.Number, "db", 0, "copy only the database of this `number` (default all, each under its own number)")
 	cmd.Flags().IntVar(&run.Into.DB, "to-db", 0, "copy --db into the database of this `number`")
 	addNamespaceFlag(cmd, &run.Into.Namespace.Name, "copy into the namespace with this `name` (default the root)")
@@ -57,6 +58,7 @@ only the named master is read. An RDB file may be of Redis up to 8.8 or Valkey u
 			if err != nil {
 				return fmt.Errorf("nothing was imported: %w", err)
 			}
+			file.Server = server
 			return run.run(file)
 		}
 		connection, err := source.connection(e, cmd, args)

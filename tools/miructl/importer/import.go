@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/rdb"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
@@ -186,7 +187,25 @@ func (r *Import) checkEmpty(ctx context.Context, target Target, in keyspace.Keys
 		kvtext.Shorten(kvtext.Escape(key))))
 }
 
-func (r *Import) read(ctx context.Context, source Source) (snapshot *Snapshot, err error) {
+func (r *Import) read(ctx context.Context, source Source) (*Snapshot, error) {
+	snapshot, err := r.take(ctx, source)
+	if file, ok := source.(*RDB); ok && errors.As(err, new(rdb.UndecodableError)) {
+		cause := err
+		r.Terminal.Notef("miructl cannot decode the file, and tries %s, which needs memory for all its data", file.Server)
+		if snapshot, err = r.take(ctx, rdbServer{file, r.Options.Timeout}); err != nil {
+			err = errors.Join(cause, err)
+		}
+	}
+	if err != nil {
+		err = fmt.Errorf("nothing was imported: %w", exit.CauseOfStop(ctx, err))
+	}
+	if errors.Is(err, ErrUnreachable) {
+		err = exit.Unreachable(err)
+	}
+	return snapshot, err
+}
+
+func (r *Import) take(ctx context.Context, source Source) (snapshot *Snapshot, err error) {
 	err = r.WithOmissionsFile(func(list io.Writer) error {
 		var seen atomic.Int64
 		finish := r.beginReading(source, &seen)
@@ -194,12 +213,6 @@ func (r *Import) read(ctx context.Context, source Source) (snapshot *Snapshot, e
 		snapshot, err = Take(ctx, source, r.Prefix, list, &seen)
 		return err
 	})
-	if err != nil {
-		err = fmt.Errorf("nothing was imported: %w", exit.CauseOfStop(ctx, err))
-	}
-	if errors.Is(err, ErrUnreachable) {
-		err = exit.Unreachable(err)
-	}
 	return snapshot, err
 }
 

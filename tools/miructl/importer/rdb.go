@@ -16,6 +16,9 @@ import (
 
 // RDB is a Source that reads an RDB file.
 type RDB struct {
+	// Server is the program that loads the file if package rdb cannot decode it: redis-server, or a compatible one.
+	Server string
+
 	file     *os.File
 	size     int64
 	database Database

@@ -43,7 +43,7 @@ func NewRedis(c Connection, database Database) *Redis {
 // RedisOptions returns the options of a Redis client for the first address in c.Addrs.
 func (c Connection) RedisOptions() *redis.Options {
 	return &redis.Options{
-		Addr: c.Addrs[0], Username: c.User, Password: c.Password, TLSConfig: c.TLS,
+		Network: c.network, Addr: c.Addrs[0], Username: c.User, Password: c.Password, TLSConfig: c.TLS,
 		DialTimeout: c.Timeout, ReadTimeout: c.Timeout, WriteTimeout: c.Timeout, DialerRetries: 1,
 		Protocol: 2, DisableIdentity: true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},

@@ -24,6 +24,8 @@ type Connection struct {
 	User, Password string
 	TLS            *tls.Config   // nil for no encryption
 	Timeout        time.Duration // the timeout of one request
+
+	network string // "unix" if Addrs has a socket's path; the default is TCP
 }
 
 // ErrUnreachable means that the Redis or etcd server did not answer. It is returned wrapped in another error.
