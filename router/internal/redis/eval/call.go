@@ -189,5 +189,7 @@ func (c *Call) reply(w *wire.Writer, _ []*kvpb.Response) {
 	if c.tracker != nil {
 		c.tracker.Commit()
 	}
+	w.FromScript = true
 	w.Raw(c.output)
+	w.FromScript = false
 }

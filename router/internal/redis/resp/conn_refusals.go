@@ -10,10 +10,10 @@ import (
 
 // This file finds a connection's refusals at limits that Redis lacks, and passes each to [refusals] once.
 
-// countError is called for each error reply.
+// countError is called for each error reply. A true refusal within a script is counted by countRefusalInJob.
 func (c *conn) countError(reply string) {
 	c.meter.fail(reply)
-	if cmd := c.meter.replying; cmd != nil && cmd != c.meter.refusedJob {
+	if cmd := c.meter.replying; cmd != nil && cmd != c.meter.refusedJob && !c.writer.FromScript {
 		c.countRefusal(cmd.Name, redislimit.Of(reply), reply)
 	}
 }

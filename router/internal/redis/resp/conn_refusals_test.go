@@ -107,3 +107,17 @@ func TestErrorsThatRedisHasTooAreNoRefusalsAtALimit(t *testing.T) {
 		t.Errorf("counted %v", got)
 	}
 }
+
+func TestAScriptsOwnErrorIsNoRefusal(t *testing.T) {
+	const text = "the~value~has~more~than~10~bytes"
+	for _, own := range []string{
+		"eval return(redis.error_reply('ERR~" + text + "')) 0",
+		"eval redis.call('set',1,1)error('" + text + "',0) 0",
+		"eval error('stack~overflow') 0",
+		"multi; eval return{err='ERR~" + text + "'} 0; exec",
+	} {
+		if got, _ := refusalsAfter(t, own+"; set LONG v", nil); !slices.Equal(got, []string{": 1 set: key"}) {
+			t.Errorf("%s: counted %q", own, got)
+		}
+	}
+}

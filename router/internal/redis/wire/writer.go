@@ -23,6 +23,8 @@ type Writer struct {
 	Failed int64
 	OnFail func(text string) // if set, it is called with the beginning of each error
 	Flush  func()            // sends the buffered replies, and calls Reset
+	// FromScript is true while a script's result is written. The script may have made up the text of an error.
+	FromScript bool
 
 	// Buffers is the memory budget that is charged when the writer borrows a larger buffer. It is nil if the writer
 	// only collects replies in memory.
