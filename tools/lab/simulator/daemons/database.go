@@ -89,6 +89,10 @@ func (d *database) search(visit func([]byte)) error {
 
 // eachRecord passes every user record of every replica to the callback. It holds d.mu meanwhile.
 func (d *database) eachRecord(visit func(s engine.Space, key, value []byte)) error {
+	return d.eachRow(keys.Data, visit)
+}
+
+func (d *database) eachRow(of keys.Prefix, visit func(s engine.Space, key, value []byte)) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, s := range d.engine.Spaces()[1:] {
@@ -96,7 +100,7 @@ func (d *database) eachRecord(visit func(s engine.Space, key, value []byte)) err
 		if err != nil {
 			return err
 		}
-		it, err := view.Iterate(keys.DataBounds(nil, nil))
+		it, err := view.Iterate(of.Bounds())
 		view.Release()
 		if err != nil {
 			return err

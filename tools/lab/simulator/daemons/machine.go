@@ -37,6 +37,7 @@ type machine struct {
 	etcd        *etcd // only on a driver
 	newDaemon   func(life context.Context, discardLog bool) (daemon, error)
 	log         *slog.Logger
+	layout      layout
 
 	boots           int
 	kill, terminate context.CancelFunc
@@ -44,6 +45,12 @@ type machine struct {
 	running     atomic.Bool
 	clockOffset atomic.Int64
 	troubles    [pairs.Troubles]atomic.Int32
+}
+
+// layout describes the cluster that a machine belongs to.
+type layout struct {
+	stores, shards     int
+	raftLog, redisAddr string
 }
 
 type daemon interface{ Run(context.Context) error }
@@ -83,7 +90,7 @@ func (m *machine) newDriver(life context.Context, _ bool) (daemon, error) {
 	}
 	network := m.site.network.attach(life, m)
 	return pd.New(pd.Config{
-		Name: filepath.Base(m.dir), DataDir: m.dir, Addr: m.Addr(), InitialStores: pairs.Stores, Shards: pairs.Shards, Log: m.log,
+		Name: filepath.Base(m.dir), DataDir: m.dir, Addr: m.Addr(), InitialStores: m.layout.stores, Shards: m.layout.shards, RaftLog: m.layout.raftLog, Log: m.log,
 		Listen: network.listen, Dial: network.dial, Etcd: m.etcd.connect(life, m, disk),
 	})
 }
@@ -93,7 +100,7 @@ func (m *machine) IsLeftOut() bool { return m.etcd.leavesOut(m) }
 func (m *machine) newRouter(life context.Context, _ bool) (daemon, error) {
 	network := m.site.network.attach(life, m)
 	return router.New(router.Config{
-		Addr: m.Addr(), MetricsAddr: m.host + ":2", RedisAddr: router.Off, HTTPAddr: router.Off, PD: m.driverAddrs, Log: m.log,
+		Addr: m.Addr(), MetricsAddr: m.host + ":2", RedisAddr: m.layout.redisAddr, HTTPAddr: router.Off, PD: m.driverAddrs, Log: m.log,
 		StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial,
 	})
 }

@@ -1,6 +1,6 @@
 // Package daemons runs whole stores, placement drivers, a router and miructl in the virtual time of testing/synctest.
-// It provides the simulated machines for tools/internal/pairs, which tests two faults at a time. The test of
-// what Redis commands cost (costs_test.go) uses them too.
+// It provides the simulated machines for tools/internal/pairs, which tests two faults at a time. The tests of
+// what Redis commands cost (costs_test.go) and of large data (large_test.go) use them too.
 //
 // It covers code that the deterministic simulator in package sim leaves out: registration, the detection of outdated
 // data directories, store replacement (R48), the schedulers and health reports. The daemons use ordinary goroutines,
@@ -19,6 +19,7 @@ import (
 	"testing/synctest"
 
 	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/tools/internal/pairs"
 	"github.com/miruvor/miruvor/tools/miructl/cli"
 )
@@ -70,6 +71,7 @@ func (s *Site) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error
 
 func (s *Site) newMachine(dir string) *machine {
 	m := &machine{site: s, host: fmt.Sprint("127.0.1.", s.machines), dir: dir, log: s.log.With("on", filepath.Base(dir))}
+	m.layout = layout{stores: pairs.Stores, shards: pairs.Shards, redisAddr: router.Off}
 	s.machines++
 	return m
 }
