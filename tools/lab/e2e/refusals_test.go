@@ -3,6 +3,7 @@ package e2e
 import (
 	"encoding/json"
 	"os"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -40,6 +41,31 @@ func TestEndToEndAnApplicationThatIsStuckAtALimitIsVisible(t *testing.T) {
 	c.expect("cluster health", 0, "healthy\nnothing to do")
 }
 
+func TestEndToEndTheRunbookForRefusedCommandsWorksWithTLSAndUsers(t *testing.T) {
+	c, ca, _ := protectedConsole(t)
+	c.run("namespace create shop")
+	password := strings.TrimSpace(c.save("shop", "user add shop --namespace shop --role readwrite --generate-password"))
+	send := func(command, want string) {
+		eventually(t, time.Minute, command, func() error {
+			cli := exec.CommandContext(t.Context(), "redis-cli", "-u", "rediss://"+c.router.redis, "--cacert", ca, "--user", "shop", "--pass", password)
+			cli.Stdin = strings.NewReader(command + "\n")
+			out, _ := cli.CombinedOutput()
+			return lacksText(string(out), want)
+		})
+	}
+	send(`eval "redis.call('hset', KEYS[1], 'job', string.rep('j', 1e6)) return 'stored'" 1 "due\x1b[2J"`, "stored")
+	for range 3 {
+		send(`hrandfield "due\x1b[2J" -100 withvalues`, "the reply would have more than")
+	}
+	c.expect("cluster health", 0, "in namespace shop, hrandfield was refused 3 times at the limit on the size of a reply")
+	c.expect("cluster health", 0, "`miructl kv biggest` lists the largest keys")
+	c.router.awaitLogText("namespace=shop command=hrandfield limit=reply")
+	c.expect("kv biggest", 0, `due\x1b[2J`)
+	c.expect("kv biggest --namespace shop --user shop --password-file @shop", 0, `due\x1b[2J`)
+	t.Log(c.ctl("cluster", "health"), c.ctl("kv", "biggest"))
+	send(`hrandfield "due\x1b[2J" -1 withvalues`, "job\njjj")
+}
+
 func TestEndToEndAnRDBFileIsImportedAndItsBiggestKeysAreListed(t *testing.T) {
 	c, _, _ := protectedConsole(t)
 	source := redistest.Dial(t, redistest.Redis(t, "--dir", c.dir))
@@ -57,6 +83,8 @@ func TestEndToEndAnRDBFileIsImportedAndItsBiggestKeysAreListed(t *testing.T) {
 
 	const importing = "import redis --namespace shop --redis-server /absent --rdb "
 	c.expect(importing+"@cut.rdb", 1, "cut.rdb is truncated")
+	os.WriteFile(c.dir+"/newer.rdb", append([]byte("REDIS0099"), file[9:]...), 0o600)
+	c.expect(importing+"@newer.rdb", 1, "name it with --redis-server: fork/exec /absent")
 	if out := c.ctl(c.words(importing + "@dump.rdb --dry-run")...); !strings.Contains(out, "may meet a limit") || !strings.Contains(out, "delayed") {
 		t.Errorf("the dry run says:\n%s", out)
 	}
