@@ -40,6 +40,7 @@ type applier struct {
 	spare  []job
 	splits []*split // the splits of this applier's shards
 	pauses pauses
+	join   join
 	// progress is a stack with one element for each nested call of execute. Calls nest when the applier pauses a slow
 	// shard to do the work of other shards (see pauses).
 	progress [maxPaused + 1]progress
@@ -256,6 +257,7 @@ func (a *applier) fillBatch(p *progress) error {
 		run.Flusher, run.Cache = a, a.cache
 		run.Pauser, run.PauseBytes = a, pauseBatches*a.batchBytes
 		err := h.machine.Apply(run)
+		a.endJoin(h)
 		if errors.Is(err, engine.ErrDamaged) {
 			a.failReplica(h, "apply", err)
 			a.dropRuns(p, h)

@@ -137,7 +137,7 @@ func (a *applier) takePassing() (passing []job) {
 			passes = !blocked
 		default:
 			blocked = blocked || j.replica == nil
-			passes = !blocked && a.mayPass(j.replica.shard)
+			passes = !blocked && a.mayPass(j.replica.shard) && !a.join.holdsBack(&j)
 		}
 		if passes {
 			passing = append(passing, j)

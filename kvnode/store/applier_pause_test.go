@@ -47,7 +47,7 @@ func newPauseRig(t *testing.T) *pauseRig {
 	x := &pauseRig{engine: &failingCommits{Engine: e}, replicas: map[ident.ShardID]*replicaHandle{}, indexes: map[ident.ShardID]uint64{}}
 	x.raft = newSingleStore(t, 1, 32<<20, 0).workers[0].replicas[1].raft
 	zero := func() float64 { return 0 }
-	s := &Store{metrics: newMetrics(nil, zero, zero), config: Config{
+	s := &Store{metrics: newMetrics(nil, zero, zero), joinSlot: make(chan struct{}, 1), config: Config{
 		Engine: x.engine, TurnBytes: 4 << 10, Fault: func(err error) { x.faults = append(x.faults, err) },
 	}}
 	x.applier = newApplier(s, newWorker(s, 0))

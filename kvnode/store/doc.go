@@ -87,6 +87,7 @@
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go
 //	transactions over shards; waiting for a lock    txn.go; txn_locks.go
 //	admitting a transaction in pieces               txn_pieces.go
+//	the memory in which it is applied               applier_join.go
 //	how long a cut pauses writes, or stays unused   config.go (CutPause, PinLifetime)
 //	a long op's pauses; the cost that is reported   applier_pause.go; cost.go
 //	which responses wait for a sync                 response_sync.go, response_unsynced.go

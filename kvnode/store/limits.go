@@ -24,6 +24,8 @@ const (
 	// paused at the same time. It bounds the memory of these unfinished ops. At the limit, the next slow op runs
 	// without a pause.
 	maxPaused = 2
+	// joinPauseInterval is how often an applier serves its other shards while it waits to begin a [join].
+	joinPauseInterval = 2 * time.Millisecond
 )
 
 // A worker yields the CPU before each turn, so that more requests can arrive (worker_yield.go). In an overloaded

@@ -111,7 +111,8 @@ type Store struct {
 	load         loadCounters
 	clusterLevel risingLevel
 	recency      recency
-	collections  *fsm.Cache // the memory that the appliers' caches share
+	collections  *fsm.Cache    // the memory that the appliers' caches share
+	joinSlot     chan struct{} // full while an applier runs a [join]
 	// syncNow asks syncLoop to sync the engine at once.
 	//
 	// "departed" wakes Store.Depart, which waits for a stopping store to transfer its leaderships.
@@ -151,6 +152,7 @@ func Open(c Config) (*Store, error) {
 		stop:     func() {},
 		splits:   map[ident.ShardID]*split{}, refusedSplits: map[ident.ShardID]*pdpb.SplitReport{},
 	}
+	s.joinSlot = make(chan struct{}, 1)
 	s.collections = fsm.NewCache(c.CollectionCacheBytes)
 	s.config.Raft.AgreedTime = s.agreedTime
 	s.metrics = newMetrics(c.Metrics, func() float64 { return float64(s.quiescedCount.Load()) }, s.skew)

@@ -26,7 +26,12 @@ func (m *Machine) cost(workBefore int) Cost {
 // Pauser keeps one shard from blocking others. A state machine calls Pause at intervals while it applies entries,
 // even in the middle of an op, so that other shards' state machines can work. Pause must not use the state machine
 // that has called it. If Pause returns an error, that state machine stops applying its entries.
-type Pauser interface{ Pause() error }
+type Pauser interface {
+	Pause() error
+	// AwaitJoin pauses until the store has the memory to join and run a transaction in pieces (X35). The machine may
+	// use that memory until Machine.Apply returns.
+	AwaitJoin() error
+}
 
 // A state machine interrupts long work from time to time, so that other shards get a turn. The type "pauses" counts
 // the bytes read, to decide when the next pause is due.

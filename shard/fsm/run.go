@@ -60,6 +60,23 @@ func (r *Run) Bytes() int {
 	return bytes
 }
 
+// HasLastPiece reports whether applying r may call Pauser.AwaitJoin. It decodes all entries.
+func (r *Run) HasLastPiece() bool {
+	var c command.Command
+	for i := range r.Entries {
+		e := &r.Entries[i]
+		if e.Type != raftpb.EntryNormal || len(e.Data) == 0 {
+			continue
+		}
+		for _, d, err := command.Decode(e.Data); err == nil && d.Next(&c); {
+			if c.Kind == command.TxnPiece && c.Piece().Last {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Boundary reports whether r consists of an entry that must be applied on its own, such as RaiseLevel. The engine
 // batch must be committed right after such an entry (L5).
 func (r *Run) Boundary() bool { return len(r.Entries) == 1 && IsBoundary(&r.Entries[0]) }

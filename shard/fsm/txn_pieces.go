@@ -61,6 +61,11 @@ func (m *Machine) applyPiece(c *command.Command) (effect.Outcome, error) {
 }
 
 func (m *Machine) runUpload(u upload, last []byte) (effect.Outcome, error) {
+	if p := m.pauses.pauser; p != nil {
+		if err := p.AwaitJoin(); err != nil {
+			return effect.Outcome{}, err
+		}
+	}
 	data := make([]byte, 0, u.bytes+len(last))
 	for number := range u.pieces {
 		piece, err := m.readPiece(u, number)

@@ -96,6 +96,8 @@ func TestOnlyATransactionInOneShardOfItsLevelIsWide(t *testing.T) {
 
 type pauseCounter int
 
+func (*pauseCounter) AwaitJoin() error { return nil }
+
 func (n *pauseCounter) Pause() error {
 	*n++
 	return nil
