@@ -130,7 +130,7 @@ func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byt
 }
 
 func (e *Engine) begin(s *state) {
-	s.wide.Store(false)
+	s.phase.Store(inScript)
 	s.timeLimit.Reset(e.cfg.Timeout)
 	now := time.Now()
 	e.mu.Lock()
@@ -138,27 +138,44 @@ func (e *Engine) begin(s *state) {
 	e.running[s] = now
 }
 
-// extendIfWide gives the script a longer time limit, once, when Request.Wide reports that it uses very many keys. It
-// is called after each Redis command of the script.
-func (s *state) extendIfWide() {
-	if s.req.Wide == nil || s.wide.Load() || !s.req.Wide() || !s.timeLimit.Stop() {
-		return
+// timePhase tells the timer of a run what the end of its time means. A command may make the script wide, so the usual
+// limit stops no script during a command.
+type timePhase struct{ atomic.Int32 }
+
+const (
+	inScript = iota
+	inCommand
+	overdueInCommand
+	extended
+)
+
+// timedCall runs a Redis command of the script. It extends the time limit, once, if Request.Wide then reports true.
+func (s *state) timedCall(args [][]byte) ([]byte, error) {
+	if !s.phase.CompareAndSwap(inScript, inCommand) {
+		return s.req.Call(args, s.proto)
 	}
-	s.wide.Store(true)
-	s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
+	reply, err := s.req.Call(args, s.proto)
+	switch overdue := s.phase.Swap(inScript) == overdueInCommand; {
+	case s.req.Wide != nil && s.req.Wide() && (overdue || s.timeLimit.Stop()):
+		s.phase.Store(extended)
+		s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
+	case overdue:
+		s.stop(s.engine.errTimeout)
+	}
+	return reply, err
 }
 
 // startTimeLimit starts a timer that stops a script at its time limit.
 //
 // The timer's callback must not refer to the Lua interpreter. Go's runtime can retain a stopped timer until its
 // deadline. A reference from the callback would keep the interpreter's memory from being freed until then.
-func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, wide *atomic.Bool) *time.Timer {
+func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, phase *timePhase) *time.Timer {
 	return time.AfterFunc(e.cfg.Timeout, func() {
-		if wide.Load() {
+		if phase.Load() == extended {
 			stop(e.errWideTimeout)
-			return
+		} else if !phase.CompareAndSwap(inCommand, overdueInCommand) {
+			stop(e.errTimeout)
 		}
-		stop(e.errTimeout)
 	})
 }
 

@@ -286,3 +286,22 @@ func TestOnlyAWideRunGetsMoreTime(t *testing.T) {
 		})
 	}
 }
+
+func TestTheCommandThatMakesARunWideMayOutlastTheUsualLimit(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		source, err := script.Compile([]byte(`redis.call('ping') for i = 1, 1e5 do end return 1`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		wide := false
+		largeRead := func([][]byte, int) ([]byte, error) {
+			time.Sleep(8 * time.Second) // on the fake clock
+			wide = true
+			return []byte("+PONG\r\n"), nil
+		}
+		reply, err := script.NewEngine(script.Config{}).Run(t.Context(), source, script.Request{Call: largeRead, Wide: func() bool { return wide }}, nil)
+		if string(reply) != ":1\r\n" {
+			t.Errorf("got %q, %v", reply, err)
+		}
+	})
+}

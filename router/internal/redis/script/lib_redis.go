@@ -63,11 +63,10 @@ func (c call) command() (reply lua.LValue, failed bool) {
 		return c.errorTable("ERR " + problem), true
 	}
 	c.steps += commandSteps
-	raw, err := c.req.Call(args, c.proto)
+	raw, err := c.timedCall(args)
 	if err != nil {
 		c.abort(err)
 	}
-	c.extendIfWide()
 	reader := replyReader{c, raw}
 	return reader.read(), raw[0] == '-'
 }

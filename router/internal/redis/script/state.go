@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	lua "github.com/yuin/gopher-lua"
@@ -42,7 +41,7 @@ type state struct {
 	stopped   context.Context
 	stop      context.CancelCauseFunc
 	timeLimit *time.Timer
-	wide      *atomic.Bool // the script uses very many keys, and its time limit has been extended for that
+	phase     *timePhase
 	run
 }
 
@@ -107,8 +106,8 @@ func (s *state) interruption() error {
 func newState(e *Engine) *state {
 	s := &state{engine: e, globals: &lua.LTable{}, main: native("main", runMain)}
 	stopped, stop := context.WithCancelCause(context.Background())
-	s.stopped, s.stop, s.wide = stopped, stop, new(atomic.Bool)
-	s.timeLimit = e.startTimeLimit(stop, s.wide)
+	s.stopped, s.stop, s.phase = stopped, stop, new(timePhase)
+	s.timeLimit = e.startTimeLimit(stop, s.phase)
 	for k, v := range entries(e.globals) {
 		s.globals.RawSet(k, v)
 	}
