@@ -91,7 +91,7 @@ func TestARefusedRestoreWritesNothing(t *testing.T) {
 		expectReply(t, c, "$3\r\nold", "eval", "redis.pcall('restore', 'k', 0, ARGV[1], 'replace') return redis.call('get', 'k')", "0", sealed(bad.body))
 		c.Do("multi")
 		c.Do("restore", "k", "0", sealed(bad.body), "replace")
-		resptest.Exchange(t, c, "incr {k}n; exec; get k; set {k}n 0", "+QUEUED "+bad.exec+" old +OK")
+		resptest.Exchange(t, c, "incr n; exec; get k; set n 0", "+QUEUED "+bad.exec+" old +OK")
 	}
 }
 

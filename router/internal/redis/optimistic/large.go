@@ -26,6 +26,8 @@ type large struct {
 	bytesBefore int
 	// opBytes is the most memory that one enlarged write has needed for its decoded nodes and its reply.
 	opBytes int
+	// comparedAtCheck is Tx.compared at the previous call of validateNewReads.
+	comparedAtCheck int
 }
 
 // errNotFirst postpones a job to the next round. No client sees it.
@@ -56,7 +58,9 @@ func (tx *Tx) enlargeAt(key []byte) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	tx.mu.Lock()
 	tx.large.on, tx.large.unsupported = at >= level.Large, at < level.Large
+	tx.mu.Unlock()
 	if tx.large.on {
 		tx.extendDeadline()
 	}

@@ -36,12 +36,24 @@ func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
 	return nil
 }
 
-// needsPieces reports whether a commit with writes must be sent in pieces.
+// needsPieces reports whether a commit must be sent in pieces.
 func (tx *Tx) needsPieces(c *commit) bool {
-	if !tx.large.on || !c.oneHash || len(c.txn.ThenOps) == 0 {
+	if !tx.large.on || !c.oneHash {
 		return false
 	}
+	if len(c.txn.ThenOps) == 0 {
+		return c.asLarge().SizeVT() > MaxCommitBytes
+	}
 	return tx.large.inPieces || tx.commitCost.work > c.maxWork() || c.asLarge().SizeVT() > piecedBytes.Get()
+}
+
+// validation is like Tx.comparison, for a commit that is sent without writes. Long keys alone can need pieces.
+func (tx *Tx) validation() commit {
+	c := tx.comparison()
+	if tx.needsPieces(&c) {
+		c.storeBytes = c.asLarge().SizeVT() + len(c.txn.Compare)*storeOpBytes
+	}
+	return c
 }
 
 // storeBytes estimates the memory in which a store applies the commit (X35).

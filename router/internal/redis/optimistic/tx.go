@@ -125,7 +125,7 @@ type Tx struct {
 	large      large
 
 	// mu lets validateDuring read the Tx from another goroutine while a job runs. The job must hold the mutex to
-	// change any of these fields: reads, readBytes, entries, compared, speculative, wide, lastStart, deadline.
+	// change any of these fields: reads, readBytes, entries, compared, speculative, wide, large.on, lastStart, deadline.
 	mu sync.Mutex
 	// compared is the number of keys whose versions the commit checks. These are all keys in tx.entries, except those
 	// that were overwritten without being read.

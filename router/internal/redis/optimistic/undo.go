@@ -108,6 +108,8 @@ type savepoint struct {
 	// renames is how many collections the job had renamed when the savepoint was opened. Returning to the savepoint
 	// drops all later renames.
 	renames int
+	// inPieces is large.inPieces before the command. Undone writes must not tie the job to their hash.
+	inPieces bool
 }
 
 // Atomically calls a function, and undoes the function's writes if it fails. The function must not run a batch or a
@@ -126,7 +128,7 @@ func (tx *Tx) Atomically(f func() error) error {
 }
 
 func (tx *Tx) openSavepoint() {
-	tx.savepoint = savepoint{open: true, nodes: nodeUndo{}, renames: len(tx.renames)}
+	tx.savepoint = savepoint{open: true, nodes: nodeUndo{}, renames: len(tx.renames), inPieces: tx.large.inPieces}
 }
 
 func (tx *Tx) closeSavepoint() { tx.savepoint = savepoint{} }
@@ -150,6 +152,8 @@ func (tx *Tx) returnToSavepoint() error {
 			return err
 		}
 	}
+	// The keys that the command has read stay, and may need pieces by themselves.
+	tx.large.inPieces = tx.savepoint.inPieces || tx.large.inPieces && tx.check(len(tx.entries), tx.size) != nil
 	return nil
 }
 

@@ -56,7 +56,7 @@ func (tx *Tx) validateFailure(failure error) error {
 	if err := tx.checkFieldExpiry(); err != nil {
 		return err
 	}
-	if _, err := tx.runner.send(tx.comparison(), tx.options()); err != nil {
+	if _, err := tx.runner.send(tx.validation(), tx.options()); err != nil {
 		return asRefusal(err)
 	}
 	return failure
@@ -114,9 +114,15 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 		tx.mu.Unlock()
 		return nil
 	}
-	comparison, keys := tx.comparison(), tx.compared
+	comparison, keys := tx.validation(), tx.compared
 	options := tx.options()
+	stillReads := keys != tx.large.comparedAtCheck
+	tx.large.comparedAtCheck = keys
 	tx.mu.Unlock()
+	// Pieces pass through the log, so they are sent only once the job has stopped reading, as in an endless loop.
+	if comparison.storeBytes > 0 && stillReads {
+		return nil
+	}
 
 	_, err := tx.runner.send(comparison, options)
 
