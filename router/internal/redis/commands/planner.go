@@ -64,6 +64,8 @@ type KeyRequest struct {
 	// MayExceed is true if the request may exceed a limit that only the store can check. For example, APPEND fails if
 	// the stored string would become too long.
 	MayExceed bool
+	// MayReturnMuch is true for the Txn of an EXEC whose replies together may exceed what a Txn returns.
+	MayReturnMuch bool
 	// Move says whether the write only moves existing data from another key, as RENAME does. Moved data does not
 	// count against quotas again.
 	Move guard.Move

@@ -219,3 +219,57 @@ func TestOutsideANamespaceALargeCommitNeedsOneTag(t *testing.T) {
 	c.Do("eval", write, "0")
 	resptest.Exchange(t, c, "exists {t}1 {t}9", ":2")
 }
+
+func TestATransactionReturnsMoreThanAStoreCan(t *testing.T) {
+	value := strings.Repeat("v", 3<<20)
+	for _, layout := range []func(*resp.Config){nil, resptest.InShop} {
+		_, addr := resptest.Serve(t, resptest.NewStore(), layout)
+		s := largeScene{t, redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: time.Minute, MaxRetries: -1})}
+		defer s.Close()
+		s.expect("OK", "mset", 0, value, 1, value)
+		for _, test := range []struct {
+			first string
+			gets  int
+			fits  bool
+		}{{"incr", 4, true}, {"get", 4, true}, {"incr", 30, false}} {
+			multi := s.TxPipeline()
+			multi.Do(t.Context(), test.first, "n")
+			var last *redis.StringCmd
+			for i := range test.gets {
+				last = multi.Get(t.Context(), fmt.Sprint(i%2))
+			}
+			_, err := multi.Exec(t.Context())
+			if test.fits && last.Val() != value || !test.fits && !strings.Contains(fmt.Sprint(err), "would return more than") {
+				t.Errorf("%+v: got %d bytes, %v", test, len(last.Val()), err)
+			}
+			s.expect(1, "get", "n")
+		}
+	}
+}
+
+func TestAJobValidatesMoreKeysThanOneRequestHolds(t *testing.T) {
+	const read = "local long = ('k'):rep(4000) for i=1,2200 do redis.call('get',long..i) end local flag = redis.call('get','flag') "
+	m := resptest.NewStore()
+	var flagKey atomic.Pointer[string]
+	var raise atomic.Bool
+	s := newLargeScene(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+		if put := r.GetPut(); put != nil {
+			flagKey.Store(new(string(put.Key)))
+		}
+		if r.GetLargeTxn().GetPiece() != nil && raise.Swap(false) {
+			m.Data.Put(*flagKey.Load(), "up")
+		}
+		if r.SizeVT() > command.MaxBatchBytes {
+			return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "the request is too large")
+		}
+		return nil
+	}), 768)
+	s.expect("OK", "set", "flag", "down")
+	s.expect("down", "eval", read+"return flag", 0)
+	raise.Store(true)
+	began := time.Now()
+	s.expect("up", "eval", read+"while flag == 'down' do end return flag", 0)
+	if took := time.Since(began); took > time.Minute {
+		t.Errorf("the loop on a stale read ends only after %v", took)
+	}
+}

@@ -38,9 +38,10 @@ type execution struct {
 	// anyKeys is true if the request is a transaction that may span shards. Otherwise it goes straight to one shard.
 	anyKeys bool
 	// ops is true if the request changes collections, and all its keys have one partition hash.
-	ops         bool
-	mayReadMuch bool
-	edits       edits
+	ops           bool
+	mayReadMuch   bool
+	mayReturnMuch bool
+	edits         edits
 	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
 	// does not start as a job unless it has to, because a job's response has no versions.
 	needsVersions bool
@@ -155,7 +156,9 @@ func (x *execution) mayUse(next strategy) bool {
 	switch next {
 	case direct:
 		return time.Until(x.deadline) > x.executor.config.Store.Timeout()/minTimeLeftShare
-	case queued, onlyQueued:
+	case onlyQueued:
+		return !x.noMoreJobs && (x.strategy == onlyQueued || x.mayReturnMuch)
+	case queued:
 		return !x.noMoreJobs && x.request.GetGet() == nil
 	case longRead:
 		return x.request.GetGet() != nil && x.longReads < maxLongReads

@@ -92,6 +92,8 @@ type Command struct {
 	WritesOps bool
 	// MayReadMuch is true if the request only reads, and has an op that may need a long read.
 	MayReadMuch bool
+	// MayReturnMuch is true if the request is a Txn that runs as a job when its replies are too large for a store.
+	MayReturnMuch bool
 	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. A job's
 	// response has no versions, so the Executor then avoids running the request as a job.
 	NeedsVersions bool
@@ -128,9 +130,10 @@ func (e *Executor) Start(c *Client, cmd Command) {
 		cmd.Respond(cmd.Known)
 	case cmd.SharedRead:
 		e.startSharedRead(c, cmd.Request)
-	case cmd.AnyKeys, cmd.WritesOps, cmd.MayReadMuch, edits.repeated:
+	case cmd.AnyKeys, cmd.WritesOps, cmd.MayReadMuch, cmd.MayReturnMuch, edits.repeated:
 		x := e.newExecution(c, cmd.Request)
 		x.anyKeys, x.mayReadMuch, x.edits = cmd.AnyKeys, cmd.MayReadMuch, edits
+		x.mayReturnMuch = cmd.MayReturnMuch
 		if !cmd.AnyKeys {
 			x.ops, x.needsVersions = cmd.WritesOps, cmd.NeedsVersions
 		}

@@ -55,18 +55,18 @@ func (x *execution) awaitPart(r *kvpb.Request) *kvpb.Response {
 	return response
 }
 
-// readEach runs a read-only Txn in a job get by get, because its replies need not fit into one message there.
-func (x *execution) readEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Response, error) {
+// runEach runs a Txn in a job one operation at a time, because its replies need not fit into one message there.
+func (x *execution) runEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Response, error) {
 	unchanged, err := tx.Holds(txn.Compare)
 	result := &kvpb.TxnResponse{Succeeded: unchanged, Applied: true}
 	memory, held := x.executor.config.Budget, 0
 	defer func() { memory.Release(held) }()
 	for i := 0; unchanged && i < len(txn.ThenOps); i++ {
-		response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: txn.ThenOps[i].GetGet()}})
+		answer, err := runOp(tx, txn.ThenOps[i])
 		if err != nil {
 			return nil, err
 		}
-		size := len(response.GetGet().GetValue())
+		size := answer.SizeVT()
 		if limit := min(memory.Largest(), collection.MaxLargeReply); held+size > limit {
 			return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the transaction would return more than %d bytes: read less at once", limit)
 		}
@@ -74,10 +74,6 @@ func (x *execution) readEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Res
 			return nil, kvpb.Error(noMemory)
 		}
 		held += size
-		answer := &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: response.GetGet()}}
-		if d := response.GetError(); d != nil {
-			answer.Is = &kvpb.TxnAnswer_Error{Error: d}
-		}
 		result.Answers = append(result.Answers, answer)
 	}
 	return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: result}}, err

@@ -92,11 +92,7 @@ func (x *execution) enqueue() {
 			if err := tx.Prefetch(read); err != nil {
 				return err
 			}
-			if txn := x.request.GetTxn(); x.mayReadMuch && txn != nil {
-				response, err = x.readEach(tx, txn)
-			} else {
-				response, err = tx.Do(x.request)
-			}
+			response, err = x.runIn(tx)
 			return err
 		},
 		Done: func(err error) {
@@ -113,6 +109,37 @@ func (x *execution) enqueue() {
 			x.finish(response)
 		},
 	})
+}
+
+func (x *execution) runIn(tx *optimistic.Tx) (*kvpb.Response, error) {
+	txn := x.request.GetTxn()
+	if x.mayReadMuch && txn != nil {
+		return x.runEach(tx, txn)
+	}
+	response, err := tx.Do(x.request)
+	if x.mayReturnMuch && response.GetError().GetReason() == kvpb.Reason_REASON_TOO_LARGE {
+		return x.runEach(tx, txn)
+	}
+	return response, err
+}
+
+// runOp runs one operation of a Txn that has the flag NonAtomic.
+func runOp(tx *optimistic.Tx, op *kvpb.TxnOp) (*kvpb.TxnAnswer, error) {
+	if get := op.GetGet(); get != nil {
+		response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}})
+		if d := response.GetError(); d != nil {
+			return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: d}}, nil
+		}
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: response.GetGet()}}, err
+	}
+	response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{op}}}})
+	if err != nil {
+		return nil, err
+	}
+	if d := response.GetError(); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	return response.GetTxn().Answers[0], nil
 }
 
 // handleJobError is called when a command has failed as a job. It passes the error to handleResponse, which may try

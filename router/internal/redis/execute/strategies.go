@@ -70,6 +70,7 @@ var transitions = []transition{
 	{direct, on(transact.LockedOut, transact.ResultNotKept), queued},
 	{direct, on(transact.Unavailable, transact.Unimplemented, transact.TooLarge), perKey},
 	{direct, on(transact.TooLarge), editing},
+	{direct, on(transact.TooLarge), onlyQueued},
 
 	// Locks can succeed where a job kept conflicting, lacked memory for its reads, or exceeded the limits of jobs.
 	{queued, on(transact.Busy), direct},
@@ -80,6 +81,7 @@ var transitions = []transition{
 
 	{persistent, on(transact.Unavailable, transact.Unimplemented, transact.TooLarge), perKey},
 	{persistent, on(transact.TooLarge), editing},
+	{persistent, on(transact.TooLarge), onlyQueued},
 
 	{editing, on(transact.Busy), editing},
 	{editing, on(transact.TooLarge), persistent},
