@@ -55,3 +55,14 @@ func TestAFaultEndsTheWaitOfACommitInPieces(t *testing.T) {
 		t.Errorf("answered %s, with %d slots taken", got, len(x.store.joinSlot))
 	}
 }
+
+func TestAWaitingCommitInPiecesLeavesRoomInTheQueue(t *testing.T) {
+	x := newPauseRig(t)
+	x.queued.Store(0) // the rig's own runs were not counted
+	put := command.Command{Kind: command.Put, Key: []byte("k"), Value: make([]byte, maxQueuedBatches*x.batchBytes)}
+	piece := command.Piece{Last: true, Data: put.AppendTo(command.BeginPieced(false))}
+	x.enqueue(x.pieced(1))
+	x.enqueue(x.run(2, "pieced 2", new(piece.Command(put.Key))))
+	x.post(job{replica: x.replicas[4], task: taskFunc(func() { x.tryEnqueue(x.short(3)) })})
+	x.want(t, "short 3", "pieced 1", "pieced 2")
+}

@@ -144,6 +144,7 @@ func (a *applier) takePassing() (passing []job) {
 		}
 		return passes
 	})
+	a.uncountHeldBack()
 	return passing
 }
 
