@@ -71,7 +71,7 @@ func (x *execution) runEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Resp
 			return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the transaction would return more than %d bytes: read less at once", limit)
 		}
 		if !memory.TryAcquire(size) {
-			return nil, kvpb.Error(noMemory)
+			return nil, tx.NoMemory(held + size)
 		}
 		held += size
 		result.Answers = append(result.Answers, answer)
