@@ -24,8 +24,7 @@ type announcer struct {
 	next    int // index of the stream whose turn is next
 }
 
-// add registers a router's stream. The store may then ask that router to resolve transactions that were left
-// unfinished. The returned function unregisters the stream.
+// add registers a router's stream. The returned function unregisters the stream.
 func (a *announcer) add(stream notifier) (remove func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -37,8 +36,8 @@ func (a *announcer) add(stream notifier) (remove func()) {
 	}
 }
 
-// announce sends a list of unfinished transactions to one router, which should commit or abort them. If no router's
-// stream accepts the list, the list is dropped. The store announces the transactions again later.
+// announce sends a list of unfinished transactions to one router. If no router's stream accepts the list, the list is
+// dropped. The store announces the transactions again later.
 func (a *announcer) announce(list *kvpb.Response) {
 	a.mu.Lock()
 	defer a.mu.Unlock()

@@ -63,8 +63,8 @@ type Config struct {
 	// RequestBytes limits the memory of unanswered requests. Replies that are being built or await sending have a
 	// separate limit of the same size. The daemon derives the size from --memory. Zero means 256 MiB.
 	RequestBytes int64
-	// CollectionCacheBytes limits the memory for caching parts of collections, such as Redis hashes. The cached parts
-	// speed up further writes to the same collections. The daemon derives the limit from --memory.
+	// CollectionCacheBytes limits the memory for caching parts of collections. The cached parts speed up further writes
+	// to the same collections. The daemon derives the limit from --memory.
 	CollectionCacheBytes int
 	// RecencyBytes is the size of the table that tracks recently used keys for eviction (see store.Config). The
 	// daemon derives the size from --memory.
@@ -158,8 +158,7 @@ func (c Config) validate() error {
 		return fmt.Errorf("--workers is %d: the Raft log has room for the files of %d", c.Workers, segment.MaxWorkers(c.segmentBytes()))
 	case c.MaxClockSkew < 10*time.Millisecond:
 		return fmt.Errorf("--max-clock-skew is %v: it must be at least 10ms", c.MaxClockSkew)
-	// FeedRetain is how long changes of keys are kept for watches. A watch that has had no events may resume from a
-	// position that is 20 s old. So require at least a minute.
+	// A watch that has had no events may resume from a position that is 20 s old. So require at least a minute.
 	case c.FeedRetain < time.Minute:
 		return fmt.Errorf("--feed-retain is %v: it must be at least 1m", c.FeedRetain)
 	case c.SnapshotBytesPerSecond < 1<<20:

@@ -101,7 +101,6 @@ func (n *Node) registration() *pdpb.RegisterRequest {
 	}
 }
 
-// openSegments opens the directory with the Raft log's files.
 func (n *Node) openSegments() error {
 	id := n.local.Identity
 	cluster, self := ident.ClusterID(id.Cluster), ident.StoreID(id.Store)
@@ -223,7 +222,6 @@ func (n *Node) openTransport() error {
 	return err
 }
 
-// setPeerAddresses tells the transport where the stores are.
 func (n *Node) setPeerAddresses(stores []*metapb.Store) {
 	addresses := make(map[ident.StoreID]string, len(stores))
 	for _, s := range stores {
@@ -297,7 +295,6 @@ func (h host) Snapshot(
 	return snapshot.Receive(ctx, h.store, from, header, next)
 }
 
-// openSnapshot opens a snapshot stream to another store.
 func (n *Node) openSnapshot(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (snapshot.Stream, error) {
 	stream, err := n.transport.OpenSnapshot(ctx, to, header)
 	if err != nil {

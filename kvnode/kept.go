@@ -9,28 +9,24 @@ import (
 )
 
 const (
-	// maxKeptCalls is how many requests to read or discard a kept copy may wait in the store's queue. A kept copy is
-	// old data that the store could not prove safe to delete.
+	// maxKeptCalls is how many requests to read or discard a kept copy may wait in the store's queue.
 	maxKeptCalls = 8
-	// An administrator can ask to read or discard a kept copy (old data that the store no longer serves).
-	// keptAnswerTimeout is how long the store tries to deliver its answer. Trying longer is pointless, because the
-	// request has been sent again by then.
+	// An administrator can ask to read or discard a kept copy. keptAnswerTimeout is how long the store tries to deliver
+	// its answer. Trying longer is pointless, because the request has been sent again by then.
 	keptAnswerTimeout = 10 * time.Second
 )
 
 // keptSources returns the owners of the kept replicas, directories and log files.
 func (n *Node) keptSources() kept.Sources { return kept.Sources{n.store.Kept, n.aside, &n.oldLogs} }
 
-// keptCalls is the queue of an administrator's requests to read or discard kept copies. A kept copy is old data that
-// the store could not prove safe to delete.
+// keptCalls is the queue of an administrator's requests to read or discard kept copies.
 //
 // The requests arrive together with the placement driver's instructions. Without the queue, a slow request would
 // delay the instructions.
 type keptCalls chan *pdpb.KeptCall
 
-// answerKeptCalls starts a goroutine that serves requests to read or discard kept copies (old data that the store no
-// longer serves). It returns the goroutine's queue. Requests run one at a time, so that only one response with data
-// is in memory.
+// answerKeptCalls starts a goroutine that serves requests to read or discard kept copies. It returns the goroutine's
+// queue. Requests run one at a time, so that only one response with data is in memory.
 func (n *Node) answerKeptCalls(ctx context.Context) keptCalls {
 	calls := make(keptCalls, maxKeptCalls)
 	n.loops.Go(func() {
@@ -59,8 +55,8 @@ func (n *Node) answerKeptCall(ctx context.Context, call *pdpb.KeptCall) {
 	}
 }
 
-// add queues an administrator's requests to read or discard old data (kept copies). If the queue is full, a request
-// is dropped, and its sender retries later.
+// add queues an administrator's requests to read or discard kept copies. If the queue is full, a request is dropped,
+// and its sender retries later.
 func (queue keptCalls) add(calls []*pdpb.KeptCall) {
 	for _, call := range calls {
 		select {

@@ -28,8 +28,8 @@ const (
 
 // Intervals for checking the store for problems (monitor.go).
 const (
-	// monitorInterval is how often the store checks for problems, such as a full disk. It is so short that even
-	// writes at full speed cannot use up the reserve of disk space between two checks.
+	// monitorInterval is how often the store checks for problems. It is so short that even writes at full speed cannot
+	// use up the reserve of disk space between two checks.
 	monitorInterval = 250 * time.Millisecond
 )
 

@@ -35,7 +35,7 @@ func (n *Node) witnessFile() witnessFile {
 }
 
 // saveWitnessed periodically saves what this store has witnessed of its peers: how much data each has synced. The
-// saved file lets the store notice if a peer comes back with outdated data. The function runs until ctx ends.
+// function runs until ctx ends.
 func (n *Node) saveWitnessed(ctx context.Context) {
 	file := n.witnessFile()
 	saved, failing := file.encode(nil), false

@@ -44,9 +44,8 @@ type readinessHold struct {
 	until time.Time
 }
 
-// markFilling records on disk that this store may be "filling": it replaces another store, and still lacks that
-// store's replicas. A new store learns only later whether it is a replacement. So every new store must call
-// markFilling before it registers.
+// markFilling records on disk that this store may be "filling". A new store learns only later whether it is a
+// replacement. So every new store must call markFilling before it registers.
 func (r *readiness) markFilling() error {
 	if err := durable.WriteFile(r.dir.path(fillingName), nil, 0o600); err != nil {
 		return fmt.Errorf("record that the store is empty: %w", err)

@@ -42,8 +42,8 @@ type asideDirs struct {
 	reader asideReader
 }
 
-// openAsideDirs sets up n.aside, which manages the old directories of replaced stores. It reads the list of those
-// directories before it returns, because the first heartbeat needs the list. Call startMonitor before openAsideDirs.
+// openAsideDirs sets up n.aside. It reads the list of those directories before it returns, because the first heartbeat
+// needs the list. Call startMonitor before openAsideDirs.
 func (n *Node) openAsideDirs() {
 	n.aside = &asideDirs{dir: n.dir, cluster: n.local.Identity.Cluster, log: n.config.Log}
 	n.aside.reader.openEngine = func(dir string) (engine.Engine, error) { return n.config.OpenEngine(dir, nil) }
@@ -117,8 +117,7 @@ func (a *asideDirs) follow(dir dataDir, verdict *pdpb.CheckRebuiltResponse) erro
 	return nil
 }
 
-// refresh updates a.kept, which lists the directories of replaced stores that are kept for an administrator to
-// inspect. It measures the size of each directory only once.
+// refresh updates a.kept. It measures the size of each directory only once.
 func (a *asideDirs) refresh() {
 	a.files.Lock()
 	defer a.files.Unlock()
@@ -154,8 +153,7 @@ func (d dataDir) keptCopy() *pdpb.KeptCopy {
 	}
 }
 
-// List describes the directories that are kept for an administrator to inspect. Each holds the files of a replaced
-// store. List implements kept.Source.
+// List describes the directories that are kept for an administrator to inspect. List implements kept.Source.
 func (a *asideDirs) List() []*pdpb.KeptCopy {
 	if kept := a.kept.Load(); kept != nil {
 		return *kept

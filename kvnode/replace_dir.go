@@ -69,8 +69,7 @@ func (d dataDir) setAside() (all []dataDir, err error) {
 
 func (d dataDir) name() string { return filepath.Base(string(d)) }
 
-// number returns N for a directory named "set-aside.N", which holds the files of a replaced store. It returns zero
-// for any other directory.
+// number returns N for a directory named "set-aside.N". It returns zero for any other directory.
 func (d dataDir) number() int {
 	digits, found := strings.CutPrefix(d.name(), setAsideName+".")
 	if n, err := strconv.Atoi(digits); found && err == nil {
@@ -167,7 +166,6 @@ func (d dataDir) completeSetAside(logDir func(dirOwner) string, log *slog.Logger
 	return durable.SyncDir(string(d))
 }
 
-// deleteSetAside deletes one directory with the files of a replaced store.
 func (d dataDir) deleteSetAside(dir dataDir) error {
 	if err := d.emptyTrash(); err != nil {
 		return err

@@ -32,9 +32,8 @@ const (
 	summaryFormat = 1
 )
 
-// summaryWriter maintains the SUMMARY file, which lists a data directory's boots and shards. When a store is
-// replaced, its database is often unreadable. The placement driver therefore uses this file to decide whether the old
-// directory may be deleted (R66).
+// summaryWriter maintains the SUMMARY file. When a store is replaced, its database is often unreadable. The placement
+// driver therefore uses this file to decide whether the old directory may be deleted (R66).
 //
 // The driver assumes that every listed boot may have added writes. A boot is passive if no replica took part in Raft,
 // for example because the cluster refused the store. A passive boot adds no writes, so it is taken off the list at
@@ -70,8 +69,8 @@ func (w *summaryWriter) observe(permit func([]ident.StoreID) bool) func([]ident.
 	}
 }
 
-// begin adds the current boot to the SUMMARY file, which lists the data directory's boots and shards. "found" is the
-// last boot and sequence number that the database had at startup. "contents" describes the database's shards.
+// begin adds the current boot to the SUMMARY file. "found" is the last boot and sequence number that the database had
+// at startup. "contents" describes the database's shards.
 func (w *summaryWriter) begin(boot *localpb.Boot, found *metapb.BootMark, contents *metapb.DirectorySummary) error {
 	w.lock = make(chan struct{}, 1)
 	this := &metapb.BootMark{Boot: boot.Boot, Nonce: boot.Nonce, Sequence: lineage.UnknownSequence}
@@ -203,8 +202,7 @@ func (w *summaryWriter) write(s *metapb.DirectorySummary) error {
 	return nil
 }
 
-// summary reads the SUMMARY file, which lists the directory's boots and shards. It returns nil if the file is
-// missing, corrupt or of a newer format.
+// summary reads the SUMMARY file. It returns nil if the file is missing, corrupt or of a newer format.
 func (d dataDir) summary() *metapb.DirectorySummary {
 	data, err := os.ReadFile(d.path(summaryName))
 	if err != nil || len(data) <= crc32.Size {
@@ -223,8 +221,7 @@ func (n *Node) beginSummary() error {
 	return n.summary.begin(n.local.Boot, n.local.Found, n.contents())
 }
 
-// updateSummary periodically updates the SUMMARY file, which describes the data directory's contents. It runs until
-// ctx ends.
+// updateSummary periodically updates the SUMMARY file. It runs until ctx ends.
 func (n *Node) updateSummary(ctx context.Context) {
 	tick := time.NewTicker(summaryInterval)
 	defer tick.Stop()

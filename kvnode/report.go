@@ -136,7 +136,6 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 	}
 }
 
-// stats returns the store-wide statistics for a heartbeat.
 func (n *Node) stats() *pdpb.StoreStats {
 	s := n.monitor.stats()
 	s.LogBytes, s.LogLimitBytes, s.LogState = n.store.LogBytes(), uint64(n.config.RetainBytes), n.store.LogState()

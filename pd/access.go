@@ -22,7 +22,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// accessService serves the Access API.
 type accessService struct {
 	pdpb.UnimplementedAccessServer
 	service *service

@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// accessChange is a proposed change of the access policy.
 type accessChange struct {
 	from, to *pdpb.AccessPolicy
 	by       principal

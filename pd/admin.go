@@ -11,15 +11,14 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// admin serves the Placement API. Each call runs on the coordinator, the leading driver's loop that owns the
-// scheduling state.
+// admin serves the Placement API. Each call runs on the coordinator.
 type admin struct {
 	pdpb.UnimplementedPlacementServer
 	service *service
 }
 
-// do runs the callback on the coordinator, the leading driver's goroutine that owns the scheduling state. It fails if
-// this driver does not lead, or has not yet built its first snapshot of the cluster.
+// do runs the callback on the coordinator. It fails if this driver does not lead, or has not yet built its first
+// snapshot of the cluster.
 func (a *admin) do(ctx context.Context, what func(*coordinator) error) error {
 	t, err := a.service.leading()
 	if err != nil {

@@ -64,7 +64,6 @@ type linkState struct {
 	err                  error
 }
 
-// watchLinks tests the links to the other drivers repeatedly, until ctx ends.
 func (s *Server) watchLinks(ctx context.Context) error {
 	member := s.member.Load()
 	if member == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// durabilitySettings lists the durability settings, such as wal.sync. Each has the value that was last asked for,
-// even if the stores do not use it yet.
+// durabilitySettings lists the durability settings. Each has the value that was last asked for, even if the stores do
+// not use it yet.
 func (c *coordinator) durabilitySettings() (list []*pdpb.Setting) {
 	target := c.durabilityPlan().Target
 	for _, s := range pdpb.DurabilitySettings() {
@@ -85,8 +85,8 @@ func refuseBelowLevel(setting string, needed, current level.Level) error {
 		setting, needed, current)
 }
 
-// advanceDurability moves a change of the durability settings, such as wal.sync, to its next step. It does nothing
-// until the stores have confirmed the previous step.
+// advanceDurability moves a change of the durability settings to its next step. It does nothing until the stores have
+// confirmed the previous step.
 func (c *coordinator) advanceDurability(ctx context.Context) error {
 	var next *metapb.DurabilityPlan
 	c.withView(func(v *cluster.View) { next = v.Durability().Advance() })

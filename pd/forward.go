@@ -90,7 +90,6 @@ func (f *forwarder) target(ctx context.Context, method string) (context.Context,
 	return client.CallerOf(ctx).Outgoing(ctx), conn, err
 }
 
-// needsLeader reports whether the gRPC method must be served by the leading driver.
 func needsLeader(method string) bool {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	return service == pdpb.Placement_ServiceDesc.ServiceName || service == pdpb.Access_ServiceDesc.ServiceName ||

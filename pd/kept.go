@@ -42,15 +42,13 @@ type keptCall struct {
 	answer  chan *pdpb.AnswerKeptCallRequest
 }
 
-// ReadKeptCopy implements pdpb.PlacementServer. It fetches one page of a kept copy, which is replica data that a
-// store still has but no longer serves.
+// ReadKeptCopy implements pdpb.PlacementServer. It fetches one page of a kept copy.
 func (a *admin) ReadKeptCopy(ctx context.Context, req *pdpb.ReadKeptCopyRequest) (*pdpb.ReadKeptCopyResponse, error) {
 	answer, err := a.callStore(ctx, req.Store, &pdpb.KeptCall{Request: &pdpb.KeptCall_Read{Read: req}})
 	return answer.GetPage(), err
 }
 
-// DiscardKeptCopy implements pdpb.PlacementServer. It tells a store to delete a kept copy, which is replica data that
-// the store no longer serves.
+// DiscardKeptCopy implements pdpb.PlacementServer. It tells a store to delete a kept copy.
 func (a *admin) DiscardKeptCopy(ctx context.Context, req *pdpb.DiscardKeptCopyRequest) (*pdpb.DiscardKeptCopyResponse, error) {
 	_, err := a.callStore(ctx, req.Store, &pdpb.KeptCall{Request: &pdpb.KeptCall_Discard{Discard: req}})
 	return &pdpb.DiscardKeptCopyResponse{}, err
@@ -87,9 +85,7 @@ func (a *admin) callStore(ctx context.Context, store uint64, message *pdpb.KeptC
 	}
 }
 
-// AnswerKeptCall implements pdpb.PDServer. When an administrator asks to read or discard a kept copy, the driver
-// relays the request to the store. The store sends its answer by calling AnswerKeptCall. The answer is dropped if the
-// administrator is no longer waiting.
+// AnswerKeptCall implements pdpb.PDServer. The answer is dropped if the administrator is no longer waiting.
 func (s *service) AnswerKeptCall(_ context.Context, req *pdpb.AnswerKeptCallRequest) (*pdpb.AnswerKeptCallResponse, error) {
 	t, err := s.leading()
 	if err != nil {

@@ -130,9 +130,8 @@ const (
 	// If the drivers lose their records in etcd, each store offers its own copy of these records. offerLifetime is
 	// how long the driver remembers such an offer. Stores repeat the offer every 2 s.
 	offerLifetime = 10 * time.Second
-	// If etcd is lost, each store offers its backup copy of etcd's records to the driver. These constants limit the
-	// number and the total size of all offers. With 4,096 shards of five replicas each, the offers add up to about 5
-	// MiB.
+	// These constants limit the number and the total size of all offers. With 4,096 shards of five replicas each, the
+	// offers add up to about 5 MiB.
 	maxOffers     = 4096
 	maxOfferBytes = 32 << 20
 )

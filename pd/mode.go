@@ -18,7 +18,7 @@ import (
 type reportedMode struct {
 	mu     sync.Mutex
 	newest meta.Mode // guarded by the field mu
-	// stored is the cluster's mode, such as read-only, as last saved in etcd. Only the coordinator uses this field.
+	// stored is the cluster's mode as last saved in etcd. Only the coordinator uses this field.
 	stored meta.Mode
 }
 
@@ -28,8 +28,7 @@ func (m *reportedMode) load(ctx context.Context, from *meta.Term) (err error) {
 	return err
 }
 
-// apply records the cluster mode that a router has reported, such as read-only or standby. It returns whether the
-// mode has changed.
+// apply records the cluster mode that a router has reported. It returns whether the mode has changed.
 func (m *reportedMode) apply(seen *pdpb.ObservedMode) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -46,7 +45,7 @@ func (m *reportedMode) get() meta.Mode {
 	return m.newest
 }
 
-// The method "store" saves the cluster's mode (read-write, read-only or standby) in etcd if it has changed.
+// The method "store" saves the cluster's mode in etcd if it has changed.
 //
 // It writes nothing while the cluster remains a standby. A standby raises the counter Mode.Epoch with every
 // incremental backup that it applies, which would cause too many writes.
@@ -62,9 +61,9 @@ func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	return nil
 }
 
-// modeName returns the cluster's mode: read-write, read-only or standby. The driver normally learns the mode from
-// routers, but routers of release 0.4 do not report it. Without a report, the cluster counts as a standby if it is
-// known to apply another cluster's backups. Otherwise it counts as read-write.
+// modeName returns the cluster's mode. The driver normally learns the mode from routers, but routers of release 0.4 do
+// not report it. Without a report, the cluster counts as a standby if it is known to apply another cluster's backups.
+// Otherwise it counts as read-write.
 func (t *term) modeName() string {
 	if name := t.mode.get().Name; name != "" {
 		return name
@@ -75,8 +74,8 @@ func (t *term) modeName() string {
 	return pdpb.ModeReadWrite
 }
 
-// addMode puts the cluster's mode (read-write, read-only or standby) into a status response. It adds an issue if the
-// cluster is read-only, or is a standby with an unknown lag. The caller must fill in status.Backups first.
+// addMode puts the cluster's mode into a status response. It adds an issue if the cluster is read-only, or is a standby
+// with an unknown lag. The caller must fill in status.Backups first.
 func addMode(status *pdpb.ClusterStatusResponse, mode string) {
 	status.Mode = mode
 	switch {

@@ -33,20 +33,18 @@ type placing struct {
 	looked time.Time
 	cost   time.Duration
 	passed time.Time
-	// nextRefresh limits how often queries, such as `miructl cluster health`, take a new snapshot of the cluster.
-	// Until this time, they reuse the existing snapshot.
+	// nextRefresh limits how often queries take a new snapshot of the cluster. Until this time, they reuse the existing
+	// snapshot.
 	nextRefresh time.Time
 	// pendingRemovals holds, for each shard, the stores that are leaving it. Each entry also has the fence that the
 	// shard must apply before these stores are dropped from its record.
 	pendingRemovals map[ident.ShardID]pendingRemoval
-	// drains records how much data each draining store held when this driver first saw it draining.
-	drains map[ident.StoreID]drain
+	drains          map[ident.StoreID]drain
 	// hostsChanged means that stores must still be told of a change to a shard's list of stores. Telling them is
 	// expensive, because the driver then scans all replicas of every store. The flag lets many changes share one
 	// notification.
 	hostsChanged bool
-	// splitting says that a split is under way.
-	splitting bool
+	splitting    bool
 	// history records the past load of the shards, on which automatic splits depend.
 	history schedule.History
 	// locality is where the traffic of each shard comes from.
@@ -280,7 +278,6 @@ func (c *coordinator) logEnd(r operation.Record) {
 	c.log.Info("operation ended", "number", r.Number, "shard", r.Shard, "outcome", r.Message(), "after", r.Ended.Sub(r.Began).Round(time.Millisecond))
 }
 
-// input collects the cluster state and the settings that the schedulers need for one run.
 func (c *coordinator) input() schedule.Input {
 	return schedule.Input{
 		Snapshot:   c.placing.snapshot,

@@ -150,7 +150,6 @@ func (s *Server) fromProcess(ctx context.Context) bool {
 // follows.
 const driverPrefix = "placement driver at "
 
-// ownReport describes this driver.
 func (s *Server) ownReport() *pdpb.DiscoverRequest {
 	report := client.DescribeProcess(driverPrefix+s.Addr(), s.share, s.flags, s.config.TLS, s.started)
 	report.DriverLinks = s.links.report.Load()

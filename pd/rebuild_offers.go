@@ -107,8 +107,8 @@ func (s *storeOffers) holds(offer *rebuild.Offer) bool {
 	return offer != nil && s.wholeOf == offer.Identity.Cluster && s.whole.GetVersion() == offer.Copy.Version
 }
 
-// If the drivers lose their records in etcd, each store keeps offering its own copy. recent deletes the offers that
-// have not been repeated within offerLifetime, and returns the rest. The caller must hold s.mu.
+// recent deletes the offers that have not been repeated within offerLifetime, and returns the rest. The caller must
+// hold s.mu.
 func (s *storeOffers) recent(now time.Time) (offers []*rebuild.Offer) {
 	maps.DeleteFunc(s.byAddr, func(_ string, r receivedOffer) bool { return now.Sub(r.at) > offerLifetime })
 	for _, addr := range slices.Sorted(maps.Keys(s.byAddr)) {
@@ -117,8 +117,8 @@ func (s *storeOffers) recent(now time.Time) (offers []*rebuild.Offer) {
 	return offers
 }
 
-// get returns the input for rebuilding a lost etcd. Each offer describes one store's backup copy of etcd. "records"
-// holds the contents of the newest copy, or is nil if they have not arrived yet.
+// get returns the input for rebuilding a lost etcd. "records" holds the contents of the newest copy, or is nil if they
+// have not arrived yet.
 func (s *storeOffers) get(now time.Time) (offers []*rebuild.Offer, records map[string][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

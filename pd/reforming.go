@@ -15,8 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// resolve writes the next steps of all shard recoveries to etcd. A shard needs a recovery if too few replicas still
-// have a Raft log to elect a leader. The recovery ends the shard's generation, and begins a new one.
+// resolve writes the next steps of all shard recoveries to etcd.
 func (c *coordinator) resolve(ctx context.Context) error {
 	for {
 		due := c.resolutions()

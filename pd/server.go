@@ -55,8 +55,7 @@ type Server struct {
 	campaignErr atomic.Pointer[error]
 	// election is the state of the drivers' election as last read from etcd. It is nil until the first read.
 	election atomic.Pointer[meta.Election]
-	// forward passes calls on to the leading placement driver.
-	forward *forwarder
+	forward  *forwarder
 
 	certificates certificateReports
 	processes    processReports

@@ -219,8 +219,7 @@ func (s *service) leading() (*term, error) {
 	return nil, s.server.notLeader()
 }
 
-// leading returns the current term, which holds the state that only the leading driver has. The result is nil if this
-// driver does not lead.
+// leading returns the current term. The result is nil if this driver does not lead.
 func (s *Server) leading() *term {
 	if t := s.term.Load(); t != nil && t.ctx.Err() == nil {
 		return t

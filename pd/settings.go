@@ -186,7 +186,7 @@ func (c *coordinator) applyConfig(s meta.SchedulerConfig) {
 	c.withView(func(v *cluster.View) { c.applyRules(v, s.Settings) })
 }
 
-// applyRules parses the settings, and puts them into effect in v, the driver's in-memory state of the cluster.
+// applyRules parses the settings, and puts them into effect in v.
 func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	rules, ignored := placement.RulesOf(settings)
 	isSet := func(name string) bool { return settings[name] != "" && ignored[name] == nil }

@@ -15,7 +15,6 @@ import (
 // voidCancelled is the metric label for a split that was abandoned because an administrator cancelled it.
 const voidCancelled = "cancelled"
 
-// splitMetrics holds the Prometheus metrics of shard splits.
 type splitMetrics struct {
 	begun, void *prometheus.CounterVec
 	ended       prometheus.Counter

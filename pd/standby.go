@@ -18,8 +18,8 @@ import (
 //
 // The driver does not act on these reports. It is the shards that refuse ordinary writes.
 
-// standbyIssue describes the state of a standby cluster, which is a read-only copy of another cluster. Even a healthy
-// standby gets a notice, so that the health report and the console always show that the cluster is a standby.
+// standbyIssue describes the state of a standby cluster. Even a healthy standby gets a notice, so that the health
+// report and the console always show that the cluster is a standby.
 func standbyIssue(b meta.Backup, lag time.Duration) health.Issue {
 	name, cause := "this cluster is a read-only standby of "+b.Location, ""
 	if b.Error != "" {

@@ -47,8 +47,7 @@ type term struct {
 	// timing holds default timeouts, such as how long a store may be silent before it counts as disconnected. The
 	// cluster's settings can override them.
 	timing cluster.Timing
-	// The coordinator is the goroutine that makes the leading driver's decisions. Other goroutines send a function to
-	// this channel to have the coordinator run it.
+	// Other goroutines send a function to this channel to have the coordinator run it.
 	calls chan func(*coordinator)
 	// placementIssues lists the problems in placing replicas that the schedulers cannot repair by themselves. The
 	// coordinator's goroutine keeps it up to date.

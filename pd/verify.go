@@ -73,7 +73,7 @@ func (t *term) withVerifier(do func(*cluster.Verifier)) {
 
 // advanceVerification continues the background check that all replicas of a shard hold the same data. It saves the
 // progress in etcd. If some progress is lost, the next leading driver just compares some keys again. Only the
-// driver's main loop (the coordinator) calls it.
+// coordinator calls it.
 func (t *term) advanceVerification(ctx context.Context) error {
 	var instructs bool
 	var unsaved map[ident.ShardID]*pdpb.VerifyRecord
@@ -102,8 +102,6 @@ func (t *term) findDifferences(p principal) (issues []health.Issue) {
 	return issues
 }
 
-// verifyMetrics describes the Prometheus gauges for verification. Verification compares the data of each shard's
-// replicas.
 type verifyMetrics struct{ replicas, age, interval *prometheus.Desc }
 
 func newVerifyMetrics() verifyMetrics {

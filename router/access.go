@@ -61,8 +61,7 @@ func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpd
 	return s.WatchRoutesAndAccess(ctx, apply, s.enforce)
 }
 
-// onPolicy puts an access policy (the users and their permissions) into effect, and logs when authentication is
-// turned on or off.
+// onPolicy puts an access policy into effect, and logs when authentication is turned on or off.
 func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
 	old, silence := r.guard.Policy(), r.guard.Age()
 	r.guard.Enforce(record)

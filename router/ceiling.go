@@ -26,8 +26,7 @@ type ceiling struct {
 	log     *slog.Logger
 }
 
-// openCeiling creates the ceiling, which limits all memory budgets together. It must run before any component with a
-// memory budget is created.
+// openCeiling creates the ceiling. It must run before any component with a memory budget is created.
 func (r *Router) openCeiling(*prometheus.Registry) error {
 	if plan := r.config.Memory; plan != nil {
 		r.ceiling = &ceiling{maxLive: plan.MaxLive(), log: r.config.Log}
@@ -36,8 +35,8 @@ func (r *Router) openCeiling(*prometheus.Registry) error {
 	return nil
 }
 
-// registerCeiling registers metrics for each memory budget, and for the ceiling that limits the budgets' sum. It must
-// run after all components with a memory budget are created.
+// registerCeiling registers metrics for each memory budget, and for the ceiling. It must run after all components with
+// a memory budget are created.
 func (r *Router) registerCeiling(registry *prometheus.Registry) error {
 	c := r.ceiling
 	if c == nil {

@@ -11,7 +11,6 @@ import (
 
 // This file has the metrics of routes and store connections. The metrics of requests are in package dispatch.
 
-// registerRoutes exports the state of the route table.
 func (r *Router) registerRoutes(registry *prometheus.Registry) error {
 	ofTable := func(value func(*routes.Table) float64) func() float64 {
 		return func() float64 {

@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// redis is the frontend for Redis clients.
 type redis struct {
 	protocol *resp.Server
 	listener net.Listener

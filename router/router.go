@@ -210,7 +210,6 @@ func (r *Router) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// connectPD creates the placement driver client.
 func (r *Router) connectPD(*prometheus.Registry) error {
 	if r.placement != nil {
 		return nil
@@ -224,7 +223,6 @@ func (r *Router) connectPD(*prometheus.Registry) error {
 	return err
 }
 
-// connectStores creates the connection pool.
 func (r *Router) connectStores(registry *prometheus.Registry) error {
 	creds, err := r.config.TLS.Client()
 	if err != nil {
@@ -287,7 +285,6 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 	return nil
 }
 
-// listen opens all ports.
 func (r *Router) listen(registry *prometheus.Registry) error {
 	for _, open := range []func(*prometheus.Registry) error{r.openGRPC, r.joinRouters, r.openRedis, r.openHTTP} {
 		if err := open(registry); err != nil {

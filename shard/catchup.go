@@ -67,7 +67,7 @@ type catchUpStep int
 const (
 	stepNone catchUpStep = iota // idle: Raft itself is sending the entries, or a snapshot is being sent
 	stepSent                    // an append, possibly empty, was sent and awaits the follower's response
-	// In stepReading, the leader is waiting for the store to read the follower's next entries from the spill on disk.
+	// In stepReading, the leader is waiting for the store to read the follower's next entries from the spill.
 	stepReading
 	stepLoaded // the next Ready sends the entries read from the spill, or a snapshot if there were none
 )

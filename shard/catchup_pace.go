@@ -16,9 +16,8 @@ type pace struct {
 	// the current measuring window. A window lasts paceWindowTicks ticks.
 	receivedBytes, writtenBytes int
 	windowTicks                 int
-	// losingWindows counts the consecutive measuring periods (windows) in which the follower was too slow to catch up
-	// unaided. In such a window it receives entries, but its lag hardly shrinks, or shrinks only while client writes
-	// are throttled.
+	// losingWindows counts the consecutive windows in which the follower was too slow to catch up unaided. In such a
+	// window it receives entries, but its lag hardly shrinks, or shrinks only while client writes are throttled.
 	losingWindows int
 
 	// bytesPerTick is the rate to which the shard's writers are limited. It is zero while they are not slowed.

@@ -72,8 +72,7 @@ func (n *commitUpdates) tick(ageTicks func(index uint64) int) {
 	}
 }
 
-// To save messages, a leader delays Raft appends that have no entries. If n.due is set, the method "release" moves
-// all delayed appends to the slice "sends". It returns that slice.
+// If n.due is set, the method "release" moves all delayed appends to the slice "sends". It returns that slice.
 func (n *commitUpdates) release(sends []Message) []Message {
 	if !n.due {
 		return sends

@@ -26,8 +26,8 @@ import (
 type suspicion struct {
 	leader ident.PeerID
 	term   uint64
-	// waitTicks is the time until the replica campaigns. leftTicks is the time until it stops suspecting its leader
-	// of having crashed. Both count down only while the replica is allowed to vote.
+	// waitTicks is the time until the replica campaigns. leftTicks is the time until it stops suspecting its leader.
+	// Both count down only while the replica is allowed to vote.
 	waitTicks, leftTicks int
 }
 
@@ -54,9 +54,9 @@ func (r *Replica) suspects() bool {
 	return r.suspicion.leftTicks > 0 && r.suspicion.term == r.Term()
 }
 
-// advanceSuspicion counts one tick for a replica that suspects its leader of having crashed. Once suspicion.waitTicks
-// has run out, the replica campaigns on every tick. One try is not enough, because the other followers ignore
-// pre-votes until they suspect the leader too.
+// advanceSuspicion counts one tick for a replica that suspects its leader. Once suspicion.waitTicks has run out, the
+// replica campaigns on every tick. One try is not enough, because the other followers ignore pre-votes until they
+// suspect the leader too.
 func (r *Replica) advanceSuspicion() {
 	if !r.suspects() || r.votes.withheld() {
 		return

@@ -74,7 +74,6 @@ func (l *Lease) InUse() bool { return l != nil && (l.mode == nil || l.mode.used.
 // process could pause after the check, and read the value when the lease has expired.
 func (l *Lease) Holds(now Instant) bool { return l.InUse() && now < Instant(l.until.Load()) }
 
-// leasing is a replica's lease state.
 type leasing struct {
 	now    func() Instant
 	length Instant

@@ -37,8 +37,7 @@ func (r *Replica) wakeOn(t raftpb.MessageType) {
 	}
 }
 
-// TryQuiesce reports whether this leader's idle group may quiesce (stop ticking), and which peers to notify. The
-// conditions are:
+// TryQuiesce reports whether this leader's idle group may quiesce, and which peers to notify. The conditions are:
 //   - No request is pending, and no timer is running.
 //   - A majority of the voters is on live stores.
 //   - Every member on a live store has the whole log.
@@ -115,7 +114,6 @@ func (r *Replica) isIdle(basic *raft.BasicStatus) bool {
 		len(r.sending) == 0 && r.receiving.staged == nil && !r.receiving.switching()
 }
 
-// open reports whether any read waits.
 func (q *reads) open() bool {
 	return len(q.queued) > 0 || len(q.waiting) > 0 || q.inFlight.number != 0
 }

@@ -113,8 +113,7 @@ func (r *Replica) readContext(number uint64) []byte {
 	return binary.LittleEndian.AppendUint64(context, number)
 }
 
-// isInFlight reports whether "context", the ID that Raft's messages carry for a read round, identifies the round now
-// in flight.
+// isInFlight reports whether "context" identifies the round now in flight.
 func (q *reads) isInFlight(context []byte) bool {
 	return len(context) == 16 && binary.LittleEndian.Uint64(context[8:]) == q.inFlight.number
 }

@@ -51,8 +51,8 @@ type roundReceivers struct {
 	silent [2]bool
 	// racing is set while a read round that went to both followers awaits its first response.
 	racing bool
-	// In a group of three, a read round needs to ask only one follower. "spared" is the follower that the current
-	// round leaves out. The field is cleared once Raft's heartbeat to that follower has been intercepted.
+	// "spared" is the follower that the current round leaves out. The field is cleared once Raft's heartbeat to that
+	// follower has been intercepted.
 	spared ident.PeerID
 	// A read round often asks only one of the two followers. "held" is the unsent heartbeat for the second follower.
 	// It is sent if the first has not answered by the next tick. If no heartbeat is waiting, "held" is the zero
@@ -85,9 +85,8 @@ func (s *roundReceivers) begin(followers [2]ident.PeerID, quickest *QuickestStor
 // and which of them have failed to answer.
 func (s *roundReceivers) end() { *s = roundReceivers{followers: s.followers, silent: s.silent} }
 
-// The method "holds" filters outgoing messages, so that a read round goes only to the quicker of two followers. If m
-// is the round's heartbeat to the slower follower, it saves m and returns true. The saved heartbeat is sent at the
-// next tick, unless the quicker follower has answered by then.
+// The method "holds" filters outgoing messages, so that a read round goes only to the quicker of two followers. If m is
+// the round's heartbeat to the slower follower, it saves m and returns true.
 func (s *roundReceivers) holds(m *raftpb.Message) bool {
 	if m.Type != raftpb.MsgHeartbeat || len(m.Context) == 0 {
 		return false

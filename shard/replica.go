@@ -138,7 +138,6 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fs
 	return r, nil
 }
 
-// startRaft creates the RawNode.
 func (r *Replica) startRaft() error {
 	node, err := raft.NewRawNode(&raft.Config{
 		ID:            uint64(r.id),

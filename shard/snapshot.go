@@ -141,7 +141,6 @@ func (r *Replica) SnapshotSent(to ident.PeerID, arrived bool) {
 	r.node.ReportSnapshot(uint64(to), status)
 }
 
-// incomingSnapshot is the snapshot that this replica is receiving.
 type incomingSnapshot struct {
 	staged *Staged // a received snapshot that Raft has yet to accept or ignore
 	// held is the message in which Raft asks to persist the snapshot that it has accepted. The replica handles this

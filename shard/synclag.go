@@ -32,9 +32,8 @@ const (
 	// answeredStepMs is the precision with which SyncLag measures how long acknowledged writes remain unsynced. It
 	// may overestimate that time by this much.
 	answeredStepMs = 100
-	// maxAnswered limits the length of SyncLag.answered, the list of writes that are acknowledged but not yet synced.
-	// Each item stands for 100 ms of writes, so the list covers over six seconds. When the list is full, new writes
-	// join the last item, and so seem older than they are.
+	// maxAnswered limits the length of SyncLag.answered. Each item stands for 100 ms of writes, so the list covers over
+	// six seconds. When the list is full, new writes join the last item, and so seem older than they are.
 	maxAnswered = 64
 )
 

@@ -112,9 +112,8 @@ func (r *Replica) proposeEntry() {
 	}
 }
 
-// bind divides committed entries into runs, which are groups of consecutive entries that are applied together. Writes
-// that this replica has proposed are still waiting for their results. bind attaches each such write to the run that
-// will apply it.
+// bind divides committed entries into runs. Writes that this replica has proposed are still waiting for their results.
+// bind attaches each such write to the run that will apply it.
 func (r *Replica) bind(m *raftpb.Message, runs []Apply) []Apply {
 	for rest := m.Entries; len(rest) > 0; {
 		n := r.lengthOfRun(rest)
@@ -142,9 +141,8 @@ func (r *Replica) lengthOfRun(entries []raftpb.Entry) int {
 	return len(entries)
 }
 
-// bindRun builds a run: a group of consecutive committed entries that are applied together. If this replica has
-// proposed some of the entries, their writes are waiting for results. bindRun moves those writes from the pending
-// list to the run.
+// bindRun builds a run. If this replica has proposed some of the entries, their writes are waiting for results. bindRun
+// moves those writes from the pending list to the run.
 func (r *Replica) bindRun(entries []raftpb.Entry, reply []raftpb.Message) Apply {
 	run := Apply{Run: fsm.Run{Entries: entries, Newest: r.config.Newest}, Replica: r, reply: reply}
 	for i := range entries {

@@ -31,7 +31,7 @@ type Cluster struct {
 	Refusals []string `json:"refusals,omitempty"`
 }
 
-// RefusesWrites reports whether a cluster's mode is read-only or standby. Such a cluster serves only reads.
+// RefusesWrites reports whether a cluster's mode is read-only or standby.
 func RefusesWrites(mode string) bool { return mode == pdpb.ModeReadOnly || mode == pdpb.ModeStandby }
 
 // Router holds the addresses of a router.
@@ -51,7 +51,7 @@ type Backup struct {
 	LacksBase  bool    `json:"lacks_base"`
 }
 
-// Standby says how far a standby cluster lags behind the primary cluster whose data it copies.
+// Standby says how far a standby cluster lags behind the primary cluster.
 type Standby struct {
 	Location string `json:"location"`
 	// State is "current", "late", "stopped", or "seeding" while the standby loads its data for the first time.

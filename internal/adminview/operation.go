@@ -6,8 +6,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Operations lists the running and finished changes to shards, such as replica moves and splits. It also lists the
-// pending requests of administrators, and the stores that are being drained.
+// Operations lists the running and finished changes to shards. It also lists the pending requests of administrators,
+// and the stores that are being drained.
 type Operations struct {
 	Running  []Operation    `json:"running"`
 	History  []Operation    `json:"history,omitempty"`

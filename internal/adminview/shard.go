@@ -51,8 +51,8 @@ type Replica struct {
 type RaftTerm struct {
 	Term     uint64 `json:"term"`
 	TermText uint64 `json:"term_text,string"`
-	// TermInGeneration is the lower 32 bits of the Raft term. It leaves out the upper 32 bits, which hold the shard's
-	// generation. Printed tables show TermInGeneration instead of the whole term.
+	// TermInGeneration is the lower 32 bits of the Raft term. Printed tables show TermInGeneration instead of the whole
+	// term.
 	TermInGeneration uint32 `json:"term_in_generation"`
 }
 

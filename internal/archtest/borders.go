@@ -145,7 +145,6 @@ func (b border) admits(importer string) bool {
 	return withinAny(importer, b.only)
 }
 
-// toolOf returns the tool that a package belongs to.
 func toolOf(pkg string) (string, bool) {
 	rest, ok := strings.CutPrefix(pkg, "tools/")
 	name, _, _ := strings.Cut(rest, "/")

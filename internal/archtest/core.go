@@ -10,7 +10,6 @@ import (
 // I/O to their caller. They must use no goroutine, clock, socket, file or random source. With any of those, they
 // could behave differently in the simulator than in a real store.
 
-// impureImports lists the imports that are forbidden in the packages that must be deterministic (see PureCore).
 var impureImports = []string{
 	"net", "os", "syscall", "golang.org/x/sys", "C", "unsafe", "crypto/rand", "math/rand",
 	"log", "google.golang.org/grpc", "github.com/prometheus",

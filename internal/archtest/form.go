@@ -16,7 +16,6 @@ const (
 	maxMainLines = 60
 )
 
-// vagueNames are package names that say nothing.
 var vagueNames = []string{"util", "utils", "common", "helper", "helpers", "misc", "pkg", "shared", "base"}
 
 // PackageComments finds packages without a package comment.

@@ -129,7 +129,6 @@ func (p Package) source() []*File {
 	return slices.DeleteFunc(slices.Clone(p.Files), func(f *File) bool { return f.Test })
 }
 
-// at returns the position of a node as "file:line".
 func (f *File) at(n ast.Node) string {
 	return fmt.Sprintf("%s:%d", f.Name, f.fset.Position(n.Pos()).Line)
 }

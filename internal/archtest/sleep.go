@@ -27,7 +27,6 @@ func Sleeps(packages []Package) []Violation {
 	return found
 }
 
-// commented reports whether a comment stands on the line of the node.
 func (f *File) commented(n ast.Node) bool {
 	line := f.fset.Position(n.Pos()).Line
 	for _, c := range f.AST.Comments {

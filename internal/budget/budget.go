@@ -37,8 +37,8 @@ type Budget struct {
 	queue   queue
 }
 
-// Join makes the budget also count against a memory limit that several budgets share (a Ceiling). Call Join after
-// setting Max and before using the budget. A nil account means that there is no shared limit.
+// Join makes the budget also count against a Ceiling. Call Join after setting Max and before using the budget. A nil
+// account means that there is no shared limit.
 func (b *Budget) Join(a *Account) *Budget {
 	a.Track(&b.used, b.Max)
 	b.account = a

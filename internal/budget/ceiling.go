@@ -58,9 +58,9 @@ func (c *Ceiling) Accounts() (joined []*Account) {
 	return joined
 }
 
-// SetFrozen freezes or unfreezes the Ceiling, the memory limit that several budgets share. Freezing takes unused
-// memory back from the budgets, but leaves each its guaranteed minimum. A frozen Ceiling grants no further memory.
-// Freeze the Ceiling while the process uses more memory than the budgets have counted.
+// SetFrozen freezes or unfreezes the Ceiling. Freezing takes unused memory back from the budgets, but leaves each its
+// guaranteed minimum. A frozen Ceiling grants no further memory. Freeze the Ceiling while the process uses more memory
+// than the budgets have counted.
 func (c *Ceiling) SetFrozen(frozen bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -70,8 +70,7 @@ func (c *Ceiling) SetFrozen(frozen bool) {
 	}
 }
 
-// Frozen reports whether this shared memory limit currently denies all requests for more memory. SetFrozen turns that
-// on and off.
+// Frozen reports whether this shared memory limit currently denies all requests for more memory.
 func (c *Ceiling) Frozen() bool { return c.frozen.Load() }
 
 // FreeBytes returns how many bytes are left under this shared memory limit. Each budget's guaranteed minimum counts
@@ -84,8 +83,7 @@ func (c *Ceiling) FreeBytes() int64 {
 }
 
 // raise tries to give one budget a larger part of the shared memory limit. The argument "units" is the total that the
-// budget needs, for example in bytes or connections. If too little memory is left, raise first takes back unused
-// memory from all budgets.
+// budget needs. If too little memory is left, raise first takes back unused memory from all budgets.
 func (c *Ceiling) raise(a *Account, units int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,8 +2,7 @@ package budget
 
 import "sync/atomic"
 
-// Account links one budget to a Ceiling. A budget limits the memory for one purpose, and the Ceiling limits all
-// budgets together. An Account counts in its budget's units, such as bytes or connections.
+// Account links one budget to a Ceiling. An Account counts in its budget's units, such as bytes or connections.
 //
 // In a process without a Ceiling, accounts are nil. Track, Allows, Limit and Explain work on a nil Account.
 type Account struct {
@@ -14,14 +13,14 @@ type Account struct {
 	reserve, max int64
 	used         *atomic.Int64 // the budget's own usage counter
 
-	// grant is how much the shared memory limit (the Ceiling) currently lets this budget use. It is measured in
-	// multiples of unitBytes. Changing it requires Ceiling.mu.
+	// grant is how much the Ceiling currently lets this budget use. It is measured in multiples of unitBytes. Changing
+	// it requires Ceiling.mu.
 	grant   atomic.Int64
 	denials atomic.Int64
 }
 
 // Track registers a budget's usage counter and its configured limit. From then on, that usage counts towards the
-// Ceiling, the overall memory limit. Call Track during setup, before any budget under that Ceiling is used.
+// Ceiling. Call Track during setup, before any budget under that Ceiling is used.
 func (a *Account) Track(used *atomic.Int64, limit int64) {
 	if a == nil {
 		return
@@ -31,9 +30,8 @@ func (a *Account) Track(used *atomic.Int64, limit int64) {
 	a.grant.Store(a.reserve)
 }
 
-// Allows reports whether the process has enough memory for this account's usage to reach the given total. The total
-// is in the account's units, such as bytes or connections. If necessary, Allows enlarges the account's share of the
-// memory.
+// Allows reports whether the process has enough memory for this account's usage to reach the given total. The total is
+// in the account's units. If necessary, Allows enlarges the account's share of the memory.
 //
 // The caller must check its own configured limit separately.
 func (a *Account) Allows(units int64) bool {
@@ -79,11 +77,10 @@ func (a *Account) LimitBytes() int64 { return a.Limit(a.max) * a.unitBytes }
 // Denials returns how many times this budget could not grow because the process was short of memory.
 func (a *Account) Denials() int64 { return a.denials.Load() }
 
-// needed returns how much a budget keeps when the shared memory limit (the Ceiling) takes back unused memory.
+// needed returns how much a budget keeps when the Ceiling takes back unused memory.
 //
 // The budget keeps what it uses, and never less than its guaranteed minimum, a.reserve. It also keeps some unused
-// memory as a margin: at most one seventh of its usage. The result is in the budget's own units, such as bytes or
-// connections.
+// memory as a margin: at most one seventh of its usage. The result is in the budget's own units.
 func (a *Account) needed() int64 {
 	used := a.used.Load()
 	return max(a.reserve, used, min(a.grant.Load(), used+Spare(used)))

@@ -22,8 +22,7 @@ type Shared struct {
 	account *Account
 
 	mu sync.Mutex
-	// used is the total that all users hold. It is atomic because the shared memory limit (Ceiling) reads it without
-	// the mutex.
+	// used is the total that all users hold. It is atomic because the Ceiling reads it without the mutex.
 	used atomic.Int64
 	held map[string]int64 // how many units each user holds; a user that holds none has no entry
 }
@@ -64,7 +63,7 @@ func (s *Shared) ForceAcquire(owner string, n int) {
 	s.add(owner, n)
 }
 
-// Release gives n units back to the budget. The owner is the user that acquired them.
+// Release gives n units back to the budget.
 func (s *Shared) Release(owner string, n int) { s.ForceAcquire(owner, -n) }
 
 // Used returns how many units all users hold together.

@@ -39,8 +39,8 @@ const (
 	HangWarning
 )
 
-// Purpose is a duty of a replica or its store, such as leading a shard. Conditions.Blocks reports whether a problem,
-// such as a slow disk, rules a duty out.
+// Purpose is a duty of a replica or its store, such as leading a shard. Conditions.Blocks reports whether a problem
+// rules a duty out.
 type Purpose uint16
 
 const (
@@ -82,8 +82,7 @@ type Reason struct {
 	Text string
 }
 
-// FromStats extracts a store's problems, such as a slow disk, from the statistics that the store has sent. The
-// argument may be nil.
+// FromStats extracts a store's problems from the statistics that the store has sent. The argument may be nil.
 func FromStats(stats *pdpb.StoreStats) Conditions {
 	c := DiskLow.If(stats.GetDiskLow())
 	for _, p := range stats.GetProblems() {
@@ -120,8 +119,8 @@ func (c Conditions) Obstacle(p Purpose) Conditions {
 	return 0
 }
 
-// Reason returns the texts that explain a replica's or store's problem to an administrator. If the set c contains
-// several problems, the first one in table.go wins.
+// Reason returns the texts that explain a problem to an administrator. If the set c contains several problems, the
+// first one in table.go wins.
 func (c Conditions) Reason() Reason {
 	for i := range table {
 		if c.Has(table[i].condition) {
@@ -131,6 +130,6 @@ func (c Conditions) Reason() Reason {
 	return Reason{}
 }
 
-// String describes a replica's or store's problem, for example "has a slow disk". If the set c contains several
-// problems, the first one in table.go wins.
+// String describes a problem, for example "has a slow disk". If the set c contains several problems, the first one in
+// table.go wins.
 func (c Conditions) String() string { return c.Reason().Text }

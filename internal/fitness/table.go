@@ -8,8 +8,8 @@ const (
 	copying  = Host | Split
 )
 
-// table lists each problem that a replica or store can have, and the duties that the problem rules out, such as
-// leading a shard. If a store has several problems, messages name the one that is listed first.
+// table lists each problem that a replica or store can have, and the duties that the problem rules out. If a store has
+// several problems, messages name the one that is listed first.
 var table = [...]struct {
 	condition Conditions
 	blocks    Purpose

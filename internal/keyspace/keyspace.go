@@ -70,7 +70,7 @@ func (k Keyspace) Prefix() []byte {
 	return append(strconv.AppendInt([]byte(databaseStart), int64(k.DB), 10), databaseEnd...)
 }
 
-// Key adds the keyspace's prefix to a key. The result is the full key, which stores see.
+// Key adds the keyspace's prefix to a key.
 func (k Keyspace) Key(key []byte) []byte { return append(k.Prefix(), key...) }
 
 // Ranges returns the key ranges of this database, in key order. Normally there is one range: the keys with the

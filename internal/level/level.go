@@ -14,60 +14,58 @@ type Level uint16
 const (
 	// First is the lowest feature level. Releases that predate feature levels use its formats.
 	First Level = 1
-	// Replicated is the feature level that brings two changes:
+	// Replicated brings two changes:
 	//   - Each shard records its own feature level in its replicated state.
 	//   - In a new shard, key versions start at a number that is derived from the shard's creation time.
 	Replicated Level = 2
-	// Txn is the feature level that adds transactions on keys with the same hash tag. It also adds users and roles.
+	// Txn adds transactions on keys with the same hash tag. It also adds users and roles.
 	Txn Level = 3
 	// Split adds the commands that split a shard.
 	Split Level = 4
-	// Watch is the feature level that adds watches. To serve them, shards can keep a history of their changes.
+	// Watch adds watches. To serve them, shards can keep a history of their changes.
 	Watch Level = 5
 	// Transactions adds transactions over any keys and shards.
 	Transactions Level = 6
 	// Collections adds hashes, sets, sorted sets, lists and streams.
 	Collections Level = 7
-	// Namespaces is the feature level that adds namespaces, and numbered databases as in Redis.
+	// Namespaces adds namespaces, and numbered databases as in Redis.
 	Namespaces Level = 8
-	// Deltas is the feature level that adds incremental backups, called deltas. They are built from a shard's history
-	// of changes. From this level on, that history includes the edits of large collections. A backup can also keep
-	// the history from being trimmed.
+	// Deltas adds incremental backups, called deltas. They are built from a shard's history of changes. From this level
+	// on, that history includes the edits of large collections. A backup can also keep the history from being trimmed.
 	Deltas Level = 8
-	// Modes is the feature level that gives shards a mode. The mode can mark a shard as read-only, or as part of a
-	// standby cluster.
+	// Modes gives shards a mode. The mode can mark a shard as read-only, or as part of a standby cluster.
 	Modes Level = 8
-	// Renames is the feature level that adds two separate ops:
+	// Renames adds two separate ops:
 	//   - "Rename" moves a collection to another key with the same hash tag.
 	//   - "Footprint" estimates the size of a value of any type.
 	Renames Level = 8
-	// FieldExpiry is the feature level that lets single fields of a Redis hash expire.
+	// FieldExpiry lets single fields of a Redis hash expire.
 	FieldExpiry Level = 8
-	// WideTxns is the feature level that lets a transaction check a whole key range for changes when it commits. This
-	// level also allows more operations in a single-shard transaction.
+	// WideTxns lets a transaction check a whole key range for changes when it commits. This level also allows more
+	// operations in a single-shard transaction.
 	WideTxns Level = 8
-	// Verify is the feature level that lets the replicas of a shard compare their data. It adds a Raft log command,
-	// which makes them all examine their data at the same log position.
+	// Verify lets the replicas of a shard compare their data. It adds a Raft log command, which makes them all examine
+	// their data at the same log position.
 	Verify Level = 9
-	// Durability is the feature level that lets a running cluster change the settings wal.sync and raft.log. Such a
-	// change is recorded in etcd and in each store.
+	// Durability lets a running cluster change the settings wal.sync and raft.log. Such a change is recorded in etcd
+	// and in each store.
 	Durability Level = 9
-	// Counters is the feature level that adds per-namespace counts of keys and bytes to each shard.
+	// Counters adds per-namespace counts of keys and bytes to each shard.
 	Counters Level = 9
 	// Eviction lets a namespace act as a cache, and adds the log command that evicts a key.
 	Eviction Level = 9
-	// Settings is the feature level that lets the cluster store Redis's setting notify-keyspace-events. Each
-	// namespace has its own value, including the root namespace.
+	// Settings lets the cluster store Redis's setting notify-keyspace-events. Each namespace has its own value,
+	// including the root namespace.
 	Settings Level = 9
-	// Repair is the feature level that lets the cluster prove that leftover data is safe to delete. Such data remains
-	// after a shard is recovered or a store is replaced, and is kept if there is no proof. For the proof, etcd
-	// records each shard's earlier bases and each store's earlier boots.
+	// Repair lets the cluster prove that leftover data is safe to delete. Such data remains after a shard is recovered
+	// or a store is replaced, and is kept if there is no proof. For the proof, etcd records each shard's earlier bases
+	// and each store's earlier boots.
 	Repair Level = 10
-	// Leases is the feature level that lets a running cluster turn lease reads on or off (the setting reads.lease).
+	// Leases lets a running cluster turn lease reads on or off (the setting reads.lease).
 	Leases Level = 10
-	// Clocks is the feature level that lets a shard's time be set back after wrong clocks have advanced it.
+	// Clocks lets a shard's time be set back after wrong clocks have advanced it.
 	Clocks Level = 11
-	// Large is the feature level that adds large members, strings in chunks, and writes that exceed one log entry.
+	// Large adds large members, strings in chunks, and writes that exceed one log entry.
 	Large Level = 12
 
 	// Newest is the highest level that this build reads and writes.

@@ -15,19 +15,18 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Source manages one kind of kept copy, for example the data of former replicas. A kept copy is old data that the
-// store could not prove safe to delete.
+// Source manages one kind of kept copy, for example the data of former replicas.
 //
 // Calls of Read and Discard run one at a time. List may run concurrently with them.
 type Source interface {
-	// List describes each copy of old data that this Source keeps. It must not wait for the disk, because it is
-	// called for each heartbeat.
+	// List describes each copy that this Source keeps. It must not wait for the disk, because it is called for each
+	// heartbeat.
 	List() []*pdpb.KeptCopy
-	// Read lets the callback read the named copy of old data. The callback gets one view for each engine space of the
-	// copy. If several views have the same key, the value in the first view counts. When an administrator exports a
-	// copy, Read is called once for each page of keys.
+	// Read lets the callback read the named copy. The callback gets one view for each engine space of the copy. If
+	// several views have the same key, the value in the first view counts. When an administrator exports a copy, Read
+	// is called once for each page of keys.
 	Read(name string, read func([]engine.View) error) error
-	// Discard permanently deletes the named copy of old data.
+	// Discard permanently deletes the named copy.
 	Discard(name string) error
 }
 
@@ -39,8 +38,7 @@ type Nested struct {
 	Name string
 }
 
-// Sources gives access to all of a store's kept copies (old data that the store no longer serves). No two copies have
-// the same name, even in different sources.
+// Sources gives access to all of a store's kept copies. No two copies have the same name, even in different sources.
 type Sources []Source
 
 // List describes the kept copies of all sources.
@@ -51,8 +49,7 @@ func (all Sources) List() (copies []*pdpb.KeptCopy) {
 	return copies
 }
 
-// Answer carries out an administrator's request to read or discard a kept copy (old data that the store no longer
-// serves).
+// Answer carries out an administrator's request to read or discard a kept copy.
 func (all Sources) Answer(call *pdpb.KeptCall) *pdpb.AnswerKeptCallRequest {
 	answer := &pdpb.AnswerKeptCallRequest{Id: call.Id}
 	var err error
@@ -96,8 +93,8 @@ func (all Sources) read(req *pdpb.ReadKeptCopyRequest) (page *pdpb.ReadKeptCopyR
 	return page, err
 }
 
-// holderOf returns the Source that keeps the named copy of old data, or nil if there is no such copy. Always validate
-// a name from a request in this way before calling Source.Read or Source.Discard.
+// holderOf returns the Source that keeps the named copy, or nil if there is no such copy. Always validate a name from a
+// request in this way before calling Source.Read or Source.Discard.
 func (all Sources) holderOf(name string) Source {
 	for _, s := range all {
 		if slices.ContainsFunc(s.List(), func(c *pdpb.KeptCopy) bool { return c.Name == name }) {

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// An administrator reads a store's old data (a kept copy) in pages. pageBytes is the target size of one page. The
-	// last record may take a page over this size.
+	// An administrator reads a kept copy in pages. pageBytes is the target size of one page. The last record may take a
+	// page over this size.
 	pageBytes = 1 << 20
 	// recordOverheadBytes is the memory that one record of a response takes in addition to its key and value.
 	recordOverheadBytes = 128
 )
 
-// space iterates over one engine space while an administrator reads a store's old data (a kept copy). If the copy has
-// several spaces, their keys are merged.
+// space iterates over one engine space while an administrator reads a kept copy. If the copy has several spaces, their
+// keys are merged.
 type space struct {
 	view engine.View
 	rows engine.Iterator
@@ -28,16 +28,15 @@ type space struct {
 	lost bool
 }
 
-// pageBuilder collects one page of keys and values for an administrator who reads a store's old data (a kept copy).
+// pageBuilder collects one page of keys and values for an administrator who reads a kept copy.
 type pageBuilder struct {
 	spaces []space
 	page   *pdpb.ReadKeptCopyResponse
 	bytes  int
 }
 
-// readPage reads one page of a kept copy (old data that the store no longer serves). It starts at the cursor, and
-// merges the keys of all views in ascending order. A kept copy never changes, so successive pages are consistent
-// without a snapshot.
+// readPage reads one page of a kept copy. It starts at the cursor, and merges the keys of all views in ascending order.
+// A kept copy never changes, so successive pages are consistent without a snapshot.
 //
 // Expired keys are included. They are filtered out later, when the data is restored. Corrupt blocks and records
 // that cannot be decoded are named and skipped, because this may be the last copy of the data.
@@ -166,7 +165,7 @@ func sameString(a, b []byte) bool {
 	return err == nil && head.Type == collection.String && bytes.Equal(a, b)
 }
 
-// dumpPiece serializes one piece of a collection, such as a Redis hash. The offset says where the piece starts.
+// dumpPiece serializes one piece of a collection. The offset says where the piece starts.
 func dumpPiece(nodes collection.Nodes, head *keys.Record, offset uint64) ([]byte, error) {
 	op := collection.DumpOp(offset)
 	result, err := collection.Run(&op, collection.Stored{Exists: true, Type: head.Type, Body: head.Value, Nodes: nodes})

@@ -130,8 +130,8 @@ func (l *Records) bootAfter(previous *localpb.Boot, start Start) (*localpb.Boot,
 		// with the placement driver.
 		Unannounced: l.Identity.Store != 0,
 	}
-	// Add the previous boot to Ancestors, the list of earlier boots. Skip a boot that failed before any other process
-	// saw it. The list has a size limit, and a crash loop must not push out the boots that peers remember.
+	// Add the previous boot to Ancestors. Skip a boot that failed before any other process saw it. The list has a size
+	// limit, and a crash loop must not push out the boots that peers remember.
 	if previous.Boot != 0 && !previous.Unannounced {
 		parent := &metapb.BootMark{Boot: previous.Boot, Nonce: previous.Nonce, Sequence: l.engine.Sequence()}
 		next.Ancestors = lineage.Extend(next.Ancestors, parent)

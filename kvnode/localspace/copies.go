@@ -21,14 +21,14 @@ type Copy struct {
 	State *metapb.CopyState
 	Space engine.Space
 	Bytes uint64
-	// Kept says that this is a kept copy: no replica uses the data, but it stays until an administrator discards it.
+	// Kept says that this is a kept copy.
 	Kept bool
 	// Ended says that the shard has split, and so takes no more writes.
 	Ended bool
 }
 
 // Inventory lists all shard data in a database, without writing anything. The replicas' data comes first. It is
-// followed by the kept copies (old data that no replica uses). The database must not be in use by a running store.
+// followed by the kept copies. The database must not be in use by a running store.
 func Inventory(e engine.Engine) ([]Copy, error) {
 	view, err := e.View(engine.Local)
 	if err != nil {
@@ -110,20 +110,18 @@ func KeptName(shard uint64, space engine.Space) string {
 	return fmt.Sprintf("shard-%d.%d", shard, space)
 }
 
-// PutKept marks a space as a kept copy: no replica uses it, but it must stay until an administrator discards it
-// (R63).
+// PutKept marks a space as a kept copy (R63).
 func PutKept(b engine.Batch, r *localpb.Kept) {
 	r.Format = Format
 	put(b, numberedKey(keptPrefix, uint64(r.Space)), r)
 }
 
-// DropKept deletes the record that marks a space as a kept copy (unused data that must not be deleted).
+// DropKept deletes the record that marks a space as a kept copy.
 func DropKept(b engine.Batch, space engine.Space) {
 	b.Delete(engine.Local, numberedKey(keptPrefix, uint64(space)))
 }
 
-// Kept reads the records of the store's kept copies, sorted by space number. A kept copy is data that no replica
-// uses, but that stays until an administrator discards it.
+// Kept reads the records of the store's kept copies, sorted by space number.
 func (l *Records) Kept() (all []*localpb.Kept, err error) {
 	err = l.each(keptPrefix, func(_ uint64, value []byte) error {
 		r := &localpb.Kept{}

@@ -108,8 +108,8 @@ func (l *Records) DurabilityPlan() *metapb.DurabilityPlan {
 	return cmp.Or(l.plan, metapb.FirstPlan(l.Identity.Durability))
 }
 
-// SaveDurabilityPlan persists and syncs new durability settings, such as raft.log and wal.sync. It does not update
-// the copy in memory, so l.DurabilityPlan returns the old settings until the store restarts.
+// SaveDurabilityPlan persists and syncs new durability settings. It does not update the copy in memory, so
+// l.DurabilityPlan returns the old settings until the store restarts.
 func (l *Records) SaveDurabilityPlan(plan *metapb.DurabilityPlan) error {
 	return l.save(durabilityKey, &localpb.Durability{Format: Format, Plan: plan}, true)
 }

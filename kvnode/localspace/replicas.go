@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// Replicas reads the store's persisted list of its replicas (the catalogue), sorted by shard ID.
+// Replicas reads the catalogue, sorted by shard ID.
 func (l *Records) Replicas() ([]*localpb.Replica, error) {
 	var rows []*localpb.Replica
 	err := l.each(replicaPrefix, func(number uint64, value []byte) error {
@@ -113,7 +113,7 @@ func DropSealedTail(b engine.Batch, shard ident.ShardID) {
 	b.Delete(engine.Local, numberedKey(sealedTailPrefix, uint64(shard)))
 }
 
-// PutSuspension records that this store's replica of a shard is suspended, and so must not serve its data.
+// PutSuspension records that this store's replica of a shard is suspended.
 func PutSuspension(b engine.Batch, shard ident.ShardID, s *localpb.Suspension) {
 	s.Format = Format
 	put(b, numberedKey(suspensionPrefix, uint64(shard)), s)

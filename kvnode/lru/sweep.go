@@ -91,8 +91,7 @@ type Sweep struct {
 	// warm is true once s.sample is large enough to represent the cache. This takes one full pass over the cache, or
 	// for a large cache a fixed amount of reading (maxEffort).
 	warm bool
-	// effort measures how much the Sweep has read since it last found a key to evict. Reading a key adds one, plus
-	// one for every effortBytes of its data.
+	// effort measures how much the Sweep has read since it last found a key to evict.
 	effort int
 	cold   ColdKeys
 }
@@ -105,7 +104,6 @@ func (r rank) compare(other rank) int {
 	return cmp.Or(cmp.Compare(r.lastUse, other.lastUse), cmp.Compare(r.version, other.version))
 }
 
-// candidate is a key that may be evicted.
 type candidate struct {
 	Row
 	hash uint64

@@ -9,8 +9,7 @@ import (
 // accessKey is the key of the access policy in etcd. The key is part of a stored format, and so never changes.
 const accessKey = "/miruvor/access"
 
-// AccessRevision returns the revision of the access policy in c, a copy of the placement driver's records. It returns
-// zero if c has no readable policy.
+// AccessRevision returns the revision of the access policy in c. It returns zero if c has no readable policy.
 //
 // The policy sets the size limits of caches. A router with an older revision could ask for too many evictions, so a
 // restarted store needs the revision to refuse that router's eviction requests (R58).

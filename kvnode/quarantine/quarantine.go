@@ -20,9 +20,8 @@ import (
 )
 
 const (
-	// Before a store repairs corrupt files, it copies them to a new subdirectory, called a set. maxSets is how many
-	// sets are kept. The limit applies separately to each kind of file, so copies of write-ahead logs cannot displace
-	// copies of the Raft log.
+	// maxSets is how many sets are kept. The limit applies separately to each kind of file, so copies of write-ahead
+	// logs cannot displace copies of the Raft log.
 	maxSets = 3
 	// Corrupt files are copied for later inspection only if reserveBytes of disk space remain free afterwards. The
 	// store needs this space to start.

@@ -37,7 +37,6 @@ import "time"
 // causes page faults afterwards.
 const trimArenasEvery = 30 * time.Second
 
-// trimArenas returns the free pages of malloc's per-thread heaps (arenas) to the kernel. glibc frees only the pages
-// at the end of an arena. Without this call, each arena would stay at its peak size, and the process would keep
-// growing for hours.
+// trimArenas returns the free pages of malloc's arenas to the kernel. glibc frees only the pages at the end of an
+// arena. Without this call, each arena would stay at its peak size, and the process would keep growing for hours.
 func trimArenas() { C.trimArenas() }

@@ -26,9 +26,9 @@ type ballast struct {
 
 func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") }
 
-// adjust resizes the ballast file, which holds disk space for emergencies, in proportion to the table files. If the
-// disk is nearly full for several calls in a row, adjust frees the file's space. It does not do so at once, because a
-// program that is still filling the disk would take that space too.
+// adjust resizes the ballast file in proportion to the table files. If the disk is nearly full for several calls in a
+// row, adjust frees the file's space. It does not do so at once, because a program that is still filling the disk would
+// take that space too.
 func (b *ballast) adjust(tableBytes uint64) {
 	c := b.config
 	space, err := c.measure(c.Dir)
@@ -54,7 +54,7 @@ func (b *ballast) adjust(tableBytes uint64) {
 	}
 }
 
-// size returns how much disk space the ballast file holds for emergencies.
+// size returns how much disk space the ballast file holds.
 func (b *ballast) size() uint64 {
 	var stat unix.Stat_t
 	if unix.Stat(b.path(), &stat) != nil {
@@ -75,8 +75,8 @@ func (b *ballast) targetBytes(tableBytes uint64) uint64 {
 	return min(max(tableBytes/tablesPerBallastByte, minBallastBytes), uint64(b.config.reserve))
 }
 
-// grow enlarges the ballast file, which reserves disk space for emergencies. It can return before the file has the
-// target size, for example if the file system cannot preallocate. ballast.adjust then calls it again later.
+// grow enlarges the ballast file. It can return before the file has the target size, for example if the file system
+// cannot preallocate. ballast.adjust then calls it again later.
 func (b *ballast) grow(size, target uint64) error {
 	f, err := os.OpenFile(b.path(), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {

@@ -60,8 +60,7 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 	}
 }
 
-// note remembers a written key for the commit. The commit then invalidates the key in the read cache, updates the
-// estimated key count, and passes some deleted keys to the loop that compacts tombstones.
+// note remembers a written key for the commit.
 func (b *batch) note(f *family, key []byte, deleted bool) {
 	b.counted = append(b.counted, b.engine.hot.counter(f.space, key))
 	switch config := &b.engine.config; {

@@ -28,9 +28,9 @@ type Config struct {
 	// applies to every space except engine.Local. The engine counts these keys and keeps scans of them fast. The
 	// default is all keys below 0xff.
 	DataLower, DataUpper []byte
-	// NodeLower and NodeUpper bound the keys that store the parts (nodes) of collections such as Redis hashes:
-	// NodeLower <= key < NodeUpper. When many adjacent keys in this range are deleted, the engine starts a compaction
-	// to free their disk space. By default the range is empty.
+	// NodeLower and NodeUpper bound the keys that store the parts (nodes) of collections: NodeLower <= key < NodeUpper.
+	// When many adjacent keys in this range are deleted, the engine starts a compaction to free their disk space. By
+	// default the range is empty.
 	NodeLower, NodeUpper []byte
 
 	// BlockCacheBytes is the size of the block cache that all column families share, index and filter blocks

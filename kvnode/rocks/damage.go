@@ -146,6 +146,5 @@ func (e *Engine) damageBySpace() map[engine.Space]damage {
 	return all
 }
 
-// CompactionsOff reports whether Config.NoCompactions has turned compactions off, as is done to rescue data from a
-// corrupt database.
+// CompactionsOff reports whether Config.NoCompactions has turned compactions off.
 func (e *Engine) CompactionsOff() bool { return e.config.NoCompactions }

@@ -93,7 +93,6 @@ func (f *family) Export() (engine.Iterator, error) { return newExport(f), nil }
 // using it.
 func (f *family) idle() bool { return f.refs.Load() == 1 }
 
-// holdsKeys reports whether the column family has any key.
 func (f *family) holdsKeys() (bool, error) {
 	_, ok, err := f.lastKey()
 	return ok, err
@@ -107,7 +106,6 @@ func (f *family) blank() bool {
 		f.property("rocksdb.live-sst-files-size") == 0
 }
 
-// lastKey returns the greatest key.
 func (f *family) lastKey() (key []byte, ok bool, err error) {
 	it, err := f.Iterate(nil, nil)
 	if err != nil {

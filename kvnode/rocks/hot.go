@@ -20,8 +20,6 @@ import (
 // updates the key's counter when it begins and when it ends. This is cheap, but also invalidates the other keys that
 // share the counter.
 type hot struct {
-	// values holds the cached values. Each key maps to a write counter in h.writes, and its value is cached together
-	// with a copy of that counter. The entry is stale once the counter differs from the copy.
 	values *fastcache.Cache
 	seed   maphash.Seed
 	writes [1 << 16]atomic.Uint64
@@ -35,18 +33,15 @@ const (
 	unfinished = begun - 1
 )
 
-// counted identifies one of the read cache's write counters, as an index into hot.writes. A write of a key changes
-// the key's counter, which invalidates the cached value.
+// counted identifies one of the read cache's write counters, as an index into hot.writes.
 type counted uint16
 
 func newHot(bytes uint64) *hot {
 	return &hot{values: fastcache.New(int(bytes)), seed: maphash.MakeSeed()}
 }
 
-// close frees the memory of the read cache.
 func (h *hot) close() { h.values.Reset() }
 
-// bytes returns the size of the cache.
 func (h *hot) bytes() uint64 {
 	var s fastcache.Stats
 	h.values.UpdateStats(&s)

@@ -79,7 +79,6 @@ func (i *importer) Add(key, value []byte) error {
 	return nil
 }
 
-// begin starts the next table file of the import.
 func (i *importer) begin() error {
 	if err := i.engine.needRoom(i.engine.config.reserve.Floor() + i.engine.config.tableBytes); err != nil {
 		return err
@@ -139,9 +138,8 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 	// log, which would look like a lost commit at the next start (R39a). Tables that go into an empty column family
 	// need no sequence number.
 	o.SetAllowGlobalSeqNo(false)
-	// Turn snapshot consistency off, because it could make the ingestion use up a sequence number. The write-ahead
-	// log would lack that number, which looks like a lost commit. Turning it off is safe, because no RocksDB snapshot
-	// reads a new space.
+	// Turn snapshot consistency off, because it could make the ingestion use up a sequence number. Turning it off is
+	// safe, because no RocksDB snapshot reads a new space.
 	o.SetSnapshotConsistency(false)
 	f.kept.beginCommit()
 	defer f.kept.endCommit()

@@ -94,7 +94,6 @@ func (f *family) keep(it *iterator) bool {
 	return true
 }
 
-// destroyKept destroys the idle iterators that the column family has kept for reuse.
 func (f *family) destroyKept() {
 	f.kept.mu.Lock()
 	idle := f.kept.idle

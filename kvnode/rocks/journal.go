@@ -15,7 +15,6 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// journalWriter holds the state that a write batch needs for adding journal records.
 type journalWriter struct {
 	end          int    // end is the offset in the encoded batch at which the last journal record ends.
 	record, blob []byte // reusable buffers

@@ -34,7 +34,6 @@ type archive struct {
 	since map[string]time.Time
 }
 
-// walFile is a write-ahead log.
 type walFile struct {
 	name, path string
 	bytes      uint64

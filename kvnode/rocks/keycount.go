@@ -79,8 +79,7 @@ func (k *keyCount) apply(changes []keyChange) (deleted bool) {
 	return deleted
 }
 
-// reset replaces the sample of keys from which the count is estimated. If scan is not nil, the sample is incomplete
-// until that scan has finished.
+// reset replaces the sample. If scan is not nil, the sample is incomplete until that scan has finished.
 func (k *keyCount) reset(s keySample, scan *keyScan) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -52,9 +52,8 @@ func (e *Engine) countKeys(b *budget) {
 	}
 }
 
-// The key count is estimated from a sample, which a background scan rebuilds step by step. beginStep prepares the
-// next step, and returns the scan. If the sample has become too small, it first starts a new scan. It returns nil if
-// no step is due.
+// beginStep prepares the next step, and returns the scan. If the sample has become too small, it first starts a new
+// scan. It returns nil if no step is due.
 func (k *keyCount) beginStep() *keyScan {
 	k.mu.Lock()
 	defer k.mu.Unlock()

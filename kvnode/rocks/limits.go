@@ -7,11 +7,11 @@ const (
 	// The ballast file holds disk space for emergencies. A store creates it once the table files total
 	// ballastFromBytes. Its size is that total divided by tablesPerBallastByte, subject to a minimum and a maximum.
 	ballastFromBytes, tablesPerBallastByte = 32 << 20, 4
-	// minBallastBytes is the smallest size of the ballast file, which holds disk space for emergencies. This much
-	// space is enough to open a small store and to run one compaction (see Config.pieceBytes).
+	// minBallastBytes is the smallest size of the ballast file. This much space is enough to open a small store and to
+	// run one compaction (see Config.pieceBytes).
 	minBallastBytes = 96 << 20
-	// ballastWriteBytes is how much is written each second to grow the ballast file, which holds disk space for
-	// emergencies. It applies only if the file system cannot preallocate. The rate is low enough not to delay syncs.
+	// ballastWriteBytes is how much is written each second to grow the ballast file. It applies only if the file system
+	// cannot preallocate. The rate is low enough not to delay syncs.
 	ballastWriteBytes = 4 << 20
 	// The ballast file holds disk space for emergencies. Once a second, the engine checks whether the disk is nearly
 	// full. After ballastReleaseChecks such results in a row, it frees the file's space.
@@ -143,8 +143,7 @@ const (
 	// manifestRoomBytes is enough disk space for the MANIFEST and OPTIONS files of 256 column families.
 	manifestRoomBytes = 16 << 20
 	// The engine estimates the disk space for pending compactions only when free space is below a threshold. The
-	// threshold is measureBelowReserves * Config.reserve * the number of concurrent compactions. Config.reserve is
-	// the space that a store keeps free.
+	// threshold is measureBelowReserves * Config.reserve * the number of concurrent compactions.
 	//
 	// With more free space, every compaction fits. The largest compactions are those of level 0, and RocksDB limits
 	// the size of that level.
@@ -166,9 +165,9 @@ const (
 	// capacityPerWALByte limits the write-ahead log to 1/64 of the disk. The aim is to keep RocksDB's level 0 within
 	// 1/8 of the disk. Level 0 can grow to 8 (level0Files) times the size of the log.
 	capacityPerWALByte = 8 * level0Files
-	// These ratios make a compaction fit into the reserve, the disk space that a store keeps free. A table file takes
-	// 1/tablesPerReserve of the reserve, which is 4 to 32 MiB. One compaction should read at most tablesPerPiece
-	// files, or a quarter of the reserve. This leaves a margin, because RocksDB may read twice as much.
+	// These ratios make a compaction fit into the reserve. A table file takes 1/tablesPerReserve of the reserve, which
+	// is 4 to 32 MiB. One compaction should read at most tablesPerPiece files, or a quarter of the reserve. This leaves
+	// a margin, because RocksDB may read twice as much.
 	tablesPerReserve, tablesPerPiece = 32, 8
 )
 
@@ -187,8 +186,8 @@ const (
 	// RocksDB compacts only after many writes, so a background loop finds and compacts such ranges. It looks for them
 	// around a sample of the deleted keys.
 	//
-	// The loop also compacts the deleted parts of collections, such as Redis lists, to free disk space. For
-	// collections it waits until the deletions pause, because a busy collection triggers RocksDB's own compactions.
+	// The loop also compacts the deleted parts of collections to free disk space. For collections it waits until the
+	// deletions pause, because a busy collection triggers RocksDB's own compactions.
 	longRun = 1000
 	// One in every suspectEvery deleted keys is remembered as a "suspect": a place where the engine later looks for
 	// tombstones to compact. The chance that this sampling misses a stretch of longRun tombstones is 1 in 2,500.

@@ -24,8 +24,7 @@ import (
 // itself.
 const checksumName = "CHECKSUM"
 
-// manifestPrefix holds the checksum of the first "length" bytes of the named RocksDB MANIFEST file. Open uses it to
-// detect corruption.
+// manifestPrefix holds the checksum of the first "length" bytes of the named RocksDB MANIFEST file.
 type manifestPrefix struct {
 	name   string
 	length int64
@@ -46,8 +45,7 @@ func (p *manifestPrefix) encode() []byte {
 	return binary.LittleEndian.AppendUint32(record, crc32.ChecksumIEEE(record))
 }
 
-// recordedPrefix reads the CHECKSUM file, in which the engine saves the length and checksum of RocksDB's MANIFEST. It
-// returns false if the CHECKSUM file is missing or corrupt.
+// recordedPrefix reads the CHECKSUM file. It returns false if the CHECKSUM file is missing or corrupt.
 func recordedPrefix(dir string) (manifestPrefix, bool) {
 	record, err := os.ReadFile(filepath.Join(dir, checksumName))
 	end := len(record) - crc32.Size
@@ -91,8 +89,7 @@ func checkManifest(dir string) error {
 	return nil
 }
 
-// manifestRecorder saves the length and checksum of RocksDB's MANIFEST to a separate file as the MANIFEST grows. The
-// next start uses them to detect corruption.
+// manifestRecorder saves the length and checksum of RocksDB's MANIFEST to a separate file as the MANIFEST grows.
 type manifestRecorder struct {
 	mu       sync.Mutex
 	recorded manifestPrefix

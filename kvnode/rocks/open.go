@@ -50,7 +50,6 @@ func Open(c Config) (*Engine, error) {
 	return e, nil
 }
 
-// openWithoutLoops opens the database, but starts no background loop.
 func openWithoutLoops(c Config) (*Engine, error) {
 	if err := c.Check(); err != nil {
 		return nil, fmt.Errorf("rocks: %w", err)

@@ -94,7 +94,7 @@ func (o *options) families(c Config) {
 	// record of any size to a block that is under 90 % full, so a get of a small key reads the large value after it.
 	// 100 would turn the check off.
 	o.tables.SetBlockSizeDeviation(99)
-	// Use XXH3 checksums. CRC32C is slow in Debian's RocksDB, which computes it without hardware support.
+	// CRC32C is slow in Debian's RocksDB, which computes it without hardware support.
 	o.tables.SetChecksum(checksumXXH3)
 	// Partition the indexes and filters. Unpartitioned ones would save 2 to 6 us per get while they fit the cache.
 	// But once they outgrow the cache, each get would read hundreds of KiB.

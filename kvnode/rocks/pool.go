@@ -65,8 +65,7 @@ func (e *Engine) markTaken(f *family, o *grocksdb.WriteOptions) error {
 	return nil
 }
 
-// refill tops up the pool of spares, the empty column families that are kept ready for new spaces. It returns how
-// many it has created.
+// refill tops up the pool of spares. It returns how many it has created.
 func (e *Engine) refill() (int, error) {
 	e.familiesMu.Lock()
 	defer e.familiesMu.Unlock()
@@ -85,9 +84,9 @@ func (e *Engine) refill() (int, error) {
 	return missing, nil
 }
 
-// makeSpares creates spares, which are empty column families for future spaces. It creates them all in one call to
-// RocksDB, because each call blocks writes for about the same time, however many families it creates. The spares are
-// not recorded anywhere: at startup, every empty family without a space counts as a spare.
+// makeSpares creates spares. It creates them all in one call to RocksDB, because each call blocks writes for about the
+// same time, however many families it creates. The spares are not recorded anywhere: at startup, every empty family
+// without a space counts as a spare.
 func (e *Engine) makeSpares(count int) error {
 	if err := e.needManifestRoom(); err != nil {
 		return err

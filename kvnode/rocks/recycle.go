@@ -165,9 +165,8 @@ func (e *Engine) empty(f *family) (bool, error) {
 	return f.blank(), err
 }
 
-// removeOne removes the column family of one dropped space from RocksDB. It takes the first family in e.pendingDrop
-// that is not being emptied for reuse. The removal waits for the commits under way, and blocks further writes. On a
-// full disk nothing is removed.
+// removeOne removes the column family of one dropped space from RocksDB. The removal waits for the commits under way,
+// and blocks further writes. On a full disk nothing is removed.
 func (e *Engine) removeOne() error { return e.removeFirst(func(*family) bool { return true }) }
 
 // removeFirst removes the column family of one dropped space from RocksDB. It takes the first family in e.pendingDrop
@@ -210,8 +209,8 @@ func (e *Engine) removePendingDrop(i int) {
 	e.pendingDrop = slices.Delete(e.pendingDrop, i, i+1)
 }
 
-// unmark deletes a column family's mark, the stored record of whether the family holds a space. The deletion is not
-// synced. The family is already empty or gone, so it does no harm if a crash brings the mark back.
+// unmark deletes a column family's mark. The deletion is not synced. The family is already empty or gone, so it does no
+// harm if a crash brings the mark back.
 func (e *Engine) unmark(number uint32) error {
 	if err := e.db.DeleteCF(e.options.write, e.own.handle, markOf(number)); err != nil {
 		return e.fail("forget a dropped space", err)

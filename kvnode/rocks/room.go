@@ -67,8 +67,8 @@ func checkRoom(c Config) error {
 	logBytes := walBytesIn(c.Dir)
 	space, err := c.measure(c.Dir)
 	// Opening the database needs logBytes of disk space to flush the write-ahead logs. Saving a copy of a corrupt log
-	// may take another smallWALBytes. If less is free, make room. First delete the ballast file, which reserves space
-	// for emergencies. Then delete old logs that are kept only for the journal.
+	// may take another smallWALBytes. If less is free, make room. First delete the ballast file. Then delete old logs
+	// that are kept only for the journal.
 	if err == nil && space.Below(logBytes+smallWALBytes) {
 		(&ballast{config: &c}).release()
 		releaseArchive(&c, logBytes+smallWALBytes)

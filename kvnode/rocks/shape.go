@@ -6,8 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
 
-// withShape derives the sizes of the write-ahead log, the memtables and the levels from DBWriteBufferBytes, the
-// memory limit for all memtables.
+// withShape derives the sizes of the write-ahead log, the memtables and the levels from DBWriteBufferBytes.
 //
 // Keys are spread by hash, so all column families fill at the same pace and are flushed one after another. The
 // average memtable is therefore half full, and the maximum sizes may add up to twice the memory limit. The
@@ -28,8 +27,8 @@ func (c Config) withShape(disk diskspace.Space) Config {
 	}
 	c.MaxTotalWALBytes = cmp.Or(c.MaxTotalWALBytes, max(round, smallWALBytes))
 	c.FamilyWriteBufferBytes = cmp.Or(c.FamilyWriteBufferBytes, max(round/usualFamilies, smallMemtableBytes))
-	// The disk space that is kept free (the reserve) must be at least the size of the write-ahead log. A flush of all
-	// column families, or a compaction of level 0, can write up to that much.
+	// The reserve must be at least the size of the write-ahead log. A flush of all column families, or a compaction of
+	// level 0, can write up to that much.
 	c.reserve = cmp.Or(c.reserve, max(diskspace.ReserveOf(disk), diskspace.Reserve(c.MaxTotalWALBytes)))
 	c.tableBytes = cmp.Or(c.tableBytes, uint64(diskspace.ReserveOf(disk))/tablesPerReserve)
 	return c

@@ -18,8 +18,7 @@ type tombstones struct {
 	deleting atomic.Bool // keys were deleted since compactTombstones last ran
 
 	mu sync.Mutex
-	// suspects is a uniform sample of deleted keys. A background loop checks whether each lies in a long stretch of
-	// tombstones that is worth compacting.
+	// suspects is a uniform sample of deleted keys.
 	suspects [][]byte
 	offered  int
 
@@ -32,8 +31,7 @@ type tombstones struct {
 	unfinished [][]byte
 }
 
-// suspect adds a key to the random sample t.suspects. A background loop later checks whether the sampled keys are
-// surrounded by many tombstones. The key is not copied, so the caller must not change it.
+// suspect adds a key to the random sample t.suspects. The key is not copied, so the caller must not change it.
 func (t *tombstones) suspect(key []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -53,7 +51,6 @@ func (t *tombstones) takeSuspects() [][]byte {
 	return keys
 }
 
-// compactTombstones is one iteration of the background loop that compacts long runs of tombstones.
 func (e *Engine) compactTombstones(b *budget) {
 	if e.snapshots.Load() > 0 {
 		// Try again later. While a RocksDB snapshot exists, no column family can drop tombstones that are newer than

@@ -10,8 +10,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// startUpkeep starts the engine's background maintenance loops. A loop can block, for example during a write stall,
-// so each loop has its own goroutine.
+// A loop can block, for example during a write stall, so each loop has its own goroutine.
 func (e *Engine) startUpkeep() {
 	var counting, compacting budget
 	e.every(time.Second, func() { e.countKeys(&counting) })
@@ -95,12 +94,11 @@ func (e *Engine) ifOpen(call func()) {
 // budgetShare seconds. The loop pauses while paidAt is too far in the future.
 type budget struct{ paidAt time.Time }
 
-// allows reports whether a throttled background loop may work now. On average the loop may work 1/budgetShare of the
-// time. "burst" is roughly how long the loop may work without a pause after it has been idle.
+// allows reports whether a throttled background loop may work now. "burst" is roughly how long the loop may work
+// without a pause after it has been idle.
 func (b *budget) allows(burst time.Duration) bool { return time.Until(b.paidAt) < budgetShare*burst }
 
-// spend charges the time since "began" to a background loop's time budget. The more time the loop has used, the
-// longer it must pause later.
+// spend charges the time since "began" to a background loop's time budget.
 func (b *budget) spend(began time.Time) {
 	if b.paidAt.Before(began) {
 		b.paidAt = began

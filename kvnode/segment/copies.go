@@ -11,15 +11,12 @@ import (
 type CopyPolicy int
 
 const (
-	// RefuseCopies rejects Raft log files that were copied, for example from a backup, because they may be outdated.
-	// The rejected logs are returned in Recovery.Copied. The store examines them, and refuses to start if it would
-	// lose entries without them.
+	// RefuseCopies rejects Raft log files that were copied, because they may be outdated. The rejected logs are
+	// returned in Recovery.Copied. The store examines them, and refuses to start if it would lose entries without them.
 	RefuseCopies CopyPolicy = iota
-	// UseCopies trusts Raft log files even if they were copied, for example from a backup. Dir.Recover fails if the
-	// copied files are incomplete.
+	// UseCopies trusts Raft log files even if they were copied. Dir.Recover fails if the copied files are incomplete.
 	UseCopies
-	// DiscardCopies ignores Raft log files that were copied, for example from a backup, because they may be outdated.
-	// Their logs count as lost.
+	// DiscardCopies ignores Raft log files that were copied, because they may be outdated. Their logs count as lost.
 	DiscardCopies
 )
 
@@ -43,9 +40,8 @@ func (p *CopyPolicy) Set(name string) error {
 // Type implements pflag.Value.
 func (CopyPolicy) Type() string { return "string" }
 
-// addCopied handles a worker whose log files turn out to be copies, for example from a backup. The files are intact,
-// but may be outdated. Under the policy UseCopies, their Raft logs are added to r as recovered. Otherwise the logs
-// count as lost.
+// addCopied handles a worker whose log files turn out to be copies. The files are intact, but may be outdated. Under
+// the policy UseCopies, their Raft logs are added to r as recovered. Otherwise the logs count as lost.
 func (r *Recovery) addCopied(sequence int, found *replay, policy CopyPolicy) {
 	r.add(found)
 	if policy == UseCopies {

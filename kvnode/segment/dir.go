@@ -140,8 +140,8 @@ func (d *Dir) SweepAborted(v Manifest) error {
 	return d.remove(func(n fileName) bool { return n.boot != v.Boot })
 }
 
-// Sweep removes the segment files of earlier boots. Call it once the stored list of valid files (the Manifest) names
-// only this boot's files and has been synced.
+// Sweep removes the segment files of earlier boots. Call it once the Manifest names only this boot's files and has been
+// synced.
 func (d *Dir) Sweep() error {
 	return d.remove(func(n fileName) bool { return n.boot != d.options.Boot })
 }

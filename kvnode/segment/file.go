@@ -27,7 +27,6 @@ func (n fileName) String() string {
 	return fmt.Sprintf("%08d-%03d-%08d.segment", n.boot, n.sequence, n.number)
 }
 
-// parseName parses the name of a segment file. It is the inverse of fileName.String.
 func parseName(s string) (n fileName, ok bool) {
 	_, err := fmt.Sscanf(s, "%d-%d-%d.segment", &n.boot, &n.sequence, &n.number)
 	return n, err == nil && n.String() == s

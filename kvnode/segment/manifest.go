@@ -31,7 +31,6 @@ type Mark struct {
 	Length uint32
 }
 
-// manifestFormat is the version of the encoding.
 const manifestFormat = 1
 
 // None reports whether the manifest lists no file.

@@ -29,7 +29,6 @@ import (
 // A record of the kind seal has a different payload: the kind, and the number and final length of the previous file.
 const recordBytes = 8 // the size of a record's header: checksum and length
 
-// kind says what a record does.
 type kind uint8
 
 const (
@@ -163,9 +162,8 @@ func appendEntries(b []byte, entries []raftpb.Entry) []byte {
 	return b
 }
 
-// frame encodes f, one change to a replica's log, as an appendRecord or a resetRecord. p is the index and term of the
-// entry that precedes any new entries. If "stated" is false, the record omits p, and a replay infers it from earlier
-// records.
+// frame encodes f as an appendRecord or a resetRecord. p is the index and term of the entry that precedes any new
+// entries. If "stated" is false, the record omits p, and a replay infers it from earlier records.
 func (e *encoder) frame(k kind, f *raftlog.Frame, p raftlog.Position, stated bool) {
 	position, hs := &p, &f.HardState
 	if !stated {

@@ -180,8 +180,8 @@ func wrap(err error, n fileName) error {
 	return fmt.Errorf("%s: %w", n, err)
 }
 
-// checkUnlisted fails if records were written to a file after s.span.Newest. Such a file shows that the stored list
-// of valid files (the Manifest) is out of date.
+// checkUnlisted fails if records were written to a file after s.span.Newest. Such a file shows that the Manifest is out
+// of date.
 func (s *source) checkUnlisted(names []fileName) error {
 	for _, n := range names {
 		if n.boot != s.boot || n.sequence != s.sequence || n.number <= s.span.Newest {

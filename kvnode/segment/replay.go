@@ -31,11 +31,9 @@ type replica struct {
 
 func newReplay() *replay { return &replay{replicas: map[ident.PeerID]*replica{}} }
 
-// open starts the replay of the next segment file. "before" holds the number and length of the previous file. The
-// replay later compares them with the new file's first record, to detect whether the previous file was truncated.
+// open starts the replay of the next segment file. "before" holds the number and length of the previous file.
 func (r *replay) open(before Mark) { r.before, r.first = before, true }
 
-// visit replays one record.
 func (r *replay) visit(rec *record) error {
 	first := r.first
 	r.first = false
@@ -181,7 +179,7 @@ func (r *replica) reset(rec *record) error {
 	return splice(&r.kept, rec)
 }
 
-// beginImage starts reading a copy of the whole log (an image). An earlier image that is unfinished is discarded.
+// beginImage starts reading an image. An earlier image that is unfinished is discarded.
 func (r *replica) beginImage(rec *record) error {
 	if rec.flags != positioned|hard || len(rec.entries) > 0 {
 		return damaged("the image of %v begins without its position and hard state", rec.peer)

@@ -81,7 +81,6 @@ func (w *Writer) addSpareIfDue() error {
 	return w.addSpare()
 }
 
-// addSpare creates the next file in advance.
 func (w *Writer) addSpare() error {
 	number := uint64(1)
 	if n := len(w.files); n > 0 {
@@ -127,7 +126,7 @@ func (w *Writer) RotateIfDue() {
 	}
 }
 
-// rotate switches to the next file, which addSpare has created in advance.
+// rotate switches to the next file.
 func (w *Writer) rotate() {
 	if w.current != nil {
 		w.before = Mark{w.current.name.number, w.current.length}

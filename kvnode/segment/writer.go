@@ -49,7 +49,6 @@ type Writer struct {
 	holders []Holder // reused for the result of Holders
 }
 
-// fileInfo describes one of a worker's segment files.
 type fileInfo struct {
 	number  uint64
 	inode   uint64
@@ -179,8 +178,8 @@ func (w *Writer) append(records []byte, reserve bool) error {
 	return nil
 }
 
-// encode adds f, one change to a replica's log, to the buffer for this turn's write. The Writer does not count the
-// change as stored until that write succeeds. So a failed write leaves nothing to undo.
+// encode adds f to the buffer for this turn's write. The Writer does not count the change as stored until that write
+// succeeds. So a failed write leaves nothing to undo.
 func (w *Writer) encode(f *raftlog.Frame) {
 	switch f.Kind {
 	case raftlog.Append:
@@ -212,8 +211,8 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 	w.records.frame(appendRecord, f, p, stated)
 }
 
-// trackOf returns a replica's track, the record of which files hold the replica's log. It creates an empty track if
-// necessary. An empty track does not prevent the deletion of any file.
+// trackOf returns a replica's track. It creates an empty track if necessary. An empty track does not prevent the
+// deletion of any file.
 func (w *Writer) trackOf(p ident.PeerID) *track {
 	t := w.tracks[p]
 	if t == nil {
@@ -223,8 +222,8 @@ func (w *Writer) trackOf(p ident.PeerID) *track {
 	return t
 }
 
-// published is called once f, a change to a replica's log, has been written successfully. It updates the Writer's
-// record of which segment files that replica needs.
+// published is called once f has been written successfully. It updates the Writer's record of which segment files that
+// replica needs.
 func (w *Writer) published(f *raftlog.Frame) {
 	t := w.tracks[f.Peer]
 	switch {
@@ -265,7 +264,6 @@ func (w *Writer) unpin(t *track) {
 	}
 }
 
-// fileInfo returns the entry of w.files for the segment file with the given number.
 func (w *Writer) fileInfo(number uint64) *fileInfo { return &w.files[number-w.files[0].number] }
 
 // Room returns how many more bytes fit before Writer.Write returns ErrFull. The worker checks it before proposing a
@@ -283,5 +281,4 @@ func (w *Writer) Close() {
 	w.unsynced, w.unsyncedDir, w.current, w.spare = nil, nil, nil, nil
 }
 
-// hasHard reports whether the log change f includes a Raft hard state.
 func hasHard(f *raftlog.Frame) bool { return !raft.IsEmptyHardState(f.HardState) }

@@ -94,7 +94,7 @@ func (a *applier) enqueue(j job) {
 	a.jobs.post(j)
 }
 
-// runOnce is one iteration of the applier's loop. It executes all queued work items.
+// runOnce executes all queued work items.
 func (a *applier) runOnce() {
 	defer a.step.End()
 	for {
@@ -120,8 +120,7 @@ type progress struct {
 // applying returns the replica whose state machine is currently applying entries.
 func (p *progress) applying() *replicaHandle { return p.jobs[len(p.states)].replica }
 
-// runsOf finds a replica's runs (sequences of entries to apply) in the batch that is being filled. The runs are
-// adjacent, at p.jobs[first:end].
+// runsOf finds a replica's runs in the batch that is being filled. The runs are adjacent, at p.jobs[first:end].
 func (p *progress) runsOf(h *replicaHandle) (first, end int) {
 	first = slices.IndexFunc(p.jobs, func(j job) bool { return j.replica == h })
 	end = first + 1
@@ -148,8 +147,8 @@ func (a *applier) execute(jobs []job) {
 	*p = progress{}
 }
 
-// executeNext runs the next work item if that is a task, such as creating a space. Otherwise it applies one batch of
-// committed entries. It returns false after a fault.
+// executeNext runs the next work item if that is a task. Otherwise it applies one batch of committed entries. It
+// returns false after a fault.
 func (a *applier) executeNext(p *progress) bool {
 	p.open = a.batchLength(p.jobs)
 	if p.open == 0 {

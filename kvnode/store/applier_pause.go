@@ -9,8 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// pauses holds the state with which the applier pauses a slow shard, so that other shards can overtake it. A job here
-// is one item of the applier's work: either consecutive entries of one replica, or a task such as creating a space.
+// pauses holds the state with which the applier pauses a slow shard, so that other shards can overtake it.
 //
 // One op may take seconds (C11), and a store may have a single applier for all its shards. A state machine therefore
 // calls Pause every few milliseconds, even in the middle of an op. The applier then

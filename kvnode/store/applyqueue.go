@@ -155,8 +155,7 @@ func (f *applyQueue) next() int {
 }
 
 // submitCommitted passes a replica's queued log entries to the applier, even if the applier's queue is full. The
-// replica may also have queued a task, such as installing a snapshot. That task and all entries behind it stay in
-// h.unapplied.
+// replica may also have queued a task. That task and all entries behind it stay in h.unapplied.
 func (w *worker) submitCommitted(h *replicaHandle) {
 	jobs := w.drainQueue(h)
 	for len(jobs) > 0 && !jobs[0].isTask() {

@@ -203,7 +203,6 @@ func (s *Store) timeIsDisputed(soleVoter bool) bool {
 	return t != nil && t.disputed && (!soleVoter || !t.isolated)
 }
 
-// skewed reports whether this store's clock is too far from the others'.
 func (s *Store) skewed() bool {
 	t := s.clocks.Load()
 	return t != nil && t.skewed

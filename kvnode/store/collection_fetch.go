@@ -60,13 +60,13 @@ type nodeCollector struct {
 	from *keyReader
 	// source is that reader, or a large string that is still one record.
 	source collection.Nodes
-	// wanted is the number of the node (a stored part of the collection) that the router has requested, or zero.
+	// wanted is the number of the node that the router has requested, or zero.
 	wanted uint64
 	limit  int // limit bounds the bytes to collect, not counting the part of the collection that the router has requested.
 
 	nodes []*kvpb.CollectionNode
 	bytes int
-	// reached is set once the op has read the node (a stored part of the collection) that the router has requested.
+	// reached is set once the op has read the node that the router has requested.
 	reached bool
 	// readBytes is the total size of the collection data that was read, whether or not it goes into the response. It
 	// is reported as the cost of the request.
@@ -96,8 +96,8 @@ func (c *nodeCollector) collect(ask *kvpb.FetchNodesRequest, at readTime) error 
 	return c.addWanted(at)
 }
 
-// Node implements collection.Nodes. A running op calls it to load one node of the tree in which a collection is
-// stored. Node also adds that node to the response for the router, if c.limit allows.
+// Node implements collection.Nodes. A running op calls it to load one node. Node also adds that node to the response
+// for the router, if c.limit allows.
 func (c *nodeCollector) Node(number uint64) ([]byte, error) {
 	data, err := c.source.Node(number)
 	if err != nil {
@@ -127,8 +127,8 @@ func (c *nodeCollector) addSubtrees(roots []uint64, at readTime) error {
 	return c.unlessOutdated(err, at)
 }
 
-// addWanted adds the requested node (a stored part of a collection) to the response for the router. It is needed if
-// running the router's op has not loaded that node.
+// addWanted adds the requested node to the response for the router. It is needed if running the router's op has not
+// loaded that node.
 func (c *nodeCollector) addWanted(at readTime) error {
 	data, err := c.source.Node(c.wanted)
 	if err == nil {

@@ -46,8 +46,8 @@ var (
 	// as a root record and further nodes. The read has loaded the root, and then found a node that is missing or
 	// newer than the root.
 	errOvertaken = errors.New("it is missing, or newer than its collection")
-	// errLong aborts a slow read of a collection, so that the read does not delay the gets in its batch. A read
-	// counts as slow if it needs much memory, or more than shortReadNodes nodes (stored parts of the collection).
+	// errLong aborts a slow read of a collection, so that the read does not delay the gets in its batch. A read counts
+	// as slow if it needs much memory, or more than shortReadNodes nodes.
 	errLong = errors.New("the read takes many nodes")
 )
 
@@ -163,7 +163,7 @@ func (k *keyReader) stored(nodes collection.Nodes, nowMs uint64) collection.Stor
 	return collection.Stored{Exists: true, Type: k.record.Type, Body: k.record.Value, Nodes: nodes, Now: nowMs, Meter: &k.meter, Short: k.short}
 }
 
-// Node reads one node of the tree in which a large collection is stored. It implements collection.Nodes.
+// Node reads one node. It implements collection.Nodes.
 func (k *keyReader) Node(number uint64) ([]byte, error) {
 	k.nodes++
 	k.meter.request.reader.Advance()

@@ -179,7 +179,7 @@ type Config struct {
 	// MaxDrain bounds the length of a drain (X11). A shard drains before a split or a backup: it refuses to prepare
 	// new transactions, so that the open ones can finish. Default 1 s.
 	MaxDrain time.Duration
-	// These are the time limits of a cut, the consistent snapshot of all shards for a backup (B5):
+	// These are the time limits of a cut (B5):
 	//
 	//   - CutWait limits the time from the router's first request until the shard pauses its writes. Default 2 s.
 	//   - CutPause limits that pause. Default 250 ms.

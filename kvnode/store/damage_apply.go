@@ -19,9 +19,8 @@ func (a *applier) failReplica(h *replicaHandle, doing string, err error) bool {
 	return true
 }
 
-// dropRuns removes a replica's runs of log entries from p, after the replica's state machine has failed. No writes of
-// these runs have reached the engine batch. The entries stay in the Raft log, and are applied after the replica
-// restarts.
+// dropRuns removes a replica's runs from p, after the replica's state machine has failed. No writes of these runs have
+// reached the engine batch. The entries stay in the Raft log, and are applied after the replica restarts.
 func (a *applier) dropRuns(p *progress, h *replicaHandle) {
 	first, end := p.runsOf(h)
 	for i := first; i < end; i++ {

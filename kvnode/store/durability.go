@@ -73,8 +73,8 @@ func newDurability(s *Store) *Durability {
 	return d
 }
 
-// Follow accepts a plan (new durability settings) from the placement driver, and has it applied in the background. It
-// ignores a plan that is nil or already known. Only one goroutine may call it.
+// Follow accepts a plan from the placement driver, and has it applied in the background. It ignores a plan that is nil
+// or already known. Only one goroutine may call it.
 func (d *Durability) Follow(plan *metapb.DurabilityPlan) {
 	if plan.GetRevision() > d.pending.Load().Revision {
 		d.pending.Store(plan)
@@ -82,8 +82,8 @@ func (d *Durability) Follow(plan *metapb.DurabilityPlan) {
 	}
 }
 
-// applyPending switches to the newest durability settings, in the three steps that Durability describes. It runs on
-// the recorder, the goroutine that writes the store's own records.
+// applyPending switches to the newest durability settings, in the three steps that Durability describes. It runs on the
+// recorder.
 func (d *Durability) applyPending() error {
 	plan := d.pending.Load()
 	if plan == d.confirmed.Load() || d.store.faulted.Load() {
@@ -114,9 +114,8 @@ func (d *Durability) leaseStage(plan *metapb.DurabilityPlan) metapb.LeaseStage {
 	return plan.LeaseStage(d.store.config.Leases)
 }
 
-// rulesOf derives this store's sync rules from the plan, which holds the cluster's durability settings. Some rules
-// depend on the settings of the other stores. Revision zero means that the settings have never changed, so all stores
-// have the same settings.
+// rulesOf derives this store's sync rules from the plan. Some rules depend on the settings of the other stores.
+// Revision zero means that the settings have never changed, so all stores have the same settings.
 //
 // During a change, the sync interval is at most defaultSyncEvery. With a longer interval, a leader that still uses
 // wal.sync=always would refuse writes, because its followers would sync too late.

@@ -85,8 +85,8 @@ func (e *workerEligibility) tickReplica(h *replicaHandle) {
 	}
 }
 
-// update tells a replica's shard.Fitness what currently makes the replica unfit to lead, such as a slow disk. It is
-// called at each tick, and after any change that must take effect sooner.
+// update tells a replica's shard.Fitness what currently makes the replica unfit to lead. It is called at each tick, and
+// after any change that must take effect sooner.
 func (e *workerEligibility) update(h *replicaHandle) { h.raft.Fitness().Set(e.of(h)) }
 
 // A leader normally refuses writes while its followers' syncs lag by more than MaxSyncLag (R52). waivesSyncLag
@@ -105,7 +105,7 @@ func (e *workerEligibility) waivesSyncLag(h *replicaHandle) bool {
 	return h.eligibility.syncLagWaived
 }
 
-// of returns the conditions, such as a slow disk, that make one of the worker's replicas unfit to lead.
+// of returns the conditions that make one of the worker's replicas unfit to lead.
 func (e *workerEligibility) of(h *replicaHandle) fitness.Conditions {
 	return fitness.ClockSkew.If(e.store.skewed()) |
 		fitness.DiskSlow.If(e.hasBetterMajority(h)) |
@@ -116,7 +116,7 @@ func (e *workerEligibility) of(h *replicaHandle) fitness.Conditions {
 		fitness.Frozen.If(h.isFrozen())
 }
 
-// ofStore returns the conditions, such as a slow disk, that the heartbeats of another store reveal.
+// ofStore returns the conditions that the heartbeats of another store reveal.
 func (e *workerEligibility) ofStore(store ident.StoreID) fitness.Conditions {
 	if !e.worker.isLive(store) {
 		return fitness.Unresponsive

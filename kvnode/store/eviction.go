@@ -101,8 +101,7 @@ func checkEvict(h *replicaHandle, ask *kvpb.EvictRequest) *kvpb.ErrorDetail {
 	return h.raft.CheckLeading()
 }
 
-// sweepOf returns a namespace's sweep (its search for keys to evict), and creates one if necessary. The sweep is then
-// kept for another cacheLeaseMs.
+// sweepOf returns a namespace's sweep, and creates one if necessary. The sweep is then kept for another cacheLeaseMs.
 func (e *replicaEviction) sweepOf(prefix []byte, nowMs uint64) *cacheSweep {
 	if e.sweeps == nil {
 		e.sweeps = map[string]*cacheSweep{}

@@ -24,8 +24,8 @@ type EvictionFence struct {
 	current, highest uint64
 }
 
-// SetRevision records the current revision of the access policy, which holds the namespaces' quotas and eviction
-// settings. It ignores zero, which means that the placement driver's response had no revision.
+// SetRevision records the current revision of the access policy. It ignores zero, which means that the placement
+// driver's response had no revision.
 func (f *EvictionFence) SetRevision(revision uint64) {
 	if revision == 0 {
 		return
@@ -35,8 +35,8 @@ func (f *EvictionFence) SetRevision(revision uint64) {
 	f.current, f.highest = revision, max(f.highest, revision)
 }
 
-// admits reports whether a router's knowledge of the quotas is recent enough for it to evict keys. The argument is
-// the revision of the router's copy of the access policy, which holds the quotas.
+// admits reports whether a router's knowledge of the quotas is recent enough for it to evict keys. The argument is the
+// revision of the router's copy of the access policy.
 func (f *EvictionFence) admits(revision uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

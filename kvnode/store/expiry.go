@@ -24,8 +24,7 @@ func (at readTime) undecided(r *keys.Record) bool {
 	return r.Expired(at.leader) && !r.Expired(at.shard)
 }
 
-// readTime returns the two times by which a read decides whether a key has expired. One is the timestamp of the last
-// applied log entry, and the other is the leader's clock.
+// readTime returns the two times by which a read decides whether a key has expired.
 //
 // If a key's expiry lies between these times, the read waits for the log to catch up, and is retried. "before" holds
 // the times of the previous try, or zero. A retry reuses before.leader, because the current clock would be ahead of
@@ -78,9 +77,7 @@ func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 // retries the read when that entry is applied.
 func (r *Request) awaitExpiry() { r.store.workerOf(r.shard()).inbox.post(&expiryAwaited{r}) }
 
-// expiryAwaited asks the worker to commit a log entry with the leader's current time, and then to retry a read. The
-// read has found a record that has expired by the leader's clock, but not yet by the timestamp of the last applied
-// entry.
+// expiryAwaited asks the worker to commit a log entry with the leader's current time, and then to retry a read.
 type expiryAwaited struct{ request *Request }
 
 // handle proposes an entry that advances the shard's replicated time to the leader's clock. The same entry removes

@@ -10,7 +10,6 @@ func (s *Store) Suspect(store ident.StoreID) {
 	}
 }
 
-// suspected says that a store refuses connections.
 type suspected struct{ store ident.StoreID }
 
 func (e suspected) handle(w *worker) {
@@ -24,7 +23,6 @@ func (e suspected) handle(w *worker) {
 	}
 }
 
-// unreachable says that messages to a store are being lost.
 type unreachable struct{ store ident.StoreID }
 
 func (e unreachable) handle(w *worker) {

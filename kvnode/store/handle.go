@@ -20,7 +20,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// replicaHandle is a running replica. The store's goroutines, such as the worker and the applier, share it.
+// replicaHandle is a running replica. The store's goroutines share it.
 type replicaHandle struct {
 	shard   ident.ShardID
 	row     *metapb.Shard // the placement driver's record of the shard, as it was when the replica was created

@@ -19,7 +19,7 @@ import (
 // it needs from the store, and the files host_*.go implement them. This file has the code that several of those files
 // share.
 
-// services holds the state of the store's feature packages, such as feed and waits, that all workers share.
+// services holds the state of the store's feature packages that all workers share.
 type services struct {
 	feed  *feed.Service
 	waits *waits.Service
@@ -41,7 +41,7 @@ func newServices(s *Store) services {
 	}
 }
 
-// joinServices creates the worker's state in each feature package, such as feed and waits.
+// joinServices creates the worker's state in each feature package.
 func (w *worker) joinServices() {
 	s := w.store
 	w.feed = s.services.feed.NewWorker(eachReplica(w, func(h *replicaHandle) *feed.Replica { return h.feed }))
@@ -66,7 +66,7 @@ func eachReplica[T any](w *worker, part func(*replicaHandle) T) iter.Seq[T] {
 	}
 }
 
-// attachServices creates a new replica's state in each feature package, such as feed and waits.
+// attachServices creates a new replica's state in each feature package.
 func (w *worker) attachServices(h *replicaHandle) {
 	host := &replicaHost{w, h}
 	h.feed = w.feed.NewReplica(h.shard, h.row, host)
@@ -75,8 +75,8 @@ func (w *worker) attachServices(h *replicaHandle) {
 	h.upkeep = w.upkeep.NewReplica(h.shard, host, host, h.feed.NewTrim())
 }
 
-// replicaHost implements the Host interfaces of the feature packages, such as feed and cuts, for one replica. The
-// interfaces document its methods, which only the worker may call.
+// replicaHost implements the Host interfaces of the feature packages for one replica. The interfaces document its
+// methods, which only the worker may call.
 type replicaHost struct {
 	worker  *worker
 	replica *replicaHandle

@@ -11,8 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// isOfCut reports whether the request takes or reads a cut, which is a backup's snapshot of all shards. PinPage and
-// PinGet read one shard's part of the cut.
+// isOfCut reports whether the request takes or reads a cut. PinPage and PinGet read one shard's part of the cut.
 func (r *Request) isOfCut() bool {
 	switch r.Call.Call.(type) {
 	case *kvpb.Request_CutStep, *kvpb.Request_PinPage, *kvpb.Request_PinGet:

@@ -36,8 +36,7 @@ func (rh *replicaHost) Search(doing string, search upkeep.Search, done func()) {
 	rh.worker.queueJob(job{replica: rh.replica, task: upkeepSearch{rh.replica, doing, search, done}})
 }
 
-// upkeepSearch is a task in which the applier searches a replica's data for background work, such as expired keys to
-// remove.
+// upkeepSearch is a task in which the applier searches a replica's data for background work.
 type upkeepSearch struct {
 	replica *replicaHandle
 	doing   string

@@ -58,7 +58,6 @@ func (r *journalReader) run(ctx context.Context) {
 	}
 }
 
-// runOnce answers the queued requests for journal entries.
 func (r *journalReader) runOnce() {
 	for _, m := range r.requests.drain(nil) {
 		r.answer(m)

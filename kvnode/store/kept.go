@@ -112,7 +112,6 @@ func keptName(r *localpb.Kept) string {
 	return localspace.KeptName(r.State.GetShard(), engine.Space(r.Space))
 }
 
-// holds reports whether a space is a kept copy: data preserved from a former replica.
 func (k *KeptCopies) holds(space engine.Space) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -132,7 +131,7 @@ func (k *KeptCopies) List() (all []*pdpb.KeptCopy) {
 	return all
 }
 
-// Read calls the callback with a view of the named kept copy (data preserved from a former replica).
+// Read calls the callback with a view of the named kept copy.
 func (k *KeptCopies) Read(name string, read func([]engine.View) error) error {
 	k.mu.Lock()
 	r := k.find(name)
@@ -148,8 +147,7 @@ func (k *KeptCopies) Read(name string, read func([]engine.View) error) error {
 	return read([]engine.View{view})
 }
 
-// Discard permanently deletes the named kept copy (data preserved from a former replica), if it still exists. It is
-// called only on an administrator's command.
+// Discard permanently deletes the named kept copy, if it still exists. It is called only on an administrator's command.
 func (k *KeptCopies) Discard(name string) error {
 	k.mu.Lock()
 	r := k.find(name)
@@ -168,8 +166,7 @@ func (k *KeptCopies) Discard(name string) error {
 	return err
 }
 
-// find returns the record of the named kept copy (data preserved from a former replica), or nil. The caller holds
-// k.mu.
+// find returns the record of the named kept copy, or nil. The caller holds k.mu.
 func (k *KeptCopies) find(name string) *localpb.Kept {
 	for _, r := range k.records {
 		if keptName(r) == name {

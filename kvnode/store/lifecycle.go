@@ -86,7 +86,7 @@ func (s *Store) lifecycleOf(id ident.ShardID) *lifecycle {
 	return &lifecycle{shard: id, phase: phaseAbsent}
 }
 
-// become changes the phase of a replica. The caller holds s.mu.
+// The caller holds s.mu.
 func (s *Store) become(l *lifecycle, next phase) {
 	invariant.True(slices.Contains(transitions[l.phase], next), "the replica of shard %v is %s and cannot become %s", l.shard, l.phase, next)
 	l.previous, l.phase = l.phase, next

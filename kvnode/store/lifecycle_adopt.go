@@ -86,7 +86,6 @@ func (s *Store) creationFromSealed(d *sealedReplica, promised *metapb.Shard, con
 	return f
 }
 
-// requestSnapshots sends the snapshot requests of this worker that are due.
 func (w *worker) requestSnapshots() {
 	w.store.mu.Lock()
 	defer w.store.mu.Unlock()

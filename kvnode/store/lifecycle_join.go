@@ -33,9 +33,8 @@ func (w *worker) requestJoin(h *replicaHandle) {
 		h.rejoinReason = ""
 		fallthrough
 	case joined:
-		// The replica has joined its group, so delete its Damage record, which warns of possibly lost data. Do so
-		// even if h.rejoinReason was never set. A replica that lost its log before it had any data has only the
-		// Damage record.
+		// The replica has joined its group, so delete its Damage record. Do so even if h.rejoinReason was never set. A
+		// replica that lost its log before it had any data has only the Damage record.
 		w.clearDamage(h)
 		return
 	case h.rejoinReason == "" && conf.Index > 0:
@@ -69,9 +68,8 @@ func (h *replicaHandle) joinTargets() []ident.StoreID {
 	return slices.DeleteFunc(stores, func(id ident.StoreID) bool { return id == own })
 }
 
-// clearDamage deletes the replica's Damage record, which says that the replica may have lost data. It is called once
-// the replica has joined its group. The replica has then applied all entries up to the membership change that added
-// it, so nothing is missing.
+// clearDamage deletes the replica's Damage record. It is called once the replica has joined its group. The replica has
+// then applied all entries up to the membership change that added it, so nothing is missing.
 func (w *worker) clearDamage(h *replicaHandle) {
 	if h.damage == nil {
 		return
@@ -83,8 +81,7 @@ func (w *worker) clearDamage(h *replicaHandle) {
 	})
 }
 
-// damageCleared is the event that follows the deletion of a replica's Damage record. That record marked the replica
-// as possibly missing data. The worker ignores the event.
+// damageCleared is the event that follows the deletion of a replica's Damage record. The worker ignores the event.
 type damageCleared struct{}
 
 func (damageCleared) handle(*worker) {}

@@ -154,7 +154,6 @@ func (a *applier) deleteRow(id ident.ShardID, others coverage.Others) error {
 	return a.store.Kept.release(b, id, others)
 }
 
-// dropSealed deletes a sealed replica.
 type dropSealed struct {
 	*sealedReplica
 	others coverage.Others

@@ -17,8 +17,8 @@ import (
 // entries that the database lacks.
 var ErrCopiedLog = errors.New("the Raft log is a copy")
 
-// checkCopiedLogs runs at startup, and handles Raft log files that were copied, for example to another disk (R31a).
-// Copied files may be outdated, so the store normally ignores them and gives the replicas new IDs.
+// checkCopiedLogs runs at startup, and handles Raft log files that were copied (R31a). Copied files may be outdated, so
+// the store normally ignores them and gives the replicas new IDs.
 //
 // If the files hold entries that the database lacks, checkCopiedLogs returns ErrCopiedLog instead. An administrator
 // must then choose whether to use or to discard the files.

@@ -222,7 +222,6 @@ func (s *Store) restoreLog(peer ident.PeerID, recovery *segment.Recovery, state 
 	return log, nil
 }
 
-// whyLost says what became of a replica's log.
 func whyLost(r *segment.Recovery, peer ident.PeerID) error {
 	if err := r.Lost[peer]; err != nil {
 		return err

@@ -20,9 +20,8 @@ const (
 	// read pauseBatches*TurnBytes bytes of its collection, which is about every 5 ms. Each pause may need an extra
 	// engine commit, which is cheap in comparison.
 	pauseBatches = 2
-	// An applier can pause a slow op to serve other shards. maxPaused is the most ops that one applier may have
-	// paused at the same time. It bounds the memory of these unfinished ops. At the limit, the next slow op runs
-	// without a pause.
+	// maxPaused is the most ops that one applier may have paused at the same time. It bounds the memory of these
+	// unfinished ops. At the limit, the next slow op runs without a pause.
 	maxPaused = 2
 	// joinPauseInterval is how often an applier serves its other shards while it waits to begin a [join].
 	joinPauseInterval = 2 * time.Millisecond
@@ -45,9 +44,8 @@ const (
 	// arrival in the log. The limit keeps followers recent enough for stale reads. It also limits how long the leader
 	// is the only replica that has applied a write.
 	maxDeferredTicks = shard.MaxAgeTicks
-	// A follower collects committed entries into a run, and applies them together. Only a run below both of these
-	// limits may wait longer than one tick. Letting a larger run grow would save little, and applying it would delay
-	// the shards that this store leads.
+	// Only a run below both of these limits may wait longer than one tick. Letting a larger run grow would save little,
+	// and applying it would delay the shards that this store leads.
 	smallRunEntries, smallRunBytes = 16, 8 << 10
 
 	// maxUrgentBytes is the largest batch of a leader's committed entries that may be applied ahead of the waiting
@@ -70,9 +68,8 @@ const (
 
 // Limits on reading a collection (collection_nodes.go).
 const (
-	// A large collection is stored as a tree of nodes. shortReadNodes is how many nodes a read may load and still
-	// count as short. That is enough for a few paths from root to leaf. Beyond this limit, the read is aborted and
-	// requeued, so that waiting gets can run first.
+	// shortReadNodes is how many nodes a read may load and still count as short. That is enough for a few paths from
+	// root to leaf. Beyond this limit, the read is aborted and requeued, so that waiting gets can run first.
 	shortReadNodes = 32
 	// readYieldBytes is how much of a collection a long read loads before it lets other goroutines run.
 	readYieldBytes = 256 << 10
@@ -94,7 +91,6 @@ const (
 
 // Limits on a worker's queued input (inbox.go).
 const (
-	// Bounds of an inbox.
 	maxMessages     = 16 << 10
 	maxMessageBytes = 64 << 20
 	maxRequests     = 64 << 10
@@ -121,9 +117,9 @@ const (
 
 // Limits on what a clean stop saves (lifecycle_stop.go).
 const (
-	// A clean stop saves each replica's tail (its unapplied log entries) in the database. maxTailBytes limits one
-	// tail, and maxTailsBytes limits all tails of the store. A tail that does not fit is not saved. If a reboot then
-	// wipes the log from memory, the replica must rejoin with a new ID. A seal saves the first maxTailBytes of a tail.
+	// A clean stop saves each replica's tail in the database. maxTailBytes limits one tail, and maxTailsBytes limits
+	// all tails of the store. A tail that does not fit is not saved. If a reboot then wipes the log from memory, the
+	// replica must rejoin with a new ID. A seal saves the first maxTailBytes of a tail.
 	maxTailBytes  = 16 << 20
 	maxTailsBytes = 64 << 20
 )

@@ -15,7 +15,6 @@ import (
 // can then sync at the same time. On a store with one core, the sync would otherwise keep those goroutines from
 // running.
 
-// logSyncer syncs a worker's log.
 type logSyncer struct {
 	store  *Store
 	worker *worker

@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 )
 
-// metrics counts the work of the store's goroutines, such as workers, appliers and readers.
+// metrics counts the work of the store's goroutines.
 type metrics struct {
 	strayMessages   prometheus.Counter
 	droppedMessages prometheus.Counter

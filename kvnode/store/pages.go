@@ -87,7 +87,7 @@ func stepOn(it engine.Iterator, reverse bool) bool {
 	return it.Next()
 }
 
-// pageBuilder builds one page of a scan's result from the engine's rows (key-value pairs).
+// pageBuilder builds one page of a scan's result from the engine's rows.
 type pageBuilder struct {
 	request *Request
 	ask     *kvpb.ScanPageRequest
@@ -107,8 +107,8 @@ func (b *pageBuilder) full() bool {
 	return len(b.page.Records) == b.limit || b.room <= 0 || b.rows == maxPageRows
 }
 
-// reserveRow reserves memory for adding one row (a key and its value) to the scan page. It returns false if no memory
-// is free. The caller then ends the page early, or waits for memory if the page is still empty.
+// reserveRow reserves memory for adding one row to the scan page. It returns false if no memory is free. The caller
+// then ends the page early, or waits for memory if the page is still empty.
 func (b *pageBuilder) reserveRow(key, value []byte) bool {
 	bytes := len(value)
 	if b.ask.KeysOnly {

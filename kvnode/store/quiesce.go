@@ -26,7 +26,7 @@ type quiescence struct {
 	// notified is set when the leader tells this follower to quiesce. The follower may stay awake anyway, for example
 	// if its state differs from the leader's. Its next tick then wakes the leader, and clears the flag.
 	notified bool
-	// ticking is set while the replica is in liveness.ticking, the worker's list of replicas that get Raft ticks.
+	// ticking is set while the replica is in liveness.ticking.
 	ticking bool
 	leader  ident.StoreID // leader is the store of the group's leader. The replica wakes if that store times out.
 	// dead lists the stores that were down when the group quiesced. The replica wakes if one of them returns.
@@ -96,7 +96,6 @@ func (w *worker) quiesce(h *replicaHandle, leader ident.StoreID, dead []ident.St
 	h.publishStatus()
 }
 
-// wakeIf wakes the quiesced replicas for which the callback returns true.
 func (w *worker) wakeIf(reason func(*quiescence) bool) {
 	for _, h := range w.byShard {
 		if h.quiescence.quiesced && reason(&h.quiescence) {
@@ -128,14 +127,13 @@ func (w *worker) wakeForExpiry() {
 	})
 }
 
-// tickReplicas passes a tick to the replicas that are awake.
 func (w *worker) tickReplicas() {
 	v := &w.liveness
 	w.checkLiveness()
 	w.store.LocalReads.leaders.tick(w)
 	ticking := v.ticking
-	// The loop below rebuilds v.ticking, the list of replicas that are awake. Empty the field first, because a
-	// replica that wakes during the loop is appended to it. Such replicas are merged into the new list at the end.
+	// The loop below rebuilds v.ticking. Empty the field first, because a replica that wakes during the loop is
+	// appended to it. Such replicas are merged into the new list at the end.
 	v.ticking = nil
 	awake := ticking[:0]
 	for _, h := range ticking {
@@ -292,8 +290,6 @@ func (w *worker) checkLiveness() {
 	w.eligibility.tick()
 }
 
-// publishPeerStores updates w.peerStores, the list of other stores that have a member in any of this worker's Raft
-// groups.
 func (w *worker) publishPeerStores() {
 	var met []ident.StoreID
 	for _, h := range w.byShard {

@@ -58,8 +58,7 @@ func (v *cachedView) GetMany(keys [][]byte, found func(int, []byte, bool)) error
 // Iterate always fails, because an iterator might read from the disk. It implements engine.View.
 func (*cachedView) Iterate(_, _ []byte) (engine.Iterator, error) { return nil, engine.ErrNotCached }
 
-// leaderRecords lists the leaders from which a router in this process can read directly, without going through a
-// worker.
+// leaderRecords lists the leaders from which a router in this process can read directly.
 //
 // A leader's first read still goes through the worker, which adds the leader to the list. The leader's read lease is
 // renewed as long as direct reads arrive. When the lease ends, the leader is removed, so an idle shard costs nothing.
@@ -76,9 +75,8 @@ func (t *leaderRecords) find(id ident.ShardID) *leaderRecord {
 	return record
 }
 
-// publish creates a leaderRecord, through which a router in this process can read directly from the replica. It does
-// nothing if the replica cannot get a read lease, or already has a record. A record with an ended lease stays until
-// the next tick.
+// publish creates a leaderRecord. It does nothing if the replica cannot get a read lease, or already has a record. A
+// record with an ended lease stays until the next tick.
 //
 // publish runs on the worker, which must then call w.touch to collect the replica's Raft output.
 func (t *leaderRecords) publish(w *worker, h *replicaHandle) {

@@ -43,7 +43,7 @@ func (c *recorder) run(ctx context.Context) {
 	}
 }
 
-// runOnce writes the store's queued metadata, such as Raft votes, in one batch, and then notifies the workers.
+// runOnce writes the store's queued metadata in one batch, and then notifies the workers.
 func (c *recorder) runOnce() {
 	c.changeDurability()
 	records := c.records.drain(c.spare)
@@ -124,14 +124,13 @@ func (w *worker) recordSpan(span segment.Span) {
 	})
 }
 
-// spanWritten is the event that tells a worker to save its new span, which says which segment files are in use. The
-// event is handled only after the worker's preceding log writes are persisted.
+// spanWritten is the event that tells a worker to save its new span. The event is handled only after the worker's
+// preceding log writes are persisted.
 type spanWritten struct{ span segment.Span }
 
 func (e spanWritten) handle(w *worker) { w.recordSpan(e.span) }
 
-// spanRecorded tells the worker that its span (its range of segment files) has been saved in the store's list of
-// valid Raft log files.
+// spanRecorded tells the worker that its span has been saved in the store's list of valid Raft log files.
 type spanRecorded struct{ span segment.Span }
 
 func (e spanRecorded) handle(w *worker) {

@@ -43,10 +43,9 @@ type replyBudget struct {
 	// maxQueuedBytes limits the total size of the requests that wait for memory. Without it, they could use up their
 	// shard's limit on unanswered requests, and so keep all other requests out.
 	maxQueuedBytes int64
-	// sizes remembers how much memory large ops have recently needed.
-	sizes    opSizes
-	held     heldReplies
-	refusals prometheus.Counter
+	sizes          opSizes
+	held           heldReplies
+	refusals       prometheus.Counter
 
 	// mu guards the fields below.
 	mu sync.Mutex

@@ -13,8 +13,7 @@ import (
 // replyReservation is a request's share of the replyBudget. It belongs to the goroutine that currently owns the
 // request.
 type replyReservation struct {
-	// The memory for replies has two pools, one for small and one for large replies. These fields are the bytes that
-	// the request has reserved in each pool. A request uses only one pool at a time.
+	// These fields are the bytes that the request has reserved in each pool. A request uses only one pool at a time.
 	small, large int
 	// used is the size of the reply that has been built so far.
 	used int
@@ -93,8 +92,8 @@ type opMeter struct {
 
 	// peak is the most memory that the op has asked for. It is zero while the op is too small to need a reservation.
 	peak int
-	// id identifies this op in opSizes, a cache of how much memory recent ops have needed. The value is a hash of
-	// "key" and "op", and is computed when the op first has to reserve memory.
+	// id identifies this op in opSizes. The value is a hash of "key" and "op", and is computed when the op first has to
+	// reserve memory.
 	id uint32
 }
 

@@ -119,7 +119,6 @@ func (h *replicaHandle) report() *pdpb.ReplicaReport {
 	return r
 }
 
-// report describes the state of a sealed replica.
 func (d *sealedReplica) report() *pdpb.ReplicaReport {
 	seal, state := d.row.Seal, &d.state
 	return &pdpb.ReplicaReport{

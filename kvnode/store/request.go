@@ -58,8 +58,7 @@ type Request struct {
 	// sawExpired is set once a read has met an expired record. Under SyncAlways, the read then waits until all writes
 	// of the shard are synced, not just the writes to its own keys. Any write advances the shard's time, and so may
 	// have caused the expiry.
-	sawExpired bool
-	// reservation is the request's share of the store's memory for replies.
+	sawExpired  bool
 	reservation replyReservation
 	// A long read must call reader.Advance repeatedly, to show the disk watchdog that the read is making progress.
 	// Otherwise the watchdog would conclude that the disk hangs.
@@ -127,7 +126,6 @@ func (r *Request) releaseView() {
 	}
 }
 
-// late reports whether the deadline has passed.
 func (r *Request) late() bool { return r.deadline > 0 && r.deadline <= r.store.config.Raft.Elapsed() }
 
 // isRead reports whether the call is served without the log.

@@ -57,7 +57,6 @@ type responseSyncer struct {
 	waiting, spare []heldResponse
 }
 
-// heldResponse is a response that waits for a sync.
 type heldResponse struct {
 	request  *Request
 	response *kvpb.Response

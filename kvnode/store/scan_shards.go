@@ -101,7 +101,6 @@ type pageShared struct{ request *Request }
 func (e pageShared) handle(w *worker) { w.scans.admitShards(e.request) }
 func (e pageShared) abandon()         { e.request.workerDone() }
 
-// shardsOf yields the shards that belong to a worker.
 func (m *mergedPage) shardsOf(w *worker) iter.Seq[*pageShard] {
 	return func(yield func(*pageShard) bool) {
 		for i := range m.shards {
@@ -112,9 +111,9 @@ func (m *mergedPage) shardsOf(w *worker) iter.Seq[*pageShard] {
 	}
 }
 
-// admitShards decides which of this worker's shards can take part in a scan page that covers several shards. If the
-// scan allows stale data, a replica that is recent enough is included at once. Otherwise the replica must lead, and
-// the request waits in termChecks until other stores have confirmed the leadership.
+// admitShards decides which of this worker's shards can take part in a scan page. If the scan allows stale data, a
+// replica that is recent enough is included at once. Otherwise the replica must lead, and the request waits in
+// termChecks until other stores have confirmed the leadership.
 func (ws *workerScans) admitShards(r *Request) {
 	ask, needsRound := r.Call.GetScanPage(), false
 	for one := range r.merged.shardsOf(ws.worker) {
@@ -176,8 +175,8 @@ func (p *pageShard) isLocked(ask *kvpb.ScanPageRequest) bool {
 	return p.locks.Locked() && len(p.locks.BlockingRange(ask.Start, ask.End, p.at.shard, nil)) > 0
 }
 
-// workerDone records that one worker has prepared its shards for a scan page that covers several shards. The last
-// call passes the request to a reader goroutine. The worker must not use the request afterwards.
+// workerDone records that one worker has prepared its shards for a scan page. The last call passes the request to a
+// reader goroutine. The worker must not use the request afterwards.
 func (r *Request) workerDone() {
 	if r.merged.workers.Add(-1) == 0 {
 		r.store.readers.jobs.post(r)

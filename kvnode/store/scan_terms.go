@@ -48,9 +48,8 @@ type confirmation struct {
 	at readTime
 }
 
-// Before a scan reads several shards, other stores must confirm their leaders, in one round of messages. advance ends
-// the current round if all results are known or the round has timed out. It then starts the next round if more scans
-// are waiting. The worker calls it once in each turn.
+// advance ends the current round if all results are known or the round has timed out. It then starts the next round if
+// more scans are waiting. The worker calls it once in each turn.
 func (tc *termChecks) advance() {
 	for {
 		if len(tc.inFlight) > 0 && !tc.endRound() {
@@ -183,8 +182,8 @@ func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirma
 	}
 }
 
-// endRound tries to end the current round of messages in which other stores confirm this worker's leaders. The round
-// ends once every leader has a result, or at a timeout. endRound then resumes the waiting scans, and returns true.
+// endRound tries to end the current round. The round ends once every leader has a result, or at a timeout. endRound
+// then resumes the waiting scans, and returns true.
 func (tc *termChecks) endRound() (ended bool) {
 	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideReadPoint)
 	if len(tc.open) > 0 && tc.worker.ticks < tc.endTick {

@@ -17,7 +17,7 @@ type replicaSpill struct {
 	log     *spill.Log // owned by the spiller
 	// failed says that spilled entries were lost since the last call of reviewSpills.
 	failed atomic.Bool
-	// trimmed is the log index that was last passed to Trim, which frees old spilled entries. The worker owns it.
+	// trimmed is the log index that was last passed to Trim. The worker owns it.
 	trimmed uint64
 }
 

@@ -52,8 +52,8 @@ type split struct {
 	track                   *fsm.Track
 	trackSpace, parentSpace engine.Space
 	children                [fsm.Children]splitChild
-	// reviewQueued is set while the applier's queue has a reviewSplit task, which advances this split. Any goroutine
-	// that queues the task sets the flag.
+	// reviewQueued is set while the applier's queue has a reviewSplit task. Any goroutine that queues the task sets the
+	// flag.
 	reviewQueued atomic.Bool
 
 	// Written by the applier under Store.mu.

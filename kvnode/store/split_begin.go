@@ -97,9 +97,8 @@ type copyHold struct {
 // holdsCopy reports whether a split's child should keep waiting to start from its local copy of the parent's data
 // (S17). The caller holds s.mu.
 //
-// The copy becomes usable when this store's replica of the parent applies EndShard, the entry that completes the
-// split. That usually happens soon. A child that gives up waiting needs a snapshot from another store, which takes
-// minutes.
+// The copy becomes usable when this store's replica of the parent applies EndShard. That usually happens soon. A child
+// that gives up waiting needs a snapshot from another store, which takes minutes.
 func (s *Store) holdsCopy(l *lifecycle, promised *metapb.Shard) bool {
 	id := ident.ShardID(promised.Parent)
 	x, parent := s.splits[id], s.lifecycleOf(id)

@@ -47,9 +47,9 @@ func (ws *workerSplits) propose(h *replicaHandle, kind command.Kind, record *met
 	return h.raft.ProposeSplit(kind, plan, value)
 }
 
-// endWhenDrained proposes EndShard, the command that completes a split. The state machine rejects EndShard while a
-// transaction is prepared (X11). So the proposal waits, without blocking the worker, until all prepared transactions
-// have ended. If the wait times out, the placement driver asks for EndShard again.
+// endWhenDrained proposes EndShard. The state machine rejects EndShard while a transaction is prepared (X11). So the
+// proposal waits, without blocking the worker, until all prepared transactions have ended. If the wait times out, the
+// placement driver asks for EndShard again.
 func (ws *workerSplits) endWhenDrained(h *replicaHandle, plan fsm.Plan, value []byte) {
 	if h.txns.ending {
 		return
@@ -100,8 +100,8 @@ func decodeEnd(end *fsm.End) *shardEnd {
 }
 
 // publishEnd makes the replica refuse all requests once its shard has split. The applier must call it right after
-// committing the batch with EndShard, the entry that completes the split. The call must come before the applier
-// answers any request of the batch, or starts the child shards (S13).
+// committing the batch with EndShard. The call must come before the applier answers any request of the batch, or starts
+// the child shards (S13).
 func (h *replicaHandle) publishEnd(end *fsm.End) {
 	if end != nil && h.end.Load() == nil {
 		h.end.Store(decodeEnd(end))

@@ -17,8 +17,8 @@ import (
 // prepareSplit gives the children of a split their replica IDs (S6).
 type prepareSplit struct{ parent *metapb.Shard }
 
-// prepare handles the instruction PrepareSplit, which gives the child shards their replica IDs. It does nothing until
-// the children of any earlier attempt have been discarded.
+// prepare handles the instruction PrepareSplit. It does nothing until the children of any earlier attempt have been
+// discarded.
 func (s *Store) prepare(l *lifecycle, parent *metapb.Shard) {
 	if localspace.CheckSplit(parent) == nil && s.mayPrepare(l, parent) {
 		s.workerOf(l.shard).applier.jobs.post(job{task: prepareSplit{proto.CloneOf(parent)}})

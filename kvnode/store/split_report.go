@@ -71,7 +71,6 @@ func (s *Store) splitBacklog() (bytes float64) {
 	return bytes
 }
 
-// splitMetrics counts the work of splits.
 type splitMetrics struct{ copiedBytes, followedBytes, begun, failed prometheus.Counter }
 
 func newSplitMetrics(r prometheus.Registerer, backlog func() float64) splitMetrics {

@@ -46,7 +46,7 @@ func (h StepDriver) Apply(i int) bool {
 	return runIfSignaled(h.s.appliers[i].jobs.signal, h.s.appliers[i].runOnce)
 }
 
-// Record runs one turn of the recorder, which writes the store's own records.
+// Record runs one turn of the recorder.
 func (h StepDriver) Record() bool {
 	return runIfSignaled(h.s.recorder.records.signal, h.s.recorder.runOnce)
 }
@@ -58,12 +58,12 @@ func (h StepDriver) Read() bool {
 		runIfSignaled(h.s.journal.requests.signal, h.s.journal.runOnce)
 }
 
-// Copy runs one turn of the copier, which copies data for splits.
+// Copy runs one turn of the copier.
 func (h StepDriver) Copy() bool {
 	return runIfSignaled(h.s.copier.jobs.signal, func() { h.s.copier.runOnce() })
 }
 
-// Verify runs one turn of the verifier, which computes the checksums by which replicas are compared.
+// Verify runs one turn of the verifier.
 func (h StepDriver) Verify() bool { return runIfSignaled(h.s.Verifier.signal, h.s.Verifier.runOnce) }
 
 // Spill runs one turn of the spiller.

@@ -58,8 +58,7 @@ import (
 type Store struct {
 	// Verifier hashes replicas, and holds the results that the placement driver compares.
 	Verifier *Verifier
-	// Durability applies the settings wal.sync and raft.log when the placement driver changes them. They say when the
-	// store syncs, and whether its Raft logs are on disk.
+	// Durability applies the settings wal.sync and raft.log when the placement driver changes them.
 	Durability *Durability
 	// EvictionFence keeps a router from evicting keys on the basis of outdated namespace settings, such as an old
 	// quota.
@@ -194,7 +193,7 @@ func Open(c Config) (*Store, error) {
 	return s, nil
 }
 
-// Start starts the store's goroutines, such as its workers, appliers and readers.
+// Start starts the store's goroutines.
 func (s *Store) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	s.stop = stop

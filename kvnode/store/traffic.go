@@ -11,8 +11,7 @@ import (
 // load.
 type served struct{ reads, writes atomic.Uint64 }
 
-// count adds a request to the read or write counter. Each key of a Fetch counts as one read, because a router may
-// send many gets as one Fetch.
+// Each key of a Fetch counts as one read, because a router may send many gets as one Fetch.
 func (s *served) count(r *Request) {
 	if r.isRead() {
 		s.reads.Add(uint64(max(1, len(r.Call.GetFetch().GetKeys()))))

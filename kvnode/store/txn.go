@@ -11,9 +11,8 @@ import (
 
 // replicaTxns is a replica's in-memory state for cross-shard transactions (docs/internals/transactions.md).
 //
-// A part is the share of a transaction that one shard prepares. The state machine stores parts, locks and commit
-// decisions, and publishes them as fsm.Txns. Some decisions depend on a clock, on free memory or on leadership, so
-// they cannot go through the log. The store makes them in these files:
+// The state machine stores parts, locks and commit decisions, and publishes them as fsm.Txns. Some decisions depend on
+// a clock, on free memory or on leadership, so they cannot go through the log. The store makes them in these files:
 //
 //	txn.go            which steps are admitted
 //	response_sync.go  their responses wait until they are durable
@@ -55,8 +54,8 @@ type replicaTxns struct {
 // waiting reports whether a request waits for a lock, or a split or backup is holding back new transactions.
 func (t *replicaTxns) waiting() bool { return len(t.queues) > 0 || len(t.drains.open) > 0 }
 
-// workerTxns decides whether a step of a cross-shard transaction, such as TxnPrepare, may be proposed. Its state is
-// in the replicaTxns of each replica.
+// workerTxns decides whether a step of a cross-shard transaction may be proposed. Its state is in the replicaTxns of
+// each replica.
 type workerTxns struct{ feature }
 
 // review resumes the requests whose wait for a lock is over. It also checks on the splits and backups that wait for
@@ -99,8 +98,8 @@ func (wt *workerTxns) setPartBytes(h *replicaHandle, bytes int64) {
 // (X2). The request must have a proposal.
 func (r *Request) isStep() bool { return r.proposal.Command.Step != nil }
 
-// admitStep checks whether a step of a transaction, such as TxnPrepare, may be proposed. On success it counts the
-// step as in flight. The caller must then propose the step, or that count would never drop.
+// admitStep checks whether a step of a transaction may be proposed. On success it counts the step as in flight. The
+// caller must then propose the step, or that count would never drop.
 func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail {
 	c := &r.proposal.Command
 	if d := h.checkStepHashes(c); d != nil {
@@ -160,9 +159,9 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.E
 	return nil
 }
 
-// stepDone sends the response to a step of a transaction, such as TxnPrepare. If another transaction's lock has
-// blocked the step, the response reports the conflict at once. Waiting for the lock could deadlock, because the
-// step's own transaction may hold locks in other shards (X3).
+// stepDone sends the response to a step of a transaction. If another transaction's lock has blocked the step, the
+// response reports the conflict at once. Waiting for the lock could deadlock, because the step's own transaction may
+// hold locks in other shards (X3).
 func stepDone(p *fsm.Proposal) {
 	r := p.Owner.(*Request)
 	s, h := r.store, r.replica

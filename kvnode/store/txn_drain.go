@@ -28,13 +28,11 @@ type drains struct {
 	// beganMs is when the replica began to hold back new transactions. restMs is the earliest time at which it may
 	// begin to do so again. Both are on the store's monotonic clock.
 	beganMs, restMs uint64
-	// active is set while any drain is open, that is, while a split or backup holds back new transactions. It is
-	// atomic because the applier reads it.
+	// active is set while any drain is open. It is atomic because the applier reads it.
 	active atomic.Bool
 }
 
-// workerDrains manages the drains of one worker's replicas. A drain is a period in which a leader refuses to prepare
-// new transactions.
+// workerDrains manages the drains of one worker's replicas.
 type workerDrains struct{ feature }
 
 // begin makes the replica refuse new TxnPrepare requests, so that its prepared transactions drain away. This lasts
@@ -60,9 +58,8 @@ func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *d
 	return d
 }
 
-// check decides whether the replica may begin a drain, a pause in accepting transactions before a split or backup. It
-// returns a refusal if the prepared transactions are unlikely to finish soon. It also refuses if the last drain was
-// too recent.
+// check decides whether the replica may begin a drain. It returns a refusal if the prepared transactions are unlikely
+// to finish soon. It also refuses if the last drain was too recent.
 func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	if d := h.raft.CheckLeading(); d != nil {
 		return d
@@ -79,8 +76,8 @@ func (wd *workerDrains) check(h *replicaHandle) *kvpb.ErrorDetail {
 	return nil
 }
 
-// end finishes the drain d, a pause in accepting transactions before a split or backup. The shard accepts
-// transactions again once all its drains have ended. This method does not run the drain's completion callback.
+// end finishes the drain d. The shard accepts transactions again once all its drains have ended. This method does not
+// run the drain's completion callback.
 func (wd *workerDrains) end(d *drain) {
 	if d == nil {
 		return

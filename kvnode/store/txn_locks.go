@@ -11,8 +11,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// lockQueue holds the requests that wait for the locks of one prepared transaction (X6). "part" is this shard's share
-// of that transaction.
+// lockQueue holds the requests that wait for the locks of one prepared transaction (X6).
 //
 // The requests must wait because the value of a locked key is unknown here. Another shard may already have decided
 // that the transaction commits. A read finds the lock in worker.confirm. A write finds the lock when it is applied,
@@ -199,8 +198,8 @@ func (t *replicaTxns) unhold(keys []string) {
 	}
 }
 
-// holdsKeyOf reports whether the command needs a key that is reserved for a blocked write. When a write must wait for
-// a lock, the replica reserves its keys until the write is answered. New transactions may not lock reserved keys.
+// holdsKeyOf reports whether the command needs a key that is reserved for a blocked write. New transactions may not
+// lock reserved keys.
 func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 	if len(t.held) == 0 {
 		return false

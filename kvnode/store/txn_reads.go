@@ -122,7 +122,6 @@ func (r *Request) fetch(ask *kvpb.FetchRequest) (*kvpb.Response, error) {
 	return &a.response, nil
 }
 
-// fetcher collects the records of a Fetch.
 type fetcher struct {
 	request    *Request
 	omitValues bool

@@ -103,7 +103,6 @@ func (s *Store) txnTotals() (total txnTotals) {
 	return total
 }
 
-// txnMetrics holds the metrics of cross-shard transactions.
 type txnMetrics struct {
 	conflicts, syncs, announced prometheus.Counter
 	lockWaits, lockTimeouts     prometheus.Counter

@@ -32,9 +32,8 @@ type worker struct {
 	replicas map[ident.ShardID]*replicaHandle
 	byShard  []*replicaHandle // the replicas, in the order of shard IDs
 	touched  []*replicaHandle
-	// collecting holds the replicas whose Raft output worker.collect is currently taking. collect swaps this slice
-	// with "touched", the list of replicas that may have output. So replicas can be added to "touched" during the
-	// loop.
+	// collecting holds the replicas whose Raft output worker.collect is currently taking. collect swaps this slice with
+	// "touched". So replicas can be added to "touched" during the loop.
 	collecting []*replicaHandle
 	applyQueue applyQueue
 	lanes      lanes
@@ -108,7 +107,6 @@ func newWorker(s *Store, index int) *worker {
 	return w
 }
 
-// raftConfig returns the configuration for the worker's replicas.
 func (w *worker) raftConfig() shard.Config {
 	c := w.store.config.Raft
 	c.Quickest = &w.quickest
@@ -124,7 +122,6 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// runOnce is one turn of the loop.
 func (w *worker) runOnce() {
 	if w.store.faulted.Load() {
 		return // After a fatal fault the store cannot persist anything, so do no more work.
@@ -367,7 +364,6 @@ func (w *worker) dispatch() {
 	w.out.Reset()
 }
 
-// flushMessages sends the queued messages to other stores.
 func (w *worker) flushMessages() {
 	for _, o := range w.bySend {
 		if len(o.envelopes) > 0 {
@@ -392,8 +388,8 @@ func (w *worker) outgoing(store ident.StoreID) *outgoing {
 // read must wait for transaction locks (X6).
 func (w *worker) confirm(q *shard.Read) {
 	r := q.Owner.(*Request)
-	// If the request belongs to a cut (a backup's snapshot), send the prepared response in r.found. Such a request
-	// was only waiting for Raft to confirm that this replica still leads.
+	// If the request belongs to a cut, send the prepared response in r.found. Such a request was only waiting for Raft
+	// to confirm that this replica still leads.
 	if r.isOfCut() {
 		r.respond(r.found)
 		return

@@ -18,7 +18,6 @@ type inbound struct {
 	bytes     int // the encoded size of the frame
 }
 
-// errLateHello says that a stream has sent a second hello.
 var errLateHello = errors.New("a second hello")
 
 // UnmarshalVT decodes a frame. It keeps no reference to the given buffer.

@@ -41,7 +41,6 @@ const (
 // frameOverhead is the most bytes that are added by wrapping a single envelope in a frame.
 const frameOverhead = 16
 
-// sendable reports whether an envelope may be sent to another store.
 func sendable(e *Envelope) bool {
 	return e.Join || e.Want || e.Quiesce || e.Nonce != 0 || e.TermCheck != nil || e.Journal != nil || sendableType(e.Message.Type)
 }
@@ -63,8 +62,7 @@ func sendableType(t raftpb.MessageType) bool {
 	return false
 }
 
-// outbound is a frame (a batch of messages) to be sent. It implements the marshalling methods that the gRPC codec in
-// package vtcodec calls.
+// outbound is a frame to be sent. It implements the marshalling methods that the gRPC codec in package vtcodec calls.
 type outbound struct{ envelopes []outgoing }
 
 // SizeVT returns the encoded size of the frame in bytes.

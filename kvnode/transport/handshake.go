@@ -67,7 +67,6 @@ func refuse(reason peerpb.Refusal, text string, args ...any) error {
 	return &Refused{Reason: reason, Text: fmt.Sprintf(text, args...)}
 }
 
-// hello introduces this store to another.
 func (c *Config) hello(to ident.StoreID) *peerpb.Hello {
 	return &peerpb.Hello{
 		Format: format, Cluster: uint64(c.Cluster),
@@ -76,7 +75,6 @@ func (c *Config) hello(to ident.StoreID) *peerpb.Hello {
 	}
 }
 
-// welcome returns this store's answer to another store's Hello message.
 func (c *Config) welcome() *peerpb.Welcome {
 	return &peerpb.Welcome{Store: uint64(c.Store), Boot: uint64(c.Life.Boot), Nonce: c.Life.Nonce, Ancestors: c.Ancestors, NewestLevel: uint32(c.Newest)}
 }

@@ -88,14 +88,12 @@ func (m *meter) addDrops(to *dropCounters, drops *[dropReasons]int) {
 	}
 }
 
-// received counts a received frame in the metrics.
 func (m *meter) received(messages, bytes int) {
 	m.framesReceived.Inc()
 	m.messagesReceived.Add(float64(messages))
 	m.bytesReceived.Add(float64(bytes))
 }
 
-// sent counts a sent frame in the metrics.
 func (m *meter) sent(messages, bytes int) {
 	m.framesSent.Inc()
 	m.messagesSent.Add(float64(messages))

@@ -105,8 +105,7 @@ func (t *Transport) receive(stream serverStream, welcomed chan<- *incoming) erro
 }
 
 // endStream marks an incoming stream as finished, so that a newer stream from the same peer can start. It also saves
-// how far the peer had synced its data. If the peer comes back with less data, this store can tell that the peer uses
-// an old copy of its directory.
+// how far the peer had synced its data.
 func (t *Transport) endStream(in *incoming) {
 	close(in.done)
 	if err := t.lives.persist(in.from); err != nil {

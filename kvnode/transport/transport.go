@@ -53,8 +53,7 @@ type Envelope struct {
 	// Journal marks a request for journal entries, or the answer (R61). A request also has Want set, and asks for the
 	// entries after Message.Index. In an answer, Message holds those entries, and must not change after Send.
 	Journal *peerpb.Journal
-	// ChecksTerms is set in a heartbeat if the sender's release understands TermCheck messages. One such message
-	// confirms the leaders of many shards at once.
+	// ChecksTerms is set in a heartbeat if the sender's release understands TermCheck messages.
 	ChecksTerms bool
 	// TermCheck confirms the leaders of many shards at once, before they serve reads. It holds either a request or
 	// the answer. A request lists replicas, and asks whether each is still in a given Raft term. If this field is

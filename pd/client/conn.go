@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/internal/net/hedge"
 )
 
-// connection is a gRPC connection to one endpoint.
 type connection interface {
 	grpc.ClientConnInterface
 	Connect()

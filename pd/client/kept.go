@@ -6,8 +6,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// ReadKeptCopy returns one page of keys from a kept copy: replica data that a store has set aside for an
-// administrator.
+// ReadKeptCopy returns one page of keys from a kept copy.
 func (p Placement) ReadKeptCopy(ctx context.Context, req *pdpb.ReadKeptCopyRequest) (*pdpb.ReadKeptCopyResponse, error) {
 	return placement(ctx, p, "read kept copy", pdpb.PlacementClient.ReadKeptCopy, req)
 }
@@ -18,8 +17,7 @@ func (p Placement) DiscardKeptCopy(ctx context.Context, req *pdpb.DiscardKeptCop
 	return err
 }
 
-// AnswerKeptCall sends a store's response after the placement driver has asked it to read or discard a kept copy. A
-// kept copy is replica data that was set aside for an administrator.
+// AnswerKeptCall sends a store's response after the placement driver has asked it to read or discard a kept copy.
 func (c *Client) AnswerKeptCall(ctx context.Context, req *pdpb.AnswerKeptCallRequest) error {
 	_, err := unary(ctx, c, "answer kept call", pdpb.PDClient.AnswerKeptCall, req)
 	return err

@@ -18,7 +18,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// attempt is a function that tries a call once, at the given endpoint.
 type attempt func(ctx context.Context, at endpoint) error
 
 type endpoint struct {
@@ -184,7 +183,6 @@ func (c *Client) repeat(ctx context.Context, what string, try attempt) error {
 	}
 }
 
-// withDefaultTimeout bounds a call whose context has no deadline.
 func withDefaultTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	const timeout = 5 * time.Second
 	if _, bounded := ctx.Deadline(); bounded {

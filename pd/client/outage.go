@@ -18,7 +18,6 @@ type outage struct {
 
 func (c *Client) outage(what string) *outage { return &outage{client: c, what: what} }
 
-// recordFailure records why the last attempt to reach the leader failed.
 func (o *outage) recordFailure(err error) {
 	if err == nil {
 		err = errors.New("the placement driver ended the stream")
@@ -38,7 +37,6 @@ func (o *outage) recordFailure(err error) {
 	o.client.options.Log.Warn("placement driver unreachable, retrying", "activity", o.what, "cause", err)
 }
 
-// recordSuccess records that the call or stream has reached the leading driver, which ends any outage.
 func (o *outage) recordSuccess() {
 	o.client.setOutage(o.what, nil)
 	if len(o.causes) == 0 {

@@ -51,7 +51,6 @@ func (c *Client) ReportRouter(ctx context.Context, self *pdpb.RouterReport, stat
 	})
 }
 
-// linger returns a context that ends some time after its parent.
 func linger(parent context.Context, d time.Duration) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(parent))
 	context.AfterFunc(parent, func() { time.AfterFunc(d, cancel) })

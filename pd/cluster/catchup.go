@@ -28,7 +28,6 @@ type catchUp struct {
 	started           time.Time
 }
 
-// observeCatchUps uses a report of the shard's leader to update the list of members that are catching up.
 func (sh *shard) observeCatchUps(r *pdpb.ReplicaReport, now time.Time) {
 	var current []*catchUp
 	for _, f := range r.Followers {

@@ -45,7 +45,7 @@ func (v *View) noteContact(c Contact, now time.Time) (added bool) {
 	return !known
 }
 
-// contactExpired reports whether a contact (a call to or from another cluster) is too old to show in cluster health.
+// contactExpired reports whether a contact is too old to show in cluster health.
 //
 // Contacts never expire while this cluster has no shards. The driver may then have lost its data, and the callers may
 // be its former stores. The warning about the lost data must stay visible even after the calls stop.

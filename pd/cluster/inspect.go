@@ -9,8 +9,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Inspector gives package pd/health read-only access to a View, the driver's state of the cluster. Its methods return
-// plain facts. pd/health decides which facts are issues, and what an administrator should do.
+// Inspector gives package pd/health read-only access to a View. Its methods return plain facts. pd/health decides which
+// facts are issues, and what an administrator should do.
 //
 // An Inspector describes one instant. Use it under the View's lock, and only until the View changes. Do not modify
 // the protobuf messages in its results, because the View shares them.
@@ -77,8 +77,7 @@ func (in Inspector) Contacts() (all []Contact) {
 
 // DurabilityFacts describes how far the stores have followed a change of wal.sync, raft.log or reads.lease.
 type DurabilityFacts struct {
-	Plan *metapb.DurabilityPlan
-	// Certain is the durability that clients can rely on now.
+	Plan    *metapb.DurabilityPlan
 	Certain *metapb.Durability
 	// Unconfirmed lists the stores that have not confirmed the current revision of Plan. Unmoved lists the stores
 	// that must restart to move their Raft logs between memory and disk.

@@ -46,7 +46,6 @@ func (c confAt) compare(other confAt) int {
 	return cmp.Or(c.leaderTerm.compare(other.leaderTerm), cmp.Compare(c.index, other.index))
 }
 
-// observe records one replica's report.
 func (lv *leaderView) observe(r *pdpb.ReplicaReport) {
 	seen := leaderTerm{r.GetEpoch().GetGeneration(), r.Term}
 	peer, leader := ident.PeerID(r.Peer), ident.PeerID(r.Leader)
@@ -93,7 +92,6 @@ func (lv *leaderView) observeConf(at confAt, peers []*metapb.Peer) {
 	}
 }
 
-// stepDown records that a store no longer leads the shard.
 func (lv *leaderView) stepDown(store ident.StoreID) {
 	if lv.leader.Store() == store {
 		lv.leader, lv.steppedDown = 0, true

@@ -34,9 +34,8 @@ const (
 
 // These limits decide whether a replica is ready to acknowledge writes (readiness.go).
 const (
-	// applyWithin is how long a replica may take to apply a committed entry and report that. A slower replica does
-	// not count as ready to acknowledge writes. The driver notices a stuck replica within twice this time plus one
-	// report interval.
+	// applyWithin is how long a replica may take to apply a committed entry and report that. A slower replica does not
+	// count as ready. The driver notices a stuck replica within twice this time plus one report interval.
 	applyWithin = 3 * time.Second
 )
 

@@ -121,7 +121,6 @@ func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.F
 	return MayLeave(sh.record, leaving, fence, sh.leaderView.leader.Store(), v.reportsOf(id))
 }
 
-// reportsOf returns a function that looks up a store's latest report about the given shard.
 func (v *View) reportsOf(id ident.ShardID) Reports {
 	return func(store ident.StoreID) *pdpb.ReplicaReport {
 		if s := v.stores[store]; s != nil && s.hasFullReport {
@@ -165,8 +164,6 @@ func MayLeave(record *metapb.Shard, leaving ident.StoreID, fence *metapb.Fence, 
 	return nil
 }
 
-// checkConfSynced returns an error unless a voter has applied and synced the leader's
-// configuration.
 func checkConfSynced(p *metapb.Peer, l, r *pdpb.ReplicaReport) error {
 	name := ident.PeerID(p.Id)
 	switch {

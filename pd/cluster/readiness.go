@@ -19,14 +19,13 @@ type readiness struct {
 	now   time.Time
 }
 
-// noObstacle is what obstacleOf returns for a ready replica.
 const noObstacle fitness.Conditions = 0
 
 func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
 
-// obstacleOf returns why a member of a shard is not ready to vote and acknowledge writes. "stops" is a store that is
-// about to stop, or zero. A member that cannot reach the leader is normally not ready. That check is skipped if the
-// leader is on the stopping store, because the leader is about to change.
+// obstacleOf returns why a member of a shard is not ready. "stops" is a store that is about to stop, or zero. A member
+// that cannot reach the leader is normally not ready. That check is skipped if the leader is on the stopping store,
+// because the leader is about to change.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
 	if !c.view.present(s, c.now) || c.view.silence(s, c.now) > unresponsiveAfter {

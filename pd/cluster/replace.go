@@ -26,8 +26,7 @@ import (
 //   - That majority has applied and synced those entries, because Raft logs can be lost.
 type Replacements struct{ view *View }
 
-// Replacements returns the helper that decides whether a store with an unusable data directory may be replaced by a
-// new store.
+// Replacements returns the helper that decides whether a store may be replaced.
 func (v *View) Replacements() Replacements { return Replacements{v} }
 
 // replaceRequest is a store's request to be removed and to join as a new store, because its data directory is

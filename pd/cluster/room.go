@@ -104,8 +104,8 @@ func (m roomMaker) heldWithout(s *store) (uint64, error) {
 }
 
 // readyWithout checks that the shard stays available while store s deletes its replica and rejoins. It returns the
-// other stores whose voters are ready to acknowledge writes. It fails if they are not a majority, or if the shard
-// cannot change its members now.
+// other stores whose voters are ready. It fails if they are not a majority, or if the shard cannot change its members
+// now.
 func (m roomMaker) readyWithout(s *store) (others []ident.StoreID, err error) {
 	v, sh := m.view, m.shard
 	switch {

@@ -43,7 +43,7 @@ type rosterEntry struct {
 func (v *View) RestoreRouter(id RouterID) { v.roster[id] = rosterEntry{} }
 
 // ApplyRouterState saves the latest state report of a connected router. It returns true if the router is new to the
-// roster, the list of routers that may be serving.
+// roster.
 func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now time.Time) bool {
 	attached := v.routers[from]
 	id := RouterID{phrase.Printable(attached.GetGrpcAddr()), phrase.Printable(state.GetInstance())}

@@ -199,8 +199,7 @@ func (sh *ShardInfo) Peer(on ident.StoreID) *PeerInfo {
 	return nil
 }
 
-// Voters returns the number of the shard's voters, and how many of them are live. A live voter is running, can reach
-// the leader, and needs no snapshot.
+// Voters returns the number of the shard's voters, and how many of them are live.
 func (sh *ShardInfo) Voters() (all, live int) {
 	for i := range sh.Peers {
 		if p := &sh.Peers[i]; p.Votes() {
@@ -213,8 +212,7 @@ func (sh *ShardInfo) Voters() (all, live int) {
 	return all, live
 }
 
-// LiveVoters lists the stores of the shard's live voters. A live voter is running, can reach the leader, and needs no
-// snapshot.
+// LiveVoters lists the stores of the shard's live voters.
 func (sh *ShardInfo) LiveVoters() []ident.StoreID {
 	var stores []ident.StoreID
 	for i := range sh.Peers {

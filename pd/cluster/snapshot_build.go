@@ -122,7 +122,6 @@ func (v *View) shardInfo(sh *shard, links BrokenLinks, now time.Time) ShardInfo 
 	return info
 }
 
-// whyBlocked says why nothing may be planned for a shard.
 func (sh *shard) whyBlocked() string {
 	switch {
 	case sh.record.Generation == 0:

@@ -229,9 +229,8 @@ func (v *View) stalled(sh *shard, now time.Time) bool {
 	return now.Sub(p.progressed) > splitStallTime
 }
 
-// noteEnd saves a store's proof that a splitting shard has ended, that is, has handed its range to the new shards
-// (S16). The handover is durable, so the proof never expires. A proof is ignored if one from a later generation is
-// already saved.
+// noteEnd saves a store's proof that a splitting shard has ended (S16). The handover is durable, so the proof never
+// expires. A proof is ignored if one from a later generation is already saved.
 func (v *View) noteEnd(proof *pdpb.EndProof) {
 	if proof == nil {
 		return
@@ -241,8 +240,7 @@ func (v *View) noteEnd(proof *pdpb.EndProof) {
 	}
 }
 
-// endProven reports whether a store has sent proof that the split in the shard's record has taken effect: the shard
-// has handed its range over to its children.
+// endProven reports whether a store has sent proof that the split in the shard's record has taken effect.
 func (sh *shard) endProven() bool {
 	return sh.end.GetGeneration() == sh.record.Generation && sh.record.Split.HasChild(sh.end.GetChild())
 }

@@ -79,7 +79,6 @@ func (v *View) checkSplitCluster(now time.Time) error {
 	return nil
 }
 
-// unknownShards lists the shards that a store reports and etcd does not record.
 func (v *View) unknownShards(s *store) (unknown []ident.ShardID) {
 	for id := range s.replicas {
 		if v.anyShard(id) == nil {

@@ -14,7 +14,6 @@ import (
 // SplitInfo is what the split scheduler needs to know about a shard. It is derived only from etcd and the stores'
 // current reports, so a new leading driver reaches the same decisions.
 type SplitInfo struct {
-	// Range is the range of key hashes that the shard serves.
 	Range partition.Range
 	// Running is set from the start of a split until the children take over or the split is abandoned.
 	Running bool

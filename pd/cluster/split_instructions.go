@@ -8,7 +8,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// splitInstruction is what a store must do for the pending split of a shard.
 func (v *View) splitInstruction(sh *shard, s *store) *pdpb.Order {
 	split := sh.record.Split
 	if !split.Pending() || sh.sealing() || sh.ahead() || !sh.mayHost(s.id()) {

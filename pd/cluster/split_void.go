@@ -41,7 +41,7 @@ func VoidKind(split *metapb.Split) string {
 	return "other"
 }
 
-// VoidKinds lists all values that VoidKind can return: the one-word reasons for abandoning a split.
+// VoidKinds lists all values that VoidKind can return.
 func VoidKinds() []string {
 	all := []string{"diverged", "other"}
 	for _, k := range voidKinds {

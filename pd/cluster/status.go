@@ -159,7 +159,6 @@ func (s *store) replicaCount() uint32 {
 	return uint32(len(s.hosts))
 }
 
-// leaderships counts the shards that a store leads.
 func (v *View) leaderships(s *store) (n uint32) {
 	for id, r := range s.replicas {
 		if sh := v.shards[id]; sh != nil && sh.ledBy(r) {

@@ -52,7 +52,6 @@ func (h *storeHealth) recordLatency(took, median time.Duration, now time.Time) {
 
 func (h *storeHealth) slow(time.Time) bool { return h.judged }
 
-// updateHealth uses the write latency in a store's report to decide whether the store is slow.
 func (v *View) updateHealth(s *store, report *pdpb.StoreReport, now time.Time) {
 	if report.Stats == nil {
 		return
@@ -62,7 +61,6 @@ func (v *View) updateHealth(s *store, report *pdpb.StoreReport, now time.Time) {
 
 func micros(n uint64) time.Duration { return time.Duration(n) * time.Microsecond }
 
-// updateMedianWrite computes the median write latency of the stores.
 func (v *View) updateMedianWrite() {
 	var all []uint64
 	for _, s := range v.stores {

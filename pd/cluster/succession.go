@@ -17,8 +17,8 @@ import (
 // displaces the successor in turn. A displaced store therefore stays a member of the cluster, and recoveries wait for
 // it. It is removed only after it has left every shard in the usual way (R23).
 
-// CompletedSuccessions lists the stores that can be removed after a succession. In a succession, a new store takes
-// over an old store's address. The succession is complete once no shard needs the old store.
+// CompletedSuccessions lists the stores that can be removed after a succession. The succession is complete once no
+// shard needs the old store.
 func (v *View) CompletedSuccessions(now time.Time) []ident.StoreID {
 	var ids []ident.StoreID
 	for _, s := range v.sortedStores() {

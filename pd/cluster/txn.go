@@ -23,8 +23,7 @@ const halfTransactions = "; transactions over several shards may be applied only
 // answer.
 func (v *View) SetTxnSync(on bool) { v.txnSyncOff = !on }
 
-// TxnSyncOff reports whether the setting txn.sync is off. Stores may then acknowledge the steps of a transaction
-// without syncing them to disk.
+// TxnSyncOff reports whether the setting txn.sync is off.
 func (v *View) TxnSyncOff() bool { return v.txnSyncOff }
 
 func (v *View) hasTransactions() bool { return v.Level() >= level.Transactions }
@@ -87,8 +86,7 @@ func oldestAge(r *pdpb.TxnReport) time.Duration {
 	return time.Duration(r.GetOldestAgeMs()) * time.Millisecond
 }
 
-// homeOfOldest returns the home of the oldest open transaction, which is the shard that decides whether the
-// transaction commits. It returns nil if no transaction is open.
+// homeOfOldest returns the home of the oldest open transaction. It returns nil if no transaction is open.
 func (v *View) homeOfOldest(r *pdpb.TxnReport) *shard {
 	if r.GetOpen() == 0 {
 		return nil

@@ -47,7 +47,6 @@ type Verifier struct {
 	unsaved map[ident.ShardID]bool
 }
 
-// verification tracks the check that all replicas of one shard hold the same data.
 type verification struct {
 	record *pdpb.VerifyRecord
 	round  *verifyRound // the comparison of one key range that is in progress, or nil
@@ -86,9 +85,8 @@ func NewVerifier(v *View, records map[ident.ShardID]*pdpb.VerifyRecord) *Verifie
 	return x
 }
 
-// Step advances the verification of all shards. Verification works in rounds, each of which compares one key range
-// across a shard's replicas. Step evaluates the finished rounds and starts new ones. It reports whether there are new
-// instructions to send to stores.
+// Step advances the verification of all shards. Step evaluates the finished rounds and starts new ones. It reports
+// whether there are new instructions to send to stores.
 func (x *Verifier) Step(now time.Time) (instructs bool) {
 	if !x.view.bootstrapped || x.view.takingOver(now) || x.view.Level() < level.Verify {
 		return false
@@ -153,8 +151,7 @@ func (s *verification) isDue(interval time.Duration, now time.Time) bool {
 	return since(s.record.GoodMs) >= interval && since(s.record.Last.GetBeganMs()) >= min(interval, verifyRetryAfter)
 }
 
-// mayBeginRound reports whether the shard's replicas may now compare their next range of keys. One such comparison is
-// called a round.
+// mayBeginRound reports whether the shard's replicas may now compare their next range of keys.
 //
 // The shard waits while one of its stores is in another round, or is pausing after one. It also waits for an election
 // or a restarting store, but only for a limited time.

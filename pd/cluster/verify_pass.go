@@ -20,8 +20,8 @@ const (
 	reasonReplaced = "its data was replaced during the pass"
 )
 
-// beginPass starts a pass, which is one verification of the whole shard. If an earlier pass is still running,
-// beginPass ends it first. Any differences between replicas that the earlier pass has found stay on record.
+// beginPass starts a pass. If an earlier pass is still running, beginPass ends it first. Any differences between
+// replicas that the earlier pass has found stay on record.
 func (s *verification) beginPass(v *View, sh *shard, now time.Time) {
 	if s.record.Running != nil {
 		setVerdicts(pendingOf(s.record.Running), verdictUnchecked, "the pass was restarted")
@@ -56,9 +56,8 @@ func (v *View) verifyObstacle(sh *shard, replica *pdpb.ReplicaVerdict, now time.
 	return verdictPending, ""
 }
 
-// endPass ends a pass (one verification of the whole shard), and records a verdict for each current voter. During the
-// pass, a replica gets a verdict only if something goes wrong with it. So endPass marks the replicas that are still
-// pending as good.
+// endPass ends a pass, and records a verdict for each current voter. During the pass, a replica gets a verdict only if
+// something goes wrong with it. So endPass marks the replicas that are still pending as good.
 func (s *verification) endPass(sh *shard) {
 	pass := s.record.Running
 	setVerdicts(pendingOf(pass), verdictGood, "")

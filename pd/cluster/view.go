@@ -93,9 +93,8 @@ type View struct {
 	routers map[Attachment]*pdpb.RouterReport
 	// attachments counts the connections that routers have made to this driver. Each new connection takes the count
 	// as its ID.
-	attachments Attachment
-	roster      map[RouterID]rosterEntry
-	// hasStorageQuotas is set if the access policy has a quota of storage.
+	attachments      Attachment
+	roster           map[RouterID]rosterEntry
 	hasStorageQuotas bool
 	namespaces       namespaces
 	// contacts tracks the stores and routers that have called a placement driver of the wrong cluster. The value is
@@ -110,9 +109,8 @@ type View struct {
 	// in directoryChanged. The field shard.changed does the same for a shard's route.
 	changes          uint64
 	directoryChanged uint64
-	// rangesChanged says when the shards' hash ranges last changed, as in a split. It is a value of View.changes, the
-	// counter that numbers all routing changes. A router whose routes are older needs the whole route table instead
-	// of an update.
+	// rangesChanged says when the shards' hash ranges last changed, as in a split. It is a value of View.changes. A
+	// router whose routes are older needs the whole route table instead of an update.
 	rangesChanged uint64
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/pd/phrase"
 )
 
-// findCatchUps reports, for each connected store, the replicas that are catching up.
 func (c *check) findCatchUps() (all []Issue) {
 	lagging := map[ident.StoreID][]cluster.CatchUpFacts{}
 	for _, sh := range c.shards {

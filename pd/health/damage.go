@@ -74,7 +74,6 @@ func syncLagIssue(store ident.StoreID, led []ident.ShardID) Issue {
 	return issue
 }
 
-// findShortages reports the replicas whose stores lack the disk space to receive a snapshot.
 func (c *check) findShortages() (all []Issue) {
 	for _, s := range c.in.Shortages() {
 		all = append(all, shortageIssue(s))

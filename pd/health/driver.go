@@ -5,7 +5,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findTakeover reports that a new leader of the placement drivers still waits for the first heartbeats.
 func (c *check) findTakeover() []Issue {
 	if !c.term.TakingOver {
 		return nil
@@ -14,7 +13,6 @@ func (c *check) findTakeover() []Issue {
 		phrase.Duration(c.term.Age), c.term.Reported, c.term.Stores)}
 }
 
-// findBootstrap reports what a new cluster needs before it creates its first shards.
 func (c *check) findBootstrap() []Issue {
 	if c.term.Bootstrapped {
 		return nil

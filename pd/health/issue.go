@@ -35,7 +35,6 @@ func (issue Issue) String() string {
 
 func issuef(format string, args ...any) Issue { return Issue{What: fmt.Sprintf(format, args...)} }
 
-// do sets the required action.
 func (issue Issue) do(format string, args ...any) Issue {
 	issue.Todo = fmt.Sprintf(format, args...)
 	return issue

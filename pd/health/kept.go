@@ -8,9 +8,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// findKeptCopies reports the stores that have kept copies (R65). A kept copy is old shard data that may hold writes
-// missing from the cluster. One incident can affect all shards of a store, so each store gets only one issue for its data,
-// and one for unreadable log files, which cannot be backed up.
+// findKeptCopies reports the stores that have kept copies (R65). One incident can affect all shards of a store, so each
+// store gets only one issue for its data, and one for unreadable log files, which cannot be backed up.
 func (c *check) findKeptCopies() (all []Issue) {
 	for _, s := range c.stores {
 		if s.Removed() {

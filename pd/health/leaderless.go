@@ -71,7 +71,6 @@ func isLeaderless(sh cluster.ShardFacts) bool {
 	return sh.Record.Generation > 0 && sh.Leader == 0 && sh.SinceLed > reportAfter && !sh.AwaitsReports
 }
 
-// whyLeaderless returns the reason why a shard has no leader, and the remedy.
 func whyLeaderless(in cluster.Inspector, sh cluster.ShardFacts) (why, todo string) {
 	switch outage := in.Outage(sh.ID); {
 	case outage.Stateless && sh.Record.GetSeal().GetRecovery() == nil:
@@ -92,7 +91,6 @@ func whyStateless(sh cluster.ShardFacts, outage cluster.OutageFacts) (why, todo 
 	return why, startOrForce("its other stores", sh.ID)
 }
 
-// whyRecovering says what the recovery of a shard waits for.
 func whyRecovering(in cluster.Inspector, shard ident.ShardID, r *cluster.RecoveryFacts) (why, todo string) {
 	next := r.Obstacle
 	if r.Next != nil {

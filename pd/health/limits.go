@@ -24,7 +24,6 @@ const (
 )
 
 const (
-	// maxIssues bounds the length of a list of issues.
 	maxIssues = 50
 	// maxMembersNamed bounds the stores and routers that one issue lists.
 	maxMembersNamed = 5

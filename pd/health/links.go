@@ -37,7 +37,6 @@ func findStoreLinks(in cluster.Inspector) (all []Issue) {
 	return all
 }
 
-// findRouterLinks reports running stores that a router cannot reach.
 func findRouterLinks(in cluster.Inspector) (all []Issue) {
 	for _, r := range in.Routers() {
 		for _, l := range r.BrokenLinks {

@@ -107,7 +107,6 @@ func missingIssue(s cluster.StoreFacts) Issue {
 	return issue
 }
 
-// replacementRemedy says what to do about a store that can neither start nor be replaced.
 func replacementRemedy(s cluster.StoreFacts) string {
 	if s.Replacement.NeedsApproval {
 		return fmt.Sprintf("look for a common cause, such as wrong volumes, and start it on the right directory if there is one; "+

@@ -49,8 +49,7 @@ func ExplainStuck(in cluster.Inspector, rows []*pdpb.ShardTransactions) {
 	}
 }
 
-// whyStuck explains why a transaction is stuck, and what to do. "home" is the shard that decides whether the
-// transaction commits.
+// whyStuck explains why a transaction is stuck, and what to do.
 func whyStuck(in cluster.Inspector, home cluster.ShardFacts) Issue {
 	if home.Leader == 0 {
 		why, todo := whyLeaderless(in, home)

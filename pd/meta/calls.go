@@ -14,8 +14,7 @@ type callTarget struct {
 }
 
 // ReadCallTarget looks up an admin call by its ID, to recognise a retry. It returns the target that the first attempt
-// chose, such as the destination store of a move. A retry must reuse that target, or it would make a second change.
-// For the ID zero, "found" is always false.
+// chose. A retry must reuse that target, or it would make a second change. For the ID zero, "found" is always false.
 func (t *Term) ReadCallTarget(ctx context.Context, call uint64) (target uint64, found bool, err error) {
 	if call == 0 {
 		return 0, false, nil
@@ -30,9 +29,8 @@ func (t *Term) ReadCallTarget(ctx context.Context, call uint64) (target uint64, 
 	return 0, false, nil
 }
 
-// WriteCallTarget saves the target that the driver has chosen for an admin call, such as the destination store of a
-// move. A retry of the call then reuses the target, instead of choosing a second one. Only the newest maxCallTargets
-// calls are kept. Only one goroutine may use this method.
+// WriteCallTarget saves the target that the driver has chosen for an admin call. Only the newest maxCallTargets calls
+// are kept. Only one goroutine may use this method.
 func (t *Term) WriteCallTarget(ctx context.Context, call, target uint64) error {
 	if call == 0 {
 		return nil

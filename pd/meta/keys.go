@@ -18,23 +18,20 @@ const Format = uint32(level.Newest)
 
 // The keys that the placement driver uses in etcd. Values are JSON, so that they are readable with etcdctl.
 const (
-	root         = "/miruvor/"
-	formatKey    = root + "format"
-	clusterKey   = root + "cluster"
-	bootstrapKey = root + "founding"
-	lastStoreKey = root + "ids/store" // the highest store id ever given
-	lastShardKey = root + "ids/shard" // the highest shard id ever given
-	// lastOperationKey holds the highest reserved operation number.
-	lastOperationKey = root + "ids/operator"
-	storePrefix      = root + "stores/"
-	shardPrefix      = root + "shards/"
-	// schedulerConfigKey holds the placement settings, the paused schedulers and the requests of administrators.
+	root               = "/miruvor/"
+	formatKey          = root + "format"
+	clusterKey         = root + "cluster"
+	bootstrapKey       = root + "founding"
+	lastStoreKey       = root + "ids/store" // the highest store id ever given
+	lastShardKey       = root + "ids/shard" // the highest shard id ever given
+	lastOperationKey   = root + "ids/operator"
+	storePrefix        = root + "stores/"
+	shardPrefix        = root + "shards/"
 	schedulerConfigKey = root + "steering"
 	// laterSettingsKey holds the settings that were added after feature level 1.
 	laterSettingsKey = root + "settings"
 	// accessKey holds the users, roles and quotas.
-	accessKey = root + "access"
-	// stopGrantKey holds the latest permission for a store to stop.
+	accessKey    = root + "access"
 	stopGrantKey = root + "stop-grant"
 	// routersKey lists the routers that should be running. A router leaves the list when it announces its shutdown.
 	routersKey = root + "routers"
@@ -42,9 +39,8 @@ const (
 	driversKey = root + "drivers"
 	// The keys under directoryPrefix map the ID of a data directory to the ID of the store that owns it.
 	directoryPrefix = root + "directories/"
-	// termBaseKey holds an offset for the drivers' term numbers, which order their periods as leader. These numbers
-	// come from etcd revisions, which start over when a lost etcd is rebuilt. The offset keeps new numbers above the
-	// old ones.
+	// termBaseKey holds an offset for the drivers' term numbers. These numbers come from etcd revisions, which start
+	// over when a lost etcd is rebuilt. The offset keeps new numbers above the old ones.
 	termBaseKey = root + "ids/term"
 	// These keys track the rebuilding of etcd's records from the copies that stores keep (rebuild.go). They are not
 	// part of those copies.
@@ -63,9 +59,8 @@ const (
 	// electionPrefix + "/".
 	historyKey = electionPrefix + "-history"
 	syncedKey  = electionPrefix + "-witness"
-	// callsKey makes retries of admin calls safe. It holds the target that the driver chose for each recent call,
-	// such as the destination store of a move. A retry reuses that target. The prefix keeps this key out of the
-	// stores' backup copies of etcd.
+	// callsKey makes retries of admin calls safe. It holds the target that the driver chose for each recent call, such
+	// as the destination store of a move. The prefix keeps this key out of the stores' backup copies of etcd.
 	callsKey = electionPrefix + "-calls"
 	// relocationKey records the last change of the drivers' addresses.
 	relocationKey = root + "relocation"

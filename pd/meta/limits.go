@@ -17,9 +17,8 @@ const (
 
 // Limits on the list of the drivers' past terms as leader (rebuild_history.go).
 const (
-	// maxHistory is how many of the drivers' terms (periods as leader) a History keeps. The driver uses them to check
-	// that a store's backup copy of the records came from this etcd. A copy from an even older term is checked only
-	// by its version number.
+	// maxHistory is how many of the drivers' terms a History keeps. The driver uses them to check that a store's backup
+	// copy of the records came from this etcd. A copy from an even older term is checked only by its version number.
 	maxHistory = 256
 )
 
@@ -53,8 +52,7 @@ const (
 
 // Limits for recognising the retries of administrators' calls (calls.go).
 const (
-	// maxCallTargets is how many recent admin calls etcd remembers, in order to recognise their retries. Each entry
-	// has the target that the driver chose, such as the destination store of a move. A retry of an older call is
-	// treated as a new call.
+	// maxCallTargets is how many recent admin calls etcd remembers, in order to recognise their retries. A retry of an
+	// older call is treated as a new call.
 	maxCallTargets = 64
 )

@@ -2,8 +2,8 @@ package meta
 
 import "context"
 
-// modeKey holds the cluster's mode (read-write, read-only or standby), as last reported by a router. It may be
-// written at any feature level, because drivers of older releases never read it.
+// modeKey holds the cluster's mode, as last reported by a router. It may be written at any feature level, because
+// drivers of older releases never read it.
 const modeKey = root + "mode"
 
 // Mode is the cluster's mode as routers have reported it: read-write, read-only or standby. Of two modes, the one
@@ -13,12 +13,12 @@ type Mode struct {
 	Epoch uint64 `json:"epoch"`
 }
 
-// ReadMode reads the cluster's mode (read-write, read-only or standby) from etcd. The driver learns the mode from
-// routers, so the result is zero until a router has reported it.
+// ReadMode reads the cluster's mode from etcd. The driver learns the mode from routers, so the result is zero until a
+// router has reported it.
 func (t *Term) ReadMode(ctx context.Context) (m Mode, err error) {
 	err = t.readJSON(ctx, modeKey, &m)
 	return m, err
 }
 
-// WriteMode stores the cluster's mode, such as read-only or standby, in etcd.
+// WriteMode stores the cluster's mode in etcd.
 func (t *Term) WriteMode(ctx context.Context, m Mode) error { return t.writeJSON(ctx, modeKey, m) }

@@ -37,7 +37,7 @@ func (t *Term) WriteStopGrant(ctx context.Context, g StopGrant) error {
 	return t.writeJSON(ctx, stopGrantKey, g)
 }
 
-// ReadRouters returns the stored list of routers that have connected, and have not announced their shutdown.
+// ReadRouters returns the stored list of routers.
 func (t *Term) ReadRouters(ctx context.Context) (all []Router, err error) {
 	err = t.readJSON(ctx, routersKey, &all)
 	return all, err

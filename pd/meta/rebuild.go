@@ -97,8 +97,7 @@ func (t *Term) Rebuilt() bool { return t.base != 0 }
 // records are rebuilt from the stores' copies.
 func (t *Term) MarkOutdated(ctx context.Context) error { return t.writeJSON(ctx, outdatedKey, true) }
 
-// Outdated reports whether etcd's records are marked as outdated. A driver sets that mark when it finds that a store
-// has a newer copy of the records.
+// Outdated reports whether etcd's records are marked as outdated.
 func (t *Term) Outdated(ctx context.Context) (outdated bool, err error) {
 	err = t.readJSON(ctx, outdatedKey, &outdated)
 	return outdated, err

@@ -8,9 +8,9 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// History lists the drivers' recent terms (periods as leader), ending with the present one. It serves to detect that
-// etcd was restored from old data (R51). Each store has a backup copy of etcd's records, labelled with a term. If
-// etcd does not know that term, or knows fewer changes from it, etcd lacks data.
+// History lists the drivers' recent terms, ending with the present one. It serves to detect that etcd was restored from
+// old data (R51). Each store has a backup copy of etcd's records, labelled with a term. If etcd does not know that
+// term, or knows fewer changes from it, etcd lacks data.
 //
 // Comparing version numbers alone would not be enough. A restored etcd reuses the numbers, and would eventually look
 // newer than the stores' copies.
@@ -43,9 +43,8 @@ func (t *Term) ExtendHistory(ctx context.Context) (History, error) {
 
 // Covers reports whether etcd has every change in c, which is a store's backup copy of etcd's records.
 //
-// The copy is labelled with the term (period as leader) of the driver that sent it. The label has a number and a
-// random nonce, and must match the History. For a past term, the copy must also be no newer than etcd was when that
-// term ended.
+// The copy is labelled with the term of the driver that sent it. The label has a number and a random nonce, and must
+// match the History. For a past term, the copy must also be no newer than etcd was when that term ended.
 //
 // Releases up to 0.5 omit the nonce, so the label proves nothing. Their copies must be no newer than etcd was when
 // the present term began.

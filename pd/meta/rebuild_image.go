@@ -20,7 +20,7 @@ import (
 // A new kind of record needs no code here, because by default a rebuild writes records back unchanged.
 type Image map[string][]byte
 
-// Contents is the parsed form of an Image, which is a copy of the driver's records in etcd.
+// Contents is the parsed form of an Image.
 type Contents struct {
 	Cluster    Cluster
 	Level      level.Level

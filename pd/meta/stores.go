@@ -186,8 +186,6 @@ func (t *Term) writeStore(ctx context.Context, s *metapb.Store, conditions []cli
 	return Store{s, revision}, err
 }
 
-// described updates a store's record with the addresses, boot and labels from its registration request, and returns
-// the record.
 func described(s *metapb.Store, req *pdpb.RegisterRequest) *metapb.Store {
 	s.Addr, s.MetricsAddr = req.Addr, req.MetricsAddr
 	s.Boot, s.Nonce = req.Boot, req.Nonce

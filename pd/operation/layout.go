@@ -87,7 +87,6 @@ func without(stores []ident.StoreID, store ident.StoreID) []ident.StoreID {
 	return rest
 }
 
-// minus returns the stores of the first list that are not in the second list.
 func minus(a, b []ident.StoreID) []ident.StoreID {
 	var rest []ident.StoreID
 	for _, s := range a {

@@ -53,8 +53,8 @@ func target(s Step) ident.StoreID {
 	return 0
 }
 
-// bookMisses tells the schedulers, through pc, which stores to avoid because of recent misses. A miss is a timed-out
-// attempt to move a replica or a leader to the store. The misses of a disconnected store are forgotten.
+// bookMisses tells the schedulers, through pc, which stores to avoid because of recent misses. The misses of a
+// disconnected store are forgotten.
 func (c *Controller) bookMisses(pc *placement.PlanContext) {
 	for id, m := range c.misses {
 		switch at := pc.Place(id); {
@@ -66,8 +66,7 @@ func (c *Controller) bookMisses(pc *placement.PlanContext) {
 	}
 }
 
-// Notices returns a health notice for each store that the schedulers currently avoid. They avoid a store for a while
-// if a move to it has timed out.
+// Notices returns a health notice for each store that the schedulers currently avoid.
 func (c *Controller) Notices(snap *cluster.Snapshot) []health.Issue {
 	var all []health.Issue
 	for i := range snap.Stores {

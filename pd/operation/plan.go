@@ -66,7 +66,6 @@ func check(from, to Layout, live func(ident.StoreID) bool) error {
 	return nil
 }
 
-// planner builds the steps that lead from one layout to another.
 type planner struct {
 	from, to Layout
 	live     func(ident.StoreID) bool

@@ -17,8 +17,7 @@ type PlanContext struct {
 	// AnyDiskLow says that a connected store is low on disk.
 	AnyDiskLow bool
 	topology   topology
-	// wanted is how many voters each shard should have, given the stores that are available.
-	wanted int
+	wanted     int
 }
 
 // NewPlanContext returns the context for one run of the schedulers. The load of each store comes from the snapshot
@@ -96,7 +95,7 @@ func (pc *PlanContext) Proximity(at int, others []ident.StoreID) float64 {
 	return pc.topology.proximity(at, others, pc.Snapshot)
 }
 
-// Labelled reports whether any store has a label that names a failure domain, such as its zone or rack.
+// Labelled reports whether any store has a label that names a failure domain.
 func (pc *PlanContext) Labelled() bool { return pc.topology.labelled }
 
 // Leader chooses a shard's next leader among the candidate stores that may lead. It takes the store that leads the

@@ -17,10 +17,9 @@ type topology struct {
 	// The setting placement.isolation can name a label, such as zone. All replicas of a shard must then be in
 	// different zones. level is that label's index in Rules.Labels, or -1 if the setting is empty.
 	level int
-	// labelled is set if any store has a label that names a failure domain, such as its zone or rack.
+	// labelled is set if any store has a label that names a failure domain.
 	labelled bool
-	// steps[n] is the penalty for placing two replicas on stores that share n failure domains, such as a zone and a
-	// rack.
+	// steps[n] is the penalty for placing two replicas on stores that share n failure domains.
 	steps []float64
 }
 

@@ -23,7 +23,7 @@ func (r Rules) Unread(label string) string {
 	return fmt.Sprintf("no rule reads the label %s; placement.labels are %s", label, cmp.Or(strings.Join(r.Labels, ", "), "empty"))
 }
 
-// LabelIssues checks the stores' location labels, such as zone and rack. It reports three problems:
+// LabelIssues checks the stores' location labels. It reports three problems:
 //   - A label looks like a misspelt location label.
 //   - A store lacks a location label that other stores have.
 //   - A store lacks the label that placement.isolation requires.

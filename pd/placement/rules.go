@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// maxLabels is the maximum number of location labels, such as zone and rack, in Rules.Labels.
 const maxLabels = 8
 
 // Rules are the placement settings.

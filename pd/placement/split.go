@@ -15,7 +15,6 @@ import (
 // separately, and reports it to the administrator.
 var splitRoom = []check{splitReplicasFilter, splitDiskFilter}
 
-// splitting lists all filters that each store of a shard must pass for an automatic split.
 var splitting = []check{splitReplicasFilter, splitDiskFilter, stateFilter, restartFilter, fitToSplit, copyFilter}
 
 // SplitVerdict returns true if one of the shard's stores prevents an automatic split. The Verdict names the first

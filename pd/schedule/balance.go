@@ -102,8 +102,7 @@ func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 }
 
 // mostToMove returns the most load that one move should take from the first store to the second. A heavier replica
-// would leave the second store too far above the first. A replica's load is its size in bytes plus a fixed cost (see
-// Ledger.Burden).
+// would leave the second store too far above the first.
 func (ps *pass) mostToMove(from, to int) float64 {
 	if ps.Stores[from].Weight <= 0 {
 		return math.Inf(1)

@@ -8,7 +8,6 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planDrain moves replicas off stores that are being drained.
 func planDrain(ps *pass) {
 	draining := false
 	for at := range ps.Stores {
@@ -37,7 +36,6 @@ func (ps *pass) drained(sh *cluster.ShardInfo) ident.StoreID {
 	return 0
 }
 
-// evacuate replaces the replica on a draining store.
 func (ps *pass) evacuate(i int, leaver ident.StoreID) {
 	sh := &ps.Shards[i]
 	layout := operation.Of(sh)

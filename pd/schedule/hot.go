@@ -42,8 +42,7 @@ func (ps *pass) hottest() (hottest int, limit float64) {
 func (ps *pass) heatLimit() float64 { return max(ps.Rules.HotFloor, ps.Rules.HotShare*ps.meanHeat()) }
 
 // fillLimit returns the request rate up to which a store may be given more leaders. It lies between the mean rate of
-// the stores and heatLimit, the rate at which leaders are moved away again. The margin below heatLimit keeps small
-// fluctuations from undoing a transfer.
+// the stores and heatLimit. The margin below heatLimit keeps small fluctuations from undoing a transfer.
 func (ps *pass) fillLimit() float64 {
 	hot := ps.heatLimit()
 	return max(fillShare*hot, (ps.meanHeat()+hot)/2)

@@ -14,7 +14,7 @@ const (
 
 // Limits for previewing what the schedulers would do (forecast.go).
 const (
-	// maxForecast limits how many operations Forecast lists when it previews what the schedulers would do.
+	// maxForecast limits how many operations Forecast lists.
 	maxForecast = 10_000
 )
 
@@ -71,7 +71,7 @@ const (
 const (
 	maxProbes = 100_000
 	// hostProbes sets the cost of choosing a store for a new replica. The cost is the number of stores divided by
-	// hostProbes. It counts towards maxProbes, the limit on a scheduler's search steps in one run.
+	// hostProbes. It counts towards maxProbes.
 	hostProbes = 3
 )
 

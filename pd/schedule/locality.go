@@ -95,9 +95,9 @@ func (p localityPlanner) options(i int) (options []handover) {
 	return options
 }
 
-// The method "try" plans the transfer h, which brings a leader nearer to its routers. If the target store is too
-// busy, it first plans to move other leaders away. It returns false if that cannot make enough room. Transfers beyond
-// the limit on concurrency are left to the scheduler's next run.
+// The method "try" plans the transfer h. If the target store is too busy, it first plans to move other leaders away. It
+// returns false if that cannot make enough room. Transfers beyond the limit on concurrency are left to the scheduler's
+// next run.
 func (p localityPlanner) try(h handover) bool {
 	sh, to := &p.Shards[h.shard], p.Stores[h.to].ID
 	displaced, ok := p.displace(h)

@@ -51,8 +51,7 @@ type Input struct {
 	Rules      placement.Rules
 	Controller *operation.Controller
 	// Paused reports whether the named scheduler is paused, and so must plan nothing.
-	Paused func(name string) bool
-	// Requests are the pending changes that administrators requested.
+	Paused   func(name string) bool
 	Requests []AdminRequest
 	// History is the load that was observed before this cluster snapshot. Nil counts as an empty history.
 	History *History
@@ -183,8 +182,7 @@ func (ps *pass) probe() bool {
 	return ps.probes >= 0
 }
 
-// shardsOf returns the shards of each store. held[i] lists the shards with a replica on store i, and led[i] lists the
-// shards that store i leads. Stores and shards are given by their indexes in the snapshot.
+// shardsOf returns the shards of each store.
 func (ps *pass) shardsOf() (held, led [][]int32) {
 	if ps.held != nil {
 		return ps.held, ps.led

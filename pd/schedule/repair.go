@@ -105,7 +105,6 @@ func (ps *pass) worstLost(sh *cluster.ShardInfo) (worst *cluster.PeerInfo) {
 	return worst
 }
 
-// replaceLost plans a replica on another store in place of a lost replica.
 func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerInfo) {
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, lost.Store(), nil), Urgent: true}
@@ -151,8 +150,7 @@ func (ps *pass) newcomer(q *placement.Question) (ident.StoreID, bool) {
 	return ps.host(q)
 }
 
-// host finds the best store for a new replica. The work counts against ps.probes, the scheduler's limit on search
-// steps.
+// host finds the best store for a new replica. The work counts against ps.probes.
 func (ps *pass) host(q *placement.Question) (ident.StoreID, bool) {
 	ps.probes -= len(ps.Stores) / hostProbes
 	on, ok := ps.Host(q)

@@ -49,8 +49,7 @@ func Splits(in Input) []Split {
 		if sp.probes < 0 {
 			break
 		}
-		// The call of maySplit below looks at every shard. Charge that work to sp.probes, the scheduler's work budget
-		// for this run.
+		// The call of maySplit below looks at every shard. Charge that work to sp.probes.
 		sp.probes -= len(sp.Shards)
 		if sp.maySplit(sh.ID) != nil {
 			continue
@@ -141,14 +140,11 @@ func (sp *splitter) candidates() []*cluster.ShardInfo {
 	return all
 }
 
-// splitReason is why a shard should split.
 type splitReason struct {
 	text   string
 	bySize bool
-	// cut is where to split the shard's hash range: the highest hash that goes to the lower part. Zero means the
-	// middle of the range.
-	cut partition.Hash
-	// onlySeparates is set if the only reason for the split is to separate namespaces.
+	// cut is where to split the shard's hash range. Zero means the middle of the range.
+	cut           partition.Hash
 	onlySeparates bool
 }
 
@@ -172,7 +168,7 @@ func (sp *splitter) reason(sh *cluster.ShardInfo) (_ splitReason, due bool) {
 }
 
 // roomVerdict returns true if the shard cannot split because one of its stores has too little disk space or too many
-// replicas. The Verdict names that store and the reason.
+// replicas.
 func (sp *splitter) roomVerdict(sh *cluster.ShardInfo, reason splitReason) (placement.Verdict, bool) {
 	if v, full := sp.SplitRoomVerdict(sh); full || !reason.onlySeparates {
 		return v, full

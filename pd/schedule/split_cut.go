@@ -27,8 +27,8 @@ type hashWeight struct {
 	Value float64
 }
 
-// balancedCut chooses where to split a shard that holds several namespaces. All keys of a namespace have the same
-// hash. "weights" gives the size or load of each namespace, sorted by hash.
+// balancedCut chooses where to split a shard that holds several namespaces. "weights" gives the size or load of each
+// namespace, sorted by hash.
 //
 // The cut divides the total weight as evenly as possible. That leaves a choice of points between two neighbouring
 // namespaces. The point nearest to the middle of r wins, to divide the shard's other keys evenly too.
@@ -61,8 +61,8 @@ type IsolationPlan struct {
 // may lie outside the hash space.
 type interval struct{ low, high int64 }
 
-// planIsolation plans how to split the hash range r so that one namespace gets a shard of its own. All keys of a
-// namespace have the same hash. The arguments give the hash of this namespace, and those of the other namespaces.
+// planIsolation plans how to split the hash range r so that one namespace gets a shard of its own. The arguments give
+// the hash of this namespace, and those of the other namespaces.
 //
 // The dedicated shard is made as narrow as possible, but every resulting range must be at least minHashes wide. In a
 // tie, the plan with fewer splits wins.

@@ -61,8 +61,8 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	return isolation, nil
 }
 
-// putIsolation updates the stores' replica counts as if the plan had been carried out. The plan gives a namespace its
-// own shard, by splitting sh once or twice. Each split adds one replica to every store of sh.
+// putIsolation updates the stores' replica counts as if the plan had been carried out. Each split adds one replica to
+// every store of sh.
 func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan IsolationPlan) {
 	var own, remainder cluster.ShardInfo
 	own.Split.Range, remainder.Split.Range = plan.Range, sh.Split.Range

@@ -7,15 +7,14 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// sharesDomain reports whether any two voters of a shard are in the same failure domain, such as the same zone.
+// sharesDomain reports whether any two voters of a shard are in the same failure domain.
 func (ps *pass) sharesDomain(sh *cluster.ShardInfo) bool {
 	_, proximity := ps.leastIsolated(sh)
 	return proximity > 0
 }
 
-// leastIsolated finds the voter that shares the most failure domains, such as zones, with the shard's other voters.
-// It returns that voter's store and a score. The score grows with the number of shared domains, and is zero if there
-// are none.
+// leastIsolated finds the voter that shares the most failure domains with the shard's other voters. It returns that
+// voter's store and a score. The score grows with the number of shared domains, and is zero if there are none.
 func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most float64) {
 	if !ps.Labelled() {
 		return 0, 0
@@ -28,8 +27,8 @@ func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most fl
 			continue
 		}
 		proximity := ps.Proximity(at, otherVoters(sh, p.Store(), buffer[:0]))
-		// Pick the voter with the highest proximity, a score for the failure domains that it shares with the other
-		// voters. That voter may be moved to another store, so in a tie avoid picking the leader.
+		// Pick the voter with the highest proximity. That voter may be moved to another store, so in a tie avoid
+		// picking the leader.
 		if proximity > most || proximity == most && proximity > 0 && who == sh.Leader.Store() {
 			who, most = p.Store(), proximity
 		}

@@ -113,7 +113,6 @@ type Client struct {
 	metCollection atomic.Bool
 }
 
-// maxRouters is the most routers that one client may connect to.
 const maxRouters = 32
 
 // Open connects to a comma-separated list of routers, and returns once one of them responds. If ctx has no deadline,

@@ -29,7 +29,7 @@ type endpoint struct {
 	// streamChannel is the gRPC connection on which the stream above was opened. It needs no lock, because only that
 	// stream's callbacks use it, and they never run concurrently.
 	streamChannel *grpc.ClientConn
-	// streamToken is the authentication token with which the stream was last opened.
+	// streamToken is the token with which the stream was last opened.
 	streamToken atomic.Pointer[token]
 
 	watches watchStreams

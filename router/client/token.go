@@ -59,7 +59,6 @@ type tokens struct {
 	nextRead time.Time
 }
 
-// token is one authentication token that a TokenSource has returned.
 type token struct {
 	text   string
 	inUse  context.Context // ends when this token is replaced
@@ -71,7 +70,7 @@ func newToken(text string) *token {
 	return &token{text: text, inUse: inUse, retire: retire}
 }
 
-// openTokens gets the first authentication token from Options.TokenSource, if that option is set.
+// openTokens gets the first token from Options.TokenSource, if that option is set.
 func openTokens(ctx context.Context, o Options) (*tokens, error) {
 	t := &tokens{source: o.TokenSource, timeout: o.Timeout}
 	t.current.Store(newToken(""))
@@ -150,8 +149,8 @@ func (t *tokens) GetRequestMetadata(context.Context, ...string) (map[string]stri
 // RequireTransportSecurity is false, because a service mesh or a tunnel may do the encrypting.
 func (*tokens) RequireTransportSecurity() bool { return false }
 
-// bind returns a child of ctx that is canceled when this authentication token is replaced. Streams run under such a
-// context, so that no stream keeps using an old token.
+// bind returns a child of ctx that is canceled when this token is replaced. Streams run under such a context, so that
+// no stream keeps using an old token.
 func (t *token) bind(ctx context.Context) context.Context {
 	ctx, cancel := context.WithCancel(ctx)
 	stop := context.AfterFunc(t.inUse, cancel)
@@ -159,8 +158,8 @@ func (t *token) bind(ctx context.Context) context.Context {
 	return ctx
 }
 
-// When the authentication token t is replaced, the client cancels the streams that were opened with it. explainEnd
-// takes the error of such a stream, and replaces gRPC's bare "canceled" with the real cause.
+// When the token t is replaced, the client cancels the streams that were opened with it. explainEnd takes the error of
+// such a stream, and replaces gRPC's bare "canceled" with the real cause.
 func (t *token) explainEnd(err error) error {
 	if err != nil && t.inUse.Err() != nil {
 		return errors.New("the token was replaced")
@@ -168,7 +167,7 @@ func (t *token) explainEnd(err error) error {
 	return err
 }
 
-// tokenWire wraps a gRPC stream to a router. It remembers which authentication token was used to open the stream.
+// tokenWire wraps a gRPC stream to a router. It remembers which token was used to open the stream.
 type tokenWire struct {
 	kvpb.KV_StreamClient
 

@@ -29,7 +29,6 @@ func explainWatch(ctx context.Context, err error) *Error {
 	return failure(err, kvpb.Reason_REASON_CONNECTION_LOST, "the stream broke: %s", status.Convert(err).Message())
 }
 
-// mayRetry reports whether the watch should reconnect after the given error.
 func (s *watcher) mayRetry(ctx context.Context, failed *Error) bool {
 	switch {
 	case ctx.Err() != nil:

@@ -112,8 +112,7 @@ func (p *watchStreams) close() {
 	}
 }
 
-// enqueue queues a message for the router. Such a message starts a watch, cancels it, or acknowledges its events. The
-// caller must hold s.owner.mu.
+// enqueue queues a message for the router. The caller must hold s.owner.mu.
 func (s *watchStream) enqueue(c *kvpb.WatchControl) {
 	s.controls = append(s.controls, c)
 	notify(s.due)

@@ -60,8 +60,8 @@ func (p *watchdog) try(ctx context.Context, call func(context.Context, kvpb.KVCl
 	return err
 }
 
-// attemptFailed converts the gRPC error of the last attempt to an *Error. If the router has refused the
-// authentication token, it also fetches a new token.
+// attemptFailed converts the gRPC error of the last attempt to an *Error. If the router has refused the token, it also
+// fetches a new token.
 func (p *watchdog) attemptFailed(ctx context.Context, err error) *Error {
 	failed := p.client.selection.skipOldRouter(explain(ctx, err), p.router)
 	p.client.tokens.replaceRefused(ctx, failed, p.token, p.deadline(ctx))
@@ -99,7 +99,6 @@ func closedClient() *Error {
 	return failure(callstream.ErrClosed, kvpb.Reason_REASON_SHUTTING_DOWN, "the client is closed")
 }
 
-// resumable reports whether a scan can resume on another router.
 func resumable(e *Error) bool {
 	return retryable(e, false, false) || e.Reason == kvpb.Reason_REASON_EPOCH_STALE && e.Kind == kvpb.Kind_KIND_REFUSED
 }

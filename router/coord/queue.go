@@ -34,7 +34,7 @@ type queue struct {
 	options Options
 }
 
-// waiter is one process in a lock's queue. Its slot is the key that it has written to join the queue.
+// waiter is one process in a lock's queue.
 type waiter struct {
 	slot []byte
 	// ticket gives the waiter's place in the queue. It is a number, followed by a random ID to break ties. Tickets
@@ -59,8 +59,8 @@ func (q queue) prefix() string { return q.lock + "/waiters/{" + q.lock + "}/" }
 // acquire joins the queue, and takes the lock when it is this waiter's turn. If told not to wait, it does not join,
 // and returns ErrHeld if the lock has a holder or a waiter.
 func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, error) {
-	// The ticket gives this waiter's place in the queue. All retries use the same ticket, so the waiter keeps its
-	// place even if it drops out of the queue during an outage.
+	// All retries use the same ticket, so the waiter keeps its place even if it drops out of the queue during an
+	// outage.
 	var ticket string
 	for {
 		var claim *Claim
@@ -76,8 +76,7 @@ func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, er
 			claim, err = q.waitInSlot(ctx, q.pickSlot(len(waiters)), ticket, owner)
 		}
 		switch {
-		// Here ErrHeld means that another waiter already has the slot (the key in the queue) that pickSlot chose.
-		// Pick again at once.
+		// Here ErrHeld means that another waiter already has the slot that pickSlot chose. Pick again at once.
 		case errors.Is(err, ErrHeld):
 		case !errors.Is(err, ErrLost) && !mayPass(err):
 			return claim, err
@@ -87,8 +86,7 @@ func (q queue) acquire(ctx context.Context, owner []byte, wait bool) (*Claim, er
 	}
 }
 
-// read returns the waiters in the lock's queue, unsorted. It skips any key whose value is not a ticket (a place in
-// the queue).
+// read returns the waiters in the lock's queue, unsorted. It skips any key whose value is not a ticket.
 func (q queue) read(ctx context.Context) ([]waiter, error) {
 	var waiters []waiter
 	for record, err := range q.kv.Scan(ctx, client.Range{Prefix: []byte(q.prefix()), WithTypes: true}) {
@@ -119,8 +117,7 @@ func ticketAfter(waiters []waiter) string {
 	return fmt.Sprintf("%0*x%s", ticketDigits, highest+1, rand.Text()[:ticketIDBytes])
 }
 
-// numberOf returns the number at the start of a ticket, which gives a waiter's place in the queue. It returns zero if
-// the string is not a ticket.
+// numberOf returns the number at the start of a ticket. It returns zero if the string is not a ticket.
 func numberOf(ticket string) uint64 {
 	if len(ticket) != ticketDigits+ticketIDBytes {
 		return 0

@@ -32,7 +32,6 @@ type awaited struct {
 	ttl time.Duration
 }
 
-// awaitRemoval waits until the record under a.key is deleted or expires.
 func (a awaited) awaitRemoval(ctx context.Context) error {
 	for _, err := range a.removals(ctx) {
 		return err
@@ -83,9 +82,8 @@ type sighting struct {
 	expiry  time.Time // when the record expires, if it exists
 }
 
-// report returns a callback that turns the watch events of a.key into sightings, and sends them to the channel. A
-// sighting says either that the key is gone, or when it will expire. The callback sends one when the watch is
-// established, and another after each change.
+// report returns a callback that turns the watch events of a.key into sightings, and sends them to the channel. The
+// callback sends one when the watch is established, and another after each change.
 func (a awaited) report(sightings chan<- sighting) func(context.Context, client.Event) {
 	var ready bool
 	var last sighting

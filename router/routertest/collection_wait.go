@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Waits returns how many Wait requests are open at the stores. A Wait asks a store to answer once a key has changed.
+// Waits returns how many Wait requests are open at the stores.
 func (c *Cluster) Waits() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()

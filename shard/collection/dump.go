@@ -44,8 +44,8 @@ func DumpOp(offset uint64, stretches ...uint64) Op {
 // called a stretch. The limit allows one "take" and one "skip" for every element that fits into a reply.
 const MaxStretches = 2 * maxPieceElements
 
-// A DumpStretches op selects elements of a collection by a list of counts, such as "take 5, skip 100, take 2".
-// maxStretch bounds each count, so that their sum cannot overflow.
+// A DumpStretches op selects elements of a collection by a list of counts. maxStretch bounds each count, so that their
+// sum cannot overflow.
 const maxStretch = 1 << 40
 
 // LoadOp returns the op that adds the elements of an encoded Piece to a collection, as a restore or an import does.

@@ -7,8 +7,7 @@ import (
 
 // An op on a large collection can report which elements it has changed, so that a backup needs to read only those
 // (B10). The collection's B+tree reports each change by its position in the tree (tree.Splice). A backup needs the
-// position in a dump, the flat list of the collection's elements. This file converts the first kind of position to
-// the second.
+// position in a dump. This file converts the first kind of position to the second.
 
 // An op can report which elements of a collection it has changed, as an edit.Edit. maxEditBytes bounds the encoded
 // size of that report. It is enough for about 60,000 scattered changes. Changing the limit needs a new feature level.
@@ -62,9 +61,9 @@ func (c *call) encodeEdit(before header, entriesBefore uint64) []byte {
 	return encoded
 }
 
-// sortedSetSplices converts changes (splices) of a sorted set from positions in its B+tree to positions in a dump of
-// its elements. The tree holds each member twice: first by name, and then by score. A dump lists only the second index,
-// so changes to the first are dropped.
+// sortedSetSplices converts splices of a sorted set from positions in its B+tree to positions in a dump of its
+// elements. The tree holds each member twice: first by name, and then by score. A dump lists only the second index, so
+// changes to the first are dropped.
 func sortedSetSplices(all []tree.Splice, before header, entriesBefore uint64) []tree.Splice {
 	names, kept := (entriesBefore+before.counters[staleNames])/2, all[:0]
 	for _, s := range all {
@@ -78,8 +77,8 @@ func sortedSetSplices(all []tree.Splice, before header, entriesBefore uint64) []
 	return kept
 }
 
-// streamSplices converts changes (splices) of a stream from positions in its B+tree to positions in a dump of its
-// elements. There are two differences:
+// streamSplices converts splices of a stream from positions in its B+tree to positions in a dump of its elements. There
+// are two differences:
 //   - A dump begins with an extra element for the stream's counters. That element is always reported as changed.
 //   - The tree ends with an internal index (the keys with ownedTag), which a dump omits. Changes to that index are
 //     dropped.

@@ -30,7 +30,7 @@ const (
 // HashWithValues makes HRandField return each field together with its value, if the op has a count.
 const HashWithValues = 1
 
-// hashLayout implements the type Hash. The files hash_members.go and hash_expiry.go describe how a hash is stored.
+// The files hash_members.go and hash_expiry.go describe how a hash is stored.
 var hashLayout = layout{
 	ops: []spec{
 		{code: HSet, name: "hset", event: "hset", does: writes | grows, args: 2, valid: validFields, run: hashSet, remedy: fewerMembers},
@@ -74,7 +74,6 @@ func validFields(op *Op) error {
 	return nil
 }
 
-// field is the result of looking up a field in a hash.
 type field struct {
 	key    []byte
 	entry  tree.Entry

@@ -29,8 +29,8 @@ func memberKey(name []byte) []byte { return nameKey("", name) }
 
 func memberName(e tree.Entry) []byte { return nameOf("", e.Key()) }
 
-// insertionOf returns the insertion number of a field or member, which records the order in which the elements were
-// added. The second result is the length of the number's encoding. The function never needs to read from storage.
+// insertionOf returns the insertion number of a field or member. The second result is the length of the number's
+// encoding. The function never needs to read from storage.
 func insertionOf(e tree.Entry) (insertion uint64, length int) { return binary.Uvarint(e.Prefix()) }
 
 // insertMember adds a new field to a hash, or a new member to a set. The caller must have checked that it is not

@@ -38,8 +38,7 @@ func nameKey(prefix string, name []byte) []byte {
 	return append(key, name...)
 }
 
-// nameOf extracts the name of a field or member from its B+tree key. The key consists of the prefix, the name's hash,
-// and the name.
+// nameOf extracts the name of a field or member from its B+tree key.
 func nameOf(prefix string, key []byte) []byte { return key[len(prefix)+nameHashBytes:] }
 
 // The B+tree key of a field or member has three parts: a prefix, the hash of its name, and the name. hashKey builds

@@ -23,11 +23,10 @@ type Piece struct {
 type Element [][]byte
 
 const (
-	// pieceBytes is the maximum size of a Piece, one chunk of a dumped collection. A Piece with a single element may
-	// be larger.
+	// pieceBytes is the maximum size of a Piece. A Piece with a single element may be larger.
 	pieceBytes = 1 << 20
-	// maxPieceElements bounds the number of elements in a Piece, one chunk of a dumped collection. Loading a larger
-	// Piece would rewrite more nodes of the collection's B+tree, and make other writes wait longer.
+	// maxPieceElements bounds the number of elements in a Piece. Loading a larger Piece would rewrite more nodes, and
+	// make other writes wait longer.
 	maxPieceElements = 2048
 )
 

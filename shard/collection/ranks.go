@@ -40,8 +40,7 @@ func (c *call) walk(r ranks, fromEnd bool) iter.Seq[tree.Entry] {
 	return c.tree.Ascend(r.from, r.to)
 }
 
-// indexRank converts a Redis index to a rank (a position counted from the start), and reports whether it is in range.
-// A negative index counts from the end.
+// indexRank converts a Redis index to a rank, and reports whether it is in range. A negative index counts from the end.
 func indexRank(index int64, size uint64) (rank uint64, ok bool) {
 	if index < 0 {
 		index += int64(size)

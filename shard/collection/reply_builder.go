@@ -68,8 +68,7 @@ func (b *Builder) OK() { b.Status("OK") }
 // Error adds an error to the reply. The text must begin with a Redis error code, such as ERR or WRONGTYPE.
 func (b *Builder) Error(text string) { addWord(b, KindError, text) }
 
-// Begin starts an aggregate (an array, set or map) in the reply. The values that are added before the matching call
-// of End become its items.
+// Begin starts an aggregate in the reply. The values that are added before the matching call of End become its items.
 func (b *Builder) Begin(k Kind) {
 	b.kind(k, 0)
 	b.open = append(b.open, aggregate{lenAt: len(b.buf)})

@@ -16,8 +16,8 @@ type Stored struct {
 	// Exists is false if the key is absent or has expired.
 	Exists bool
 	Type   Type
-	// Body is the content of the key's record. For a string it is the value. For a collection it is the metadata (the
-	// header), followed by the root node of the elements' B+tree.
+	// Body is the content of the key's record. For a string it is the value. For a collection it is the header,
+	// followed by the root node of the elements' B+tree.
 	Body  []byte
 	Nodes Nodes
 	// Now is the shard's time in ms since 1970, for an op that has no Time of its own.
@@ -191,7 +191,6 @@ func (c *call) commit(result *Result, keyExists bool) {
 	result.Body, result.Changes = c.tree.Commit(c.header.append(space[:0]))
 }
 
-// size returns the number of elements in the collection.
 func (c *call) size() uint64 {
 	if size := layouts[c.typ].size; size != nil {
 		return size(c)

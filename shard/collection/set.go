@@ -25,7 +25,7 @@ const (
 	SDiffStore  Code = 59
 )
 
-// setLayout implements the type Set. The file hash_members.go describes how a set is stored.
+// The file hash_members.go describes how a set is stored.
 var setLayout = layout{
 	ops: []spec{
 		setAddition(SAdd, "sadd", 0),

@@ -59,8 +59,8 @@ func IsWhole(body []byte) bool {
 	return err == nil && len(children) == 0
 }
 
-// HeadBytes returns the storage usage of a collection's head, the record under its key. For a collection that fits
-// entirely into its head, the result is len(body).
+// HeadBytes returns the storage usage of a collection's head. For a collection that fits entirely into its head, the
+// result is len(body).
 //
 // A larger collection also has B+tree nodes in separate records, which the function NodeBytes measures. The sizes of
 // the head and all nodes add up to what the Size op reports.

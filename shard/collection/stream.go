@@ -284,7 +284,6 @@ func cutWord(b []byte) (word, rest []byte) {
 	return word, d.rest
 }
 
-// replyEntry writes the ID of an entry, and its fields and values.
 func (s stream) replyEntry(e tree.Entry) {
 	s.reply.Begin(KindArray)
 	s.reply.Bulk(streamIDOf(e.Key()).Text())

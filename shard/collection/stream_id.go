@@ -96,7 +96,6 @@ func (id StreamID) AppendInts(ints []int64) []int64 {
 // streamIDAt returns the ID that is stored in op.Ints[i] and op.Ints[i+1].
 func streamIDAt(op *Op, i int) StreamID { return StreamID{uint64(op.Int(i)), uint64(op.Int(i + 1))} }
 
-// parseStreamIDs parses a list of stream IDs from their text form.
 func parseStreamIDs(texts [][]byte) ([]StreamID, error) {
 	ids := make([]StreamID, len(texts))
 	for i, text := range texts {

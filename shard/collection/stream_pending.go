@@ -256,9 +256,8 @@ func groupAutoClaim(g *group, op *Op) error {
 	return nil
 }
 
-// autoClaim implements XAUTOCLAIM. It claims the pending entries that have been idle long enough, and drops those
-// that refer to a deleted stream entry. The returned cursor is the ID at which the next call should continue, or zero
-// at the end.
+// autoClaim claims the pending entries that have been idle long enough, and drops those that refer to a deleted stream
+// entry. The returned cursor is the ID at which the next call should continue, or zero at the end.
 func (g *group) autoClaim(op *Op) (claimed, deleted []StreamID, cursor StreamID) {
 	count := min(max(1, op.Int(1)), maxReadEntries)
 	attempts := min(count*claimAttempts, maxReadEntries)

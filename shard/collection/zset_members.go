@@ -166,7 +166,7 @@ func zsetRandom(c *call, op *Op) error {
 	return nil
 }
 
-// zsetScan serves ZSCAN. It returns a small set whole and in the order of its scores, as Redis does.
+// zsetScan returns a small set whole and in the order of its scores, as Redis does.
 func zsetScan(c *call, op *Op) error {
 	z := c.zset()
 	var entries []tree.Entry

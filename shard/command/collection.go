@@ -12,12 +12,11 @@ import (
 type Heads uint8
 
 const (
-	// RefuseHeads makes a Read fail if it asks for a value, but finds a head (the record under a collection's key).
+	// RefuseHeads makes a Read fail if it asks for a value, but finds a head.
 	RefuseHeads Heads = iota
-	// OmitHeads makes a Read of a collection return its type, but no value. The collection's head (the record under
-	// its key) is left out.
+	// OmitHeads makes a Read of a collection return its type, but no value. The collection's head is left out.
 	OmitHeads
-	// ReturnHeads returns the collection's head, which is the record under its key, as the value.
+	// ReturnHeads returns the collection's head as the value.
 	ReturnHeads
 )
 

@@ -109,8 +109,8 @@ type Command struct {
 	// AsBatch is set if the command is one shard's part of an atomic batch over several shards. Unlike a transaction,
 	// a batch tries every write, even after one has failed (X13).
 	AsBatch bool
-	// Heads says what a Read does with a head, which is the record under a collection's key. The Read can fail, omit
-	// the head, or return it. This affects only the response, so the field is not encoded in log entries.
+	// Heads says what a Read does with a head. The Read can fail, omit the head, or return it. This affects only the
+	// response, so the field is not encoded in log entries.
 	Heads     Heads
 	Key       []byte
 	Value     []byte

@@ -14,7 +14,6 @@ func (c *Command) HeldUntil() uint64 {
 	return uint64(c.Number)
 }
 
-// checkFeed validates a FeedSet or FeedTrim command. These commands control the shard's change history.
 func (c *Command) checkFeed() error {
 	if c.Number < 0 {
 		return fmt.Errorf("a command of kind %d cannot have the number %d", c.Kind, c.Number)

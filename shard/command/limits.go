@@ -63,8 +63,8 @@ const (
 	// MaxWideWork is how many bytes a LargeTxn may process if it contains a CompareRange. Other transactions have the
 	// lower limit MaxOutput. To give a sense of scale, 10,000 changes to a long Redis list fit within MaxWideWork.
 	MaxWideWork = 2 * MaxOutput
-	// MaxRangeRecords limits the CompareRange comparisons of one LargeTxn. Each of them checks that a range of keys
-	// is unchanged. Together, the ranges may hold at most this many records.
+	// MaxRangeRecords limits the CompareRange comparisons of one LargeTxn. Together, the ranges may hold at most this
+	// many records.
 	MaxRangeRecords = 256 << 10
 	// MaxTxnRead limits the total size of the values that one branch of a transaction reads. This bounds the time
 	// needed to apply the branch. A plain Txn has too few operations to exceed the limit.

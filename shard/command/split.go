@@ -2,7 +2,6 @@ package command
 
 import "errors"
 
-// checkSplit validates the two commands of a shard split, Mark and EndShard.
 func (c *Command) checkSplit() error {
 	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) {
 		return errors.New("a step of a split takes no key, condition or session, and returns nothing")

@@ -1,5 +1,4 @@
-// Package delta helps a continuous backup find what has changed between two cuts (B9, B10). A cut is a consistent
-// snapshot of the cluster.
+// Package delta helps a continuous backup find what has changed between two cuts (B9, B10).
 //
 // The backup reads the changes from the shards in pages. This package says which page to request next, and merges
 // successive changes to the same collection. It does no I/O, so both miructl and the simulator can use it.
@@ -15,9 +14,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Span tracks the progress of an incremental backup in one hash range. The backup reads, page by page, what has
-// changed between two cuts (snapshots of the cluster). The range does not cross a shard boundary in either cut. A
-// Span is not safe for concurrent use.
+// Span tracks the progress of an incremental backup in one hash range. The backup reads, page by page, what has changed
+// between two cuts. The range does not cross a shard boundary in either cut. A Span is not safe for concurrent use.
 type Span struct {
 	// Next is the position from which to request the next page of changes. It is nil after the last page.
 	Next *kvpb.CutPosition
@@ -39,8 +37,8 @@ type edits struct {
 // whole collection instead.
 const maxRuns = 256 << 10
 
-// Spans returns the hash ranges that may have changed between two cuts (snapshots of the cluster). Each argument
-// describes one cut: for each shard, its hash range and the position that its change history had reached.
+// Spans returns the hash ranges that may have changed between two cuts. Each argument describes one cut: for each
+// shard, its hash range and the position that its change history had reached.
 //
 // If a shard has split between the cuts, each child gets its own Span. That Span starts at the position that the
 // parent had in the earlier cut.
@@ -66,8 +64,8 @@ func Spans(earlier, later []*kvpb.CutPosition) (spans []*Span, err error) {
 	return spans, nil
 }
 
-// Check validates the list of shard positions that describes a cut (a snapshot of the cluster). Each position has a
-// hash range. The ranges must be in ascending order, and cover every hash exactly once.
+// Check validates the list of shard positions that describes a cut. Each position has a hash range. The ranges must be
+// in ascending order, and cover every hash exactly once.
 func Check(positions []*kvpb.CutPosition) error {
 	next := uint64(0)
 	for _, p := range positions {

@@ -178,9 +178,8 @@ func needsValue(c *command.Command) bool {
 	}
 }
 
-// trialNodes supplies the B+tree nodes of one collection during a trial (the dry run of a transaction). A lookup
-// first tries "written", which holds the trial's own writes, and then "stored". If the trial has created the
-// collection, all nodes are in "written".
+// trialNodes supplies the B+tree nodes of one collection during a trial. A lookup first tries "written", which holds
+// the trial's own writes, and then "stored". If the trial has created the collection, all nodes are in "written".
 type trialNodes struct {
 	written map[uint64][]byte
 	stored  collection.Nodes

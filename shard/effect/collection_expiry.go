@@ -13,8 +13,8 @@ import (
 // Evaluator.StopsAtExpiredFields is set.
 var ErrExpiredFields = errors.New("a hash has expired fields")
 
-// maxReapWork bounds the bytes processed by one batch of Reap commands, which remove expired keys and hash fields.
-// Once the limit is reached, the remaining commands are skipped. Changing the limit needs a new feature level.
+// maxReapWork bounds the bytes processed by one batch of Reap commands. Once the limit is reached, the remaining
+// commands are skipped. Changing the limit needs a new feature level.
 const maxReapWork = 16 << 20
 
 // reapWith runs one step of HReap (C29) or ZPrune (C31). This is a write, so the collection gets a new
@@ -35,8 +35,8 @@ func (e *Evaluator) reapWith(code collection.Code, key []byte, stored *keys.Reco
 // only expired fields of a hash.
 func (o *Outcome) ReapedKey() bool { return o.Applied && !o.Existed }
 
-// LeftFields reports whether expired hash fields remain after a batch of Reap commands, which remove expired data.
-// Fields remain if the batch has reached a limit on its work.
+// LeftFields reports whether expired hash fields remain after a batch of Reap commands. Fields remain if the batch has
+// reached a limit on its work.
 func (o *Outcome) LeftFields() bool {
 	for i := range o.Writes {
 		if o.Writes[i].Refusal == EntryBudgetExceeded {

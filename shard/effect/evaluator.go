@@ -133,7 +133,6 @@ func (e *Evaluator) Apply(c *command.Command) (Outcome, error) {
 // is the value that e.Work had when the batch or transaction began.
 func (e *Evaluator) overworked(workBefore int) bool { return e.Work-workBefore > command.MaxOutput }
 
-// one runs a command that reads or writes a single key.
 func (e *Evaluator) one(c *command.Command) (Outcome, error) {
 	switch {
 	case c.Kind.IsWrite():

@@ -20,7 +20,6 @@ const FailedElsewhere = math.MaxUint32
 // StepOutcome is the outcome of one step, such as TxnPrepare, of a transaction over several shards. An ordinary
 // command gets a StepOutcome only if a transaction's lock has blocked it. The field Lock then describes that lock.
 type StepOutcome struct {
-	// Lock is the lock that has blocked the command.
 	Lock *Lock
 
 	// Then and Otherwise are the predicted outcomes of a prepared transaction's "then" and "else" branches in this

@@ -47,8 +47,8 @@ type Engine interface {
 	// CreateSpace creates an empty space. The creation is only as durable as a Commit without sync. If any later
 	// batch survives a crash, so does the space.
 	CreateSpace() (Space, error)
-	// DropSpace deletes a space with all its keys. The deletion is durable on return. Existing views of the space
-	// stay readable until they are released. The space Local, which holds the store's own data, cannot be dropped.
+	// DropSpace deletes a space with all its keys. The deletion is durable on return. Existing views of the space stay
+	// readable until they are released. The space Local cannot be dropped.
 	DropSpace(Space) error
 	// Spaces lists the spaces that exist, Local first, then ascending.
 	Spaces() []Space

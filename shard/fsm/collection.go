@@ -63,8 +63,7 @@ func editOf(c *effect.Change) *headEdit {
 	return nil
 }
 
-// stageNodes buffers an op's changes to the B+tree nodes that hold a collection's elements. The next Flush passes the
-// changes to the engine.
+// stageNodes buffers an op's changes to the B+tree nodes. The next Flush passes the changes to the engine.
 func (m *Machine) stageNodes(key []byte, id uint64, op *tree.Changes) {
 	if len(op.Written)+len(op.Freed)+len(op.Garbage) == 0 {
 		return

@@ -40,8 +40,8 @@ func (m *Machine) discard(key []byte, id uint64, numbers []uint64) {
 
 func mayHaveChildren(number uint64) bool { return !tree.IsValue(number) }
 
-// TakeGarbage reports whether Flush has stored new garbage since the last call. Garbage is B+tree nodes that
-// collections no longer use. The result tells the store that a cleanup (a Reclaim command) is needed.
+// TakeGarbage reports whether Flush has stored new garbage since the last call. The result tells the store that a
+// cleanup (a Reclaim command) is needed.
 func (m *Machine) TakeGarbage() bool {
 	flushed := m.trees.newGarbage
 	m.trees.newGarbage = false
@@ -111,8 +111,8 @@ func (m *Machine) reclaimRecord(key keys.TreeKey, deleted *uint32) (done bool, e
 	return true, nil
 }
 
-// deleteNode deletes an unused node of a collection's B+tree, and returns the node's children. A missing node is not
-// an error, because its data is no longer needed.
+// deleteNode deletes an unused node, and returns the node's children. A missing node is not an error, because its data
+// is no longer needed.
 //
 // The shard stores the size of each large collection (keys.NodeSum). If that size includes the node, deleteNode adds
 // the node's bytes to *counted. The caller must subtract *counted from the stored size.

@@ -11,14 +11,13 @@ import (
 )
 
 // trees buffers the current batch's changes to the B+trees in which collections store their elements (C6). It holds
-// changes to tree nodes and to garbage records, which list the subtrees that await deletion. The pieces of an
-// [upload] are buffered here too.
+// changes to tree nodes and to garbage records. The pieces of an [upload] are buffered here too.
 //
 // Changes to trees are kept apart from the writes of user keys, because they use no version and watches do not see
 // them. Each change is appended to a list, and points to the previous change of the same node or record. A rollback
 // just truncates the list. Only the last change of each node is written to the engine.
 //
-// A collection's head is the record under its key, and holds the root of its tree. Invariants:
+// Invariants:
 //
 //   - Every stored node is reachable from exactly one head, expired or not, or from one garbage record. Changes to a
 //     head, its nodes and its garbage records are therefore committed or rolled back together.
@@ -39,7 +38,7 @@ type trees struct {
 	newGarbage bool
 }
 
-// treeChange is a write or deletion of a tree node, or of a garbage record (a list of nodes to delete later).
+// treeChange is a write or deletion of a tree node, or of a garbage record.
 type treeChange struct {
 	key     keys.TreeKey
 	deleted bool

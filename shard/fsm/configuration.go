@@ -121,8 +121,8 @@ func (c *Configuration) Left(id ident.PeerID) bool {
 	return false
 }
 
-// depart updates c.Departed, the list of removed replicas, after a membership change. "former" holds the members from
-// before the change. The list is cloned before it is modified, because other configurations share it.
+// depart updates c.Departed after a membership change. "former" holds the members from before the change. The list is
+// cloned before it is modified, because other configurations share it.
 func (c *Configuration) depart(former []ident.PeerID) {
 	members := c.Members()
 	for _, id := range former {

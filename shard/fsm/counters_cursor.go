@@ -35,14 +35,13 @@ func (t counting) advance(budget int) error {
 	return t.advanceOver(lower, upper, &budget, t.countNode)
 }
 
-// countFunc is one step of the scan that counts the keys and bytes of each namespace. It reads and counts the record
-// with the given engine key. It returns the cost of the read in bytes, and the key at which the scan continues. The
-// cost is zero if a buffered write has deleted the record.
+// countFunc is one step of the scan. It reads and counts the record with the given engine key. It returns the cost of
+// the read in bytes, and the key at which the scan continues. The cost is zero if a buffered write has deleted the
+// record.
 type countFunc func(key []byte) (cost int, next []byte, err error)
 
-// advanceOver continues the scan that counts the existing keys and bytes of each namespace. It visits the records in
-// [lower, upper), starting at counters.cursor, and advances that cursor. *budget is the number of bytes that it may
-// still read, and shrinks with each record.
+// advanceOver continues the scan. It visits the records in [lower, upper), starting at counters.cursor, and advances
+// that cursor. *budget is the number of bytes that it may still read, and shrinks with each record.
 func (t counting) advanceOver(lower, upper []byte, budget *int, count countFunc) error {
 	cursor := &t.m.counters.cursor
 	if *budget <= 0 || *cursor >= keys.Cursor(upper) {

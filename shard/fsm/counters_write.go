@@ -66,9 +66,8 @@ func (t counting) omitted(key []byte, bytes int) error {
 	return t.add(counter, partition.Of(key), keys.Amount{Bytes: -uint64(bytes)})
 }
 
-// writeNodes updates the recorded sizes after an op has written or deleted nodes of a collection's B+tree. It
-// computes the net change in bytes. It applies this change both to the collection's size (keys.NodeSum) and to the
-// namespace's byte counter.
+// writeNodes updates the recorded sizes after an op has written or deleted nodes. It computes the net change in bytes.
+// It applies this change both to the collection's size (keys.NodeSum) and to the namespace's byte counter.
 func (t counting) writeNodes(c *effect.Change, counter keys.Counter, hash partition.Hash) error {
 	id := cmp.Or(c.Record.Collection, t.m.state.Version()+1)
 	var grown uint64

@@ -19,7 +19,7 @@ import (
 // whether of the key or of a field, and a sorted set also for its next prune (C31). The leader scans the index, and
 // proposes Reap commands to remove what is due.
 
-// expiries is the in-memory summary of the expiry index, which lists the shard's expiring keys in order of time.
+// expiries is the in-memory summary of the expiry index.
 type expiries struct {
 	// indexed is the number of entries in the expiry index, the current batch included. While it is 0, a Put need not
 	// look for an old index entry to remove.
@@ -40,7 +40,6 @@ func (e *expiries) count(w *write) {
 	}
 }
 
-// flushExpiry updates the expiry index for one write.
 func (m *Machine) flushExpiry(b engine.Batch, w *write) {
 	if w.former != 0 {
 		m.key = keys.AppendExpiry(m.key[:0], w.former, w.key)

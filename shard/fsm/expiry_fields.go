@@ -82,6 +82,6 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	return err == nil && out.Applied && !out.LeftFields(), err
 }
 
-// isOpOfJob reports whether c is an op that a router has already run in a job, such as a script. Only such ops set
-// c.Number, to the checksum of the reply that the router expects (C15).
+// isOpOfJob reports whether c is an op that a router has already run in a job. Only such ops set c.Number, to the
+// checksum of the reply that the router expects (C15).
 func isOpOfJob(c command.Command) bool { return c.Kind == command.Collection && c.Number != 0 }

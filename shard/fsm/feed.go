@@ -33,8 +33,7 @@ type feed struct {
 	closed      []byte // closed holds the history records that have filled up since the last Flush, encoded back to back.
 	closedEnds  []int  // for each record in feed.closed, the offset at which it ends
 	tailChanged bool
-	// The shard's history of recent writes is stored as numbered records. "trimmed" is how many old records the next
-	// Flush must delete. Their numbers come directly before History.First.
+	// "trimmed" is how many old records the next Flush must delete. Their numbers come directly before History.First.
 	trimmed       uint64
 	boundsChanged bool
 
@@ -79,8 +78,8 @@ func (h *History) TrimLimit() uint64 {
 	return h.Next
 }
 
-// record appends the writes of the entry just applied to the change history, which watches read. The caller must not
-// pass writes that were rolled back.
+// record appends the writes of the entry just applied to the change history. The caller must not pass writes that were
+// rolled back.
 func (m *Machine) record(writes []write) {
 	f := &m.feed
 	version := m.state.Version() - uint64(len(writes))
@@ -196,8 +195,8 @@ func (m *Machine) trim(below uint64) error {
 	return nil
 }
 
-// The shard's history of recent writes is stored as numbered records. historyRecord returns the record with the given
-// number, which must exist. A record that is not flushed yet is read from memory.
+// historyRecord returns the record with the given number, which must exist. A record that is not flushed yet is read
+// from memory.
 func (m *Machine) historyRecord(number uint64) (historyRecord, error) {
 	f := &m.feed
 	if number == f.Next-1 {
@@ -209,8 +208,7 @@ func (m *Machine) historyRecord(number uint64) (historyRecord, error) {
 	return readHistoryRecord(m.view, number)
 }
 
-// The shard's history of recent writes is stored as numbered records. Full records wait in f.closed for the next
-// Flush. firstClosed returns the number that identifies the oldest of these.
+// Full records wait in f.closed for the next Flush. firstClosed returns the number that identifies the oldest of these.
 func (f *feed) firstClosed() uint64 { return f.Next - 1 - uint64(len(f.closedEnds)) }
 
 func (f *feed) closedRecord(i int) []byte {

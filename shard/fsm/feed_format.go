@@ -41,7 +41,7 @@ func (r *historyRecord) appendTo(b []byte) []byte {
 	return append(b, r.changes...)
 }
 
-// parseHistoryRecord decodes a record of the change history. The result shares memory with b.
+// The result shares memory with b.
 func parseHistoryRecord(b []byte) (historyRecord, error) {
 	if err := keys.CheckFormat(b, historyFormat); err != nil {
 		return historyRecord{}, fmt.Errorf("a record of the history: %w", err)

@@ -79,9 +79,9 @@ func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, er
 	return out, err
 }
 
-// findRecord searches the shard's history of recent writes, which is stored as numbered records. It returns the
-// record at which to start reading the writes after version q.After, together with its number. It tries the number
-// q.Hint first, and falls back to a binary search. If the search finds nothing, the returned number is h.Next.
+// findRecord searches the shard's history of recent writes. It returns the record at which to start reading the writes
+// after version q.After, together with its number. It tries the number q.Hint first, and falls back to a binary search.
+// If the search finds nothing, the returned number is h.Next.
 func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, error) {
 	if h.First <= q.Hint && q.Hint < h.Next {
 		r, err := readHistoryRecord(view, q.Hint)

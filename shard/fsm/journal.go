@@ -98,7 +98,7 @@ func appendUvarints(b []byte, values ...uint64) []byte {
 	return b
 }
 
-// streamOf returns the JournalStream (the shard and generation) to which the log entry at the given position belongs.
+// streamOf returns the JournalStream to which the log entry at the given position belongs.
 func streamOf(shard ident.ShardID, at raftlog.Position) engine.JournalStream {
 	return engine.JournalStream{Shard: uint64(shard), Generation: ident.GenerationOf(at.Term)}
 }

@@ -135,8 +135,7 @@ const (
 	// changedHistoryBytes is how much of the change history is read for one page of an incremental backup: some
 	// 10,000 changes.
 	changedHistoryBytes = 256 << 10
-	// An incremental backup reads changed records in pages. A page is full once its keys and values add up to
-	// changedRecordBytes.
+	// A page is full once its keys and values add up to changedRecordBytes.
 	changedRecordBytes = 2 << 20
 )
 

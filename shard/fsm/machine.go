@@ -232,7 +232,6 @@ func (m *Machine) Load() error {
 	return nil
 }
 
-// reconfigure applies a configuration change entry.
 func (m *Machine) reconfigure(e *raftpb.Entry, run *Run) error {
 	next, err := m.conf.After(e)
 	var rejected *rejectedChange

@@ -5,8 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
-// refusalByMode checks a command against the shard's mode: read-write, read-only or standby (B12, B13). It returns
-// zero if the command is allowed, and otherwise the reason for refusing it.
+// refusalByMode checks a command against the shard's mode (B12, B13). It returns zero if the command is allowed, and
+// otherwise the reason for refusing it.
 //
 // The check runs when the command is applied, so no outdated router or delayed request can bypass it. The caller
 // checks for retries first, so the retry of an applied write still gets its stored outcome.
@@ -22,8 +22,7 @@ func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 	return effect.ReadOnly
 }
 
-// setMode applies a SetMode command, which makes the shard read-write, read-only or a standby. The reply holds the
-// resulting mode.
+// setMode applies a SetMode command. The reply holds the resulting mode.
 func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	var next command.Mode
 	if len(c.Value) > 0 {

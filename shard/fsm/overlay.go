@@ -50,7 +50,6 @@ type headEdit struct {
 	runs []byte
 }
 
-// add buffers a write until the batch is flushed to the engine.
 func (o *overlay) add(w write) {
 	// Link w to the previous write of the same key, so that overlay.replace can free the overwritten value. The
 	// lookup needs o.index, which only reads bring up to date. If the index is out of date, leave w unlinked.

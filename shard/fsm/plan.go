@@ -63,9 +63,8 @@ func (o *rejectedChange) Error() string { return o.why }
 
 func reject(format string, args ...any) error { return &rejectedChange{fmt.Sprintf(format, args...)} }
 
-// validate checks a membership change, and returns an error if it must be rejected. Otherwise it returns the Plan,
-// which holds the preconditions that the placement driver attached to the change. The Plan is zero if the Raft group
-// proposed the change on its own.
+// validate checks a membership change, and returns an error if it must be rejected. Otherwise it returns the Plan. The
+// Plan is zero if the Raft group proposed the change on its own.
 func (c *Configuration) validate(change *raftpb.ConfChangeV2) (Plan, error) {
 	if err := c.validateIDs(change.Changes); err != nil {
 		return Plan{}, err

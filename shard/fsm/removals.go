@@ -18,9 +18,8 @@ type removals struct {
 	// start is the shard's version at the creation of the state machine. Deletions before that are unknown. To be
 	// safe, every key counts as possibly deleted at this version.
 	start uint64
-	// The array "groups" tells readers whether a key may have been deleted recently. Keys are hashed into groups.
-	// Each element is an upper bound on the version of its group's latest deletion. The pointer is nil before the
-	// first deletion.
+	// The array "groups" tells readers whether a key may have been deleted recently. Each element is an upper bound on
+	// the version of its group's latest deletion. The pointer is nil before the first deletion.
 	groups atomic.Pointer[[removalGroups]atomic.Uint64]
 }
 

@@ -103,7 +103,6 @@ const (
 	outcomeAttempt  = 32
 )
 
-// appendOutcome encodes the outcome of c.
 func appendOutcome(b []byte, c *command.Command, o *effect.Outcome) []byte {
 	flags := byte(0)
 	if o.Applied {

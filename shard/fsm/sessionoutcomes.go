@@ -5,8 +5,7 @@ import (
 	"slices"
 )
 
-// storedOutcome says where the outcome of one write is kept for retries: in which session record (slot), and at which
-// bytes.
+// storedOutcome says where the outcome of one write is kept for retries: in which slot, and at which bytes.
 type storedOutcome struct {
 	sequence  uint64
 	slot      *slot
@@ -39,7 +38,6 @@ func (o *storedOutcomes) find(sequence uint64) *storedOutcome {
 	return nil
 }
 
-// set adds or replaces an outcome.
 func (o *storedOutcomes) set(k storedOutcome) {
 	if found := o.find(k.sequence); found != nil {
 		*found = k
@@ -48,7 +46,6 @@ func (o *storedOutcomes) set(k storedOutcome) {
 	*o = slices.Insert(*o, o.search(k.sequence), k)
 }
 
-// remove removes and returns the outcome at a position.
 func (o *storedOutcomes) remove(at int) storedOutcome {
 	all, removed := *o, (*o)[at]
 	if at >= len(all)/2 {

@@ -39,8 +39,8 @@ type sessions struct {
 	// slots[:head] count as deleted, and so do those whose slot.refs is zero.
 	slots []*slot
 	head  int
-	// A slot stores the outcomes of one log entry's writes, to answer retries. To save memory, the outcomes in
-	// slots[:bare] have been discarded. Those slots only remember which writes have run.
+	// To save memory, the outcomes in slots[:bare] have been discarded. Those slots only remember which writes have
+	// run.
 	bare int
 	// outcomes is the number of write outcomes that are kept for retries, and "bytes" is their total size.
 	outcomes, bytes int
@@ -52,8 +52,7 @@ type sessions struct {
 	scratch []byte
 	fresh   []*slot  // the session records to write at the next flush
 	dead    []uint64 // the log indexes of the session records to delete at the next flush
-	// floorChanged tells the next flush to store the cutoff time sessions.floor. The shard applies a write only if
-	// the client first sent it after that time.
+	// floorChanged tells the next flush to store the cutoff time sessions.floor.
 	floorChanged bool
 }
 
@@ -193,7 +192,6 @@ func (s *sessions) acknowledge(c *sessionClient, below uint64) {
 	}
 }
 
-// drop removes the stored outcome at the given index of c.outcomes.
 func (s *sessions) drop(c *sessionClient, position int) {
 	k := c.outcomes.remove(position)
 	s.outcomes--
@@ -202,8 +200,7 @@ func (s *sessions) drop(c *sessionClient, position int) {
 	s.unref(k.slot)
 }
 
-// unref releases one reference to a slot, the record that keeps one log entry's outcomes for retries. Once a slot has
-// no references, the next flush deletes it from the engine.
+// unref releases one reference to a slot. Once a slot has no references, the next flush deletes it from the engine.
 func (s *sessions) unref(at *slot) {
 	if at == nil {
 		return
@@ -308,7 +305,7 @@ func (s *sessions) stripOne(at *slot) {
 // that entry, the client is removed from the table too.
 //
 // The shard can then no longer recognize retries of those writes. To keep them from running twice, evict raises the
-// cutoff time s.floor. A write is applied only if it was first sent after that time.
+// cutoff time s.floor.
 func (s *sessions) evict(at *slot) {
 	for _, m := range at.writes {
 		c := s.clients[m.client]
@@ -386,7 +383,6 @@ func (m *Machine) flushSessions(b engine.Batch) {
 	}
 }
 
-// loadSessions reads the session table from the engine.
 func (m *Machine) loadSessions() error {
 	s := &m.sessions
 	floor, ok, err := m.view.Get(keys.SessionFloor)

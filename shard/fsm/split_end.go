@@ -68,8 +68,7 @@ func (e *End) encode() []byte {
 	return append(b, e.Split...)
 }
 
-// loadEnd reads the End record, which says at which log entry the shard was replaced by the children of its split. It
-// returns nil if the shard has not completed a split.
+// loadEnd reads the End record. It returns nil if the shard has not completed a split.
 func loadEnd(view engine.View) (*End, error) {
 	b, ok, err := view.Get(keys.End)
 	if err != nil || !ok {

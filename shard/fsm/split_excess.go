@@ -19,8 +19,7 @@ type excessNamespaces struct {
 	// that did not fit. A second pass over the keys starts there, and counts the rest.
 	met   int
 	first []byte
-	// counting is set during a split's second pass over the keys. That pass handles the namespaces whose key and byte
-	// counters did not fit in memory during the first pass.
+	// counting is set during a split's second pass over the keys.
 	counting bool
 	// current is the key prefix of the namespace that the split is reading. If a shard has very many namespaces, the
 	// split counts some of them one at a time. "counters" then holds the current namespace's keys and bytes so far,
@@ -47,17 +46,16 @@ func (e *excessNamespaces) has(namespace []byte) bool {
 	return e.first != nil && bytes.Compare(namespace, e.first) >= 0
 }
 
-// A split counts the size of each namespace while it copies keys. The namespaces whose counters do not fit in memory
-// are called excess, and are counted in a second pass. beginExcess starts that pass, by moving the iterator back to
-// the first excess namespace.
+// The namespaces whose counters do not fit in memory are called excess, and are counted in a second pass. beginExcess
+// starts that pass, by moving the iterator back to the first excess namespace.
 func (c *Copy) beginExcess() {
 	c.excess.counting = true
 	c.Export.SeekGE(keys.AppendData(nil, c.excess.first))
 }
 
-// A split counts the size of each namespace while it copies keys. The namespaces whose counters do not fit in memory
-// are called excess, and are counted in a second pass. countExcess counts one record in that pass. After the last
-// user key, it ends the pass, and moves the iterator to where copying continues.
+// The namespaces whose counters do not fit in memory are called excess, and are counted in a second pass. countExcess
+// counts one record in that pass. After the last user key, it ends the pass, and moves the iterator to where copying
+// continues.
 func (c *Copy) countExcess(key, value []byte) error {
 	if !keys.Data.Has(key) {
 		c.excess.counting = false

@@ -208,7 +208,7 @@ func Load(view engine.View) (State, Configuration, error) {
 }
 
 // LoadAt reads a replica's applied state and Raft configuration through an iterator, which must cover the replica's
-// whole space. Unlike Load, it does not fill in Configuration.End, the record of a completed split.
+// whole space. Unlike Load, it does not fill in Configuration.End.
 func LoadAt(it engine.Iterator) (State, Configuration, error) {
 	value := func(key []byte) ([]byte, error) {
 		if it.SeekGE(key) && bytes.Equal(it.Key(), key) {

@@ -99,8 +99,7 @@ func parseDecision(a command.Attempt, value []byte) (*Decision, error) {
 	return d, nil
 }
 
-// decisionChange is a buffered write or deletion of a Decision, the record of whether a transaction has committed.
-// The next Flush adds it to the engine batch.
+// decisionChange is a buffered write or deletion of a Decision. The next Flush adds it to the engine batch.
 type decisionChange struct {
 	*Decision
 	removed bool
@@ -144,7 +143,6 @@ func emptied[T any](s []T) []T {
 	return s[:0]
 }
 
-// loadTxns reads the table of open transactions from the engine.
 func (m *Machine) loadTxns() error {
 	if m.state.Level < level.Transactions {
 		return nil

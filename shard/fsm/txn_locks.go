@@ -48,7 +48,6 @@ func (m *Machine) firstLock(start, end []byte) (first *lock) {
 	return first
 }
 
-// refuseLocked returns the outcome of a command that is blocked by the given lock.
 func (m *Machine) refuseLocked(l *lock) effect.Outcome {
 	return effect.Outcome{Refusal: effect.Locked, Time: m.state.Time, Step: &effect.StepOutcome{Lock: l.blocker().Lock()}}
 }

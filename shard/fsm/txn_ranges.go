@@ -50,9 +50,9 @@ func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
 	return true, nil
 }
 
-// sumStored counts the engine's records in the range of a CompareRange command, and adds up their versions. The two
-// numbers show whether the range has changed. Keys with buffered writes are skipped, so the caller must add those.
-// The scan stops early once the count exceeds the expected count, c.Number.
+// sumStored counts the engine's records in the range of a CompareRange command, and adds up their versions. Keys with
+// buffered writes are skipped, so the caller must add those. The scan stops early once the count exceeds the expected
+// count, c.Number.
 func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
 	it, err := m.view.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
 	if err != nil {

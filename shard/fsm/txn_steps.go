@@ -189,8 +189,8 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	return m.abortUnlessCommitted(c, decided), nil
 }
 
-// runAtHome runs a transaction's operations on the shard that decides whether it commits, called its home. It takes
-// the "then" branch if the comparisons hold on all shards, and otherwise the "else" branch.
+// runAtHome runs a transaction's operations on its home. It takes the "then" branch if the comparisons hold on all
+// shards, and otherwise the "else" branch.
 func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 	if done, err := m.reapFieldsOf(c); !done {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
@@ -325,8 +325,8 @@ func (m *Machine) addDecision(d *Decision) {
 	m.txns.decisions = append(m.txns.decisions, decisionChange{Decision: d})
 }
 
-// index adds a transaction's decision (commit or abort) to the in-memory table. An abort also goes into t.aborts,
-// which is sorted by deadline.
+// index adds a transaction's decision to the in-memory table. An abort also goes into t.aborts, which is sorted by
+// deadline.
 func (t *txns) index(d *Decision) {
 	t.table.addDecision(d)
 	if !d.Committed {

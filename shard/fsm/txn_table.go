@@ -76,8 +76,7 @@ type lock struct {
 }
 
 // excludesReaders reports whether the lock blocks reads at the given time. An exclusive lock always blocks them. A
-// shared lock blocks them only after the locked key, or one of its hash fields, has expired (X3). Without that rule,
-// a reader could see the data vanish, although the transaction later commits as if it existed.
+// shared lock blocks them only after the locked key, or one of its hash fields, has expired (X3).
 func (l *lock) excludesReaders(nowMs uint64) bool {
 	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
 }
@@ -303,7 +302,6 @@ func (t *Txns) finishPart(p *Part) {
 	t.partBytes -= p.Bytes()
 }
 
-// release removes the locks of finished transactions.
 func (t *Txns) release(finished []*Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -211,8 +211,7 @@ func (s *Store) WritesOf(key string) int {
 	return s.shard.changes[key]
 }
 
-// Replayed returns how many writes the store has recognized as retries and answered without an error. A retry has the
-// same client ID and sequence number as an earlier write.
+// Replayed returns how many writes the store has recognized as retries and answered without an error.
 func (s *Store) Replayed() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

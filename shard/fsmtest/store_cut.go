@@ -12,15 +12,14 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// pin is a frozen copy of this fake store's data. It is the store's part of a cut, which is a consistent snapshot of
-// the whole cluster.
+// pin is a frozen copy of this fake store's data. It is the store's part of a cut.
 type pin struct {
 	store      *Store
 	generation uint32
 }
 
-// Cut serves the requests that create, read or release a cut, which is a consistent snapshot of the cluster. It
-// returns nil for any other request. The argument "as" is the store ID to put into responses.
+// Cut serves the requests that create, read or release a cut. It returns nil for any other request. The argument "as"
+// is the store ID to put into responses.
 //
 // This fake does not pause writes, so a test must not write while a cut is being created.
 func (s *Store) Cut(as ident.StoreID, r *kvpb.Request) *kvpb.Response {

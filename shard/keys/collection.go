@@ -40,8 +40,7 @@ func GarbageKey(version uint64, hash partition.Hash, id uint64) (k TreeKey) {
 	return k
 }
 
-// ParseTreeKey converts an engine key to a TreeKey, which names a stored part of a large collection. It returns false
-// for any other kind of key.
+// ParseTreeKey converts an engine key to a TreeKey. It returns false for any other kind of key.
 func ParseTreeKey(key []byte) (k TreeKey, ok bool) {
 	if len(key) != TreeKeyBytes || !Nodes.Has(key) && !Garbage.Has(key) {
 		return k, false
@@ -59,7 +58,7 @@ func (k *TreeKey) Owner() (hash partition.Hash, id uint64) {
 	return partition.Hash(binary.BigEndian.Uint32(owner)), binary.BigEndian.Uint64(owner[4:])
 }
 
-// Number returns the node number in k. A large collection is stored as a tree of numbered nodes.
+// Number returns the node number in k.
 func (k *TreeKey) Number() uint64 { return binary.BigEndian.Uint64(k[13:]) }
 
 // A large collection is stored as a tree, in two kinds of records. Each record begins with the byte treeFormat and a
@@ -99,7 +98,7 @@ type GarbageList struct {
 	Numbers []uint64
 }
 
-// AppendGarbage encodes a GarbageList, which names the unused parts of a large collection that await deletion.
+// AppendGarbage encodes a GarbageList.
 func AppendGarbage(b []byte, g GarbageList) []byte {
 	b = AppendNode(b, g.SinceMs, nil)
 	for _, number := range g.Numbers {
@@ -108,7 +107,7 @@ func AppendGarbage(b []byte, g GarbageList) []byte {
 	return b
 }
 
-// ParseGarbage decodes a GarbageList, which names the unused parts of a large collection that await deletion.
+// ParseGarbage decodes a GarbageList.
 func ParseGarbage(value []byte) (GarbageList, error) {
 	since, rest, err := ParseNode(value)
 	if err != nil {

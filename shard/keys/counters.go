@@ -158,7 +158,7 @@ type NodeSum struct {
 // the keys of the collection's tree nodes. It uses node number 0, which no real node has.
 func NodeSumKey(hash partition.Hash, id uint64) TreeKey { return NodeKey(hash, id, 0) }
 
-// IsNodeSum reports whether k is the key of a NodeSum, the record that holds a large collection's size.
+// IsNodeSum reports whether k is the key of a NodeSum.
 func (k *TreeKey) IsNodeSum() bool { return *k == NodeSumKey(k.Owner()) }
 
 // AppendNodeSum encodes the record that holds a large collection's size.
@@ -188,9 +188,8 @@ type Cursor string
 // namespace's counts of keys and bytes are complete.
 const CountedAll = Cursor(rune(Nodes + 1))
 
-// CounterOf returns the namespace and database under which a user key is counted. It reports false if the key is in
-// no namespace, or has not been counted yet. A shard counts its existing keys in order, and c says how far it has
-// got.
+// CounterOf returns the namespace and database under which a user key is counted. It reports false if the key is in no
+// namespace, or has not been counted yet.
 func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	if c == "" || Prefix(c[0]) == Data && Cursor(key) >= c[1:] {
 		return Counter{}, false
@@ -198,16 +197,13 @@ func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
 	return CounterOf(key)
 }
 
-// HasPassed reports whether the shard has already counted the given tree node of a large collection. To learn the
-// size of each namespace, a shard scans its existing data once. c is the position of that scan.
+// HasPassed reports whether the shard has already counted the given tree node of a large collection.
 func (c Cursor) HasPassed(node TreeKey) bool { return Cursor(node[:]) < c }
 
-// Encode returns the value to store under the engine key CountCursor. That record says how far the shard has got in
-// counting its data.
+// Encode returns the value to store under the engine key CountCursor.
 func (c Cursor) Encode() []byte { return append([]byte{countersFormat}, c...) }
 
-// ParseCursor decodes a stored Cursor, which says how far a shard has got in counting its existing keys by namespace.
-// An empty value means that the counting has not begun.
+// ParseCursor decodes a stored Cursor. An empty value means that the counting has not begun.
 func ParseCursor(value []byte) (Cursor, error) {
 	if len(value) == 0 {
 		return "", nil

@@ -203,8 +203,7 @@ func (p *Page) Next(c *Change) (err error) {
 	return err
 }
 
-// AppendHistory appends the engine key of one record in the shard's history of changes, from which watches are
-// served. These records are numbered.
+// AppendHistory appends the engine key of one record in the shard's history of changes. These records are numbered.
 func AppendHistory(b []byte, number uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, byte(History)), number)
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 )
 
-// Kind is the type of a Frame, which is one persisted change to a replica's Raft log.
+// Kind is the type of a Frame.
 type Kind uint8
 
 const (

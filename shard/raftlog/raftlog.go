@@ -260,7 +260,7 @@ func (l *Log) CutOwn(index uint64) bool {
 	return true
 }
 
-// Image returns the whole log as a single record, a Frame, for the store to persist.
+// Image returns the whole log as a Frame for the store to persist.
 func (l *Log) Image() Frame {
 	return Frame{
 		Kind: Image, Shard: l.shard, Generation: l.generation, Peer: l.peer,

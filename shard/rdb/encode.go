@@ -50,8 +50,8 @@ func encodeWords(f format, v Value) []byte {
 	return appendFooter(b, redis26)
 }
 
-// encodeHash encodes a hash. It writes field expiries in Redis's format. Valkey has a newer format of its own, and
-// neither server reads the other's.
+// encodeHash writes field expiries in Redis's format. Valkey has a newer format of its own, and neither server reads
+// the other's.
 func encodeHash(v Value) []byte {
 	earliest := v.FirstFieldExpiry()
 	if earliest == 0 {

@@ -7,8 +7,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// inStoredOrder sorts the elements of a set or hash into the order in which Miruvor stores them. It returns them as
-// new pieces (chunks of elements).
+// inStoredOrder sorts the elements of a set or hash into the order in which Miruvor stores them. It returns them as new
+// pieces.
 //
 // Miruvor stores a collection as a tree, and inserts each piece with one op. An unsorted piece would rewrite nodes
 // all over the tree, so far fewer elements would fit into a commit. A value with only one piece is not sorted,

@@ -75,8 +75,7 @@ func appendTrailer(b []byte, size int) []byte {
 type listpackWriter struct {
 	items []byte
 	count int
-	// newTrailer is set if older Redis versions would misread an item's trailer, which is the size stored after the
-	// item. See hasTwoTrailers.
+	// newTrailer is set if older Redis versions would misread an item's trailer. See hasTwoTrailers.
 	newTrailer bool
 }
 

@@ -60,16 +60,16 @@ func sizeOf(words [][]byte) int {
 	return size
 }
 
-// pieceWriter groups the elements of a collection into chunks, called pieces. To save memory, it encodes each piece
-// as soon as the piece is full. Small elements take far less memory in encoded form.
+// pieceWriter groups the elements of a collection into pieces. To save memory, it encodes each piece as soon as the
+// piece is full. Small elements take far less memory in encoded form.
 type pieceWriter struct {
 	*decoding
 	pieces    [][]byte
 	open      collection.Piece
 	openWords int
 	openBytes int
-	// chargedWords is the number of words (strings, such as hash fields and values) for which memory is reserved. A
-	// word needs that memory only until it is encoded, so later words reuse the reservation.
+	// chargedWords is the number of words for which memory is reserved. A word needs that memory only until it is
+	// encoded, so later words reuse the reservation.
 	chargedWords int
 }
 
@@ -87,9 +87,8 @@ func (w *pieceWriter) add(words ...[]byte) {
 	w.reserveWords(0)
 }
 
-// reserveWords makes sure that memory is reserved for the given number of additional words. A word is a string in a
-// collection, such as a hash field. A word needs this memory only until w encodes it, so later words can reuse the
-// reservation.
+// reserveWords makes sure that memory is reserved for the given number of additional words. A word needs this memory
+// only until w encodes it, so later words can reuse the reservation.
 func (w *pieceWriter) reserveWords(more int) {
 	if missing := w.openWords + more - w.chargedWords; missing > 0 {
 		missing += w.chargedWords / 4 // Reserve extra, so that not every element needs a new reservation.
@@ -106,8 +105,8 @@ func (w *pieceWriter) closePiece() {
 	w.openWords, w.openBytes = 0, 0
 }
 
-// finish encodes the last piece (chunk of elements), and returns all pieces. It rejects an empty collection as
-// malformed, because restoring an empty collection would delete the key.
+// finish encodes the last piece, and returns all pieces. It rejects an empty collection as malformed, because restoring
+// an empty collection would delete the key.
 func (w *pieceWriter) finish() [][]byte {
 	w.require(len(w.open.Elements) > 0)
 	w.open.Last = true

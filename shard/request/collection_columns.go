@@ -65,7 +65,7 @@ func deletesOrExpires(call write.Call) bool {
 	return addsNoData(call) || w.Op == command.Expire || w.Growth() == write.AddsMetadata
 }
 
-// The functions for requests of the kind FetchNodes, which read parts of a large collection.
+// The functions for requests of the kind FetchNodes.
 
 func fetchNodesKey(r *kvpb.Request) []byte { return r.GetFetchNodes().GetKey() }
 func nodesValueBytes(r *kvpb.Response) int { return r.GetFetchNodes().SizeVT() }
@@ -74,6 +74,6 @@ func nodesValueBytes(r *kvpb.Response) int { return r.GetFetchNodes().SizeVT() }
 
 func waitKey(r *kvpb.Request) []byte { return r.GetWait().GetKey() }
 
-// The functions for requests of the kind PinGet, which read one key from a consistent snapshot.
+// The functions for requests of the kind PinGet.
 
 func pinGetValueBytes(r *kvpb.Response) int { return len(r.GetPinGet().GetValue()) }

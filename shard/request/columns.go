@@ -123,11 +123,11 @@ func omitTxnValues(r *kvpb.Response, why func() *kvpb.ErrorDetail) {
 func pageStale(r *kvpb.Request) *kvpb.Stale { return r.GetScanPage().GetStale() }
 func pageValueBytes(r *kvpb.Response) int   { return r.GetScanPage().SizeVT() }
 
-// The functions for requests of the kind PinPage, which scan a consistent snapshot.
+// The functions for requests of the kind PinPage.
 
 func pinValueBytes(r *kvpb.Response) int { return r.GetPinPage().SizeVT() }
 
-// The functions for requests of the kind FeedPage, which read a shard's changes for watches.
+// The functions for requests of the kind FeedPage.
 
 func feedValueBytes(r *kvpb.Response) int { return len(r.GetFeedPage().GetChanges()) }
 

@@ -61,11 +61,11 @@ const (
 	Fetch
 	// OpenTxns lists the prepared transactions and the stored commit decisions of one shard.
 	OpenTxns
-	// CutStep is one shard's step in making, keeping or releasing a cut: a consistent snapshot of the cluster.
+	// CutStep is one shard's step in making, keeping or releasing a cut.
 	CutStep
 	// PinPage is like ScanPage, but reads from a pin: one shard's part of a consistent snapshot of the cluster.
 	PinPage
-	// PinGet is like Get, but reads from a pin: one shard's part of a consistent snapshot of the cluster.
+	// PinGet is like Get, but reads from a pin.
 	PinGet
 	// FetchNodes reads nodes of the tree in which a large collection is stored. With these nodes, a router can run an
 	// op locally instead of on the store (C14).

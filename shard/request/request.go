@@ -67,7 +67,7 @@ func Key(r *kvpb.Request) []byte { return kinds[KindOf(r)].key(r) }
 func IsRead(r *kvpb.Request) bool { return kinds[KindOf(r)].isRead }
 
 // Writes reports whether a request is a write that must not be applied twice. To be retried, such a request needs a
-// session: a client ID and sequence number by which the shard detects duplicates.
+// session.
 func Writes(r *kvpb.Request) bool { return kinds[KindOf(r)].writes(r) }
 
 // OnlyDeletes reports whether a request counts as adding no data. A store accepts such a request even when its disk

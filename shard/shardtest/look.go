@@ -12,7 +12,6 @@ import (
 
 // This file has the test commands that print the group's state. Each of them first runs the group until it is idle.
 
-// status prints a replica's status.
 func (g *Group) status(m *member) error {
 	if err := g.run(); err != nil {
 		return err

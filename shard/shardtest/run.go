@@ -170,7 +170,6 @@ func (g *Group) elect(m *member) error {
 	return nil
 }
 
-// restart starts a crashed member.
 func (g *Group) restart(m *member) error {
 	err := m.start(g.config, true)
 	if err == nil {

@@ -168,9 +168,8 @@ func PieceMessage(p *collection.Piece) *kvpb.Piece {
 	return m
 }
 
-// PieceOf converts a protobuf message to a collection.Piece, which holds consecutive elements of a collection. It
-// does not validate the message. If the collection's type is unknown, Piece.Type stays zero, which makes the Piece
-// invalid.
+// PieceOf converts a protobuf message to a collection.Piece. It does not validate the message. If the collection's type
+// is unknown, Piece.Type stays zero, which makes the Piece invalid.
 func PieceOf(m *kvpb.Piece) collection.Piece {
 	p := collection.Piece{Offset: m.GetOffset(), Last: m.GetLast(), Elements: make([]collection.Element, len(m.GetElements()))}
 	if _, known := kvpb.ValueType_name[int32(m.GetType())]; known {

@@ -67,8 +67,7 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 		}
 		results[r.Position] = r
 	}
-	// Fill the remaining gaps in "results" from the home shard, which is the shard that decides the commit. atHome
-	// lists the indexes of those gaps.
+	// Fill the remaining gaps in "results" from the home shard. atHome lists the indexes of those gaps.
 	var atHome []uint32
 	for i, op := range ops {
 		if results[i] == nil && (!d.whole.Quiet || isGet(op)) {
@@ -116,9 +115,8 @@ func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, o
 	return others, ok && others.UnmarshalVT(encoded) == nil
 }
 
-// failedAtHome returns the index of the write that made the transaction roll back, counted over the whole
-// transaction. It looks only at the home shard, which is the shard that decides the commit. If no write failed there,
-// it returns effect.FailedElsewhere.
+// failedAtHome returns the index of the write that made the transaction roll back, counted over the whole transaction.
+// It looks only at the home shard. If no write failed there, it returns effect.FailedElsewhere.
 func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint32 {
 	failed := outcome.Home.GetFailedOp()
 	if len(outcome.Id) == 0 || failed == effect.FailedElsewhere {

@@ -68,9 +68,8 @@ type Result struct {
 	source   any // the protobuf message from which ResultOf built this Result
 }
 
-// CommandOf converts a write request into a command for the Raft log. It does not set Command.Session, which
-// identifies retries. It reports false for a read, and for an operation, condition or expiry that this build does not
-// know.
+// CommandOf converts a write request into a command for the Raft log. It does not set Command.Session. It reports false
+// for a read, and for an operation, condition or expiry that this build does not know.
 func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
 	c, ok = commandOfCall(r)
 	c.StandbyEpoch = r.StandbyEpoch

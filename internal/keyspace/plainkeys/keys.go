@@ -10,8 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Keyspace translates between the plain keys that a client sees and the full keys that stores see, which have the
-// prefix of a database. It is immutable.
+// Keyspace translates between the plain keys and the full keys. It is immutable.
 //
 // A nil Keyspace changes no key. It is used for a client that has selected no namespace or database.
 type Keyspace struct {

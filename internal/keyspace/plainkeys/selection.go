@@ -41,8 +41,8 @@ const Service = "miruvor.kv.v1.PlainKV"
 
 const kvPath, plainPath = "/miruvor.kv.v1.KV/", "/" + Service + "/"
 
-// PlainMethod changes the service in a full gRPC method name from KV to PlainKV. PlainKV is the alias that clients
-// use when they select a namespace or database. PlainMethod reports false for the methods of other services.
+// PlainMethod changes the service in a full gRPC method name from KV to PlainKV. PlainMethod reports false for the
+// methods of other services.
 func PlainMethod(fullMethod string) (plain string, isKV bool) {
 	if name, ok := strings.CutPrefix(fullMethod, kvPath); ok {
 		return plainPath + name, true

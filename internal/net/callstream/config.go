@@ -37,7 +37,7 @@ type Conn interface {
 
 // Config says how a Stream connects to its server, and how many calls may be in flight.
 type Config struct {
-	// Open opens a new Wire, the underlying RPC stream, which lives until ctx ends.
+	// Open opens a new Wire, which lives until ctx ends.
 	Open func(ctx context.Context) (Wire, error)
 	// Alive checks the server's health when calls get no response. Leave it nil if the underlying RPC stream detects
 	// failures itself.
@@ -182,8 +182,7 @@ const (
 
 // How often a Stream looks for calls whose deadline has passed (stream.go).
 const (
-	// minSweepGap is the minimum time between two sweeps, which look for calls whose deadline has passed. Without
-	// this gap, every distinct deadline could trigger a sweep of its own. The price is that a call may time out late
-	// by this much.
+	// minSweepGap is the minimum time between two sweeps. Without this gap, every distinct deadline could trigger a
+	// sweep of its own. The price is that a call may time out late by this much.
 	minSweepGap = 5 * time.Millisecond
 )

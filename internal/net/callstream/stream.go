@@ -35,8 +35,7 @@ type Stream struct {
 	mu sync.Mutex
 	// refusal is the error with which new calls are refused: a *DownError, ErrStopping or ErrClosed. It is nil while
 	// the stream accepts calls. That includes the first attempt to connect, when calls are queued.
-	refusal error
-	// connected says that the underlying RPC stream is open.
+	refusal   error
 	connected bool
 	// queue holds the calls that wait to be sent, oldest first. A call that expires or is abandoned stays in the
 	// queue for a while, but is never sent. deadBytes is the memory of those dead calls.
@@ -123,7 +122,6 @@ func (s *Stream) Flush() {
 	}
 }
 
-// signal wakes the writer.
 func (s *Stream) signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -199,7 +197,7 @@ func (s *Stream) Close() {
 	<-s.ended
 }
 
-// forget removes a call from the map of pending calls. The caller holds the lock.
+// The caller holds the lock.
 func (s *Stream) forget(c *Call) {
 	delete(s.pending, c.Request.Id)
 	s.bytes -= c.bytes
@@ -252,8 +250,8 @@ func notifyOwners(calls []*Call) {
 	}
 }
 
-// sweepBy schedules a sweep, which times out all calls that are past their deadline. The sweep runs at the given time
-// or slightly later. If an earlier sweep is already scheduled, nothing changes. The caller holds the lock.
+// sweepBy schedules a sweep. The sweep runs at the given time or slightly later. If an earlier sweep is already
+// scheduled, nothing changes. The caller holds the lock.
 //
 // Sweeps need only one timer. A timer per call would be wasteful, because almost every call is answered in time.
 func (s *Stream) sweepBy(deadline time.Time) {
@@ -264,7 +262,6 @@ func (s *Stream) sweepBy(deadline time.Time) {
 	s.sweeper.Reset(max(minSweepGap, time.Until(deadline)))
 }
 
-// sweep fails the calls whose deadline has passed.
 func (s *Stream) sweep() {
 	now, next := time.Now(), time.Time{}
 	var late []*Call

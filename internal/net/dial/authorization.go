@@ -28,7 +28,6 @@ func Header(user, password, token string) string {
 	return ""
 }
 
-// authorization holds the Authorization header that gRPC sends with every call.
 type authorization map[string]string
 
 // GetRequestMetadata implements credentials.PerRPCCredentials.

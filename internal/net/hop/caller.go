@@ -34,7 +34,6 @@ type Caller struct {
 	Dial dial.Func
 }
 
-// clusterKey is the RPC metadata key under which a caller sends its cluster ID.
 const clusterKey = "cluster"
 
 var _ grpc.ClientConnInterface = Caller{}

@@ -44,7 +44,7 @@ func (encoding) Unmarshal(from []byte, m drpc.Message) error { return vtcodec.Re
 // code and a text, so the text holds the encoded gRPC status.
 type finalStatus struct{ *status.Status }
 
-// statusCode marks a DRPC error that carries a gRPC status. The text of such an error is the encoded status.
+// statusCode marks a DRPC error that carries a gRPC status.
 const statusCode = 1
 
 func (e finalStatus) Code() uint64 { return statusCode }

@@ -12,7 +12,6 @@ import (
 	"storj.io/drpc"
 )
 
-// errSilent is the error of a connection on which the server's heartbeats have stopped.
 var errSilent = errors.New(fmt.Sprint("no heartbeat for ", maxMissed*heartbeatEvery))
 
 // heartbeat is a message of one zero byte. It cannot be mistaken for a protobuf message, because no protobuf field

@@ -68,8 +68,7 @@ func (c Caller) requestRelay(relay net.Conn) error {
 	return nil
 }
 
-// Relayed returns how many connections this server is forwarding to other stores, for callers that cannot reach those
-// stores directly.
+// Relayed returns how many connections this server is forwarding to other stores.
 func (s *Server) Relayed() int { return len(s.relayed) }
 
 // relay forwards a connection that began with relayHeader. It returns when the caller or the target disconnects, or

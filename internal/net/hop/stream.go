@@ -25,7 +25,6 @@ func (s stream) SendMsg(m any) error {
 	return status.Error(codes.Unavailable, plain(err))
 }
 
-// serverStream is the server's end of a stream.
 type serverStream struct{ stream }
 
 var _ grpc.ServerStream = serverStream{}

@@ -10,7 +10,6 @@ import (
 	"strings"
 )
 
-// holder is the process that listens on a port.
 type holder struct {
 	name string
 	pid  int
@@ -60,7 +59,6 @@ func listeners(table string, port uint16) []string {
 	return found
 }
 
-// owner returns the process that has the socket open.
 func owner(inode string) (holder, bool) {
 	want := "socket:[" + inode + "]"
 	links, _ := filepath.Glob("/proc/[0-9]*/fd/*")

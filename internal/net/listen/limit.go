@@ -59,7 +59,6 @@ func (c *Limited) newSurplus(nc net.Conn) net.Conn {
 	return &countedConn{Conn: nc, remote: &remoteAddr{Addr: nc.RemoteAddr()}, release: release}
 }
 
-// tryIncrement adds one to the counter unless the result would exceed the limit.
 func tryIncrement(count *atomic.Int64, limit int64) bool {
 	if count.Add(1) <= limit {
 		return true

@@ -42,14 +42,13 @@ type Shares struct {
 	open atomic.Int64 // the number of open connections; atomic because budget.Ceiling reads it without the mutex
 	// unclaimed holds the *Slot of each connection whose client has not been identified yet, oldest first.
 	unclaimed list.List
-	// held counts the connections of each claimant: a namespace's clients, the administrators, or the other routers.
-	// A claimant without connections has no entry.
+	// held counts the connections of each claimant. A claimant without connections has no entry.
 	held      map[claimant]int
 	ofTenants int // ofTenants is the total number of connections that count towards the shares of tenants (namespaces).
 }
 
-// claimant identifies a group of clients whose connections are counted together. The group is either a tenant (the
-// clients of one namespace), or all administrators, or all other routers.
+// claimant identifies a group of clients whose connections are counted together. The group is either a tenant, or all
+// administrators, or all other routers.
 type claimant struct {
 	kind   claimantKind
 	tenant uint64
@@ -80,13 +79,9 @@ type Slot struct {
 	opened  time.Time
 	claimed atomic.Bool
 
-	// Guarded by shares.mu.
-	// waiting is this connection's entry in Shares.unclaimed, the list of connections whose clients are not
-	// identified yet.
+	// Guarded by shares.mu. waiting is this connection's entry in Shares.unclaimed.
 	waiting *list.Element
-	// claimant is the group that this connection is counted for: one namespace's clients, the administrators, or the
-	// other routers. Each group has a share of the port's connection limit. The field is valid while Claimed returns
-	// true.
+	// claimant is the group that this connection is counted for. The field is valid while Claimed returns true.
 	claimant claimant
 	// tenant is the ID of the client's namespace. Unlike claimant.tenant, it is set even if the connection uses a
 	// slot that is reserved for administrators. It is valid while Claimed returns true.
@@ -136,8 +131,7 @@ func (s *Shares) Open() int { return int(s.open.Load()) }
 // Shares returns the connection limiter of the port that admitted this connection.
 func (t *Slot) Shares() *Shares { return t.shares }
 
-// Claimed reports whether the connection has been assigned to a tenant (the clients of one namespace), or recognized
-// as coming from another router.
+// Claimed reports whether the connection has been assigned to a tenant, or recognized as coming from another router.
 func (t *Slot) Claimed() bool { return t.claimed.Load() }
 
 // Released reports whether the connection has been closed or evicted.
@@ -147,10 +141,9 @@ func (t *Slot) Released() bool {
 	return t.released
 }
 
-// Claim assigns the connection to a tenant (the clients of one namespace). Each tenant may use only a share of the
-// port's connections. If that share is used up, Claim leaves the connection unassigned and returns false. The result
-// "held" then says how many connections the tenant has. Claiming a connection again for the same tenant always
-// succeeds.
+// Claim assigns the connection to a tenant. Each tenant may use only a share of the port's connections. If that share
+// is used up, Claim leaves the connection unassigned and returns false. The result "held" then says how many
+// connections the tenant has. Claiming a connection again for the same tenant always succeeds.
 func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
 	s := t.shares
 	s.mu.Lock()
@@ -211,8 +204,8 @@ func (s *Shares) share(tenant Tenant) int {
 	return room
 }
 
-// sparesMemory reports whether a tenant (the clients of one namespace) can get one more connection and still leave
-// enough memory for the connections of other tenants.
+// sparesMemory reports whether a tenant can get one more connection and still leave enough memory for the connections
+// of other tenants.
 func (s *Shares) sparesMemory(tenant claimant) bool {
 	claimed := int64(s.Open() - s.unclaimed.Len())
 	return s.account.Allows(claimed + 1 + budget.Spare(int64(s.held[tenant]+1)))

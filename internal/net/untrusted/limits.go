@@ -16,7 +16,7 @@ const (
 // The estimates and limits for the memory that a protobuf request takes once it is decoded (measure.go).
 const (
 	// maxOverhead limits how many bytes a request may grow by when it is decoded. It is enough for a request that
-	// carries the largest access policy (the cluster's users, roles and namespaces).
+	// carries the largest access policy.
 	maxOverhead = 12 << 20
 	// partOverhead limits the memory for decoding a batch of requests. Requests grow when they are decoded, so a
 	// large batch is decoded in parts. A part ends once its requests have grown by this many bytes in total.

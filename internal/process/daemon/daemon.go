@@ -102,13 +102,11 @@ func Main(d Daemon) {
 	}
 }
 
-// instance holds the runtime state of one daemon, including the values of the flags that all daemons have.
 type instance struct {
 	daemon Daemon
 	flags  *pflag.FlagSet
 	runner Runner
-	// These fields link two daemons that share a process. In the embedded daemon, "host" points to the main daemon.
-	// In the main daemon, "embedded" points to the embedded daemon.
+	// These fields link two daemons that share a process.
 	host, embedded *instance
 
 	common              Common

@@ -42,8 +42,8 @@ var (
 	processFlags = []string{"cores", "timer-slack", "pid-file"}
 )
 
-// loadEmbedded sets up a second daemon in this process, such as a router inside a store. It does so only if the main
-// daemon's flags name a configuration file for the second daemon.
+// loadEmbedded sets up a second daemon in this process. It does so only if the main daemon's flags name a configuration
+// file for the second daemon.
 func (o *instance) loadEmbedded() error {
 	if o.daemon.Embedded == nil {
 		return nil
@@ -128,15 +128,14 @@ func (o *instance) shareMemory() error {
 	return nil
 }
 
-// partOfMemory returns an embedded daemon's part of the process's memory. An example of such a daemon is a router
-// that runs inside a store. The process is assumed to have at least minTotal.
+// partOfMemory returns an embedded daemon's part of the process's memory. The process is assumed to have at least
+// minTotal.
 func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	available, _ := memory.Available()
 	total := max(cmp.Or(o.host.memory.Of(available), available), minTotal)
 	part := o.memory.Of(available)
-	// This daemon runs inside the process of another daemon, the host. If the two have the same --memory, use the
-	// default instead. The value probably comes from the top level of a shared configuration file, and is meant for
-	// the whole process.
+	// This daemon runs inside the process of the host. If the two have the same --memory, use the default instead. The
+	// value probably comes from the top level of a shared configuration file, and is meant for the whole process.
 	if part != 0 && o.memory == o.host.memory {
 		o.config.Warn("memory", "it is the memory of the whole process, which both daemons share")
 		part = 0
@@ -149,8 +148,8 @@ func (o *instance) partOfMemory(minTotal memory.Size) (memory.Size, error) {
 	return part, nil
 }
 
-// serveBoth runs the process's main daemon (the host) and the daemon embedded in it, until ctx ends or either daemon
-// stops. At shutdown, the embedded daemon finishes its requests before the host is told to stop.
+// serveBoth runs the host and the daemon embedded in it, until ctx ends or either daemon stops. At shutdown, the
+// embedded daemon finishes its requests before the host is told to stop.
 func (o *instance) serveBoth(ctx context.Context) error {
 	hostCtx, stopHost := context.WithCancel(context.WithoutCancel(ctx))
 	ctx, stopEmbedded := context.WithCancelCause(ctx)

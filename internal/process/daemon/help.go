@@ -17,7 +17,6 @@ var (
 	commonObsolete = []string{"gc-headroom-bytes"}
 )
 
-// groupHelp makes --help list the daemon's flags in three groups: essential, tuning and obsolete.
 func groupHelp(root *cobra.Command, d Daemon) {
 	standard := root.UsageFunc()
 	root.SetUsageFunc(func(cmd *cobra.Command) error {

@@ -14,9 +14,8 @@ import (
 // variable. The second run finds its own pid there, and continues normally.
 const reexecuted = "MIRUVOR_REEXECUTED"
 
-// reexec saves CPU by raising the timer slack, which is how late the kernel may wake a sleeping thread. The aim is to
-// slow down sysmon, the Go runtime's monitoring thread. By default, sysmon polls every 20 us whenever an idle process
-// gets work.
+// reexec saves CPU by raising the timer slack. The aim is to slow down sysmon, the Go runtime's monitoring thread. By
+// default, sysmon polls every 20 us whenever an idle process gets work.
 //
 // The slack is set per thread. So reexec sets it and then executes the program again, and all new threads inherit it.
 // The pid stays the same. If the exec fails, the program continues with its old slack.

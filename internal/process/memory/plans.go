@@ -68,8 +68,7 @@ type Store struct {
 	// Requests limits the memory of unanswered requests. Replies that are not sent yet have a separate limit of the
 	// same size.
 	Requests Size
-	// Collections limits the memory in which a store caches collections, such as hashes and lists, while it applies
-	// writes to them.
+	// Collections limits the memory in which a store caches collections while it applies writes to them.
 	Collections Size
 	// Recency is the size of the table that tracks recently used keys for eviction. Most stores never allocate the
 	// table, so Go's memory limit is not raised for it. If a store does allocate it, the table uses memory that was

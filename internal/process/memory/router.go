@@ -6,9 +6,8 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 )
 
-// Router holds a router's budgets. Each budget limits the memory for one purpose. The budgets add up to several times
-// the router's memory, so that any one kind of load can use much of it. A shared limit, the ceiling, bounds their
-// combined usage.
+// Router holds a router's budgets. The budgets add up to several times the router's memory, so that any one kind of
+// load can use much of it. A shared limit, the ceiling, bounds their combined usage.
 //
 // The memory is divided in three steps:
 //   - A tenth of --memory stays unused, and some holds the program. The rest is Go's memory limit.
@@ -57,8 +56,7 @@ func (r *Router) Divide(total Size) Plan {
 	r.total, r.goLimit = total, p.Go
 	caches := RedisCachesOf(int64(r.Redis)).total()
 	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing)
-	// Set the ceiling, which limits all the router's memory budgets together. It is normally "room", the heap that is
-	// left after the runtime and the caches.
+	// Set the ceiling. It is normally "room", the heap that is left after the runtime and the caches.
 	//
 	// But the ceiling must cover the largest budget, plus every budget's guaranteed minimum. If flags make that sum
 	// exceed "room", the plan shows the difference as "overcommitted".
@@ -87,8 +85,8 @@ func (r *Router) Divide(total Size) Plan {
 // measured only at each garbage collection.
 func (r *Router) MaxLive() Size { return wholeMiB((r.goLimit + r.StoreHeap) / 5 * 4) }
 
-// Accounts tracks a router's memory by purpose. Each field counts one kind of use, such as scans, against the
-// router's overall memory limit. If the router has no such limit, all fields are nil.
+// Accounts tracks a router's memory by purpose. Each field counts one kind of use against the router's overall memory
+// limit. If the router has no such limit, all fields are nil.
 type Accounts struct {
 	Requests, KeyWaits, Scans, Gathered, Watches                         *budget.Account
 	GRPCConnections, GRPCCalls, GRPCMessages, GRPCResponses, GRPCBacklog *budget.Account
@@ -98,9 +96,8 @@ type Accounts struct {
 	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
 }
 
-// NewCeiling creates the ceiling, the router's overall memory limit. It also returns one account for each use of
-// memory, such as scans. Components count their usage against the ceiling through these accounts. Call r.Divide
-// first, which computes the ceiling's size.
+// NewCeiling creates the ceiling. It also returns one account for each use of memory. Call r.Divide first, which
+// computes the ceiling's size.
 func (r *Router) NewCeiling() (*budget.Ceiling, Accounts) {
 	ceiling := budget.NewCeiling(int64(r.ceiling))
 	var accounts Accounts
@@ -116,9 +113,8 @@ type accountRow struct {
 	reserve, unit Size
 }
 
-// table has one row for each of the router's uses of memory, such as scans. A row holds the field of Accounts to
-// fill, a name, the guaranteed minimum of memory, and the bytes per counted item. The tests of package router fail if
-// a row is missing.
+// table has one row for each of the router's uses of memory. A row holds the field of Accounts to fill, a name, the
+// guaranteed minimum of memory, and the bytes per counted item. The tests of package router fail if a row is missing.
 func (r *Router) table(a *Accounts) []accountRow {
 	// Each row below gives one budget a guaranteed minimum of memory, in one of these four sizes. If the router has
 	// at least 512 MiB, "large" is enough for the largest batch, and "medium" for the largest value.
@@ -154,10 +150,9 @@ func (r *Router) table(a *Accounts) []accountRow {
 	}
 }
 
-// unit returns how much memory to count for one item, such as a connection. "size" is the usual estimate, and "count"
-// is the configured limit on such items. If that many items would take more than a quarter of the router's memory,
-// unit lowers the estimate until they fit. It assumes that an administrator who sets such a high limit expects small
-// items.
+// unit returns how much memory to count for one item. "size" is the usual estimate, and "count" is the configured limit
+// on such items. If that many items would take more than a quarter of the router's memory, unit lowers the estimate
+// until they fit. It assumes that an administrator who sets such a high limit expects small items.
 func (r *Router) unit(size Size, count int) Size {
 	return max(1, min(size, r.total/4/Size(max(1, count))))
 }

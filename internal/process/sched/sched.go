@@ -45,8 +45,8 @@ func AddProcs(n int) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + n)
 }
 
-// SetTimerSlack locks the goroutine to its thread, and sets that thread's timer slack, which is how late the kernel
-// may wake the thread. The returned function undoes both. Errors from the kernel are ignored.
+// SetTimerSlack locks the goroutine to its thread, and sets that thread's timer slack. The returned function undoes
+// both. Errors from the kernel are ignored.
 func SetTimerSlack(slack time.Duration) (restore func()) {
 	runtime.LockOSThread()
 	before, _ := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)

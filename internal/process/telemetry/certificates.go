@@ -15,7 +15,6 @@ var (
 		"Issues with the certificate files, such as a near expiry or a failed reload.", nil, nil)
 )
 
-// certificates collects the metrics of a daemon's TLS files.
 type certificates struct{ files tlsconfig.Files }
 
 func (c certificates) Describe(to chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, to) }

@@ -38,8 +38,8 @@ func newPages(o Options, metricsAddr string) *Pages {
 	return p
 }
 
-// GetPage returns a diagnostic page, such as /metrics, to another process of the cluster. Without TLS, callers cannot
-// be identified. Any caller may then read the pages that are public on the metrics port, but no profiles.
+// GetPage returns a diagnostic page to another process of the cluster. Without TLS, callers cannot be identified. Any
+// caller may then read the pages that are public on the metrics port, but no profiles.
 func (p *Pages) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
 	switch peer := tlsconfig.PeerFrom(ctx); {
 	case !p.tls.AdmitsAsNode(peer), req.Page.IsProfile() && !peer.Verified:
@@ -50,7 +50,7 @@ func (p *Pages) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagp
 	return p.Read(ctx, req)
 }
 
-// Read returns a diagnostic page, such as /metrics. It does not check permissions, so the caller must have done that.
+// Read returns a diagnostic page. It does not check permissions, so the caller must have done that.
 func (p *Pages) Read(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
 	get, err := http.NewRequestWithContext(ctx, http.MethodGet, req.Path(), nil)
 	if err != nil || req.Path() == "" {

@@ -89,8 +89,7 @@ func Listen(addr string, o Options) (*Server, error) {
 // the address asked for port 0.
 func (s *Server) Addr() string { return s.listeners[0].Addr().String() }
 
-// Pages returns a gRPC service that offers this server's HTTP pages, such as /metrics, on the main port of the
-// process.
+// Pages returns a gRPC service that offers this server's HTTP pages on the main port of the process.
 func (s *Server) Pages() *Pages { return s.pages }
 
 // Serve serves HTTP requests until Close is called, and then returns nil.

@@ -58,8 +58,8 @@ func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 
 // Record writes an event to the audit log, regardless of the log level.
 //
-// Two kinds of events are rate-limited: refused requests, and routine actions such as those of a continuous backup.
-// Events over the limit are only counted, and the count is added to a later line.
+// Two kinds of events are rate-limited: refused requests, and routine actions. Events over the limit are only counted,
+// and the count is added to a later line.
 func (a *Audit) Record(e Event) {
 	repeated, ok := a.repeats.admit(e, time.Now())
 	if !ok {

@@ -22,7 +22,7 @@ var routineActions = map[string]bool{
 // remotePort matches the ports in "HOST:PORT" and "HOST:PORT via HOST:PORT", which change with each connection.
 var remotePort = regexp.MustCompile(`:\d+( |$)`)
 
-// repeats is the audit log's rate limiter for routine actions, such as those of a continuous backup.
+// repeats is the audit log's rate limiter for routine actions.
 //
 // Identical events form a series; only the client's port may differ. Each series has its own limit. So a flood from
 // one user or machine cannot hide the events of another.
@@ -53,8 +53,7 @@ func (r *repeats) admit(e Event, now time.Time) (omitted uint64, ok bool) {
 	return omitted, true
 }
 
-// seriesOf returns the series that an event belongs to. A series stands for all identical events, and limits how
-// often they are written to the audit log.
+// seriesOf returns the series that an event belongs to.
 //
 // At most maxSeries series are stored. If there is no room for another, the event gets a temporary series, and so is
 // not rate-limited.

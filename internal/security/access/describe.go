@@ -83,7 +83,7 @@ func describeQuota(q *pdpb.Quota) string {
 	return text
 }
 
-// DescribeGrants returns one line of text for each grant (permission), for example `read,write on keys "app/"*`.
+// DescribeGrants returns one line of text for each grant, for example `read,write on keys "app/"*`.
 func DescribeGrants(grants []*pdpb.Grant) []string {
 	lines := []string{}
 	for _, g := range grants {

@@ -8,7 +8,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// evictionNames holds the name that Redis uses for each eviction policy.
 var evictionNames = []string{
 	pdpb.Eviction_EVICTION_UNSPECIFIED:  "noeviction",
 	pdpb.Eviction_EVICTION_ALLKEYS_LRU:  "allkeys-lru",
@@ -37,7 +36,7 @@ func ParseEviction(name string) (pdpb.Eviction, error) {
 // Evicts reports whether a quota makes its namespace a cache that evicts keys. The quota may be nil.
 func Evicts(q *pdpb.Quota) bool { return q.GetEviction() != pdpb.Eviction_EVICTION_UNSPECIFIED }
 
-// HasCache reports whether any namespace is a cache that evicts keys.
+// HasCache reports whether any namespace is a cache.
 func HasCache(record *pdpb.AccessPolicy) bool {
 	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return Evicts(n.Quota) })
 }

@@ -58,8 +58,8 @@ func (u *User) Databases() int {
 	return 1
 }
 
-// KeyGrants returns the user's grants (permissions) on the keys of one Redis database. The keys in the result include
-// the database's prefix.
+// KeyGrants returns the user's grants on the keys of one Redis database. The keys in the result include the database's
+// prefix.
 //
 // A grant on all keys covers every database of the namespace at once. It is included only if db is 0, so a loop over
 // all databases sees it just once.
@@ -84,7 +84,7 @@ func (u *User) KeyGrants(db int) (grants []*pdpb.Grant) {
 }
 
 // onKeys reports whether the user has the needed rights on a key or key prefix. The argument "full" is that key or
-// prefix as it is stored, including the prefix of its namespace and database.
+// prefix as it is stored.
 func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) bool) bool {
 	if u.namespace == nil && (!u.hasKeyspaces || !keyspace.Reserved(full)) {
 		return u.has(need, func(g *pdpb.Grant) bool { return !g.Channel && covers(g, full) })

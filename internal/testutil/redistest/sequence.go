@@ -35,7 +35,6 @@ func Sequence(seed uint64, n int) []Step {
 	return steps
 }
 
-// maker is a command generator with its weight.
 type maker struct {
 	share int
 	make  func(r *rand.Rand) []string
@@ -244,7 +243,6 @@ func Run(t testing.TB, theirs, ours *Conn, steps []Step) (answers []string) {
 // pause is how long a test sleeps to let a key expire. It exceeds the very short TTLs that the random commands set.
 const pause = 40 * time.Millisecond
 
-// history formats the last few steps for a failure message.
 func history(steps []Step) string {
 	var b strings.Builder
 	for _, s := range steps[max(0, len(steps)-12):] {

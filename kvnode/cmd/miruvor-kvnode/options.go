@@ -17,7 +17,6 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// options hold the values of the flags, for the node and for its engine.
 type options struct {
 	config kvnode.Config
 	rocks  rocks.Config

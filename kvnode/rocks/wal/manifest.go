@@ -106,7 +106,6 @@ const (
 	tagEndOfTable = 1
 )
 
-// apply parses one record of RocksDB's MANIFEST file, and updates m with it.
 func (m *manifest) apply(record []byte) error {
 	var family, log, lastSequence, largest uint64
 	var dropped, addsTable, isChange bool

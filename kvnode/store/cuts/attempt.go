@@ -33,7 +33,7 @@ type Host interface {
 	TakePin(needsHistory bool, done func(*Pin, error))
 }
 
-// Replica holds one replica's state for cuts, the consistent snapshots from which backups read.
+// Replica holds one replica's state for cuts.
 type Replica struct {
 	service *Service
 	worker  *Worker
@@ -42,7 +42,7 @@ type Replica struct {
 	host    Host
 
 	attempt *attempt // attempt is nil unless the replica is taking part in a cut, a backup's snapshot of all shards.
-	// notBeforeMs is the earliest time, by Config.Elapsed, for the next attempt to take a backup snapshot.
+	// notBeforeMs is the earliest time, by Config.Elapsed, for the next attempt.
 	notBeforeMs uint64
 }
 
@@ -85,8 +85,8 @@ const (
 	pinned
 )
 
-// attemptOf returns the replica's running attempt to take its snapshot for the cut with the given ID. It returns nil
-// if there is no such attempt, or if r is nil.
+// attemptOf returns the replica's running attempt for the cut with the given ID. It returns nil if there is no such
+// attempt, or if r is nil.
 func (r *Replica) attemptOf(cut uint64) *attempt {
 	if r == nil || r.attempt == nil || r.attempt.cut != cut {
 		return nil
@@ -94,7 +94,7 @@ func (r *Replica) attemptOf(cut uint64) *attempt {
 	return r.attempt
 }
 
-// begin starts an attempt to take a snapshot for a backup. As its first step, the shard stops preparing transactions.
+// begin starts an attempt. As its first step, the shard stops preparing transactions.
 func (r *Replica) begin(request Request, ask *kvpb.CutStepRequest, now uint64) {
 	if d := r.admit(ask, now); d != nil {
 		request.Refuse(d)
@@ -110,8 +110,8 @@ func (r *Replica) begin(request Request, ask *kvpb.CutStepRequest, now uint64) {
 	a.endDrain = r.host.Drain(a.completeDrain)
 }
 
-// admit checks whether the shard can take part in a new cut (a backup's snapshot of all shards). The check runs
-// before any shard pauses its writes, so a refusal costs no pause.
+// admit checks whether the shard can take part in a new cut. The check runs before any shard pauses its writes, so a
+// refusal costs no pause.
 func (r *Replica) admit(ask *kvpb.CutStepRequest, now uint64) *kvpb.ErrorDetail {
 	s, held := r.service, 0
 	for _, p := range r.worker.pins {
@@ -142,9 +142,9 @@ func (a *attempt) completeDrain(why *kvpb.ErrorDetail) {
 		a.stage = drained
 		a.takeWaiting().Respond(r.service.response(&kvpb.CutStepResponse{}))
 	case why.Reason == kvpb.Reason_REASON_BUSY && why.Lock == nil:
-		// Replace BUSY by CUT_LOST, which makes the router give up this attempt at a backup snapshot. Given BUSY, the
-		// router would keep retrying this shard. All other shards would meanwhile refuse transactions, because they
-		// wait for the snapshot.
+		// Replace BUSY by CUT_LOST, which makes the router give up this attempt. Given BUSY, the router would keep
+		// retrying this shard. All other shards would meanwhile refuse transactions, because they wait for the
+		// snapshot.
 		d := r.service.Lost(r.shard, "%s", why.Message)
 		d.RetryAfterMs = why.RetryAfterMs
 		a.end(d)
@@ -159,7 +159,7 @@ func (a *attempt) takeWaiting() Request {
 	return request
 }
 
-// check returns an error if this attempt to take a backup snapshot has timed out, or if the replica no longer leads.
+// check returns an error if this attempt has timed out, or if the replica no longer leads.
 func (a *attempt) check(now uint64) *kvpb.ErrorDetail {
 	switch r := a.replica; {
 	case !r.host.Leads():
@@ -233,8 +233,8 @@ func (a *attempt) confirm(request Request, now uint64) {
 	request.RespondIfLeader(r.service.response(&kvpb.CutStepResponse{PauseMs: uint32(now - a.pausedMs)}))
 }
 
-// end finishes this attempt to take a backup snapshot. The shard then accepts writes and transactions again. If a
-// router's request is still unanswered, end refuses it with the given error.
+// end finishes this attempt. The shard then accepts writes and transactions again. If a router's request is still
+// unanswered, end refuses it with the given error.
 func (a *attempt) end(why *kvpb.ErrorDetail) {
 	r := a.replica
 	if r.attempt != a {

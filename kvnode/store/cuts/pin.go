@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Pin is an engine snapshot of one shard, from which a backup reads. The pins of all shards together form a cut. The
-// goroutines that serve reads may call the methods of a Pin.
+// Pin is an engine snapshot of one shard, from which a backup reads. The goroutines that serve reads may call the
+// methods of a Pin.
 //
 // A Pin does not depend on its replica. It stays readable after the replica has stopped leading, has moved or has
 // split (B4). A Pin lives only in memory, so a restart leaves nothing to clean up.

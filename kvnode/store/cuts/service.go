@@ -27,7 +27,7 @@ type Config struct {
 	// MaxWait and MaxPause are time limits for taking a backup snapshot. MaxWait limits the time from the router's
 	// first request until the shard pauses its writes. MaxPause limits that pause.
 	MaxWait, MaxPause time.Duration
-	// PinLifetime is how long a shard's snapshot for a backup is kept without being read or renewed.
+	// PinLifetime is how long a shard's snapshot is kept without being read or renewed.
 	PinLifetime time.Duration
 	// TickEvery is the interval between two calls of Worker.Tick.
 	TickEvery time.Duration
@@ -66,7 +66,6 @@ func (s *Service) response(step *kvpb.CutStepResponse) *kvpb.Response {
 	return &kvpb.Response{Answer: &kvpb.Response_CutStep{CutStep: step}}
 }
 
-// metrics holds the metrics about snapshots for backups.
 type metrics struct {
 	held   prometheus.Gauge
 	lost   *prometheus.CounterVec

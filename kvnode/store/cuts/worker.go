@@ -21,7 +21,7 @@ type Request interface {
 	Refuse(why *kvpb.ErrorDetail)
 }
 
-// Worker holds the backup snapshots (pins) of one worker's shards, and the attempts to take new ones.
+// Worker holds the pins of one worker's shards, and the attempts to take new ones.
 type Worker struct {
 	service  *Service
 	release  func(engine.Snapshot)
@@ -73,8 +73,8 @@ func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvp
 	}
 }
 
-// mayContinue reports whether an attempt to take a backup snapshot exists, is at the given stage, and is still valid.
-// If not, mayContinue refuses the request.
+// mayContinue reports whether an attempt exists, is at the given stage, and is still valid. If not, mayContinue refuses
+// the request.
 func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request Request, now uint64) bool {
 	if a == nil || a.stage != at {
 		request.Refuse(w.service.Lost(shard, "shard %v has stopped waiting for the cut, or has another leader", shard))
@@ -88,9 +88,8 @@ func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request 
 	return true
 }
 
-// Use looks up a pin (a shard's snapshot for a backup) in order to read it, and extends its lifetime. Use fails if no
-// pin matches the given shard, cut ID and applied index. The caller must take a reference to Pin.Snapshot before
-// passing the Pin to a reader goroutine.
+// Use looks up a pin in order to read it, and extends its lifetime. Use fails if no pin matches the given shard, cut ID
+// and applied index. The caller must take a reference to Pin.Snapshot before passing the Pin to a reader goroutine.
 func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
 	p := w.renew(shard, cut)
 	if p == nil || p.index != index {
@@ -99,8 +98,8 @@ func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorD
 	return p, nil
 }
 
-// renew extends the lifetime of a pin (a shard's snapshot for a backup), and returns the pin. It returns nil if no
-// pin matches the given shard and cut ID.
+// renew extends the lifetime of a pin, and returns the pin. It returns nil if no pin matches the given shard and cut
+// ID.
 func (w *Worker) renew(shard ident.ShardID, cut uint64) *Pin {
 	c := &w.service.config
 	for _, p := range w.pins {
@@ -119,8 +118,8 @@ func (w *Worker) keep(p *Pin, now uint64) {
 	w.service.metrics.held.Inc()
 }
 
-// Tick ends the attempts to take a backup snapshot that have timed out, and releases expired snapshots. If the disk
-// is almost full, it releases all backup snapshots (B5).
+// Tick ends the attempts that have timed out, and releases expired snapshots. If the disk is almost full, it releases
+// all backup snapshots (B5).
 func (w *Worker) Tick() {
 	if len(w.attempts)+len(w.pins) == 0 {
 		return

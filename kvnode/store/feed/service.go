@@ -129,7 +129,6 @@ func (w *Worker) Close() {
 	}
 }
 
-// metrics describe the changes that the store's shards record, and the watches' requests for them.
 type metrics struct {
 	pages, gone      prometheus.Counter
 	recording, bytes prometheus.Gauge

@@ -14,8 +14,8 @@ import (
 type Task interface {
 	// Due reports whether there may be work. It must be cheap and change nothing.
 	Due() bool
-	// Begin starts a step of the task. It returns a function that searches the shard's data for work, such as expired
-	// keys. That search runs before Command is called. Begin returns nil if the task needs no search.
+	// Begin starts a step of the task. It returns a function that searches the shard's data for work. That search runs
+	// before Command is called. Begin returns nil if the task needs no search.
 	Begin() Search
 	// Command returns the task's next command to propose, or nil if there is nothing to do.
 	Command() *command.Command
@@ -24,8 +24,8 @@ type Task interface {
 	Done(p *fsm.Proposal) (again bool)
 }
 
-// Search looks through a shard's data for work that a background task must do, such as expired keys to remove. It
-// runs on the applier, between two batches of log entries.
+// Search looks through a shard's data for work that a background task must do. It runs on the applier, between two
+// batches of log entries.
 type Search func(m *fsm.Machine) error
 
 // Host gives background tasks access to their replica, so that they can read its data and propose commands.
@@ -82,9 +82,9 @@ var rules = [kinds]struct {
 	// doing is the text for the error message if the task fails to read the shard's data. It completes the sentence
 	// "store 1 cannot ...".
 	doing string
-	// exclusive means that only one of the worker's replicas may run this task at a time. Such a task must not return
-	// a Search (a read of the shard's data) from Task.Begin. If the replica stopped during the Search, the task would
-	// never finish, and the other replicas would wait forever.
+	// exclusive means that only one of the worker's replicas may run this task at a time. Such a task must not return a
+	// Search from Task.Begin. If the replica stopped during the Search, the task would never finish, and the other
+	// replicas would wait forever.
 	exclusive bool
 	// readsNoData marks work that does not read the shard's data. Such work may run even if the data is corrupt or
 	// the engine's writes are stalled.
@@ -98,7 +98,7 @@ var rules = [kinds]struct {
 	redating:   {doing: "read the index of expiries"},
 }
 
-// Replica holds the background tasks of one replica, such as the removal of expired keys.
+// Replica holds the background tasks of one replica.
 type Replica struct {
 	runner *Runner
 	id     ident.ShardID

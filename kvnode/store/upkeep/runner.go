@@ -34,9 +34,8 @@ type Runner struct {
 	// taken[k] is true while one replica does work of kind k and the others must wait. It is used only for the kinds
 	// that are limited to one replica at a time.
 	taken [kinds]bool
-	// countsDue is true while some of the worker's replicas may have incomplete key counters. Such a replica must
-	// still count the keys that predate its counters. If countsDue is false, Tick skips the search for these
-	// replicas.
+	// countsDue is true while some of the worker's replicas may have incomplete key counters. If countsDue is false,
+	// Tick skips the search for these replicas.
 	countsDue   bool
 	targetLevel level.Level // the feature level to which shards are raised, cached from Config.TargetLevel
 

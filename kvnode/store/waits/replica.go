@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Host is the store's replica, as this package sees it. Requests wait at that replica for a key to change.
+// Host is the store's replica, as this package sees it.
 type Host interface {
 	// CheckLeader returns a refusal unless the replica leads, as far as it can tell without asking the others.
 	CheckLeader() *kvpb.ErrorDetail

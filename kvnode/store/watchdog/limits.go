@@ -16,9 +16,8 @@ const (
 	// These constants say for how many watchdog checks a disk still counts as hung or slow after its last delayed
 	// operation.
 	//
-	// The "verdict" is the rating that the store itself acts on. The "warning" is the rating that it sends to other
-	// stores. The warning lasts longer, in case several disks recover together. Otherwise a store could think that
-	// the others had recovered first, and hand them its leaderships.
+	// The warning lasts longer, in case several disks recover together. Otherwise a store could think that the others
+	// had recovered first, and hand them its leaderships.
 	hungVerdictLasts, hungWarningLasts = hungChecks + 5, 70
 	slowVerdictLasts, slowWarningLasts = 200, 250
 	// backgroundScanChecks is the number of watchdog checks between two scans for stuck system calls, and equals one

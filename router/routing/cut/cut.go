@@ -19,8 +19,7 @@ import (
 type Cut struct {
 	Cluster ident.ClusterID
 	ID      uint64
-	// Pins holds one pin (a snapshot that a store keeps open) for each shard, sorted by hash range. Together the
-	// ranges cover the whole hash space.
+	// Pins holds one pin for each shard, sorted by hash range. Together the ranges cover the whole hash space.
 	Pins []Pin
 }
 
@@ -37,8 +36,7 @@ type Pin struct {
 	Position *kvpb.FeedPosition
 }
 
-// Pieces plans a scan of the cut, a consistent snapshot of all shards. It returns one Piece for each shard that
-// overlaps the given hash range.
+// Pieces plans a scan of the cut. It returns one Piece for each shard that overlaps the given hash range.
 func (c *Cut) Pieces(hashes partition.Range) (pieces []parts.Piece) {
 	for _, p := range c.Pins {
 		if p.Hashes.First <= hashes.Last && hashes.First <= p.Hashes.Last {
@@ -54,10 +52,10 @@ func (c *Cut) Page(p Pin, page *kvpb.ScanPageRequest) *kvpb.Request {
 	return &kvpb.Request{Call: &kvpb.Request_PinPage{PinPage: &kvpb.PinPageRequest{Cut: c.ID, Index: p.Index, Page: page}}}
 }
 
-// PinOf returns the pin (the cut's snapshot of one shard) whose hash range covers the key.
+// PinOf returns the pin whose hash range covers the key.
 func (c *Cut) PinOf(key []byte) Pin { return c.PinAt(partition.Of(key)) }
 
-// PinAt returns the pin (the cut's snapshot of one shard) whose range contains the hash.
+// PinAt returns the pin whose range contains the hash.
 func (c *Cut) PinAt(hash partition.Hash) Pin {
 	return c.Pins[sort.Search(len(c.Pins), func(i int) bool { return c.Pins[i].Hashes.Last >= hash })]
 }
@@ -117,8 +115,8 @@ func (c *Cut) step(step kvpb.CutStep, p Pin, deadline time.Time) *Step {
 	}
 }
 
-// A token identifies a Cut, a consistent snapshot of all shards. A client sends the token with each read from that
-// snapshot. A token consists of a format byte, a 32-bit checksum of the rest, and a kvpb.CutToken.
+// A token identifies a Cut. A client sends the token with each read from that snapshot. A token consists of a format
+// byte, a 32-bit checksum of the rest, and a kvpb.CutToken.
 const (
 	tokenFormat = 1
 	tokenHead   = 5
@@ -127,7 +125,7 @@ const (
 	maxTokenBytes = 1 << 20
 )
 
-// Token encodes the cut for a client. The client sends the token with each request that reads from the cut.
+// Token encodes the cut for a client.
 func (c *Cut) Token() []byte {
 	t := &kvpb.CutToken{Cluster: uint64(c.Cluster), Cut: c.ID}
 	for _, p := range c.Pins {

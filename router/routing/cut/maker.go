@@ -37,7 +37,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Maker makes one cut, a consistent snapshot of all shards. It is not safe for concurrent use.
+// Maker makes one cut. It is not safe for concurrent use.
 //
 // Shards have no common clock or log. So each leader takes a snapshot, and later confirms that its shard has not
 // changed since. An attempt has three steps, and all shards must finish one step before the next begins:
@@ -60,14 +60,12 @@ type Maker struct {
 	wakeAt   time.Time // when the next attempt begins
 }
 
-// attempt is one try at taking a consistent snapshot of all shards. It has three steps: Drain waits for open
-// transactions, Pin takes each shard's snapshot, and Confirm checks that the snapshots are valid.
+// attempt is one try at taking a consistent snapshot of all shards.
 type attempt struct {
 	cut      Cut
 	released []bool // for each shard in cut.Pins, whether its store was told to drop the snapshot
 	step     kvpb.CutStep
-	// Each step (Drain, Pin or Confirm) sends requests to the shards. "open" counts the requests that have no
-	// response yet.
+	// Each step sends requests to the shards. "open" counts the requests that have no response yet.
 	open    int
 	failure *kvpb.ErrorDetail
 	moment  time.Time
@@ -130,8 +128,7 @@ func (m *Maker) Next(now time.Time, table *routes.Table) Work {
 	}
 }
 
-// begin starts an attempt to make a cut. It returns a Drain request for every shard. That request makes the shard
-// wait for its open transactions to end.
+// begin starts an attempt to make a cut. It returns a Drain request for every shard.
 func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 	all := table.Routes()
 	a := &attempt{
@@ -160,8 +157,8 @@ func (a *attempt) ask(at int, deadline time.Time) *Step {
 	return step
 }
 
-// advance sends the next step of making a cut (Drain, Pin, Confirm) once every shard has answered the current step.
-// After the last step it returns the result.
+// advance sends the next step of making a cut once every shard has answered the current step. After the last step it
+// returns the result.
 func (m *Maker) advance(now time.Time) (work Work) {
 	a := m.attempt
 	if a.open > 0 {

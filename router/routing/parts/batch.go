@@ -30,7 +30,6 @@ type Batch struct {
 	room             int // bytes left in the response for the keys' previous values
 }
 
-// batchWrite is the state of one write.
 type batchWrite struct {
 	hash  partition.Hash
 	state writeState

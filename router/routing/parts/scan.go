@@ -57,9 +57,9 @@ func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 // maxGroup is the most shards that one scan request may ask a store to read.
 const maxGroup = 256
 
-// ByLeader groups the pieces of a scan by their leader's store, so that one request can read a whole group. A piece
-// is the part of a scan that reads one shard. Each group is sorted by shard ID. A piece stays alone if its leader is
-// unknown, or if it covers only some of its shard's hash range.
+// ByLeader groups the pieces of a scan by their leader's store, so that one request can read a whole group. Each group
+// is sorted by shard ID. A piece stays alone if its leader is unknown, or if it covers only some of its shard's hash
+// range.
 func ByLeader(pieces []Piece) (groups [][]Piece) {
 	filling := map[ident.StoreID]int{} // for each leader, the index of the group that is being filled
 	for i, p := range pieces {

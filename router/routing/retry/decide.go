@@ -140,7 +140,7 @@ const (
 	otherStore
 )
 
-// whereAfter returns where to retry a request after an error: at the same store, at another store, or nowhere.
+// whereAfter returns where to retry a request after an error.
 //
 // A write with an unknown outcome is retried only if the cause was a lost leader or connection. That retry is safe,
 // because the shard recognizes duplicates. Reads and refused requests have had no effect, so retrying them is always

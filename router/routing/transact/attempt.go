@@ -13,7 +13,7 @@ import (
 )
 
 // attempt is one run of the commit protocol over several shards (X2), under one ID. One shard, the home, decides
-// whether the attempt commits. Each other shard first prepares its share of the transaction, called a part.
+// whether the attempt commits. Each other shard first prepares its part.
 //
 //	preparing ──all prepared──> deciding ──the home's decision──> finishing
 //	    │                        │    └─no response─> asking ──decision──^
@@ -32,8 +32,7 @@ type attempt struct {
 	// "then" and "else" branches.
 	thenBytes, elseBytes int
 
-	// Both requests go to the home, the shard that decides whether the transaction commits. "decide" is the TxnDecide
-	// request, which asks for the commit.
+	// Both requests go to the home. "decide" is the TxnDecide request, which asks for the commit.
 	//
 	// "ask" is the latest TxnAbort request, which is sent if the outcome of TxnDecide is unknown. TxnAbort cannot
 	// undo a commit, so its response reveals the final outcome.
@@ -44,8 +43,7 @@ type attempt struct {
 	// lastAsk is set if time runs out before the router knows whether the transaction has committed. The client then
 	// gets "outcome unknown", and the router makes one last request to learn the outcome.
 	lastAsk bool
-	// One shard, the home, decides whether the transaction commits or aborts. "decision" is the home's answer. It
-	// stays nil if the router aborts without such an answer.
+	// "decision" is the home's answer. It stays nil if the router aborts without such an answer.
 	decision *kvpb.TxnDecision
 	// "background" is true if the transaction is small and no client waits for the TxnFinish requests, which pass the
 	// commit decision to the shards. A store must sync its disk before it answers such a request. In the background
@@ -186,8 +184,8 @@ func (a *attempt) handleDecide(t *Txn) {
 }
 
 // askHome finds out whether the attempt has committed, after the request to commit has ended with an unknown outcome
-// (X10). It sends TxnAbort to the home, the shard that makes the commit decision. The home reports its decision if it
-// has made one, and otherwise aborts the attempt.
+// (X10). It sends TxnAbort to the home. The home reports its decision if it has made one, and otherwise aborts the
+// attempt.
 //
 // askHome retries a failed TxnAbort. After a permanent error, or when time has run out, it gives up and returns
 // false.
@@ -232,7 +230,6 @@ func (a *attempt) unknown() *kvpb.ErrorDetail {
 	return d
 }
 
-// handleDecision acts on the decision to commit or abort this attempt, once the deciding shard has reported it.
 func (a *attempt) handleDecision(t *Txn, got *kvpb.TxnDecision) {
 	a.decision = got
 	a.stage = finishing
@@ -324,9 +321,9 @@ func (a *attempt) finish(t *Txn) bool {
 	return ended
 }
 
-// end completes the attempt after the TxnFinish requests, which pass the commit decision to the shards. Their
-// responses carry the versions of the writes. If the client is waiting for those versions, end sets the client's
-// result. If a TxnFinish has failed, that shard keeps its locks until a Resolver cleans them up.
+// end completes the attempt after the TxnFinish requests. Their responses carry the versions of the writes. If the
+// client is waiting for those versions, end sets the client's result. If a TxnFinish has failed, that shard keeps its
+// locks until a Resolver cleans them up.
 func (a *attempt) end(t *Txn) {
 	finished := true
 	for _, p := range a.others {

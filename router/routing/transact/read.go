@@ -26,8 +26,7 @@ type read struct {
 	// If a shard's values exceed the size limit of a Fetch request, the request is repeated once with a higher limit.
 	// "resized" records that this has happened.
 	resized bool
-	// The keys are fetched twice, to check that none has changed in between. "second" is true once the second
-	// requests have been sent.
+	// "second" is true once the second requests have been sent.
 	second bool
 	// "unconfirmed" lets each leader answer the first fetch without confirming that it still leads. The values may
 	// then be outdated. This is safe, because a second fetch checks the keys' versions with a confirmed leader (X23).
@@ -59,8 +58,8 @@ func (t *Txn) beginRead() phase {
 	return r
 }
 
-// needsSecondRound reports whether it is already certain that the keys must be fetched twice. The second fetch checks
-// that no key has changed. If the result is false, the first responses decide whether a second fetch is needed.
+// needsSecondRound reports whether it is already certain that the keys must be fetched twice. If the result is false,
+// the first responses decide whether a second fetch is needed.
 func (r *read) needsSecondRound() bool { return len(r.fetches) > 1 && len(r.txn.Compare) == 0 }
 
 func newRead(txn *kvpb.TxnRequest, table *routes.Table) *read {

@@ -47,8 +47,7 @@ func (c *Coordinator) Adopt(open *kvpb.OpenTxn) *Resolver {
 	return &Resolver{machine: machine{coordinator: c}, id: open.Attempt, hashes: open.Hashes, all: open.Committed}
 }
 
-// Next returns what the caller must do now. The Resolver first asks for the transaction's commit decision, and then
-// passes that decision on to the other shards.
+// Next returns what the caller must do now.
 func (r *Resolver) Next(now time.Time, table *routes.Table) Work {
 	r.now, r.table = now, table
 	switch {

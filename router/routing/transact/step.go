@@ -73,7 +73,6 @@ type Step struct {
 	err *kvpb.ErrorDetail
 }
 
-// succeeded reports whether the request has received a successful response.
 func (s *Step) succeeded() bool { return s.ended && !s.moved && s.err == nil }
 
 // hadNoEffect reports whether the finished request has certainly changed nothing. Neither the request nor any retry

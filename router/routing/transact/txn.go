@@ -95,8 +95,7 @@ type Txn struct {
 	call    Call
 	session *kvpb.Session // nil for a read-only transaction
 
-	// "phase" is what the transaction is doing now, such as reading or committing. It is nil during the pause before
-	// a retry.
+	// "phase" is what the transaction is doing now. It is nil during the pause before a retry.
 	phase    phase
 	resumeAt time.Time
 	pauses   int
@@ -171,8 +170,8 @@ func (t *Txn) Next(now time.Time, table *routes.Table) Work {
 	return t.takeWork(t.answered && t.phase == nil)
 }
 
-// plan starts the transaction's next phase: a read without locks, a commit in one shard, a wait for a leader, or a
-// cross-shard commit. It returns nil if it has started nothing, for example because the deadline has passed.
+// plan starts the transaction's next phase. It returns nil if it has started nothing, for example because the deadline
+// has passed.
 func (t *Txn) plan() phase {
 	if t.isLate() {
 		t.expire()

@@ -196,8 +196,8 @@ func Parse(b []byte) (e Edit, err error) {
 	return e, nil
 }
 
-// Series combines many successive Edits (diffs of a sequence) into one. Merging each new Edit into one growing result
-// could take quadratic time. So a Series merges only neighbouring Edits of similar size, as a merge sort does.
+// Series combines many successive Edits into one. Merging each new Edit into one growing result could take quadratic
+// time. So a Series merges only neighbouring Edits of similar size, as a merge sort does.
 type Series struct{ pending []Edit }
 
 // Add appends an edit, which applies after all edits that were added before.

@@ -75,8 +75,8 @@ func arcsine(x float64) float64 {
 	return math.Atan2(x, math.Sqrt((1-x)*(1+x)))
 }
 
-// radians converts degrees to radians. The explicit float64 keeps the compiler from using a fused multiply-add, which
-// rounds differently. Otherwise the distance between two equal positions might not be zero.
+// The explicit float64 keeps the compiler from using a fused multiply-add, which rounds differently. Otherwise the
+// distance between two equal positions might not be zero.
 func radians(degrees float64) float64 { return float64(degrees * radiansPerDegree) }
 
 // Cell is one cell of a grid that divides the world map into 2^bits columns and 2^bits rows. As in Redis, a

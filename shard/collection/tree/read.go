@@ -77,7 +77,7 @@ func (t *Tree) rank(key []byte) (rank uint64, found bool) {
 	return rank + uint64(i), found
 }
 
-// At returns the entry at the given rank, which is its position counted from 0. The rank must be below Len.
+// At returns the entry at the given rank. The rank must be below Len.
 func (t *Tree) At(rank uint64) Entry {
 	t.charge(lookupWork)
 	n := t.root
@@ -182,7 +182,6 @@ func (t *Tree) search(n *node, key []byte) (int, bool) {
 	return sort.Find(len(n.entries), func(i int) int { return t.compare(key, n, i) })
 }
 
-// childOfKey returns the index of the child to which a key belongs.
 func (t *Tree) childOfKey(n *node, key []byte) int {
 	return sort.Search(len(n.entries)-1, func(i int) bool { return t.compare(key, n, i+1) < 0 })
 }

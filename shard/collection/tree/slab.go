@@ -2,8 +2,7 @@ package tree
 
 import "sync"
 
-// These are the capacities of a slab, the reusable memory of one operation. They are enough for a few root-to-leaf
-// paths in a tree of usual height.
+// These are the capacities of a slab. They are enough for a few root-to-leaf paths in a tree of usual height.
 const slabNodes, slabEntries = 16, 512
 
 // slab is reusable memory for one operation's Tree and the nodes that it decodes. Without it, allocation takes a

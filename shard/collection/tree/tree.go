@@ -140,8 +140,8 @@ func (e *entry) setCount(count uint64) {
 // An operation fails if it costs too much. Replicas with different weights would diverge, so changing a weight needs
 // a new feature level.
 const (
-	// entryWork is the cost of keeping one decoded entry of a B+tree node in memory. It is about the entry's size in
-	// bytes, and is added to Tree.Work.
+	// entryWork is the cost of keeping one decoded entry in memory. It is about the entry's size in bytes, and is added
+	// to Tree.Work.
 	entryWork = 72
 	// lookupWork and changeWork are the fixed costs of one lookup and of one change, which are added to Tree.Work.
 	// They stand for a walk from the root to a leaf in memory. The key's length and any reads of nodes are charged

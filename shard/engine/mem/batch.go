@@ -2,7 +2,7 @@ package mem
 
 import "github.com/miruvor/miruvor/shard/engine"
 
-// batch implements engine.Batch. It collects the writes that Engine.Commit applies together.
+// batch implements engine.Batch.
 type batch struct {
 	engine   *Engine
 	writes   []write

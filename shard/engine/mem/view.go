@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// view implements engine.View. It is a reference-counted handle for reading one space.
+// view implements engine.View.
 type view struct {
 	engine  *Engine
 	space   *space

@@ -68,7 +68,6 @@ func create(controller string, v1, v2 []setting) (Group, error) {
 	return g, nil
 }
 
-// own returns the directory of the cgroup that this process is in.
 func own(controller string) (string, error) {
 	text, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {

@@ -87,7 +87,6 @@ type Finding struct {
 	Calls []porcupine.Operation
 }
 
-// maxShown limits how many calls are reported for a key that fails the linearizability check.
 const maxShown = 100
 
 // Judge checks each key's history for linearizability, with the given time limit for each key. It returns the

@@ -49,7 +49,6 @@ type Output struct {
 	Version uint64 // the key's version after the call, or 0 if the response has none
 }
 
-// state is the model's state of one key.
 type state struct {
 	found bool
 	value int64
@@ -65,8 +64,8 @@ func (s state) holding(value int64) state {
 func (s state) gone() state   { return state{version: s.version} }
 func (s state) shown() Output { return Output{Held: s.found, Value: s.value} }
 
-// model describes how one key behaves, for the linearizability checker Porcupine. A write with an unknown outcome is
-// recorded as a call that never ends, so it may take effect at any later time, even after the last read.
+// model describes how one key behaves. A write with an unknown outcome is recorded as a call that never ends, so it may
+// take effect at any later time, even after the last read.
 func model() porcupine.Model {
 	return porcupine.Model{
 		Init: func() any { return state{} },
@@ -123,7 +122,6 @@ func apply(s state, in Input) (state, Output) {
 	return s.holding(in.Value), done
 }
 
-// holds reports whether the condition of a put is met.
 func holds(s state, in Input) bool {
 	switch in.Call {
 	case Create:

@@ -154,7 +154,6 @@ func (a *application) audit() (lost, expired int, err error) {
 	return lost, expired, nil
 }
 
-// scan returns the application's keys that the cluster serves.
 func (a *application) scan() (map[string]bool, error) {
 	ctx, cancel := context.WithTimeout(a.ctx, routerTimeout)
 	defer cancel()

@@ -28,7 +28,7 @@ func (c Case) String() string { return fmt.Sprint(c.Pair(), ",", c.Seed) }
 // StepsClocks reports whether the case calls Machine.SetClock.
 func (c Case) StepsClocks() bool { return c.first.stepsClocks || c.second.stepsClocks }
 
-// Campaign runs a series of test cases, each of which injects two faults into a new cluster.
+// Campaign runs a series of test cases.
 type Campaign struct {
 	// Only is a regular expression that selects the pairs of faults to test. It must match a pair's whole name, such
 	// as "kill,split". The default in the simulator is all pairs. With real processes, the default is the pairs in

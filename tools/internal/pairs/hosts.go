@@ -72,7 +72,6 @@ func (t *trial) addStore() error {
 	return nil
 }
 
-// hosts lists all processes of the cluster.
 func (t *trial) hosts() []*host { return slices.Concat(t.drivers, t.stores, []*host{t.router}) }
 
 func (h *host) withNeighbours() []*host { return append([]*host{h}, h.neighbours...) }
@@ -138,7 +137,6 @@ func (t *trial) cutPower(hosts ...*host) error {
 	return errors.Join(t.keepDown(hosts...), t.reboot(hosts...))
 }
 
-// wipe destroys the mounted volumes.
 func (t *trial) wipe(hosts ...*host) error {
 	if err := t.reboot(hosts...); err != nil {
 		return err

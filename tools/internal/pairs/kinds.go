@@ -15,8 +15,8 @@ import (
 // such as a split.
 type kind struct {
 	name string
-	// "strike" causes this kind of event, such as a crash or a split. The victim is the machine to hit. If the event
-	// is a temporary fault, "strike" must call trial.lasts with a function that ends the fault.
+	// "strike" causes this kind of event. The victim is the machine to hit. If the event is a temporary fault, "strike"
+	// must call trial.lasts with a function that ends the fault.
 	strike func(t *trial, victim *host) error
 	// Some injected events are lengthy operations, such as a split. For those, underWay reports whether the operation
 	// is running on a shard; for other events it is nil. The test waits for a true result before it injects its
@@ -32,8 +32,6 @@ type kind struct {
 	replicasBefore int
 }
 
-// kinds lists the faults, administrators' mistakes and normal operations that tests can inject. Each test combines
-// two of them.
 func kinds() []kind {
 	return []kind{
 		// Failures of processes, machines, disks and the network.

@@ -134,8 +134,8 @@ func (l *load) nextKey(route *pdpb.Route) string {
 	}
 }
 
-// valueOf returns random bytes that begin and end with the key. The test finds a write on disk by searching the raw
-// files for its key. The key is included twice, because a block boundary in a file may split one of the copies.
+// valueOf returns random bytes that begin and end with the key. The key is included twice, because a block boundary in
+// a file may split one of the copies.
 func valueOf(key string, size int) []byte {
 	value := make([]byte, max(size, valueBytes))
 	_, _ = rand.NewChaCha8(sha256.Sum256([]byte(key))).Read(value) // never fails

@@ -39,8 +39,7 @@ type remedy struct {
 	follow  func(t *trial, text string) error
 }
 
-// remedies lists the repairs that the test can make when `miructl cluster health` advises them. They are tried in
-// this order, the harmless ones first.
+// remedies lists the repairs. They are tried in this order, the harmless ones first.
 func remedies() []remedy {
 	return []remedy{
 		{recoverDriver, "=> .*`miructl (pd recover)`", recoverRecords},

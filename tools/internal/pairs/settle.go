@@ -78,7 +78,6 @@ func inOrder(checks ...func() error) error {
 	return nil
 }
 
-// countLosses records in t.outcome what the cluster no longer serves.
 func (t *trial) countLosses() error {
 	keys, err := t.load.unserved()
 	if err != nil {

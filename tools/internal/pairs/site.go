@@ -67,7 +67,7 @@ const (
 	Troubles // the number of kinds
 )
 
-// Simulated is a Machine into which a Trouble, such as a hung disk, can be injected.
+// Simulated is a Machine into which a Trouble can be injected.
 type Simulated interface {
 	Begin(Trouble) (end func())
 	// IsLeftOut reports whether a driver's disk stems from another bootstrap than those of etcd's quorum.

@@ -127,8 +127,7 @@ func (t *trial) strike(k kind, victim *host) error {
 	written := make(chan struct{})
 	t.background.Go(func() {
 		defer close(written)
-		// Try to write one key to each shard. A failure is acceptable, because an earlier fault may have made a shard
-		// unavailable.
+		// A failure is acceptable, because an earlier fault may have made a shard unavailable.
 		_ = t.load.writeToEveryShard(valueBytes)
 	})
 	select {

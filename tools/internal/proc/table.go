@@ -131,7 +131,6 @@ func arguments(pid int) []string {
 	return strings.Fields(string(out))
 }
 
-// zombie reports whether the process has ended and only waits to be reaped.
 func zombie(pid int) bool {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {

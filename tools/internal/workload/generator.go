@@ -46,7 +46,7 @@ func (p *Population) Inserted(index uint64) {
 	p.size.Store(size)
 }
 
-// Op is one operation of a benchmark's workload, such as a read or a scan.
+// Op is one operation of a benchmark's workload.
 type Op struct {
 	Kind  Kind
 	Index uint64 // the index of the key

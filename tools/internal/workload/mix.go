@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// Kind is the type of a benchmark's operation, such as a read or an insert.
+// Kind is the type of a benchmark's operation.
 type Kind int
 
 // These are the kinds of operation. An Update writes an existing key, and an Insert writes a new key. A
@@ -31,8 +31,7 @@ type Mix struct {
 	Distribution string // the default distribution of keys for this mix
 }
 
-// "mixes" defines the workloads that can be chosen by name, including YCSB's core workloads. Each gives the share of
-// every kind of operation, and the distribution of keys.
+// "mixes" defines the workloads that can be chosen by name, including YCSB's core workloads.
 var mixes = map[string]Mix{
 	"get":    {[Kinds]float64{Read: 1}, "uniform"},
 	"put":    {[Kinds]float64{Update: 1}, "uniform"},

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 )
 
-// harm is a kind of disk fault that the test can inject into a file or a whole disk, such as a flipped bit.
+// harm is a kind of disk fault that the test can inject into a file or a whole disk.
 type harm struct {
 	name string
 	when timing

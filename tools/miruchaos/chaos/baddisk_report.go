@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// diskResult is the outcome of testing one disk fault.
 type diskResult struct {
 	diskCase
 	round  int

@@ -235,7 +235,7 @@ func (t *diskTrial) inject(ctx context.Context) error {
 // noticeTakes is how long a store may take to report a hung disk.
 const noticeTakes = 4 * time.Second
 
-// endure checks that the cluster keeps serving while one store has a lasting disk fault, such as a full disk.
+// endure checks that the cluster keeps serving while one store has a lasting disk fault.
 func (t *diskTrial) endure(ctx context.Context) error {
 	c := t.cluster
 	if err := c.expect(ctx, "reads do not resume beside the bad disk", t.load.readAll); err != nil {

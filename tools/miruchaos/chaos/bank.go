@@ -56,7 +56,6 @@ func numbered(prefix string, n int) (keys []string) {
 	return keys
 }
 
-// runBank injects the faults while clients transfer money between accounts in different shards.
 func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
 	// Put all of the bank's money into the first account. This write must be on disk before the first fault. No
 	// explicit wait is needed, because starting the cluster "vault" below gives the stores enough time to sync.
@@ -128,7 +127,7 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 	return said, err
 }
 
-// checkBackups restores each backup into a separate cluster (b.vault), and checks the sum of the restored accounts.
+// checkBackups restores each backup into b.vault, and checks the sum of the restored accounts.
 func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 	for _, from := range restores {
 		balances, err := b.vault.restore(ctx, from)

@@ -15,8 +15,7 @@ const (
 	// firstFollowerTime is how long "miructl backup follow" runs before the test kills and restarts it. The fault
 	// begins at about the same time.
 	firstFollowerTime = 600 * time.Millisecond
-	// restoredTimes is how many points in time the test restores and checks from each chain. A chain is a full backup
-	// and the incremental backups that follow it.
+	// restoredTimes is how many points in time the test restores and checks from each chain.
 	restoredTimes = 4
 )
 

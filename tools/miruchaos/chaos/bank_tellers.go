@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/verdict"
 )
 
-// tellerGroup runs the clients (tellers) of the bank workload during one fault. For each router, it has one client
-// per API, such as Txn or MULTI.
+// tellerGroup runs the tellers of the bank workload during one fault. For each router, it has one client per API, such
+// as Txn or MULTI.
 type tellerGroup struct {
 	cluster *cluster
 	tellers []*teller

@@ -44,8 +44,7 @@ const (
 	wordWriters      = 256
 )
 
-// blackouts is the test that cuts the power of all machines at once. It reuses the data, the workload and the checks
-// of the endurance test.
+// blackouts reuses the data, the workload and the checks of the endurance test.
 type blackouts struct {
 	*endurance
 	words []string

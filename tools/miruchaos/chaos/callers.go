@@ -35,7 +35,6 @@ type callerGroup struct {
 	opened  []protocols.Client
 }
 
-// startCallers starts the workload.
 func startCallers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*callerGroup, error) {
 	g := &callerGroup{cluster: c, round: round, history: history.New()}
 	ctx, g.cancel = context.WithCancel(ctx)

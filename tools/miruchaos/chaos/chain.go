@@ -47,7 +47,6 @@ type chainRun struct {
 	restored     int
 }
 
-// runChain injects the faults while a continuous backup and a standby cluster follow the cluster's writes.
 func runChain(ctx context.Context, c *cluster, r *rand.Rand) (err error) {
 	b := &chainRun{cluster: c, writers: newItemWriters(), capital: capital, chains: 1}
 	if err := b.fill(ctx); err != nil {
@@ -129,8 +128,8 @@ func (b *chainRun) runRound(ctx context.Context, fault namedFault, r *rand.Rand)
 	return fmt.Sprintf("%s; %s restored; chain %d", said, plural.Of(b.restored-restored, "delta"), b.chains), nil
 }
 
-// cutMargin is the test's allowance for the difference between its own clock and the shards' clocks. The shards'
-// clocks decide when keys expire, and which time a backup's snapshot (its cut) gets.
+// cutMargin is the test's allowance for the difference between its own clock and the shards' clocks. The shards' clocks
+// decide when keys expire, and which time a backup's cut gets.
 const cutMargin = 300 * time.Millisecond
 
 func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost, forced bool) error {
@@ -169,8 +168,8 @@ func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost,
 	return b.standby.expect(ctx, live)
 }
 
-// checkEnd runs after a chain (a series of incremental backups) has broken off. It checks that "miructl backup ls"
-// and cluster health report the break, and that the standby cluster stops at the chain's last backup.
+// checkEnd runs after a chain has broken off. It checks that "miructl backup ls" and cluster health report the break,
+// and that the standby cluster stops at the chain's last backup.
 func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
 	if ended.EndedBy == "" {
 		return Found{"backup ls does not say why the chain has ended"}
@@ -196,8 +195,7 @@ func (b *chainRun) checkEnd(ctx context.Context, ended chain) error {
 	return b.standby.replace(ctx)
 }
 
-// checkDeltas restores and checks each delta (incremental backup) taken during the test of the current fault, newest
-// first.
+// checkDeltas restores and checks each delta taken during the test of the current fault, newest first.
 func (b *chainRun) checkDeltas(ctx context.Context, chains []chain, live state, sumHolds func(time.Time, int64) bool) error {
 	newest := chains[len(chains)-1].To
 	for at := newest; at.After(b.roundBegan); at = at.Add(-time.Millisecond) {

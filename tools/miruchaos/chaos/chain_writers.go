@@ -27,9 +27,8 @@ const (
 // collection. While the writer's goroutine runs, no other goroutine may use this struct.
 type itemWriter struct {
 	key string
-	// create() builds the Redis command that adds item n, and remove() builds the one that deletes it. An item is a
-	// key or an element of a collection. If "remove" is nil, the writer deletes its oldest keys with range deletions
-	// instead.
+	// create() builds the Redis command that adds item n, and remove() builds the one that deletes it. If "remove" is
+	// nil, the writer deletes its oldest keys with range deletions instead.
 	create, remove func(key string, n int) []any
 	isCollection   bool
 
@@ -75,8 +74,8 @@ func (w *itemWriter) pad(ctx context.Context, to protocols.Items) error {
 	return to.Do(ctx, commands...)
 }
 
-// write makes one call that creates or removes items, which are keys or elements of a collection. It never retries,
-// so after a failure those items may or may not exist.
+// write makes one call that creates or removes items. It never retries, so after a failure those items may or may not
+// exist.
 func (w *itemWriter) write(ctx context.Context, to protocols.Items, kv *client.Client, r *rand.Rand) error {
 	if len(w.live) < 2*itemsPerRange || r.IntN(2) == 0 {
 		n := len(w.items) + 1

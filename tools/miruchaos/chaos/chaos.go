@@ -148,7 +148,6 @@ func (c counts) add(more counts) {
 	}
 }
 
-// all adds up the call outcomes of all protocols, and returns the totals as text.
 func (c counts) all() string {
 	var sum history.Counts
 	for _, n := range c {
@@ -212,9 +211,8 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 	return err
 }
 
-// "found" turns the findings of the linearizability check into an error. If any key's history is not linearizable,
-// the error has the type Found, which marks a violated guarantee. If all findings are only timeouts, it is a plain
-// error.
+// "found" turns the findings of the linearizability check into an error. If any key's history is not linearizable, the
+// error has the type Found. If all findings are only timeouts, it is a plain error.
 func found(findings []history.Finding) error {
 	var b strings.Builder
 	broken := false

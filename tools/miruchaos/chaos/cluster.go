@@ -53,20 +53,17 @@ const (
 	mendTakes  = time.Minute
 )
 
-// stateful lists the processes that store data.
 func (c *cluster) stateful() []*process { return append([]*process{c.pd}, c.stores...) }
 
 // all lists all processes, in no particular order.
 func (c *cluster) all() []*process { return slices.Concat([]*process{c.pd}, c.routers, c.stores) }
 
-// placement connects to the placement driver.
 func (c *cluster) placement() (*pdclient.Client, error) {
 	return pdclient.Open([]string{c.pd.addr}, pdclient.Options{})
 }
 
 // expect calls holds() repeatedly until it returns nil. After a timeout, or if a process of the cluster exits, expect
-// returns an error of type Found. That type marks a violated guarantee. The error's message starts with the text in
-// "broken".
+// returns an error of type Found. The error's message starts with the text in "broken".
 func (c *cluster) expect(ctx context.Context, broken string, holds func(context.Context) error) error {
 	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		if err := c.running(); err != nil {

@@ -30,7 +30,7 @@ const (
 	// enduranceDiskStop is the disk usage above which a store gets no new replicas (placement.disk-stop). The test
 	// sets the highest allowed value, because all stores share one disk and may nearly fill it.
 	enduranceDiskStop = 0.98
-	// slowCallTimeout is the timeout for one call. It is long enough for an overloaded machine.
+	// slowCallTimeout is long enough for an overloaded machine.
 	slowCallTimeout = time.Minute
 )
 
@@ -89,8 +89,8 @@ const peakCopies = replicas*1.25 + replicas*1.0/enduranceShards + 1
 
 // fit reduces the number of keys if the disk is too small for them.
 func (s *enduranceScale) fit(disk diskspace.Space, out io.Writer) error {
-	// Estimate the size of the deltas (incremental backups) at the peak of disk use. The peak comes with the shard
-	// split, in the first half of the run, so count only half of the run's writes.
+	// Estimate the size of the deltas at the peak of disk use. The peak comes with the shard split, in the first half
+	// of the run, so count only half of the run's writes.
 	deltas := s.total.Seconds() / 2 * endurancePutRate * enduranceValueBytes
 	fixed := deltas + (1-enduranceDiskStop)*float64(disk.CapacityBytes)
 	needed := uint64(fixed + peakCopies*float64(s.dataBytes()))

@@ -147,7 +147,6 @@ func startAll(processes []*process) error {
 	return errors.Join(errs...)
 }
 
-// sleepRandom sleeps for a random time.
 func sleepRandom(r *rand.Rand, leastMs, moreMs int) time.Duration {
 	length := time.Duration(leastMs+r.IntN(moreMs)) * time.Millisecond
 	time.Sleep(length) // a deliberate delay, not a wait for a condition

@@ -72,7 +72,6 @@ func (c *cluster) plan() error {
 	return nil
 }
 
-// planRouter chooses the addresses and flags of router n.
 func (c *cluster) planRouter(n int) (router launch.Router, args []string, err error) {
 	addrs, err := launch.FreeAddrs(4)
 	if err != nil {

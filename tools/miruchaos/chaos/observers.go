@@ -24,8 +24,7 @@ type observers struct {
 	failed  chan error // receives the first error that made a watch client or mutex client give up
 }
 
-// startObservers starts two kinds of clients: some watch keys, and some compete for a distributed mutex. It waits
-// until each protocol has an established watch, so that the coming fault hits running watches.
+// startObservers waits until each protocol has an established watch, so that the coming fault hits running watches.
 func startObservers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*observers, error) {
 	c.round = round
 	o := &observers{cluster: c, prefix: fmt.Sprintf("round/%d/", round), failed: make(chan error, 1)}

@@ -64,7 +64,7 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 	return outcome, err
 }
 
-// pairSite provides real processes for one test of two combined faults. It implements pairs.Site.
+// pairSite implements pairs.Site.
 type pairSite struct {
 	binDir, logDir string
 	stepsClocks    bool

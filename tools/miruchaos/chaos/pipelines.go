@@ -37,7 +37,6 @@ type pipelines struct {
 	acknowledged []int // the number of acknowledged commands at each of the two routers
 }
 
-// runPipelines injects the faults while clients check that pipelined Redis commands take effect in order.
 func runPipelines(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if err := c.createNamespaces(ctx, keyspace.Namespace{Name: pipelineNamespace}); err != nil {
 		return fmt.Errorf("create a namespace: %w", err)

@@ -14,7 +14,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
-// process is one process of the test cluster, together with its simulated machine, such as its disk and firewall.
+// process is one process of the test cluster, together with its simulated machine.
 type process struct {
 	name        string
 	addr        string
@@ -48,7 +48,6 @@ const maxWorkers = 16
 
 func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }
 
-// start starts or restarts the process.
 func (p *process) start() (err error) {
 	spec := p.spec
 	if p.workers != nil {

@@ -20,8 +20,8 @@ const (
 	probePrefix  = "probe/"
 	probeEvery   = 300 * time.Millisecond
 	probeTimeout = 4 * time.Second
-	// A probe is a request that the test repeats to check availability. transactionProbe is the name of the probe
-	// that runs a transaction over all shards. It is the only probe that locks keys.
+	// transactionProbe is the name of the probe that runs a transaction over all shards. It is the only probe that
+	// locks keys.
 	transactionProbe = "transactions"
 )
 
@@ -55,8 +55,8 @@ func puts(keys [][]byte) (ops []client.Op) {
 }
 
 // promise checks that the cluster serves requests whenever `cluster health` says "healthy". Throughout the test it
-// sends requests (probes) to all shards, and polls the health. A verdict.Outage detects when probes keep failing
-// although the cluster is reported as healthy.
+// sends probes to all shards, and polls the health. A verdict.Outage detects when probes keep failing although the
+// cluster is reported as healthy.
 type promise struct {
 	kv      *client.Client
 	pd      *pdclient.Client
@@ -120,8 +120,7 @@ func (p *promise) pauseTransactions() (resume func()) {
 	return func() { set(false) }
 }
 
-// isPaused reports whether to skip the named probe (a repeated request that tests availability). Only the transaction
-// probe can be paused.
+// isPaused reports whether to skip the named probe. Only the transaction probe can be paused.
 //
 // A failing probe keeps running until it succeeds. If it paused earlier, its recorded outage would last for the whole
 // pause.

@@ -28,7 +28,6 @@ type queues struct {
 	reads   int                            // how often clients have read the workload's large Redis hash, summed over all faults
 }
 
-// runQueues injects the faults while clients use Redis queues and a large hash.
 func runQueues(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if c.config.InNamespace {
 		if err := c.createNamespaces(ctx, keyspace.Namespace{Name: queueNamespace}); err != nil {

@@ -277,8 +277,7 @@ func (g *workerGroup) outdateCache(ctx context.Context, r *rand.Rand) error {
 	return nil
 }
 
-// violation returns an error if any client has seen the cluster behave incorrectly, for example by delivering an
-// element twice.
+// violation returns an error if any client has seen the cluster behave incorrectly.
 func (g *workerGroup) violation() error {
 	if found := g.found.Load(); found != nil {
 		return *found

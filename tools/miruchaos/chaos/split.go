@@ -109,10 +109,10 @@ func (c *cluster) keepSplitting(ctx context.Context, pd *pdclient.Client, r *ran
 		}
 		begun++
 		if r.IntN(cancelEvery) == 0 {
-			// Cancel the split. Ignore an error, because the split may already have ended.
+			// Ignore an error, because the split may already have ended.
 			_ = pd.Placement().CancelOperator(ctx, &pdpb.CancelOperatorRequest{Shard: parent})
 		}
-		// Wait for the split to end. Ignore a timeout, because the fault may delay the split.
+		// Ignore a timeout, because the fault may delay the split.
 		_ = launch.Await(ctx, 5*time.Second, func(ctx context.Context) error { return noSplitRuns(ctx, pd) })
 	}
 	return begun

@@ -80,7 +80,7 @@ func damagedTable(ctx context.Context, c *cluster, r *rand.Rand) (string, error)
 	return said, errors.New("no scan met a damaged table, so nothing is known")
 }
 
-// writeBallast writes enough filler data (ballast) to span several SST files, unless it has already done so.
+// writeBallast writes enough ballast to span several SST files, unless it has already done so.
 //
 // The test must later recognize the files that come from a compaction. For this purpose, every second write goes to
 // the lowest filler key. Each file from a memtable flush then begins with this key. A file that begins with another
@@ -99,8 +99,8 @@ func (c *cluster) writeBallast(ctx context.Context) error {
 }
 
 // killAfterCompaction waits until a store has finished writing SST files, and kills the store. It returns the files
-// that begin in the middle of the ballast (the test's filler data). The caller uses them to test a scan that crosses
-// the border from a good file into a corrupt one.
+// that begin in the middle of the ballast. The caller uses them to test a scan that crosses the border from a good file
+// into a corrupt one.
 func killAfterCompaction(ctx context.Context, store *process) (borders []string, err error) {
 	time.Sleep(200 * time.Millisecond) // let a pending compaction start; if it starts later, the caller retries
 	err = launch.Await(ctx, mendTakes, func(context.Context) error {

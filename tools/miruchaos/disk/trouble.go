@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Calls is a bit set that selects kinds of I/O calls, such as reads and syncs.
+// Calls is a bit set that selects kinds of I/O calls.
 type Calls int
 
 // The kinds of I/O. Reads that the kernel serves from its cache do not reach the disk.
@@ -63,7 +63,6 @@ func (v *volume) suffer(call Calls, n *node) syscall.Errno {
 	return 0
 }
 
-// spoil makes one page of a file unreadable.
 func (v *volume) spoil(file string, offset int64) error {
 	n := v.root
 	for name := range strings.SplitSeq(file, "/") {

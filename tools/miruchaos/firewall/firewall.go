@@ -34,7 +34,6 @@ type Firewall struct {
 	closed  bool
 }
 
-// conn is the connection of one client.
 type conn struct {
 	client  *net.TCPConn
 	dropped atomic.Bool

@@ -30,9 +30,8 @@ type Teller struct {
 	Overwrite func(ctx context.Context, keys []string, balances []int64) error
 }
 
-// OpenTellers connects the tellers, which are the clients of the bank workload. Each named protocol gets a teller for
-// each way of running a transaction. For example, one Redis teller uses MULTI and another uses scripts. The returned
-// function closes all connections.
+// OpenTellers connects the tellers. Each named protocol gets a teller for each way of running a transaction. For
+// example, one Redis teller uses MULTI and another uses scripts. The returned function closes all connections.
 func OpenTellers(ctx context.Context, names []string, at Addrs) (tellers []Teller, closeAll func(), _ error) {
 	var closers []func() error
 	closeAll = func() {

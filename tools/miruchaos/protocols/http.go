@@ -74,7 +74,6 @@ func (d httpClient) Ask(ctx context.Context, in history.Input) (history.Output, 
 	return outputOf(in, body)
 }
 
-// request builds the HTTP request for a call.
 func (d httpClient) request(ctx context.Context, in history.Input) (*http.Request, error) {
 	path, ask := d.base+"/v1/kv/"+url.PathEscape(in.Key), url.Values{}
 	method, body := http.MethodPut, number(in.Value)

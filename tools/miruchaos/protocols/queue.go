@@ -107,7 +107,6 @@ func classify(err error) error {
 	return err
 }
 
-// multi runs commands in MULTI.
 func multi(ctx context.Context, c *redis.Client, queue func(p redis.Pipeliner)) error {
 	p := c.TxPipeline()
 	queue(p)

@@ -25,10 +25,9 @@ func CheckSum(capital int64, accounts []string, balances []int64) error {
 	return fmt.Errorf("the balances add up to %d, not %d: %s", sum, capital, strings.Join(all, " "))
 }
 
-// Ledger counts one client's bank transfers by their outcome: acknowledged, refused or unknown. Each transfer also
-// increments a counter in the cluster, and Check compares this counter with the Ledger. The comparison finds
-// transfers that were lost, applied twice, or applied despite a refusal. The sum of the balances cannot show such
-// errors.
+// Ledger counts one client's bank transfers by their outcome. Each transfer also increments a counter in the cluster,
+// and Check compares this counter with the Ledger. The comparison finds transfers that were lost, applied twice, or
+// applied despite a refusal. The sum of the balances cannot show such errors.
 type Ledger history.Counts
 
 // Note records the outcome of a transfer.

@@ -18,8 +18,8 @@ type Lifetime struct {
 	DoubtedFrom time.Time
 }
 
-// cutSlack is the tolerance for comparing the time of a write with the time of a cut (a backup's consistent
-// snapshot). A tolerance is needed because the cut's time is rounded.
+// cutSlack is the tolerance for comparing the time of a write with the time of a cut. A tolerance is needed because the
+// cut's time is rounded.
 const cutSlack = 5 * time.Millisecond
 
 // Check verifies that a key or element was rightly present or absent at the given time. For example, it fails for a

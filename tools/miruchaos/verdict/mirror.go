@@ -108,8 +108,7 @@ func follows(next, last []byte) bool {
 	return string(next) == strconv.Itoa(n+1)
 }
 
-// Violation returns an error that describes the watch's first wrong event, such as one that came out of order. It
-// returns nil if all events were correct.
+// Violation returns an error that describes the watch's first wrong event. It returns nil if all events were correct.
 func (m *Mirror) Violation() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

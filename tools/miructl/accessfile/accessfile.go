@@ -53,8 +53,7 @@ func Encode(p *pdpb.AccessPolicy) ([]byte, error) {
 	})
 }
 
-// Decode parses an exported access policy. It calls "warn" for each grant (permission entry) that looks like a
-// mistake.
+// Decode parses an exported access policy. It calls "warn" for each grant that looks like a mistake.
 //
 // Each grant must say which keys it covers. The exception is a file exported by release 0.2, in which a grant without
 // a prefix covers all keys.
@@ -97,8 +96,8 @@ func isPlainExport(text []byte) bool {
 	return printed.String() == strings.TrimSpace(strings.ReplaceAll(string(text), "\r\n", "\n"))
 }
 
-// rewriteGrants passes each grant (permission entry) of a JSON access policy to the callback, which may modify it. It
-// returns the modified JSON. It skips values of the wrong JSON type, because protojson rejects them later.
+// rewriteGrants passes each grant of a JSON access policy to the callback, which may modify it. It returns the modified
+// JSON. It skips values of the wrong JSON type, because protojson rejects them later.
 func rewriteGrants(text []byte, edit func(holder string, grant jsonObject) error) ([]byte, error) {
 	var policy jsonObject
 	duplicates, err := strictjson.UnmarshalStrict(text, &policy)
@@ -128,8 +127,8 @@ func objectsIn(list any) (objects []jsonObject) {
 	return objects
 }
 
-// scopeOf returns the key prefix that an imported grant (permission entry) covers. It fails if the grant's fields
-// contradict each other. It warns if the prefix is not readable text.
+// scopeOf returns the key prefix that an imported grant covers. It fails if the grant's fields contradict each other.
+// It warns if the prefix is not readable text.
 //
 // A grant that names no keys is normally an error. If "optional" is true, such a grant covers all keys, and only
 // causes a warning.
@@ -164,8 +163,8 @@ func scopeOf(grant jsonObject, optional bool, warn func(string)) ([]byte, error)
 	return prefix, nil
 }
 
-// encodedPrefix decodes the base64 in the field "prefix" of a grant (permission entry). It always accepts padded
-// standard base64, which exports use.
+// encodedPrefix decodes the base64 in the field "prefix" of a grant. It always accepts padded standard base64, which
+// exports use.
 //
 // A user may type plain text by mistake, and many words happen to be valid unpadded or URL-safe base64. So these
 // variants are accepted only if they decode to readable text.

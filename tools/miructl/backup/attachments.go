@@ -15,7 +15,7 @@ import (
 // lower-case letters. A reader verifies the checksum of every such file, even if it does not know the name.
 type Attachments map[string][]byte
 
-// These are the names of attachments, the JSON files that a backup stores beside its keys.
+// These are the names of attachments.
 const (
 	SettingsAttachment = "settings"
 	UsersAttachment    = "users"
@@ -30,8 +30,7 @@ const (
 const (
 	// sumsName names the file with the checksums of all other files, in the format of sha256sum.
 	sumsName = "miruvor.sha256"
-	// maxAttachmentBytes limits the total size of a backup's metadata files, such as its settings and users. The
-	// largest access policy needs 16 MiB.
+	// maxAttachmentBytes limits the total size of a backup's metadata files. The largest access policy needs 16 MiB.
 	maxAttachmentBytes = 32 << 20
 )
 
@@ -43,8 +42,7 @@ func attachmentName(name string) string { return "miruvor-" + name + ".json" }
 func (a Attachments) Names() []string { return slices.Sorted(maps.Keys(a)) }
 
 // sums returns the contents of the backup's checksum file. It lists the checksums of the data files, the attachments
-// (metadata such as settings and users) and the manifest. Including the manifest lets a reader notice a checksum file
-// that belongs to another backup.
+// and the manifest. Including the manifest lets a reader notice a checksum file that belongs to another backup.
 func (m Manifest) sums(attached Attachments) (text []byte) {
 	for _, f := range m.Files {
 		text = fmt.Appendf(text, "%s  %s\n", f.SHA256, f.Name)
@@ -57,8 +55,8 @@ func (m Manifest) sums(attached Attachments) (text []byte) {
 
 func sumOf(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
 
-// attachments reads a backup's metadata files, such as its settings and users, and verifies their checksums. "sizes"
-// has the name and size of each file in the location.
+// attachments reads a backup's metadata files and verifies their checksums. "sizes" has the name and size of each file
+// in the location.
 func (m Manifest) attachments(ctx context.Context, at Location, sizes map[string]int64) (Attachments, error) {
 	attached, remaining, expectSums := Attachments{}, int64(maxAttachmentBytes), false
 	for file, size := range sizes {

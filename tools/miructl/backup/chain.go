@@ -31,8 +31,7 @@ type Chain struct {
 	// only the manifest is checked, not the data files.
 	Damage []error
 
-	// epochs lists the directories that hold this chain's backups, the oldest first. Each backup process writes to
-	// its own directory, called an epoch.
+	// epochs lists the directories that hold this chain's backups, the oldest first.
 	epochs []epochFiles
 	// setBack lists the deltas after First that begin a [period], the newest first.
 	setBack []*Delta
@@ -49,8 +48,8 @@ type Chain struct {
 	identities Identities
 }
 
-// Base is a full backup within a continuous backup. Each base shares its snapshot with one delta (incremental
-// backup). Number and Time are those of this delta.
+// Base is a full backup within a continuous backup. Each base shares its snapshot with one delta. Number and Time are
+// those of this delta.
 type Base struct {
 	Number   uint64
 	Time     time.Time
@@ -69,9 +68,8 @@ func IsFollowed(ctx context.Context, at Location) (bool, error) {
 	return len(epochs) > 0, err
 }
 
-// ReadChains returns the unbroken series of incremental backups (chains) at a location, the oldest first. To save
-// requests, it lists only the first and last files of each directory. Chain.Damage may therefore omit a manifest that
-// is missing in the middle of a chain.
+// ReadChains returns the chains at a location, the oldest first. To save requests, it lists only the first and last
+// files of each directory. Chain.Damage may therefore omit a manifest that is missing in the middle of a chain.
 func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
 	chains, err := readChains(ctx, at, ids, listEpochStart)
 	if errors.Is(err, errListAll) {
@@ -80,8 +78,8 @@ func ReadChains(ctx context.Context, at Location, ids Identities) ([]*Chain, err
 	return chains, err
 }
 
-// ListChains returns the chains (unbroken series of incremental backups) in a location. Unlike ReadChains, it lists
-// every file, and so notices every missing manifest.
+// ListChains returns the chains in a location. Unlike ReadChains, it lists every file, and so notices every missing
+// manifest.
 func ListChains(ctx context.Context, at Location, ids Identities) ([]*Chain, error) {
 	return readChains(ctx, at, ids, listEpoch)
 }
@@ -121,9 +119,8 @@ func readChains(ctx context.Context, at Location, ids Identities,
 	return chains, nil
 }
 
-// The method "read" fills c with the newest chain, an unbroken series of incremental backups (deltas). It starts at
-// the newest delta, and follows each delta's link to its predecessor. The argument "epochs" lists the directories to
-// search, the oldest first.
+// The method "read" fills c with the newest chain. It starts at the newest delta, and follows each delta's link to its
+// predecessor. The argument "epochs" lists the directories to search, the oldest first.
 //
 // The result lists the directories that are older than the chain. If the newest directory has no readable delta,
 // c.Last stays nil.
@@ -168,9 +165,9 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 	return earlier, c.readBases(ctx)
 }
 
-// firstReadable tries the given deltas (incremental backups) in order, and returns the first one with an intact
-// manifest. It records each corrupt manifest in c.Damage. If no delta is readable, it returns nil, with errListAll if
-// the directory was only partly listed.
+// firstReadable tries the given deltas in order, and returns the first one with an intact manifest. It records each
+// corrupt manifest in c.Damage. If no delta is readable, it returns nil, with errListAll if the directory was only
+// partly listed.
 func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64) (*Delta, error) {
 	for _, n := range numbers {
 		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
@@ -241,8 +238,7 @@ func (b *Base) read(ctx context.Context) (err error) {
 	return nil
 }
 
-// epochOf returns the name of the epoch (the directory of one backup process) that holds the incremental backup with
-// the given number.
+// epochOf returns the name of the epoch that holds the incremental backup with the given number.
 func (c *Chain) epochOf(number uint64) string {
 	for _, t := range slices.Backward(c.epochs) {
 		if t.deltas[0] <= number {

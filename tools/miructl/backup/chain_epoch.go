@@ -12,8 +12,8 @@ import (
 	"strings"
 )
 
-// An epoch is the period in which one backup process writes to a location. Each epoch has its own directory (B11).
-// The directory holds bases (full backups) and deltas (incremental backups). The directory's name begins with "term":
+// An epoch is the period in which one backup process writes to a location. Each epoch has its own directory (B11). The
+// directory holds bases and deltas. The directory's name begins with "term":
 //
 //	term-000002-k3j2m5qa.claim
 //	term-000002-k3j2m5qa/delta-000000042.json    the manifest, written last (delta.go)
@@ -41,8 +41,7 @@ func baseName(number uint64) string { return fmt.Sprintf("base-%09d", number) }
 
 func randomLetters() string { return strings.ToLower(rand.Text()[:8]) }
 
-// listEpochs returns the names of a location's epochs, the oldest first. An epoch is the directory to which one
-// backup process writes.
+// listEpochs returns the names of a location's epochs, the oldest first.
 func listEpochs(ctx context.Context, at Location) ([]string, error) {
 	entries, err := at.List(ctx, func(name string) bool { return epochName.MatchString(epochOf(name)) })
 	epochs := map[string]bool{}
@@ -84,8 +83,8 @@ func claimEpoch(ctx context.Context, at Location) (string, error) {
 	return epoch, mustBeNewest(ctx, at, epoch)
 }
 
-// mustBeNewest checks that the location has no newer epoch than the given one. An epoch is the directory of one
-// backup process. A newer epoch means that another process has taken over, and the error is then errSuperseded.
+// mustBeNewest checks that the location has no newer epoch than the given one. A newer epoch means that another process
+// has taken over, and the error is then errSuperseded.
 func mustBeNewest(ctx context.Context, at Location, epoch string) error {
 	epochs, err := listEpochs(ctx, at)
 	if err == nil && (len(epochs) == 0 || epochs[len(epochs)-1] != epoch) {

@@ -30,8 +30,7 @@ const (
 	// maxHold is the longest time for which a restore can protect backup files from pruning. Without it, a restore
 	// left waiting at its confirmation prompt would block pruning for ever.
 	maxHold = 7 * 24 * time.Hour
-	// holdTimeout limits each write or removal of a .hold file, which keeps backup files from being pruned while a
-	// restore reads them. The restore goes on if such a call fails.
+	// holdTimeout limits each write or removal of a .hold file. The restore goes on if such a call fails.
 	holdTimeout = 10 * time.Second
 )
 
@@ -65,7 +64,7 @@ type hold struct {
 	file string
 }
 
-// keep regularly renews the marker file that prevents pruning. When ctx ends, it removes the file.
+// keep regularly renews the marker file. When ctx ends, it removes the file.
 func (h *hold) keep(ctx context.Context) {
 	for sleep(ctx, renewHoldEvery); ctx.Err() == nil; sleep(ctx, renewHoldEvery) {
 		_ = h.renew(ctx) // Ignore a failure. The existing marker file stays valid long enough for several more attempts.

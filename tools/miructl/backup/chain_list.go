@@ -31,8 +31,8 @@ const (
 // no readable incremental backup. The caller must then list the whole directory.
 var errListAll = errors.New("the epoch must be listed whole")
 
-// epochFiles describes an epoch, which is the directory of one backup process. "deltas" has the numbers of the
-// incremental backups there, and "bases" those of the full backups, both in ascending order.
+// epochFiles describes an epoch. "deltas" has the numbers of the incremental backups there, and "bases" those of the
+// full backups, both in ascending order.
 type epochFiles struct {
 	name          string
 	deltas, bases []uint64
@@ -54,15 +54,15 @@ func epochFilesOf(epoch string, names []string, partial bool) epochFiles {
 	return t
 }
 
-// listEpoch lists all incremental and full backups in an epoch (the directory of one backup process).
+// listEpoch lists all incremental and full backups in an epoch.
 func listEpoch(ctx context.Context, at Location, epoch string) (epochFiles, error) {
 	entries, err := at.Sub(epoch).List(ctx, func(name string) bool { return deltaManifest.MatchString(name) || baseDirectory.MatchString(name) })
 	return epochFilesOf(epoch, slices.Collect(maps.Keys(entries)), false), err
 }
 
-// listEpochStart lists the full backups and the oldest incremental backups in an epoch (the directory of one backup
-// process). It normally reads only the first page of names, because the full backups, "base-*", sort before the
-// incremental ones, "delta-*". If that page is not enough, it lists the whole directory.
+// listEpochStart lists the full backups and the oldest incremental backups in an epoch. It normally reads only the
+// first page of names, because the full backups, "base-*", sort before the incremental ones, "delta-*". If that page is
+// not enough, it lists the whole directory.
 func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles, error) {
 	names, more, err := at.Sub(epoch).NamesAfter(ctx, "")
 	t := epochFilesOf(epoch, names, more)
@@ -72,16 +72,15 @@ func listEpochStart(ctx context.Context, at Location, epoch string) (epochFiles,
 	return t, err
 }
 
-// listEpochFrom lists one page of the incremental backups in an epoch (the directory of one backup process). The page
-// begins at the given backup number.
+// listEpochFrom lists one page of the incremental backups in an epoch. The page begins at the given backup number.
 func listEpochFrom(ctx context.Context, at Location, epoch string, first uint64) (epochFiles, error) {
 	names, more, err := at.Sub(epoch).NamesAfter(ctx, fmt.Sprintf("delta-%09d", first))
 	return epochFilesOf(epoch, names, more), err
 }
 
-// lastDeltas returns the numbers of the newest deltas (incremental backups) in the directory, without listing all
-// files. It does a binary search for the last page of the listing, and returns the numbers on that page. This finds
-// the newest delta even if some numbers are missing, or files are added during the search.
+// lastDeltas returns the numbers of the newest deltas in the directory, without listing all files. It does a binary
+// search for the last page of the listing, and returns the numbers on that page. This finds the newest delta even if
+// some numbers are missing, or files are added during the search.
 func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error) {
 	if !t.partial {
 		return slices.Clone(t.deltas), nil

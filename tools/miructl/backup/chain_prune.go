@@ -63,8 +63,8 @@ type pruning struct {
 	removed    int
 }
 
-// pruneEpoch removes the unneeded files in an epoch (the directory of one backup process). If the whole epoch is
-// older than the oldest full backup that must stay, it removes the directory too.
+// pruneEpoch removes the unneeded files in an epoch. If the whole epoch is older than the oldest full backup that must
+// stay, it removes the directory too.
 func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	below := uint64(0)
 	if epoch == p.oldestKept.epoch {

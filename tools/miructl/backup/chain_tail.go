@@ -10,12 +10,12 @@ import (
 var (
 	// ErrNoDelta says that the next incremental backup is not written yet.
 	ErrNoDelta = errors.New("no newer delta")
-	// ErrChainEnded says that a chain (an unbroken series of incremental backups) will not continue. Either the
-	// backup process had to begin a new chain, or the next backup's files have been pruned or lost.
+	// ErrChainEnded says that a chain will not continue. Either the backup process had to begin a new chain, or the
+	// next backup's files have been pruned or lost.
 	ErrChainEnded = errors.New("the chain has ended")
 )
 
-// Tail reads incremental backups (deltas) one by one, while a backup process is still writing them.
+// Tail reads deltas one by one, while a backup process is still writing them.
 //
 // The newest delta can become invalid. A second backup process may take over without having seen it, and write
 // another delta with the same number (B11). So Tail checks for a takeover after reading each delta. After a takeover,
@@ -31,8 +31,7 @@ type Tail struct {
 	// apply none of the backups that are written later.
 	Final bool
 
-	// chain caches the Chain (the unbroken series of incremental backups) that is being read, or is nil. It may lack
-	// the newest backups.
+	// chain caches the Chain that is being read, or is nil. It may lack the newest backups.
 	chain *Chain
 	// misses counts the calls of Next that have not found the next incremental backup.
 	misses int
@@ -130,8 +129,8 @@ func (t *Tail) skipAll(ctx context.Context) (newest *Delta, err error) {
 	return nil, ctx.Err()
 }
 
-// errBroken returns an error that says why the previous chain (unbroken series of incremental backups) ended before c
-// began. The argument is the previous chain's last backup.
+// errBroken returns an error that says why the previous chain ended before c began. The argument is the previous
+// chain's last backup.
 func (c *Chain) errBroken(last *Delta) error {
 	if c.First.BrokenBy == "" {
 		return fmt.Errorf("%w with delta %d: %w", ErrChainEnded, last.Number, c.errNoBase())

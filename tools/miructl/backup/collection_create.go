@@ -95,9 +95,8 @@ func onlyPiece(ctx context.Context, from Source, key, cut []byte) *client.Piece 
 	return nil
 }
 
-// dumpAtCut copies a collection from a cut (consistent snapshot) to the backup. It writes each chunk of elements as
-// soon as the chunk arrives. The snapshot does not change, so a retry gets the same chunks, and skips those that are
-// already written.
+// dumpAtCut copies a collection from a cut to the backup. It writes each chunk of elements as soon as the chunk
+// arrives. The snapshot does not change, so a retry gets the same chunks, and skips those that are already written.
 func (c *creation) dumpAtCut(ctx context.Context, from Source, key, cut []byte) error {
 	found := false
 	for p, err := range from.Dump(ctx, key, client.Source{Cut: cut, NoTouch: true}) {
@@ -122,9 +121,9 @@ func (c *creation) warnOfHalfLoaded(key []byte) {
 	c.options.Warn(fmt.Sprintf("key %.80q is left out, because a restore or an import has loaded only a part of it", key))
 }
 
-// dumpWithoutCut backs up a collection when there is no cut (consistent snapshot). It first reads all elements into a
-// temporary file, and then copies them to the backup. If a client changes the collection during the read, the method
-// discards the file and returns a retryable error. The scan then resumes at this key.
+// dumpWithoutCut backs up a collection when there is no cut. It first reads all elements into a temporary file, and
+// then copies them to the backup. If a client changes the collection during the read, the method discards the file and
+// returns a retryable error. The scan then resumes at this key.
 func (c *creation) dumpWithoutCut(ctx context.Context, from Source, scanned client.Record) error {
 	key := scanned.Key
 	spool, err := bulk.NewSpool()

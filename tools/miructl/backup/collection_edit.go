@@ -183,9 +183,8 @@ type elementSpool struct {
 	open []collection.Element
 }
 
-// groupElements is how many elements an elementSpool (a temporary file) writes and reads as one group. Each group
-// needs an 8-byte file offset in memory. Larger groups would save memory, but would make reading a single element
-// more expensive.
+// groupElements is how many elements an elementSpool writes and reads as one group. Each group needs an 8-byte file
+// offset in memory. Larger groups would save memory, but would make reading a single element more expensive.
 const groupElements = 32
 
 // next returns the number that the next added element will get.

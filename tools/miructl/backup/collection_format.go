@@ -26,8 +26,8 @@ func recordOfPiece(key []byte, p client.Piece) *kvpb.Record {
 	return r
 }
 
-// checkPiece verifies that a backup record holds a well-formed piece (consecutive elements of a collection), and that
-// the piece's type matches the record's. Reader calls it for each record of a collection.
+// checkPiece verifies that a backup record holds a well-formed piece, and that the piece's type matches the record's.
+// Reader calls it for each record of a collection.
 func checkPiece(r *kvpb.Record) error {
 	p, err := collection.ParsePiece(r.Value)
 	if err == nil && kvpb.ValueType(p.Type) != r.Type {

@@ -35,8 +35,7 @@ type Options struct {
 	// PartBytes is the size at which the backup closes a data file and begins the next. The default is
 	// Location.PartBytes.
 	PartBytes int64
-	// Attachments are the metadata files to store with the backup, such as settings and users. Create adds its own
-	// files to this map.
+	// Attachments are the metadata files to store with the backup. Create adds its own files to this map.
 	Attachments Attachments
 	// Cut says whether the backup is read from a consistent snapshot.
 	Cut CutOptions
@@ -77,8 +76,7 @@ func (o Options) withDefaults(to Location) Options {
 // Create writes a full backup to a location that holds no backup yet. On an error, it removes the files that it has
 // written.
 //
-// With a cut (a consistent snapshot of all shards), the backup shows all keys at one moment. If the stores lose the
-// snapshot, the backup starts over.
+// With a cut, the backup shows all keys at one moment. If the stores lose the snapshot, the backup starts over.
 //
 // Without a cut, each key is read at some moment between Manifest.Started and Manifest.Ended. A key that exists
 // throughout this period appears exactly once. All elements of one collection are still from the same moment.
@@ -259,7 +257,7 @@ func (c *creation) closePart(ctx context.Context) error {
 	return err
 }
 
-// complete writes the metadata files such as settings and users, then the checksums, and finally the manifest.
+// complete writes the metadata files, then the checksums, and finally the manifest.
 func (c *creation) complete(ctx context.Context) error {
 	if parts := len(c.manifest.Files); len(c.written) > 1+parts {
 		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",

@@ -12,18 +12,16 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// CutAttachment is the name of a metadata file. A backup has this file if it was read from a cut, which is a
-// consistent snapshot of all shards (B7).
+// CutAttachment is the name of a metadata file. A backup has this file if it was read from a cut (B7).
 const CutAttachment = "cut"
 
-// Cutter has the client methods that create and release a cut, which is a consistent snapshot of all shards.
+// Cutter has the client methods that create and release a cut.
 type Cutter interface {
 	CreateCut(ctx context.Context) (client.Cut, error)
 	ReleaseCut(ctx context.Context, token []byte) error
 }
 
-// CutOptions say whether a backup is read from a cut, which is a consistent snapshot of all shards. The zero value
-// asks for no cut.
+// CutOptions say whether a backup is read from a cut. The zero value asks for no cut.
 type CutOptions struct {
 	// From is the client that takes the snapshot. If it is nil, the backup scans the live data.
 	From Cutter
@@ -56,13 +54,13 @@ func (a Attachments) Cut() *Cut {
 	return &c
 }
 
-// A backup's cut (consistent snapshot) can be lost, for example when a store goes down. The backup then starts over
-// with a new cut, at most maxRestarts times.
+// A backup's cut can be lost, for example when a store goes down. The backup then starts over with a new cut, at most
+// maxRestarts times.
 const maxRestarts = 2
 
-// afterLoss decides whether a backup starts over after it has lost its snapshot (cut), and returns the options for
-// the next attempt. The backup tries a new cut up to maxRestarts times. After that, it gives up if o.Required is set,
-// and otherwise starts over without a cut.
+// afterLoss decides whether a backup starts over after it has lost its cut, and returns the options for the next
+// attempt. The backup tries a new cut up to maxRestarts times. After that, it gives up if o.Required is set, and
+// otherwise starts over without a cut.
 func (o CutOptions) afterLoss(restarts int, cause error) (next CutOptions, again bool) {
 	switch {
 	case restarts < maxRestarts:
@@ -79,8 +77,7 @@ func (o CutOptions) warnOfScan(cause error) {
 	o.Warn(fmt.Sprintf("the backup will not be of one moment, and may hold a part of a transaction: %v", cause))
 }
 
-// scanCut makes a cut (consistent snapshot), and writes its keys to the backup. It scans the live data instead in two
-// cases:
+// scanCut makes a cut, and writes its keys to the backup. It scans the live data instead in two cases:
 //   - The options ask for no cut.
 //   - The cluster cannot make a cut, and CutOptions.Required is false.
 func (c *creation) scanCut(ctx context.Context, from Source) error {
@@ -106,7 +103,6 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 	return c.scanAll(ctx, from, cut.Token)
 }
 
-// hasReason reports whether err is an error of the cluster with this reason.
 func hasReason(err error, reason kvpb.Reason) bool {
 	failed, ok := errors.AsType[*client.Error](err)
 	return ok && failed.Reason == reason
@@ -116,12 +112,12 @@ func hasReason(err error, reason kvpb.Reason) bool {
 // call fails, the snapshot expires by itself.
 const releaseTimeout = 2 * time.Second
 
-// renewCutEvery is how often a backup renews its snapshot (cut) to keep it from expiring. Stores keep an unused
-// snapshot for four times as long.
+// renewCutEvery is how often a backup renews its cut to keep it from expiring. Stores keep an unused snapshot for four
+// times as long.
 const renewCutEvery = 30 * time.Second
 
-// holdCut keeps a consistent snapshot (cut) from expiring, until the returned function is called. It periodically
-// runs a scan with a limit of one key. Even such a scan reaches all shards, and so renews the cut (B5).
+// holdCut keeps a cut from expiring, until the returned function is called. It periodically runs a scan with a limit of
+// one key. Even such a scan reaches all shards, and so renews the cut (B5).
 //
 // The backup's own scan is not enough. If it stalls on a slow upload or a rate limit, the router ends it and stops
 // renewing the cut.

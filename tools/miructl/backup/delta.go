@@ -26,12 +26,12 @@ const (
 	deltaFormatExcluding = 2
 )
 
-// Delta is the manifest of one incremental backup, which holds the changes between two consistent snapshots (cuts).
+// Delta is the manifest of one incremental backup, which holds the changes between two cuts.
 //
 // For each key that was written between the cuts, the delta's data files hold its state at the later cut, or its
-// deletion. For a large collection they may hold only the insertions and removals. Deltas form an unbroken series,
-// called a chain. The first delta of a chain has no changes, and only marks the starting point. Each full backup in
-// the chain is made from the cut of a delta, and has that delta's number.
+// deletion. For a large collection they may hold only the insertions and removals. The first delta of a chain has no
+// changes, and only marks the starting point. Each full backup in the chain is made from the cut of a delta, and has
+// that delta's number.
 //
 // The manifest is written after all other files of the delta, and so marks the delta as complete. It contains the
 // checksums of these files and of the previous manifest, so a reader notices a missing, damaged or replaced file. No
@@ -49,11 +49,10 @@ type Delta struct {
 	UptimeMs *int64 `json:"uptime_ms,omitempty"`
 	// IntervalMs is the interval at which the backup process was configured to write incremental backups.
 	IntervalMs int64 `json:"interval_ms"`
-	// Previous identifies the incremental backup that this one continues. It is zero for the first backup of a chain
-	// (an unbroken series).
+	// Previous identifies the incremental backup that this one continues. It is zero for the first backup of a chain.
 	Previous Link `json:"previous,omitzero"`
-	// BrokenBy says why the previous chain (unbroken series of incremental backups) could not be continued. It is set
-	// only in the first backup of the chain that follows.
+	// BrokenBy says why the previous chain could not be continued. It is set only in the first backup of the chain that
+	// follows.
 	BrokenBy string `json:"broken_by,omitempty"`
 	// EncryptedFor is a hash of the public keys for which this backup is encrypted. It is empty without encryption.
 	EncryptedFor string `json:"encrypted_for,omitempty"`
@@ -63,8 +62,7 @@ type Delta struct {
 	// AccessRevision says how current the saved users and namespaces are. All changes up to this revision of the
 	// access policy are in this incremental backup or earlier ones. Release 0.4 does not set it.
 	AccessRevision *uint64 `json:"access_revision,omitempty"`
-	// Excluded are the namespaces whose keys are left out. Changing them starts a new chain (unbroken series) of
-	// incremental backups.
+	// Excluded are the namespaces whose keys are left out. Changing them starts a new chain of incremental backups.
 	Excluded Excluded `json:"excluded_namespaces,omitempty"`
 	// Positions says how far this backup covers the writes of each shard. The next incremental backup continues from
 	// there. Each element describes one shard as [first hash, last hash, generation, version].

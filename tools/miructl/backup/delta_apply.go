@@ -14,7 +14,7 @@ type DeltaSink interface {
 	BatchWrite(ctx context.Context, ops ...client.Op) ([]client.Outcome, error)
 }
 
-// Applier applies incremental backups (deltas) to a cluster that has no other writer.
+// Applier applies deltas to a cluster that has no other writer.
 //
 // The cluster must hold the state of the previous delta, and may already hold a part of the current one. An Apply
 // that has failed or was killed can therefore be repeated. For a large collection, a delta may hold only an edit, a

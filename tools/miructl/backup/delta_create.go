@@ -82,7 +82,7 @@ func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error
 	return all.Wait()
 }
 
-// readSpan reads the changed keys in one span (a range of key hashes), and sends them to the channel page by page.
+// readSpan reads the changed keys in one span, and sends them to the channel page by page.
 func (c *deltaCreation) readSpan(ctx context.Context, span *delta.Span, pages chan<- []*kvpb.Record) error {
 	for span.Next != nil {
 		page, err := c.from.CutChanges(ctx, c.cut.Token, span.Next)
@@ -182,8 +182,8 @@ func (c *deltaCreation) writeWindow(ctx context.Context, parts *creation, record
 	return nil
 }
 
-// pieceReader fetches the elements of one changed collection from the backup's snapshot, one piece (chunk) at a time.
-// If r.record.Edit is set, the backup stores only the collection's changes. The reader then fetches only the newly
+// pieceReader fetches the elements of one changed collection from the backup's snapshot, one piece at a time. If
+// r.record.Edit is set, the backup stores only the collection's changes. The reader then fetches only the newly
 // inserted elements.
 type pieceReader struct {
 	creation *deltaCreation
@@ -272,8 +272,7 @@ func (u unreadSpans) skip(elements uint64) unreadSpans {
 	return u
 }
 
-// attach encrypts and writes metadata files, such as settings and users, and lists them in the incremental backup's
-// manifest.
+// attach encrypts and writes metadata files and lists them in the incremental backup's manifest.
 func (c *deltaCreation) attach(ctx context.Context, attached Attachments) error {
 	stored, err := attached.mapSecrets(c.options.Recipients.encrypt)
 	if err != nil {

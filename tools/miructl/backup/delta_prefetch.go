@@ -35,9 +35,8 @@ func prefetchAll(ctx context.Context, deltas []*Delta, files func(*Delta) []File
 	}
 }
 
-// prefetch loads the files of the first few deltas (incremental backups) into memory. The callback selects the files.
-// The result has at least one Delta. Use the returned Deltas in place of the originals, because only they know the
-// loaded files.
+// prefetch loads the files of the first few deltas into memory. The callback selects the files. The result has at least
+// one Delta. Use the returned Deltas in place of the originals, because only they know the loaded files.
 //
 // prefetch skips a file that does not fit or cannot be read. Such a file is later opened as usual, and any error is
 // reported then.

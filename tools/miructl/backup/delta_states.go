@@ -82,9 +82,8 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 	return s.rebuild(ctx, unknown)
 }
 
-// eachHeld passes the incremental backup's records to the callback, but only for the keys in s.held. That set has the
-// cluster's collections that still need elements inserted or removed. If the backup contains a key more than once,
-// the duplicates are skipped.
+// eachHeld passes the incremental backup's records to the callback, but only for the keys in s.held. If the backup
+// contains a key more than once, the duplicates are skipped.
 func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) error) error {
 	if len(s.held) == 0 {
 		return nil

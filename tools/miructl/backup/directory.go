@@ -141,7 +141,6 @@ func diskSpace(dir string) (free, total uint64) {
 	return space.FreeBytes, space.CapacityBytes
 }
 
-// fileWriter is the Writer of a file in a directory.
 type fileWriter struct {
 	in   *directory
 	file *os.File

@@ -112,8 +112,8 @@ func isSecret(attachment string) bool {
 	return attachment != CutAttachment && attachment != StringsAttachment
 }
 
-// mapSecrets returns a copy of the attachments (a backup's metadata files). It passes each confidential file, such as
-// the users or settings, through the callback, which encrypts or decrypts it.
+// mapSecrets returns a copy of the attachments. It passes each confidential file through the callback, which encrypts
+// or decrypts it.
 func (a Attachments) mapSecrets(convert func([]byte) ([]byte, error)) (converted Attachments, err error) {
 	converted = Attachments{}
 	for name, text := range a {

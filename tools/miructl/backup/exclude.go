@@ -29,7 +29,6 @@ func (e Excluded) check() error {
 	return nil
 }
 
-// has reports whether a key belongs to an excluded namespace.
 func (e Excluded) has(key []byte) bool {
 	if len(e) == 0 {
 		return false

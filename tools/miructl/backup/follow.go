@@ -16,8 +16,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// FollowSource has the client methods that a continuous backup needs. They take consistent snapshots (cuts), and read
-// what has changed between two of them.
+// FollowSource has the client methods that a continuous backup needs. They take cuts, and read what has changed between
+// two of them.
 type FollowSource interface {
 	Source
 	Cutter
@@ -62,7 +62,7 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 
 // backupProcess is the state of one call of Follow. Only Follow's goroutine uses it.
 //
-// The process writes each incremental backup (delta) as follows:
+// The process writes each delta as follows:
 //
 //  1. If the process has no directory of its own yet, it reserves one and finds the newest delta
 //     (follow_takeover.go).
@@ -88,8 +88,8 @@ type backupProcess struct {
 	// head is the location's newest incremental backup, or nil if there is none. The next backup builds on it. It may
 	// stem from an earlier backup process.
 	head *Delta
-	// The field "attached" holds the metadata files (settings, namespaces and users) that this process last saved in
-	// its current directory. An incremental backup saves a metadata file only if the file differs from this copy.
+	// The field "attached" holds the metadata files that this process last saved in its current directory. An
+	// incremental backup saves a metadata file only if the file differs from this copy.
 	attached Attachments
 	// The field "known" holds the settings, namespaces and users that were last read from the cluster. If no
 	// placement driver answers, backups fall back on these values.
@@ -204,9 +204,8 @@ func (p *backupProcess) readAttachments(ctx context.Context) Attachments {
 	return p.known
 }
 
-// extendOrBeginChain adds an incremental backup to the current chain (unbroken series of backups). It begins a new
-// chain instead if the stores no longer have all changes since the previous backup, or if the excluded namespaces
-// have changed.
+// extendOrBeginChain adds an incremental backup to the current chain. It begins a new chain instead if the stores no
+// longer have all changes since the previous backup, or if the excluded namespaces have changed.
 func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, attached Attachments) error {
 	if p.head != nil && cut.Time.Before(p.head.Time) {
 		p.options.Warn(fmt.Sprintf("the clocks were set back from %s to %s", p.head.Time.Format(TimeFormat), cut.Time.UTC().Format(TimeFormat)))
@@ -224,8 +223,8 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 	return err
 }
 
-// beginChain writes the first backup of a new chain (unbroken series of incremental backups). brokenBy says why the
-// old chain cannot continue. The old chain's files are kept.
+// beginChain writes the first backup of a new chain. brokenBy says why the old chain cannot continue. The old chain's
+// files are kept.
 //
 // Each chain starts in a new directory. So a reader can find the start of a chain without reading every manifest.
 func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) error {
@@ -252,8 +251,8 @@ func (p *backupProcess) beginEpoch(ctx context.Context) (err error) {
 	return err
 }
 
-// writeDelta writes a delta (incremental backup), and stores it in p.head. The delta normally holds the changes
-// between the previous delta and the given cut (consistent snapshot).
+// writeDelta writes a delta, and stores it in p.head. The delta normally holds the changes between the previous delta
+// and the given cut.
 //
 // If there is no previous delta, or brokenBy is not empty, the delta starts a new chain of deltas. brokenBy says why
 // the old chain has ended. The first delta of a chain holds no changes, and only marks the starting point.
@@ -313,7 +312,6 @@ func (p *backupProcess) commit(ctx context.Context, d *Delta) error {
 	return mustBeNewest(ctx, p.to, p.epoch)
 }
 
-// sleep waits for a duration, or until ctx ends.
 func sleep(ctx context.Context, d time.Duration) {
 	select {
 	case <-time.After(d):

@@ -36,8 +36,8 @@ const (
 	// is replaced by the other, it waits longer before it takes over again.
 	maxExtraWait = 10 * time.Minute
 
-	// prunesPerBase is how many times pruning is tried in the interval between two full backups (bases). Each attempt
-	// lists the whole location.
+	// prunesPerBase is how many times pruning is tried in the interval between two bases. Each attempt lists the whole
+	// location.
 	prunesPerBase = 24
 	// The backup process regularly lists its files to check that none is lost. These constants set the pause after
 	// each check:
@@ -100,8 +100,8 @@ type Status struct {
 	// Newest is the newest incremental backup that this process has written or has found at the location. It is nil
 	// if there is none.
 	Newest *Delta
-	// HasBase is true if there is a usable base (full backup) for the newest incremental backup. Without one, the
-	// newest state cannot be restored.
+	// HasBase is true if there is a usable base for the newest incremental backup. Without one, the newest state cannot
+	// be restored.
 	HasBase bool
 	// Written is the time of the last incremental backup that the process has written itself. It is zero in a spare.
 	Written time.Time

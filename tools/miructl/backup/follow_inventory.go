@@ -7,7 +7,7 @@ import (
 )
 
 // inventory lists the files needed to restore the newest state. They are the files of the newest full backup, and of
-// the incremental backups (deltas) since then.
+// the deltas since then.
 //
 // An S3 lifecycle rule, a script or a bad disk may remove or change one of these files, which makes all later deltas
 // useless. The backup process therefore compares the inventory with the location regularly, and writes a new full
@@ -19,8 +19,8 @@ import (
 type inventory struct {
 	root Location
 	base Base
-	// epochs holds the files of the incremental backups that have been added to this inventory so far. They are
-	// grouped by epoch, which is the directory of one backup process.
+	// epochs holds the files of the incremental backups that have been added to this inventory so far. They are grouped
+	// by epoch.
 	epochs map[string][]File
 	// last is the number of the newest incremental backup whose files have been added to this inventory.
 	last uint64

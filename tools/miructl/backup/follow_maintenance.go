@@ -27,12 +27,12 @@ type maintenance struct {
 	to      Location
 	options FollowOptions
 
-	// job is the background work in progress, such as a full backup, or nil.
+	// job is the background work in progress, or nil.
 	job *maintenanceJob
 	// chainBegin is the number of the current chain's first delta.
 	chainBegin uint64
-	// inventory lists the files needed to restore from the newest full backup (base), and baseTime is that backup's
-	// time. Both fields are zero if there is no full backup yet. They are also cleared when a needed file is lost.
+	// inventory lists the files needed to restore from the newest full backup, and baseTime is that backup's time. Both
+	// fields are zero if there is no full backup yet. They are also cleared when a needed file is lost.
 	inventory *inventory
 	baseTime  time.Time
 	// ownKeysFrom says which incremental backups are encrypted for this process's own public keys: all with this
@@ -78,8 +78,8 @@ type maintenanceJob struct {
 	ended chan struct{}
 }
 
-// adopt makes c the chain (unbroken series of incremental backups) that m maintains. All further full backups and
-// file checks apply to c. The backup process calls adopt when it continues an existing chain or begins a new one.
+// adopt makes c the chain that m maintains. All further full backups and file checks apply to c. The backup process
+// calls adopt when it continues an existing chain or begins a new one.
 func (m *maintenance) adopt(c *Chain) {
 	if c.First.BrokenBy != "" && c.First.Number != m.chainBegin {
 		m.gap = Gap{c.First.Time, c.First.BrokenBy}
@@ -104,10 +104,10 @@ func (m *maintenance) useBase(b Base) {
 func (m *maintenance) hasBase() bool { return m.inventory != nil }
 
 // startDueJob is called after each incremental backup. Unless background work is already running, it starts what is
-// due: a base (full backup), a check for lost files, or pruning.
+// due: a base, a check for lost files, or pruning.
 //
-// It returns true if it has started a base. The background goroutine then releases the given cut (snapshot) when the
-// base is done. Otherwise the caller must release the cut.
+// It returns true if it has started a base. The background goroutine then releases the given cut when the base is done.
+// Otherwise the caller must release the cut.
 func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) (writesBase bool) {
 	m.collect()
 	if m.gap.End.After(d.Time) { // The clocks were set back, and health must not report the gap until they catch up.
@@ -148,8 +148,8 @@ func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut,
 	return writesBase
 }
 
-// collect polls the background work in m.job, such as a full backup, without waiting. If a result is ready, collect
-// records it. If the work has ended, collect sets m.job to nil.
+// collect polls the background work in m.job without waiting. If a result is ready, collect records it. If the work has
+// ended, collect sets m.job to nil.
 func (m *maintenance) collect() {
 	job := m.job
 	if job == nil {
@@ -167,8 +167,8 @@ func (m *maintenance) collect() {
 	}
 }
 
-// noteBase records the result of writing a base (a full backup). The argument d is the incremental backup that was
-// made from the same consistent snapshot.
+// noteBase records the result of writing a base. The argument d is the incremental backup that was made from the same
+// consistent snapshot.
 func (m *maintenance) noteBase(d *Delta, err error) {
 	m.err = err
 	if err != nil {
@@ -178,8 +178,8 @@ func (m *maintenance) noteBase(d *Delta, err error) {
 		return
 	}
 	m.pause = 0
-	// If a new chain (unbroken series of incremental backups) began while this full backup was being written, ignore
-	// the full backup. It belongs to the old chain.
+	// If a new chain began while this full backup was being written, ignore the full backup. It belongs to the old
+	// chain.
 	if d.Number < m.chainBegin {
 		return
 	}
@@ -221,8 +221,8 @@ func (m *maintenance) stop() {
 	}
 }
 
-// writeBase writes a full backup from the same snapshot (cut) as the incremental backup d, and releases that
-// snapshot. It runs on the background goroutine.
+// writeBase writes a full backup from the same snapshot as the incremental backup d, and releases that snapshot. It
+// runs on the background goroutine.
 func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, attached Attachments) error {
 	o, to := m.options.Options, d.at.Sub(baseName(d.Number))
 	o.Attachments, o.Shards = attached, len(cut.Positions)
@@ -241,9 +241,9 @@ func (m *maintenance) writeBase(ctx context.Context, d *Delta, cut client.Cut, a
 	return nil
 }
 
-// singleCut makes a full backup use the snapshot (cut) of an incremental backup. Its CreateCut returns that snapshot
-// once, and fails afterwards. The full backup thus cannot start over with a new snapshot, which would match no
-// incremental backup.
+// singleCut makes a full backup use the snapshot of an incremental backup. Its CreateCut returns that snapshot once,
+// and fails afterwards. The full backup thus cannot start over with a new snapshot, which would match no incremental
+// backup.
 type singleCut struct {
 	FollowSource
 	// cut is the consistent snapshot that the first call of CreateCut returns. It is nil afterwards.

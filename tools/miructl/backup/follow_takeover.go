@@ -61,9 +61,8 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	return nil
 }
 
-// newestChain returns the location's newest chain (unbroken series of incremental backups), or nil if there is none.
-// It fails if this backup process must not continue the chain. For example, the chain may be the backup of another
-// cluster.
+// newestChain returns the location's newest chain, or nil if there is none. It fails if this backup process must not
+// continue the chain. For example, the chain may be the backup of another cluster.
 func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	single, err := p.to.List(ctx, ownFile.MatchString)
 	if err != nil {

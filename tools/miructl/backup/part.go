@@ -127,7 +127,6 @@ func (p *part) finish(ctx context.Context) (File, error) {
 	return p.entry, p.file.Commit(ctx)
 }
 
-// abandon closes the data file without completing it.
 func (p *part) abandon() { p.file.Abandon() }
 
 // sizeOf returns the bytes of a record's key and value.

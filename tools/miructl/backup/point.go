@@ -257,7 +257,7 @@ func (p *Point) verify(ctx context.Context, done *bulk.Progress, visit func(*kvp
 	return nil
 }
 
-// olderBase returns the base (full backup) that precedes p.Base in p.chain, if there is one.
+// olderBase returns the base that precedes p.Base in p.chain, if there is one.
 func (p *Point) olderBase() (_ Base, found bool) {
 	for _, b := range slices.Backward(p.chain.Bases) {
 		if b.Number < p.Base.Number {

@@ -34,7 +34,6 @@ func (c *cursor) pop() *kvpb.Record {
 	return r
 }
 
-// isAt reports whether the current record has this key.
 func (c *cursor) isAt(key []byte) bool { return c.record != nil && bytes.Equal(c.record.Key, key) }
 
 // mergeChanges applies changes to the records of a full backup, and emits the result. Both inputs must ascend by key,
@@ -68,8 +67,8 @@ func mergeKey(base, changes *cursor, elements *elementSpool, emit func(*kvpb.Rec
 	if base.isAt(key) {
 		state.version = base.record.Version
 	}
-	// An edit (a partial change of a collection) applies to one particular version of the key. A version mismatch
-	// normally means that the backup is corrupt.
+	// An edit applies to one particular version of the key. A version mismatch normally means that the backup is
+	// corrupt.
 	//
 	// But the input may omit changes that a later record overwrites, which also causes a mismatch. So report a
 	// mismatch only if no later record replaces the whole key.

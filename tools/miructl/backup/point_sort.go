@@ -130,8 +130,8 @@ func (s *sorter) close() {
 
 // sortedRun reads one sorted batch of records (a run of the merge sort) from the temporary file.
 type sortedRun struct {
-	// order is the index of this run (sorted batch of records) in the temporary file. Among records with the same
-	// key, those of an earlier run come first.
+	// order is the index of this run in the temporary file. Among records with the same key, those of an earlier run
+	// come first.
 	order  int
 	from   *bufio.Reader
 	record *kvpb.Record
@@ -146,8 +146,7 @@ func (r *sortedRun) advance() error {
 	return r.record.UnmarshalVT(body)
 }
 
-// runHeap merges runs (sorted batches of records). It is a heap.Interface that keeps the run with the lowest current
-// record on top.
+// runHeap merges runs. It is a heap.Interface that keeps the run with the lowest current record on top.
 type runHeap []*sortedRun
 
 func (h runHeap) Len() int      { return len(h) }

@@ -302,7 +302,6 @@ func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 	return renamed, nil
 }
 
-// progress reports a record as processed.
 func (r *restoration) progress(record *kvpb.Record) {
 	r.done.Records.Add(keysIn(record))
 	r.done.Bytes.Add(sizeOf(record))

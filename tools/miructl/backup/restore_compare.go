@@ -75,8 +75,8 @@ func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record)
 	return r.compareCollection(ctx, record.Key, r.largeDigest)
 }
 
-// compareCollection checks whether a collection in the cluster matches the backup, by comparing digests (checksums).
-// If they differ, it calls r.options.Differs with the key.
+// compareCollection checks whether a collection in the cluster matches the backup, by comparing digests. If they
+// differ, it calls r.options.Differs with the key.
 func (r *restoration) compareCollection(ctx context.Context, key []byte, saved bulk.Digest) error {
 	equal, err := bulk.Retry(ctx, r.retries(), r.done, func() (bool, error) {
 		var held bulk.Digest

@@ -109,8 +109,7 @@ type SettingsTarget struct {
 	Stores   []*pdpb.StoreStatus
 	// Risky reports whether changing the named setting to the given value needs an administrator's confirmation.
 	Risky func(name, value string) bool
-	// Set changes a setting.
-	Set func(ctx context.Context, name, value string) error
+	Set   func(ctx context.Context, name, value string) error
 }
 
 // Restore applies the backup's settings to the target cluster. It changes only settings that still have their default

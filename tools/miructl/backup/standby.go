@@ -78,8 +78,8 @@ type StandbyStatus struct {
 	Stopped bool
 }
 
-// Standby keeps a read-only cluster up to date by applying the deltas (incremental backups) of another cluster, under
-// the rules B12 to B15. Only one goroutine may use it.
+// Standby keeps a read-only cluster up to date by applying the deltas of another cluster, under the rules B12 to B15.
+// Only one goroutine may use it.
 //
 // Each shard has a mode, a record that says who may write to the shard. The mode also stores how much of the backup
 // the shard has applied. So if miructl is killed, a new process can continue from there. A shard that loses its data
@@ -211,9 +211,8 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 	return nil
 }
 
-// advanceOrReload applies the next delta (incremental backup) to the standby cluster. It returns ErrNoDelta if there
-// is no new delta yet. If the delta is missing or corrupt, or a full load is unfinished, it loads all keys from the
-// backup instead.
+// advanceOrReload applies the next delta to the standby cluster. It returns ErrNoDelta if there is no new delta yet. If
+// the delta is missing or corrupt, or a full load is unfinished, it loads all keys from the backup instead.
 func (s *Standby) advanceOrReload(ctx context.Context) error {
 	if !s.note.Seeded {
 		return s.finishLoad(ctx)
@@ -245,8 +244,8 @@ func (s *Standby) advance(ctx context.Context) error {
 	return s.complete(ctx, d)
 }
 
-// touch runs before the keys of a delta (incremental backup) are written to the standby cluster. It first copies the
-// delta's users and namespaces to the cluster.
+// touch runs before the keys of a delta are written to the standby cluster. It first copies the delta's users and
+// namespaces to the cluster.
 //
 // If the delta has keys, touch then records in the shards that writing has begun. It also raises the shards' key
 // versions above those in the delta, so that no version of the primary is reused.
@@ -262,8 +261,8 @@ func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	return s.setNote(ctx, note)
 }
 
-// attach reads the documents that a backup stores beside its keys, such as the list of users. If there are any, it
-// calls StandbyOptions.Attached to apply them.
+// attach reads the documents that a backup stores beside its keys. If there are any, it calls StandbyOptions.Attached
+// to apply them.
 func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attachments, error)) error {
 	changed, err := read(ctx)
 	if err != nil || len(changed) == 0 {

@@ -87,9 +87,9 @@ func (s *Standby) firstPoint(ctx context.Context) (*Point, error) {
 	return chain.newestPoint(ctx)
 }
 
-// newestPoint returns the newest state of the backup that is final. The last incremental backup is not final, because
-// a backup process that takes over may replace it (B11). So the result is the incremental backup before the last, or
-// the newest base (full backup) if that is later.
+// newestPoint returns the newest state of the backup that is final. The last incremental backup is not final, because a
+// backup process that takes over may replace it (B11). So the result is the incremental backup before the last, or the
+// newest base if that is later.
 func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	if len(c.Bases) == 0 {
 		return nil, c.errNoBase()
@@ -97,9 +97,8 @@ func (c *Chain) newestPoint(ctx context.Context) (*Point, error) {
 	return c.Point(ctx, max(c.Last.Number-1, c.newestBase().Number))
 }
 
-// firstNote returns the initial note, in which a new standby cluster records its progress. It fails if the backup
-// cannot be decrypted, or if the cluster is not empty. These mistakes must be caught now, because the cluster will
-// refuse clients' writes once it is a standby.
+// firstNote returns the initial note. It fails if the backup cannot be decrypted, or if the cluster is not empty. These
+// mistakes must be caught now, because the cluster will refuse clients' writes once it is a standby.
 func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	point, err := s.firstPoint(ctx)
 	if err != nil {
@@ -166,8 +165,8 @@ func (s *Standby) passGap(ctx context.Context, gap error) error {
 	return s.reload(ctx, chain)
 }
 
-// chainsOfPrimary returns the backup's chains, which are unbroken series of incremental backups. It fails if there is
-// no chain, or if a chain belongs to a cluster other than the standby's primary.
+// chainsOfPrimary returns the backup's chains. It fails if there is no chain, or if a chain belongs to a cluster other
+// than the standby's primary.
 func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
 	chains, err := ReadChains(ctx, s.from, s.options.Identities)
 	if len(chains) == 0 {
@@ -182,8 +181,7 @@ func (s *Standby) chainsOfPrimary(ctx context.Context) ([]*Chain, error) {
 	return chains, nil
 }
 
-// newestWithBase returns the newest chain that has a base (a finished full backup), or nil. A chain is an unbroken
-// series of incremental backups.
+// newestWithBase returns the newest chain that has a base, or nil.
 func newestWithBase(chains []*Chain) *Chain {
 	for _, c := range slices.Backward(chains) {
 		if len(c.Bases) > 0 {
@@ -202,8 +200,8 @@ func newestWithBase(chains []*Chain) *Chain {
 // The first sign alone is not reliable, because BrokenBy describes only one shard, and old backup files get deleted.
 func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) bool {
 	newest, at := chains[len(chains)-1], s.note.At
-	// If the primary loses writes, its backup starts a new chain (an unbroken series of incremental backups). So if
-	// the standby has already reached the newest chain, the primary has all of the standby's writes.
+	// If the primary loses writes, its backup starts a new chain. So if the standby has already reached the newest
+	// chain, the primary has all of the standby's writes.
 	if newest.has(at) {
 		return false
 	}
@@ -220,8 +218,7 @@ func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) boo
 	return err != nil || own.recoveries() != newest.Last.recoveries()
 }
 
-// reload replaces the cluster's contents with the newest restore point of the given chain (an unbroken series of
-// backups).
+// reload replaces the cluster's contents with the newest restore point of the given chain.
 func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 	point, err := chain.newestPoint(ctx)
 	if err != nil {

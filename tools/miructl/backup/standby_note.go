@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// These are the format versions of standbyNote, the record of a standby's progress.
+// These are the format versions of standbyNote.
 const (
 	noteFormat = 1
 	// reloadFormat is the format of a standbyNote while the standby reloads all keys from the backup. miructl 0.4
@@ -55,7 +55,7 @@ type standbyNote struct {
 	Recoveries uint64 `json:"recovery_sum,omitempty"`
 }
 
-// The method "at" returns a copy of n whose position is the given delta (incremental backup).
+// The method "at" returns a copy of n whose position is the given delta.
 func (n standbyNote) at(d *Delta) standbyNote {
 	n.Format, n.At, n.TimeMs, n.IntervalMs = noteFormat, d.link, d.Time.UnixMilli(), d.IntervalMs
 	n.Version = max(n.Version, d.highestVersion())
@@ -101,9 +101,8 @@ func (n standbyNote) status() StandbyStatus {
 	return s
 }
 
-// standbyState summarizes the modes of all shards. A shard's mode says who may write to the shard, and how much of
-// the backup it has applied as a standby. The modes can differ if miructl was killed during an update, or if a shard
-// was recovered from an older state.
+// standbyState summarizes the modes of all shards. The modes can differ if miructl was killed during an update, or if a
+// shard was recovered from an older state.
 type standbyState struct {
 	// modeEpoch is the highest Mode.Epoch of any shard. Mode.Epoch is the version number of a shard's kvpb.Mode. It
 	// grows whenever the standby saves its progress, or the shard becomes writable or read-only.

@@ -16,7 +16,7 @@ import (
 )
 
 // errModeDiffers says that a shard does not have the mode that this process has set, because another process has
-// changed it. A shard's mode says whether it is writable, read-only or part of a standby.
+// changed it.
 var errModeDiffers = errors.New("another process has changed the mode of the cluster")
 
 // standbySink writes the keys of a backup to a standby cluster. Its reads are ordinary client reads. Each write
@@ -30,8 +30,7 @@ type standbySink struct {
 	// mu guards the next three fields. Each write holds a read lock while it is in flight, so that the fencing token
 	// (mode.Epoch) cannot change meanwhile. The shards would refuse a write with an outdated token.
 	mu sync.RWMutex
-	// mode is the value of the last successful SetMode request to all shards. It says whether the shards are
-	// writable, read-only or a standby, and how much of the backup they have applied.
+	// mode is the value of the last successful SetMode request to all shards.
 	mode *kvpb.Mode
 	// floor is the highest key version that the primary is known to have assigned. Each SetMode request tells the
 	// standby's shards to assign only higher versions. So the standby does not reuse a version of the primary.
@@ -48,8 +47,8 @@ type standbySink struct {
 // The next token will be modeEpoch+1, which all shards then accept as new. No write may be in flight.
 func (s *standbySink) begin(modeEpoch uint64) { s.mode = &kvpb.Mode{Epoch: modeEpoch} }
 
-// setMode puts all shards into the given mode, such as standby or read-write, and stores the note (the standby's
-// progress) in them. It also increments the fencing token Mode.Epoch, so that the shards refuse delayed writes.
+// setMode puts all shards into the given mode, and stores the note in them. It also increments the fencing token
+// Mode.Epoch, so that the shards refuse delayed writes.
 func (s *standbySink) setMode(ctx context.Context, kind kvpb.ModeKind, note standbyNote) error {
 	text, err := json.Marshal(note)
 	if err != nil {
@@ -83,8 +82,7 @@ func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, no
 	return nil
 }
 
-// setMode puts all shards into the given mode: writable, read-only or standby. It fails unless all shards have that
-// mode afterwards.
+// setMode puts all shards into the given mode. It fails unless all shards have that mode afterwards.
 func setMode(ctx context.Context, kv *client.Client, mode *kvpb.Mode, versionFloor uint64) error {
 	modes, err := kv.SetMode(ctx, mode, versionFloor)
 	return expectMode(mode, modes, err)
@@ -111,9 +109,9 @@ func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) e
 	return expectMode(s.mode, modes, err)
 }
 
-// write runs the callback, whose requests to the standby cluster carry the current fencing token (Mode.Epoch). If a
-// request has an unknown outcome, it might still arrive late. The next call therefore increments the token first, so
-// that the shards would refuse the late request.
+// write runs the callback, whose requests to the standby cluster carry the current fencing token. If a request has an
+// unknown outcome, it might still arrive late. The next call therefore increments the token first, so that the shards
+// would refuse the late request.
 func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter) ([]client.Outcome, error)) ([]client.Outcome, error) {
 	if err := s.fenceUncertainWrites(ctx); err != nil {
 		return nil, err
@@ -131,7 +129,7 @@ func (s *standbySink) write(ctx context.Context, call func(client.StandbyWriter)
 func isUncertain(err error) bool { return err != nil && !errors.Is(err, client.ErrRefused) }
 
 // A write with an unknown outcome may still be on its way. If there was such a write, fenceUncertainWrites increments
-// the fencing token (Mode.Epoch). The shards then refuse the late write, because it has the old token.
+// the fencing token. The shards then refuse the late write, because it has the old token.
 func (s *standbySink) fenceUncertainWrites(ctx context.Context) error {
 	if !s.hasUncertainWrite.Load() {
 		return nil

@@ -190,8 +190,8 @@ func ChangeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 	return nil
 }
 
-// NewestDelta returns the last delta (incremental backup) at a location. It fails unless the location holds the
-// continuous backup of the cluster with the given ID.
+// NewestDelta returns the last delta at a location. It fails unless the location holds the continuous backup of the
+// cluster with the given ID.
 func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, error) {
 	chains, err := ReadChains(ctx, at, nil)
 	switch {
@@ -203,9 +203,9 @@ func NewestDelta(ctx context.Context, at Location, cluster string) (*Delta, erro
 	return chains[len(chains)-1].Last, nil
 }
 
-// AwaitDelta waits until the continuous backup has caught up with the cluster. It returns a delta (incremental
-// backup) that includes all writes made before the call, judging by key versions rather than clocks. That delta also
-// has at least the given revision of the access policy.
+// AwaitDelta waits until the continuous backup has caught up with the cluster. It returns a delta that includes all
+// writes made before the call, judging by key versions rather than clocks. That delta also has at least the given
+// revision of the access policy.
 //
 // The search starts at the delta "known", which must come from NewestDelta.
 func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delta, accessRevision uint64) (*Delta, error) {
@@ -236,7 +236,7 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 	return d, nil
 }
 
-// hasAccess reports whether the delta (incremental backup) d has at least the given revision of the access policy.
+// hasAccess reports whether the delta d has at least the given revision of the access policy.
 //
 // A delta of release 0.4 records no revision, so it qualifies only if it certainly began after the caller read the
 // revision. "newest" is the number of the last delta that was finished at that time. Delta newest+1 may already have

@@ -126,13 +126,12 @@ type merge struct {
 	conflict error
 }
 
-// decline records that an item of the backup is not applied, and why.
 func (m *merge) decline(what, why string) {
 	m.changes = append(m.changes, Change{what, NotApplied, why})
 }
 
-// admit decides whether to restore an item of the backup, such as a user or a role, and adds the decision to
-// m.changes. "exists" says whether the cluster has an item with the same name.
+// admit decides whether to restore an item of the backup, and adds the decision to m.changes. "exists" says whether the
+// cluster has an item with the same name.
 func (m *merge) admit(what string, exists bool) bool {
 	switch {
 	case !exists:

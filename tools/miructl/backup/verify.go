@@ -17,7 +17,7 @@ import (
 )
 
 // Check verifies that each data file in the manifest exists and has the right size, without reading these files. It
-// also verifies and returns the backup's attachments (JSON documents such as settings and users).
+// also verifies and returns the backup's attachments.
 func (m Manifest) Check(ctx context.Context, at Location) (Attachments, error) {
 	sizes, err := at.List(ctx, ownFile.MatchString)
 	if err != nil {
@@ -43,8 +43,7 @@ func compareSizes(at Location, files []File, sizes map[string]int64) error {
 	return nil
 }
 
-// Unlock checks the backup with Check, and returns its attachments, decrypted if necessary. Attachments are the JSON
-// documents beside the keys, such as settings and users.
+// Unlock checks the backup with Check, and returns its attachments, decrypted if necessary.
 func (m Manifest) Unlock(ctx context.Context, at Location) (Attachments, error) {
 	attached, err := m.Check(ctx, at)
 	switch {
@@ -59,7 +58,6 @@ func (m Manifest) Unlock(ctx context.Context, at Location) (Attachments, error) 
 	return attached, nil
 }
 
-// damage returns an error that wraps ErrDamaged, names a file, and says what is wrong with it.
 func damage(at Location, name, how string) error {
 	return fmt.Errorf("%s: %w: %s", pathOf(at, name), ErrDamaged, how)
 }
@@ -240,7 +238,6 @@ func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(
 	return nil
 }
 
-// countingReader counts the bytes that are read through it.
 type countingReader struct {
 	from io.Reader
 	n    int64

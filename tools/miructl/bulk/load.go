@@ -62,8 +62,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// Progress counts the work of a bulk operation, such as Load or Verify. Other goroutines may read it while the
-// operation runs.
+// Progress counts the work of a bulk operation. Other goroutines may read it while the operation runs.
 type Progress struct {
 	Records atomic.Int64 // records that were processed, for example written or compared
 	Bytes   atomic.Int64 // bytes that were read from the file
@@ -74,8 +73,8 @@ type Progress struct {
 }
 
 const (
-	// laneDepth is how many records may wait in each lane, which is the queue of one writing goroutine. Without this
-	// buffer, a single slow write would stall the goroutine that reads the file.
+	// laneDepth is how many records may wait in each lane. Without this buffer, a single slow write would stall the
+	// goroutine that reads the file.
 	laneDepth = 16
 	// waitingBytes bounds the total size of the records that Load has read but not yet written.
 	waitingBytes = 64 << 20
@@ -156,7 +155,6 @@ type load struct {
 	stopped Stopped // holds the lowest line that failed
 }
 
-// numbered is a record and its line.
 type numbered struct {
 	kvtext.Record
 	line int
@@ -174,9 +172,8 @@ func (r numbered) expiry() []client.WriteOption {
 	return nil
 }
 
-// dispatch reads the records, and distributes them over the lanes. A lane is the input channel of a writer goroutine.
-// Records with the same key take the same lane. A send cannot block forever, because the writers drain their lanes
-// even after a failed write.
+// dispatch reads the records, and distributes them over the lanes. Records with the same key take the same lane. A send
+// cannot block forever, because the writers drain their lanes even after a failed write.
 func (l *load) dispatch(ctx context.Context, from Records, lanes []chan numbered) {
 	seed := maphash.MakeSeed()
 	for !l.stoppedBefore(from.Line() + 1) {

@@ -27,8 +27,8 @@ type Found struct {
 // settings from the given machines. It creates a new encryption key for the backup, and begins a rotation to a new
 // CA.
 //
-// Adopt also writes a new bundle (setup file) for each machine. Once a machine has installed that bundle, it refuses
-// bundles from the former directory.
+// Adopt also writes a new bundle for each machine. Once a machine has installed that bundle, it refuses bundles from
+// the former directory.
 func (d Dir) Adopt(machines []Found, password string, from authority.Dir) (Result, error) {
 	s, err := adoptedState(machines)
 	if err != nil {

@@ -29,8 +29,8 @@ func InstalledRecipient() string {
 	return r.Recipient
 }
 
-// RotateBackupKey generates a new encryption key for the backup, and rewrites the machines' bundles (setup files). A
-// machine uses the new key once it has installed its bundle.
+// RotateBackupKey generates a new encryption key for the backup, and rewrites the machines' bundles. A machine uses the
+// new key once it has installed its bundle.
 func (d Dir) RotateBackupKey() (Result, error) {
 	return d.update(func(s *State) (err error) {
 		if s.Backup == nil {

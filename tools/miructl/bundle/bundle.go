@@ -12,14 +12,13 @@ import (
 )
 
 const (
-	// format is the current version of the file format, both for cluster.json and for the machines' bundles (setup
-	// files).
+	// format is the current version of the file format, both for cluster.json and for the machines' bundles.
 	format = 2
-	// firstFormat is the file format of release 0.5. A machine's bundle (setup file) is still written in this format
-	// if it needs no newer feature. Release 0.5 can then install it.
+	// firstFormat is the file format of release 0.5. A machine's bundle is still written in this format if it needs no
+	// newer feature. Release 0.5 can then install it.
 	firstFormat = 1
-	// maxBundleBytes bounds the size of a machine's bundle (setup file) after decompression. The limit is generous,
-	// because the CA certificates for S3 can take 300 KiB.
+	// maxBundleBytes bounds the size of a machine's bundle after decompression. The limit is generous, because the CA
+	// certificates for S3 can take 300 KiB.
 	maxBundleBytes = 4 << 20
 )
 

@@ -63,8 +63,8 @@ func (d Departure) String() string {
 	return strings.TrimRight(fmt.Sprintf("miructl cluster %s-machine %s %s=%s", d.Kind, d.Host, d.To, d.Zone), " =")
 }
 
-// Depart records a departure (the move, replacement or removal of a machine) in cluster.json, and rewrites all
-// bundles. The departure counts as unfinished until FinishDeparture is called.
+// Depart records a departure in cluster.json, and rewrites all bundles. The departure counts as unfinished until
+// FinishDeparture is called.
 func (d Dir) Depart(departure Departure) (Result, error) {
 	return d.update(func(s *State) (err error) {
 		*s, err = s.After(departure)
@@ -72,8 +72,7 @@ func (d Dir) Depart(departure Departure) (Result, error) {
 	})
 }
 
-// FinishDeparture records in cluster.json that the running cluster has completed a departure (the move, replacement
-// or removal of a machine).
+// FinishDeparture records in cluster.json that the running cluster has completed a departure.
 func (d Dir) FinishDeparture(departure Departure) (Result, error) {
 	return d.update(func(s *State) error {
 		s.Unfinished = without(s.Unfinished, []Departure{departure})
@@ -81,14 +80,14 @@ func (d Dir) FinishDeparture(departure Departure) (Result, error) {
 	})
 }
 
-// Has reports whether s already includes the given departure (the move, replacement or removal of a machine).
+// Has reports whether s already includes the given departure.
 func (s State) Has(d Departure) bool {
 	_, stays := s.Plan.Machine(d.Host)
 	return slices.Contains(s.Unfinished, d) || !stays && slices.Contains(s.Plan.Departures, d)
 }
 
-// Hosts lists the addresses of all machines that need a bundle (setup file). That includes the machines that are
-// still being removed. Installing a bundle on those stops their services.
+// Hosts lists the addresses of all machines that need a bundle. That includes the machines that are still being
+// removed. Installing a bundle on those stops their services.
 func (s State) Hosts() []string {
 	hosts := each(s.Plan.Machines, func(m Machine) string { return m.Host })
 	for _, d := range s.Unfinished {

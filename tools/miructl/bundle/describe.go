@@ -34,8 +34,7 @@ type Description struct {
 	BackupFlags []string `json:"backup_flags,omitzero"`
 	// LacksBackup is true if Query.BackupDir is missing or empty.
 	LacksBackup bool `json:"lacks_backup,omitempty"`
-	// Setup holds the machine's settings, from which `cluster adopt` rebuilds cluster.json. They include secrets, so
-	// Describe fills the field in only on request.
+	// Setup holds the machine's settings. They include secrets, so Describe fills the field in only on request.
 	Setup *Setup `json:"setup,omitempty"`
 }
 

@@ -31,8 +31,8 @@ const (
 //	node-HOST.*, backup-client.*      certificates and their keys
 //	HOST.bundle, profile.yaml         derived from the files above
 //
-// Each file is written after the files that it depends on, so an interruption leaves the directory usable. The
-// secrets come first, then cluster.json, and then the bundles (the machines' setup files).
+// Each file is written after the files that it depends on, so an interruption leaves the directory usable. The secrets
+// come first, then cluster.json, and then the bundles.
 type Dir string
 
 // Options are the options of Dir.Init. If cluster.json already exists, a field that is zero leaves the saved value
@@ -51,7 +51,7 @@ type Result struct {
 	Bundles []Written
 }
 
-// Written describes a newly written bundle, the file from which one machine is set up.
+// Written describes a newly written bundle.
 type Written struct {
 	File     string    `json:"file"`
 	Host     string    `json:"host"`
@@ -65,8 +65,8 @@ type Written struct {
 	Retired bool `json:"retired,omitempty"`
 }
 
-// Init plans a new cluster, and writes a bundle (setup file) for each machine. Each machine is given as HOST or
-// HOST=ZONE. Init reuses the CA and the secrets in d, and creates any that are missing.
+// Init plans a new cluster, and writes a bundle for each machine. Each machine is given as HOST or HOST=ZONE. Init
+// reuses the CA and the secrets in d, and creates any that are missing.
 func (d Dir) Init(machines []string, o Options) (Result, error) {
 	plan, err := newPlan(machines, o)
 	if err != nil {
@@ -106,8 +106,8 @@ func (d Dir) Init(machines []string, o Options) (Result, error) {
 	return d.write(s, d.issuer())
 }
 
-// Add adds machines to cluster.json. Each will run a store and a router. The result lists the bundles (setup files)
-// of the new machines only.
+// Add adds machines to cluster.json. Each will run a store and a router. The result lists the bundles of the new
+// machines only.
 func (d Dir) Add(machines []string) (Result, error) {
 	var added []string
 	result, err := d.update(func(s *State) error {
@@ -124,7 +124,7 @@ func (d Dir) Add(machines []string) (Result, error) {
 	return result, err
 }
 
-// Renew issues new certificates and keys, and rewrites each machine's bundle (setup file) to include them.
+// Renew issues new certificates and keys, and rewrites each machine's bundle to include them.
 func (d Dir) Renew(v authority.Validity) (Result, error) {
 	return d.updateWith(issuer{dir: d, validity: v, renew: true}, func(s *State) error {
 		if s.Rotation.Stage == TrustBoth {
@@ -134,7 +134,7 @@ func (d Dir) Renew(v authority.Validity) (Result, error) {
 	})
 }
 
-// Bundles regenerates each machine's bundle (setup file) from cluster.json and the other files in d.
+// Bundles regenerates each machine's bundle from cluster.json and the other files in d.
 func (d Dir) Bundles() (Result, error) { return d.update(func(*State) error { return nil }) }
 
 // CA returns the path of the file with the CA certificates that clients must trust.
@@ -156,7 +156,7 @@ func (d Dir) path(name string) string { return filepath.Join(string(d), name) }
 func (d Dir) issuer() issuer { return issuer{dir: d, validity: authority.Days(CertificateDays)} }
 
 // update lets the callback change the content of cluster.json. It then saves that file, and rewrites each machine's
-// bundle (setup file).
+// bundle.
 func (d Dir) update(change func(*State) error) (Result, error) {
 	return d.updateWith(d.issuer(), change)
 }
@@ -180,9 +180,8 @@ func (d Dir) updateWith(certs issuer, change func(*State) error) (Result, error)
 	return d.write(s, certs)
 }
 
-// loadOrCreate reads cluster.json. If the file is missing, it returns a new State for the given plan (the list of
-// machines and their roles). It fails if the file has a different plan, because the bundles for that plan may already
-// be installed.
+// loadOrCreate reads cluster.json. If the file is missing, it returns a new State for the given plan. It fails if the
+// file has a different plan, because the bundles for that plan may already be installed.
 func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	s, err := d.load()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -208,9 +207,9 @@ func (d Dir) loadOrCreate(plan Plan) (State, error) {
 	return s, nil
 }
 
-// checkNoBundles is called before a missing cluster.json is created. It fails if d still has bundles (the machines'
-// setup files), because those may already be installed. A new cluster.json would give the cluster a new random ID,
-// which the installed machines would not recognize.
+// checkNoBundles is called before a missing cluster.json is created. It fails if d still has bundles, because those may
+// already be installed. A new cluster.json would give the cluster a new random ID, which the installed machines would
+// not recognize.
 func (d Dir) checkNoBundles() error {
 	entries, err := os.ReadDir(string(d))
 	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return filepath.Ext(e.Name()) == ".bundle" }) {

@@ -30,8 +30,8 @@ func (d Dir) Access(p *Plan) (Access, error) {
 	return Access{Endpoints: p.endpoints(), CA: string(ca), Password: password}, nil
 }
 
-// write saves s as cluster.json, and writes each machine's bundle (setup file). It issues the certificates first, so
-// that cluster.json stays unchanged if that fails.
+// write saves s as cluster.json, and writes each machine's bundle. It issues the certificates first, so that
+// cluster.json stays unchanged if that fails.
 func (d Dir) write(s State, certs issuer) (Result, error) {
 	a, err := d.Access(&s.Plan)
 	if err != nil {
@@ -71,7 +71,7 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 	return result, durable.WriteFile(d.Profile(), []byte(adminProfile(&s.Plan, "ca.pem", "admin-password")), 0o600)
 }
 
-// bundles builds each machine's bundle (setup file). It returns them in the order of installation:
+// bundles builds each machine's bundle. It returns them in the order of installation:
 //  1. Machines that are being removed. Their placement drivers must stop before the replacement drivers start.
 //  2. Machines with a new address. They are out of service until their bundles are installed.
 //  3. All other machines.

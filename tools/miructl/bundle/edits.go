@@ -90,8 +90,8 @@ func mergeAuthorities(v versions) (string, error) {
 	return strings.Join(mergeSets(base, installed, bundled), ""), nil
 }
 
-// mergeProfile updates a profile (miructl's connection settings) that an administrator has edited. It changes only
-// the list of endpoints, because nothing else in a profile depends on the cluster's machines.
+// mergeProfile updates a profile that an administrator has edited. It changes only the list of endpoints, because
+// nothing else in a profile depends on the cluster's machines.
 func (in *installation) mergeProfile(v versions) (string, error) {
 	profile, err := yamledit.Parse(v.installed)
 	if err != nil {

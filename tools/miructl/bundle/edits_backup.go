@@ -33,8 +33,8 @@ type backupEnv struct {
 	otherFlags, otherLines []string
 }
 
-// mergeBackupEnv does a three-way merge of backup.env, the settings file of the backup service. It combines the
-// administrator's edits with the newly generated file, one setting at a time.
+// mergeBackupEnv does a three-way merge of backup.env. It combines the administrator's edits with the newly generated
+// file, one setting at a time.
 //
 // A setting that both sides have changed differently is an error. The exception is the list of encryption keys
 // (--recipient), to which both changes are applied. If v.base is unknown, any difference in plannedSettings is an

@@ -144,7 +144,7 @@ func (t *Target) Install(ctx context.Context, b *Bundle, o InstallOptions) (Inst
 // over a running machine after `cluster adopt`. If such a machine has no usable record of its last installation, one
 // is built from the running services.
 //
-// The method also sets in.mode, which says whether the router will run in the store's process.
+// The method also sets in.mode.
 func (in *installation) recognize(ctx context.Context) (err error) {
 	b, installed := in.bundle, in.certificates(nodeCertFile)
 	in.adopting = len(installed) > 0 && digest(installed[0].Raw) == b.machine().Adopted && (in.record.Bases == nil || !in.record.isFor(b))

@@ -25,8 +25,7 @@ var flagsVariable = regexp.MustCompile(`(?m)^\s*MIRUVOR_FLAGS=.*`)
 var addressOverride = regexp.MustCompile(`(?m)^[^#\n]*(MIRUVOR_(PD|KVNODE|ROUTER)_(ADDR|ADVERTISE_ADDR|PD|INITIAL_CLUSTER|JOIN)|` +
 	`--(addr|advertise-addr|pd|initial-cluster|join))[= ]`)
 
-// ErrStale is the error for an outdated bundle (setup file). Installing it would undo a change that the machine
-// already has.
+// ErrStale is the error for an outdated bundle. Installing it would undo a change that the machine already has.
 var ErrStale = errors.New("the machine has had a change that this plan lacks, so the bundle or the copy of its directory is outdated: " +
 	"use the current directory, or write a new one with miructl cluster adopt --dir NEW")
 

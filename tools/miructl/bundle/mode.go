@@ -21,13 +21,13 @@ const (
 	Combined Mode = "combined"
 )
 
-// ModeState describes a machine's mode: whether its router runs in the store's process or separately.
+// ModeState describes a machine's mode.
 //
 // Only miruvor.yaml decides which of the two systemd units runs the router, and a single write of that file switches
 // the mode. So even a machine that reboots during a switch starts exactly one router.
 type ModeState struct {
-	// Configured is the mode in miruvor.yaml: the router runs either in the store's process or separately.
-	// "Delivered" is the mode that the last installation asked for. They can differ after a manual edit.
+	// Configured is the mode in miruvor.yaml. "Delivered" is the mode that the last installation asked for. They can
+	// differ after a manual edit.
 	Configured Mode `json:"configured"`
 	Delivered  Mode `json:"delivered,omitempty"`
 	// Unfinished is true while the router is being moved into or out of the store's process. The move ends once the
@@ -48,7 +48,7 @@ func (s ModeState) Switches(planned Mode) bool {
 }
 
 // Switch sets whether the given machines run the router in the store's process or separately. It saves the choice in
-// cluster.json, and rewrites each machine's bundle (setup file).
+// cluster.json, and rewrites each machine's bundle.
 func (d Dir) Switch(mode Mode, hosts ...string) (Result, error) {
 	return d.update(func(s *State) error {
 		for i, m := range s.Plan.Machines {
@@ -97,9 +97,8 @@ func (t *Target) modeState(r record) ModeState {
 	return s
 }
 
-// describeMode returns the machine's mode: whether the router runs in the store's process or separately. It also does
-// a dry run of a switch to the other mode, and puts any error into the field Obstacle. The caller can thus refuse an
-// impossible switch before recording it in cluster.json.
+// describeMode returns the machine's mode. It also does a dry run of a switch to the other mode, and puts any error
+// into the field Obstacle. The caller can thus refuse an impossible switch before recording it in cluster.json.
 func (t *Target) describeMode(ctx context.Context, r record) ModeState {
 	s, other := t.modeState(r), Combined
 	if s.Configured == Combined {

@@ -14,8 +14,8 @@ import (
 
 const (
 	drivers = 3
-	// maxMachines bounds the number of machines in a cluster. Each machine's bundle (setup file) lists all machines,
-	// and this limit keeps it far below maxBundleBytes.
+	// maxMachines bounds the number of machines in a cluster. Each machine's bundle lists all machines, and this limit
+	// keeps it far below maxBundleBytes.
 	maxMachines = 1000
 	// maxHostBytes bounds the length of a host name. The name must fit into a file name, together with a prefix and a
 	// suffix.
@@ -34,11 +34,10 @@ type InputError struct{ error }
 
 func badInput(format string, args ...any) error { return InputError{fmt.Errorf(format, args...)} }
 
-// Plan lists the machines of a cluster with their zones and roles. Every machine receives the whole Plan in its
-// bundle (setup file).
+// Plan lists the machines of a cluster with their zones and roles. Every machine receives the whole Plan in its bundle.
 type Plan struct {
-	// ID is a random name for the cluster. It lets a machine detect a bundle (setup file) that is meant for another
-	// cluster. It is not the cluster ID that the placement drivers choose at their first start.
+	// ID is a random name for the cluster. It lets a machine detect a bundle that is meant for another cluster. It is
+	// not the cluster ID that the placement drivers choose at their first start.
 	ID       string    `json:"id"`
 	Machines []Machine `json:"machines"`
 	// NamedZones is true if the administrator has named the zones. Otherwise each machine counts as a zone of its

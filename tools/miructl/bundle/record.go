@@ -21,7 +21,7 @@ type record struct {
 	Host      string    `json:"host"`
 	Revisions Revisions `json:"revisions,omitempty"`
 	Retired   bool      `json:"retired,omitempty"`
-	// Mode says where the last installation asked the router to run: in the store's process or separately.
+	// Mode says where the last installation asked the router to run.
 	Mode Mode `json:"mode,omitempty"`
 	// Switching is true while the router is being moved into or out of the store's process. It is set before
 	// miruvor.yaml changes, and cleared once the restarted services have stayed up.

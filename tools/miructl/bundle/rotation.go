@@ -40,9 +40,8 @@ func (r Rotation) FormerNames() []string {
 	return each(r.former(), func(ca *x509.Certificate) string { return ca.Subject.String() })
 }
 
-// RotateCA begins to replace the cluster's CA, and rewrites the machines' bundles (setup files). If a rotation is
-// already under way, it begins no second one. The new CA comes from the given directory, or is created if "from" is
-// empty.
+// RotateCA begins to replace the cluster's CA, and rewrites the machines' bundles. If a rotation is already under way,
+// it begins no second one. The new CA comes from the given directory, or is created if "from" is empty.
 func (d Dir) RotateCA(from authority.Dir) (Result, error) {
 	return d.update(func(s *State) error { return d.rotate(s, from) })
 }
@@ -90,8 +89,8 @@ func (d Dir) HasNewCA(r Rotation) bool {
 	return r.Stage != TrustBoth || err == nil && !slices.ContainsFunc(r.former(), signer.Equal)
 }
 
-// CompleteStage moves the CA rotation to its next stage, and rewrites the machines' bundles (setup files). Call it
-// once all machines have completed the given stage.
+// CompleteStage moves the CA rotation to its next stage, and rewrites the machines' bundles. Call it once all machines
+// have completed the given stage.
 func (d Dir) CompleteStage(completed Stage) (Result, error) {
 	return d.update(func(s *State) error {
 		if s.Rotation.Stage != completed {

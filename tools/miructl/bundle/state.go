@@ -20,7 +20,7 @@ import (
 // record past changes of the cluster, and are copied to every machine.
 const maxHistory = 2000
 
-// State is the content of cluster.json. Each machine's bundle (setup file) is generated from it.
+// State is the content of cluster.json. Each machine's bundle is generated from it.
 //
 // Each change, except a renewal of certificates, gets a random ID, which is called a revision. A bundle lists all
 // revisions so far. A machine accepts a bundle only if the list includes the last revision that the machine has
@@ -29,8 +29,8 @@ type State struct {
 	Format int     `json:"format"`
 	Plan   Plan    `json:"plan"`
 	Backup *Backup `json:"backup,omitempty"`
-	// Unfinished lists the departures (moves, replacements and removals of machines) that the running cluster has not
-	// completed yet. The field Plan already reflects them.
+	// Unfinished lists the departures that the running cluster has not completed yet. The field Plan already reflects
+	// them.
 	Unfinished []Departure `json:"unfinished,omitempty"`
 	Rotation   Rotation    `json:"rotation,omitzero"`
 	Revisions  Revisions   `json:"revisions,omitempty"`
@@ -52,8 +52,7 @@ func (r Revisions) Includes(other Revisions) bool {
 // HasPlan reports whether the directory contains cluster.json, which `cluster init` or `cluster adopt` writes.
 func (d Dir) HasPlan() bool { return exists(d.stateFile()) }
 
-// State reads cluster.json, which describes the cluster's machines and its backup. If the file is missing, the error
-// tells the user what to do.
+// State reads cluster.json. If the file is missing, the error tells the user what to do.
 func (d Dir) State() (State, error) {
 	if !d.HasPlan() {
 		return State{}, fmt.Errorf("%s does not exist: name the directory that miructl cluster init wrote with --dir. "+

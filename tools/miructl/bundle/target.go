@@ -150,7 +150,6 @@ func IsLocal(ctx context.Context, host string) error {
 	return fmt.Errorf("this machine has the addresses %v", own)
 }
 
-// file is a file to install.
 type file struct {
 	path, text string
 	mode       fs.FileMode

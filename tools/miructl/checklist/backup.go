@@ -110,8 +110,8 @@ func writerOf(b *pdpb.BackupStatus) *pdpb.BackupProcess {
 // checkBackupKeys checks that each backup process encrypts for the expected key. That includes the spare processes,
 // which can take over at any time.
 //
-// If there are several status reports, one may be left over from before a process restarted with another key. A
-// failure is then marked as Pending (possibly temporary).
+// If there are several status reports, one may be left over from before a process restarted with another key. A failure
+// is then marked as Pending.
 func checkBackupKeys(plan BackupPlan, b *pdpb.BackupStatus) Result {
 	writer := writerOf(b)
 	switch {

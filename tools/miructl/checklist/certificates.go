@@ -35,8 +35,7 @@ func checkCertificates(f Facts) Result {
 // checkTrust fails unless all processes trust the CA that issued the given process's certificate. Missing trust could
 // otherwise go unnoticed until the next restart, because open connections keep working.
 //
-// A failure is marked as Pending (possibly temporary), because the processes reload their CA files at different
-// times.
+// A failure is marked as Pending, because the processes reload their CA files at different times.
 func checkTrust(f Facts, of *pdpb.ProcessReport) Result {
 	chain := of.GetAuthorities().GetChain()
 	refusing := f.namesWhere(func(p *pdpb.ProcessStatus) bool {

@@ -118,8 +118,7 @@ func (e *env) showChanged(cmd *cobra.Command, changed changedView, unconfirmed [
 	})
 }
 
-// readAccess builds a subcommand that fetches the access policy (users, roles and quotas), and lets the callback
-// print it.
+// readAccess builds a subcommand that fetches the access policy, and lets the callback print it.
 func (e *env) readAccess(use, short string, show func(*cobra.Command, *pdpb.AccessPolicy) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short, Args: cobra.NoArgs,

@@ -89,8 +89,8 @@ func showChains(out io.Writer, chains []job.ChainSummary) {
 		}
 		rows = append(rows, row)
 	}
-	// The table shows the number of keys in the last full backup (base). Finding the current number would require
-	// reading all later incremental backups.
+	// The table shows the number of keys in the last full backup. Finding the current number would require reading all
+	// later incremental backups.
 	const keys = "keys in last base"
 	grid(out, table.Row{"dir", "state", "cluster", "restores from", "to", "age", "bases", "deltas", keys}, rows, "age", "bases", "deltas", keys)
 	for _, c := range chains {

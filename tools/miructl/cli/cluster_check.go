@@ -20,7 +20,6 @@ import (
 // checkProgressInterval is how often `cluster check` repeats its progress message while it waits for the same thing.
 const checkProgressInterval = 15 * time.Second
 
-// checkRequest holds the options of `cluster check`.
 type checkRequest struct {
 	plan     checklist.BackupPlan
 	machines checklist.MachinePlan

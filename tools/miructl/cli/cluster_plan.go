@@ -25,8 +25,7 @@ const planChangeHelp = `
 With --ssh, the command installs the bundles itself. Without, it says which to
 install, and when to repeat it. If it is interrupted, run it again.`
 
-// planChange holds the flags and helpers that are shared by the commands that change cluster.json, such as `cluster
-// add-machine`.
+// planChange holds the flags and helpers that are shared by the commands that change cluster.json.
 type planChange struct {
 	env       *env
 	cmd       *cobra.Command
@@ -104,8 +103,8 @@ const (
 	nextUpdateClients    = "update-clients"
 )
 
-// showBundles prints the result of a command that has written new bundles (setup files) for the machines. It tells
-// the user to install them, unless the command has already done so over SSH.
+// showBundles prints the result of a command that has written new bundles for the machines. It tells the user to
+// install them, unless the command has already done so over SSH.
 func (c *planChange) showBundles(o rollout.Outcome, statement string) error {
 	if c.ssh {
 		return c.show(o, "", "The bundles are installed.\n"+statement)
@@ -114,8 +113,7 @@ func (c *planChange) showBundles(o rollout.Outcome, statement string) error {
 }
 
 // showOutcome prints the result of a command that changes the cluster's machines in stages. Between stages, the user
-// may have to install new bundles (setup files) on the machines. The output then says to do that and repeat the
-// command.
+// may have to install new bundles on the machines. The output then says to do that and repeat the command.
 func (c *planChange) showOutcome(o rollout.Outcome, done string) error {
 	if o.AwaitsBundles == "" {
 		return c.show(o, "", done)

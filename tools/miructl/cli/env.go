@@ -34,8 +34,7 @@ func (e *env) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&e.TLS.Key, "tls-key", "", "PEM `file` of its key")
 }
 
-// validate checks the global flags. It first fills in unset flags from environment variables and from the profile
-// (the user's file of default connection settings).
+// validate checks the global flags. It first fills in unset flags from environment variables and from the profile.
 func (e *env) validate(warn func(string)) error {
 	source := "--endpoints"
 	if len(e.Endpoints) == 0 {

@@ -78,8 +78,8 @@ unless miructl kept backup has saved them.`,
 	return cmd
 }
 
-// discardKept discards a kept copy, which is a replica's data that a store has set aside. It waits until the store no
-// longer reports the copy, so that `cluster health` is up to date.
+// discardKept discards a kept copy. It waits until the store no longer reports the copy, so that `cluster health` is up
+// to date.
 func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
 	discarded := false
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
@@ -94,8 +94,7 @@ func discardKept(e *env, cmd *cobra.Command, c keptCopyView) error {
 	})
 }
 
-// findKept looks up a store's kept copies by name. A kept copy is replica data that the store no longer serves.
-// findKept fails unless it finds every name in the store's report.
+// findKept looks up a store's kept copies by name. findKept fails unless it finds every name in the store's report.
 func findKept(ctx context.Context, e *env, store string, names ...string) (found []keptCopyView, err error) {
 	id, err := idOf(store, "store")
 	if err != nil {
@@ -144,8 +143,8 @@ func listKept(ctx context.Context, e *env, pd *pdclient.Client) (keptView, error
 
 type keptView struct {
 	Copies []keptCopyView `json:"copies"`
-	// Unreported lists the stores that have not yet reported their kept copies (replica data that they no longer
-	// serve). If there are such stores, the field Copies may be incomplete.
+	// Unreported lists the stores that have not yet reported their kept copies. If there are such stores, the field
+	// Copies may be incomplete.
 	Unreported []uint64 `json:"unreported_stores"`
 }
 

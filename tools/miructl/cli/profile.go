@@ -49,9 +49,8 @@ func readProfile(warn func(string)) (p profile, err error) {
 	return p, err
 }
 
-// besideProfile resolves a relative path that appears in a profile (a file of connection settings). It looks in the
-// profile's directory, so that a profile can be moved together with the files that it names. If the file is not
-// there, the path is returned unchanged.
+// besideProfile resolves a relative path that appears in a profile. It looks in the profile's directory, so that a
+// profile can be moved together with the files that it names. If the file is not there, the path is returned unchanged.
 func besideProfile(profile, file string) string {
 	profile, err := filepath.EvalSymlinks(profile)
 	if err != nil || file == "" || filepath.IsAbs(file) {
@@ -109,8 +108,8 @@ func pathOf(e input.Entry, warn func(string)) (string, error) {
 	return path, nil
 }
 
-// complete fills in the connection settings that neither a flag nor an environment variable has set. It takes them
-// from p, the user's saved defaults.
+// complete fills in the connection settings that neither a flag nor an environment variable has set. It takes them from
+// p.
 func (e *env) complete(p profile, warn func(string)) {
 	if len(e.Endpoints) == 0 {
 		e.Endpoints = p.endpoints

@@ -89,7 +89,6 @@ func changesQuotaOfCache(before, after *pdpb.AccessPolicy) bool {
 	})
 }
 
-// evictionFlag holds the value of the flag --evict.
 type evictionFlag struct {
 	policy pdpb.Eviction
 	given  bool

@@ -16,7 +16,6 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// recoverOptions holds the flags of `shard recover`.
 type recoverOptions struct {
 	dead    []uint
 	commit  bool

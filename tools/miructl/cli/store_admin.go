@@ -102,7 +102,6 @@ func idOf(text, what string) (uint64, error) {
 	return id, nil
 }
 
-// confirm asks the user to confirm an irreversible action.
 func confirm(cmd *cobra.Command, words string) error {
 	return confirmRisk(cmd, "This cannot be undone.", words)
 }
@@ -148,7 +147,6 @@ func (v statementView) show(out io.Writer) {
 	}
 }
 
-// showStatement prints lines that tell the user what a command has done.
 func (e *env) showStatement(cmd *cobra.Command, lines ...string) error {
 	view := statementView{Statement: lines}
 	return e.show(cmd, view, view.show)

@@ -56,17 +56,16 @@ func Unreachable(err error) error { return unreachable{err} }
 // Silent marks an error that is not printed, because the command's output has said everything.
 func Silent(err error) error { return silent{err} }
 
-// IsNegative reports whether the error was marked with Negative, and so means "no" rather than a failure.
+// IsNegative reports whether the error was marked with Negative.
 func IsNegative(err error) bool { return errors.As(err, new(negative)) }
 
-// IsUncertain reports whether the error was marked with Uncertain, which means that a write may or may not have taken
-// effect.
+// IsUncertain reports whether the error was marked with Uncertain.
 func IsUncertain(err error) bool { return errors.As(err, new(uncertain)) }
 
 // IsUnreachable reports whether Unreachable has marked the error.
 func IsUnreachable(err error) bool { return errors.As(err, new(unreachable)) }
 
-// IsSilent reports whether the error was marked with Silent, and so should not be printed.
+// IsSilent reports whether the error was marked with Silent.
 func IsSilent(err error) bool { return errors.As(err, new(silent)) }
 
 // AfterEffect marks an error with PartlyDone if the command had already changed the cluster, as hadEffect says. The

@@ -14,8 +14,8 @@ type builder struct {
 	send func(args ...any)
 
 	counters client.Element // a stream's metadata as read from the cluster, such as entries-added
-	// pendingGroup is the consumer group whose pending (unacknowledged) stream entries are being sent. It lets
-	// addGroups notice where the next group begins.
+	// pendingGroup is the consumer group whose pending stream entries are being sent. It lets addGroups notice where
+	// the next group begins.
 	pendingGroup []byte
 }
 

@@ -103,15 +103,14 @@ func nothingExported(ctx context.Context, err error) error {
 	return fmt.Errorf("nothing was exported: %w", exit.CauseOfStop(ctx, err))
 }
 
-// read copies the namespace into a Snapshot, preferably from a cut (a consistent snapshot of all shards). Creating
-// the cut can fail, for example if the user has access to only one namespace. The export then reads the live keys,
-// and is consistent only if clients have stopped writing.
+// read copies the namespace into a Snapshot, preferably from a cut. Creating the cut can fail, for example if the user
+// has access to only one namespace. The export then reads the live keys, and is consistent only if clients have stopped
+// writing.
 func (r *Export) read(ctx context.Context, kv *client.Client, source Source, target *Target) (snapshot *Snapshot, err error) {
 	bulk.WarnIfTempDirIsInMemory(r.Terminal.Warnf)
 	step := "reading the keys, without a consistent snapshot"
 	if cut, err := kv.CreateCut(ctx); err == nil {
-		// On return, release the cut (the snapshot of all shards). An error is ignored, because a cut also expires by
-		// itself.
+		// An error is ignored, because a cut also expires by itself.
 		defer func() { _ = kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }()
 		source.Cut, r.result.Consistent = cut.Token, true
 		step = "reading a consistent snapshot of the keys"

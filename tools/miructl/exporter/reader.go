@@ -27,7 +27,6 @@ type Source struct {
 	Cut []byte
 }
 
-// reader reads the keys of a namespace from the cluster into a Snapshot.
 type reader struct {
 	Source
 	to      *Snapshot
@@ -191,9 +190,8 @@ func (r *reader) scanOne(ctx context.Context, key []byte) (_ client.Record, foun
 	return client.Record{}, false, nil
 }
 
-// add appends a key to the index, a temporary file that lists the export's keys. If the target Redis cannot hold the
-// key, the key is still listed, but marked as omitted. At the end, the export compares the index with the cluster,
-// and would mistake an unlisted key for a new one.
+// add appends a key to the index. If the target Redis cannot hold the key, the key is still listed, but marked as
+// omitted. At the end, the export compares the index with the cluster, and would mistake an unlisted key for a new one.
 func (r *reader) add(e entry) error {
 	database, name, ok := r.Namespace.Split(e.Key)
 	switch {

@@ -23,8 +23,7 @@ const (
 	maxListedLine = 1 << 30
 )
 
-// describePair returns the header line of a --differences-file. The line identifies the Redis server and the
-// namespace that were compared.
+// describePair returns the header line of a --differences-file.
 func describePair(runID string, namespaceID uint64) string {
 	return fmt.Sprintf("%sRedis run_id %s, namespace ID %d", pairPrefix, runID, namespaceID)
 }
@@ -78,7 +77,7 @@ func (l keyList) discard() {
 }
 
 // readKeyList reads the keys from a file that an earlier run has written with --differences-file. It also returns the
-// header line, which identifies the Redis server and the namespace, or "" if there is none.
+// header line, or "" if there is none.
 func readKeyList(path string) (keys []Key, pair string, err error) {
 	if path == "" {
 		return nil, "", nil

@@ -18,8 +18,7 @@ const (
 	// page. The number is low because the size of the elements is still unknown.
 	firstPageElements = 16
 	maxPageElements   = 512
-	// pageBytes is the target size of one page, which is one Redis reply with some of a collection's elements. It
-	// does not apply to a collection's first page.
+	// pageBytes is the target size of one page. It does not apply to a collection's first page.
 	pageBytes = 4 << 20
 	// firstPages is the most collections per Redis pipeline. The pipeline fetches only the first few elements of each
 	// collection (its first page).

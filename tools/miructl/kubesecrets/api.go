@@ -84,7 +84,7 @@ func (a *API) get(ctx context.Context, name string) (*secret, error) {
 	return s, nil
 }
 
-// create creates a Kubernetes secret. It fails if the secret already exists.
+// create fails if the secret already exists.
 func (a *API) create(ctx context.Context, s *secret) error {
 	if _, err := a.call(ctx, http.MethodPost, a.secretsURL, "application/json", s); err != nil {
 		return fmt.Errorf("create the secret %s: %w", s.Metadata.Name, err)

@@ -165,13 +165,10 @@ func (p plan) node(c Config, name, file, binary string, addrs, args []string) no
 	}
 }
 
-// http is where a router serves HTTP.
 func (n node) http() string { return n.ports[2] }
 
-// redis returns the address of a router's Redis port.
 func (n node) redis() string { return n.ports[1] }
 
-// sentinel returns the address at which a router serves the Redis Sentinel protocol.
 func (n node) sentinel() string { return n.ports[3] }
 
 func (n node) metrics() string { return n.ports[len(n.ports)-1] }

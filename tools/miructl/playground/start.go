@@ -16,7 +16,7 @@ import (
 )
 
 // startCluster starts all processes, waits until every shard has a leader, and creates the sample keys and the sample
-// namespace. Finally it writes Config.ReadyFile, which tells other programs that the cluster is ready.
+// namespace. Finally it writes Config.ReadyFile.
 func (p *Playground) startCluster(ctx context.Context) error {
 	pd, err := pdclient.Open([]string{p.plan.pd.addr}, pdclient.Options{})
 	if err != nil {

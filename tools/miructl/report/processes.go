@@ -134,9 +134,8 @@ func (c *collector) findProcesses(ctx context.Context, answered []string, state 
 	}
 }
 
-// findRelays looks for relays, which are routers that fetch the diagnostics of other processes for miructl. It tries
-// the user's endpoints first: if miructl connects through a tunnel, all other addresses may be unreachable. The
-// cluster's other routers are the fallback.
+// findRelays looks for relays. It tries the user's endpoints first: if miructl connects through a tunnel, all other
+// addresses may be unreachable. The cluster's other routers are the fallback.
 func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, endpoints)
 	if len(c.relays) > 0 {
@@ -151,8 +150,7 @@ func (c *collector) findRelays(ctx context.Context, endpoints []string) {
 	c.tryRelays(ctx, routers)
 }
 
-// tryRelays tests which of the given routers can act as relays, that is, fetch the diagnostics of other processes for
-// miructl.
+// tryRelays tests which of the given routers can act as relays.
 //
 // It logs in to each router, and asks for the list of stores. Up to maxRelays of the routers that answer are added to
 // c.relays. The stores are added to c.processes.

@@ -70,9 +70,8 @@ func (c *collector) sourcesOf(p process) (all []*source) {
 	return all
 }
 
-// readPage fetches one diagnostic output of a process, such as its metrics, and returns it with users' data removed.
-// Each source is a way to reach the process, and the sources are tried in order. If all fail, the second result lists
-// the reasons.
+// readPage fetches one diagnostic output of a process and returns it with users' data removed. Each source is a way to
+// reach the process, and the sources are tried in order. If all fail, the second result lists the reasons.
 func (c *collector) readPage(ctx context.Context, sources []*source, p page) (content []byte, why string) {
 	var causes []string
 	for _, s := range sources {

@@ -15,8 +15,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// Adoption holds the options of Adopt, which rebuilds the plan (the list of machines and their roles) by inspecting a
-// running cluster.
+// Adoption holds the options of Adopt, which rebuilds the plan by inspecting a running cluster.
 type Adoption struct {
 	// Host is the machine at which the inspection of the running cluster begins. It supplies the cluster's endpoints
 	// and credentials. Any machine of the cluster will do, and "" means the local machine.

@@ -7,8 +7,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// RotateBackupKey generates a new encryption key for backups, and puts it into each machine's bundle (its file of
-// settings and secrets).
+// RotateBackupKey generates a new encryption key for backups, and puts it into each machine's bundle.
 func (r *Rollout) RotateBackupKey(ctx context.Context) (Outcome, error) {
 	return r.Change(ctx, func() (bundle.Result, error) {
 		_, missing := os.Stat(r.Dir.BackupKey())

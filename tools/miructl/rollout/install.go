@@ -57,8 +57,8 @@ func (r *Rollout) describeIdle(ctx context.Context, host string) (d bundle.Descr
 	return d, cmp.Or(busy, err)
 }
 
-// install installs each machine's bundle (its file of settings and secrets), one machine at a time. It stops at the
-// first failure, so that a bad change harms at most one machine.
+// install installs each machine's bundle, one machine at a time. It stops at the first failure, so that a bad change
+// harms at most one machine.
 func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	if err := r.inspect(ctx, result.State); err != nil || r.Machines == nil {
 		return err
@@ -82,11 +82,10 @@ func (r *Rollout) install(ctx context.Context, result bundle.Result) error {
 	return nil
 }
 
-// deliver installs a bundle (a file with settings and secrets) on its machine.
+// deliver installs a bundle on its machine.
 //
-// A bundle can change the machine's Mode, which says whether the router runs inside the store's process. So the
-// cached Mode in r.described is updated too. Otherwise later steps of this command would think that the change is
-// still pending.
+// A bundle can change the machine's Mode. So the cached Mode in r.described is updated too. Otherwise later steps of
+// this command would think that the change is still pending.
 func (r *Rollout) deliver(ctx context.Context, p bundle.Plan, b bundle.Written) error {
 	r.sayf("installing %s", b.File)
 	if err := r.Machines.Install(ctx, b); err != nil {

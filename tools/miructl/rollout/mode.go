@@ -46,8 +46,7 @@ func (r *Rollout) Switch(ctx context.Context, mode bundle.Mode, args []string) (
 	})
 }
 
-// checkSwitch checks that a machine can change to the given mode. The mode says whether the router runs inside the
-// store's process. The check fails in these cases:
+// checkSwitch checks that a machine can change to the given mode. The check fails in these cases:
 //   - The machine is unreachable, or is not set up for this cluster.
 //   - A manual edit of the machine's configuration would override the change.
 //   - The machine itself reports an obstacle.

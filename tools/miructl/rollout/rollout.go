@@ -24,8 +24,8 @@ const (
 	progressInterval = 5 * time.Second
 )
 
-// Rollout is one run of a command that reconfigures a cluster's machines. It first updates the plan (the list of
-// machines and their roles). It then installs a new bundle (a file with settings and secrets) on each machine.
+// Rollout is one run of a command that reconfigures a cluster's machines. It first updates the plan. It then installs a
+// new bundle on each machine.
 type Rollout struct {
 	Dir bundle.Dir
 	// Machines runs commands on the cluster's machines, for example to install a new configuration. It is nil if the
@@ -49,7 +49,7 @@ type Rollout struct {
 type Outcome struct {
 	bundle.Result
 	// AwaitsBundles says what the command is still waiting for, such as "the store of HOST has not joined". It is set
-	// only if the administrator must first install the bundles (the machines' configuration files) by hand.
+	// only if the administrator must first install the bundles by hand.
 	AwaitsBundles string
 	// AwaitsClients says that a CA rotation is paused until the clients trust the new CA.
 	AwaitsClients bool

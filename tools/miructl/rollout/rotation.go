@@ -85,9 +85,9 @@ func (r *Rollout) runStage(ctx context.Context, o *Outcome) error {
 	}))
 }
 
-// checkAllPlanned fails if the cluster has a store or placement driver that is missing from the plan (the list of
-// machines). A CA rotation would give that process no new certificate, and so cut it off. Routers outside the plan
-// are allowed, but the administrator must update their certificates by hand.
+// checkAllPlanned fails if the cluster has a store or placement driver that is missing from the plan. A CA rotation
+// would give that process no new certificate, and so cut it off. Routers outside the plan are allowed, but the
+// administrator must update their certificates by hand.
 func checkAllPlanned(v View, p bundle.Plan) error {
 	addrs := slices.Clone(v.Status.Pds)
 	for _, s := range v.Stores {

@@ -47,7 +47,7 @@ func Run(ctx context.Context, c Config) (*result.Bench, error) {
 	return b.out, nil
 }
 
-// bench holds the state of a running benchmark, which compares Miruvor with other systems.
+// bench holds the state of a running benchmark.
 type bench struct {
 	Config
 	began  time.Time
@@ -111,15 +111,15 @@ func (b *bench) resume() error {
 }
 
 // visit is one step of the benchmark: start a system such as etcd, take the measurements in "jobs", and stop the
-// system. Each system gets one visit per round (repetition of the benchmark).
+// system. Each system gets one visit per round.
 type visit struct {
 	round int
 	of    contender
 	jobs  []job
 }
 
-// The method "visits" returns the benchmark's remaining steps. Each step measures one system, such as etcd, in one
-// round (repetition of the benchmark). The order of the systems rotates from round to round.
+// The method "visits" returns the benchmark's remaining steps. Each step measures one system in one round. The order of
+// the systems rotates from round to round.
 func (b *bench) visits(all []contender) (visits []visit) {
 	for round := range b.Rounds {
 		for i := range all {

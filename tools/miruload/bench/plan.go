@@ -163,7 +163,6 @@ func (j job) endpoints(on *cluster.Cluster) []string {
 	return all
 }
 
-// key returns the map key under which this measurement's results are stored.
 func (j job) key() Load { return Load{j.system, j.work, j.callers} }
 
 // Load identifies one measurement by the system under test, the workload and the number of concurrent clients.

@@ -12,8 +12,8 @@ type goal struct {
 	metric  result.Metric
 
 	peer string
-	// The field "than" is the metric of the competing system, such as etcd. It can differ from Miruvor's metric: for
-	// example, Miruvor's p99 latency may be compared with etcd's p50.
+	// The field "than" is the metric of the competing system. It can differ from Miruvor's metric: for example,
+	// Miruvor's p99 latency may be compared with etcd's p50.
 	than   result.Metric
 	factor float64 // the goal for the ratio of Miruvor's result to the other system's result
 	// If "least" is true, Miruvor's result divided by the other system's must be at least "factor". Otherwise it must

@@ -28,7 +28,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/watch"
 )
 
-// studies lists the constructors of all studies. A study is a benchmark that has its own subcommand of miruload.
+// studies lists the constructors of all studies.
 var studies = []func(*runner.Runner) runner.Study{
 	backup.Study,
 	big.Study,

@@ -167,7 +167,7 @@ func (l *ledger) count(how func(*result.Verify)) {
 	how(&l.found)
 }
 
-// verdict returns the results of the verification so far, such as the numbers of checked reads and of wrong reads.
+// verdict returns the results of the verification so far.
 func (l *ledger) verdict() *result.Verify {
 	l.mu.Lock()
 	defer l.mu.Unlock()

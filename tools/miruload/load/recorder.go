@@ -35,7 +35,6 @@ func (t *tally) add(kind workload.Kind, took time.Duration) {
 	_ = t.latency[kind].RecordValue(min(max(took.Microseconds(), 1), maxMicros))
 }
 
-// merge adds the latencies and counts of o to t.
 func (t *tally) merge(o *tally) {
 	for kind, h := range o.latency {
 		if h == nil {

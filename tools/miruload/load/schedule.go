@@ -25,8 +25,7 @@ type schedule interface {
 	holds(time.Time) bool
 }
 
-// The type "closed" schedules a closed-loop load, which has no fixed rate. Each goroutine sends its next operation as
-// soon as the previous one is answered.
+// The type "closed" schedules a closed-loop load, which has no fixed rate.
 type closed struct{ window }
 
 func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, ok bool) {
@@ -34,13 +33,11 @@ func (c closed) next(ctx context.Context, _ *time.Timer) (due time.Time, late, o
 	return now, false, now.Before(c.end) && ctx.Err() == nil
 }
 
-// The method "counts" reports whether an operation belongs in the latency statistics. It is true for every operation
-// answered after the warm-up, even once the measurement is over. Leaving out those late replies would hide a stall at
-// the end of the measurement.
+// The method "counts" is true for every operation answered after the warm-up, even once the measurement is over.
+// Leaving out those late replies would hide a stall at the end of the measurement.
 func (c closed) counts(_, answered time.Time) bool { return !answered.Before(c.begin) }
 
-// The type "open" schedules an open-loop load. Operations are due at a fixed rate, regardless of how fast the system
-// answers. Each operation is sent by whichever goroutine is idle.
+// The type "open" schedules an open-loop load. Each operation is sent by whichever goroutine is idle.
 type open struct {
 	window
 	start time.Time

@@ -30,9 +30,8 @@ func (s stamp) value(size int) []byte {
 	return b
 }
 
-// stampOf decodes the stamp at the start of a value, which identifies the write that produced the value. It returns
-// false if the value is corrupt. The stamp determines all other bytes of the value, so any corruption can be
-// detected.
+// stampOf decodes the stamp at the start of a value. It returns false if the value is corrupt. The stamp determines all
+// other bytes of the value, so any corruption can be detected.
 func stampOf(value []byte, size int) (s stamp, ok bool) {
 	if len(value) != size || size < headerBytes {
 		return stamp{}, false

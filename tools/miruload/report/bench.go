@@ -18,7 +18,6 @@ type section struct {
 	firstNumber  int // the column, counted from 1, where numbers begin
 }
 
-// table returns the section's header and rows as a table that can be rendered.
 func (s section) table() table.Writer {
 	t := grid(s.firstNumber)
 	t.AppendHeader(s.header)

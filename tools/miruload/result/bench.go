@@ -97,8 +97,7 @@ type Spread struct {
 	Max    float64 `json:"max"`
 }
 
-// Of summarizes one metric, such as the p99 latency, over the repeated measurements in c.Rounds. It returns the
-// median, the minimum and the maximum.
+// Of summarizes one metric over the repeated measurements in c.Rounds.
 func (c *Cell) Of(m Metric) Spread {
 	var values []float64
 	for _, r := range c.Rounds {

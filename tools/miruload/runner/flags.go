@@ -9,8 +9,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Flags holds the command-line flags of a study (a benchmark). It also holds the functions that validate the flags
-// after parsing.
+// Flags holds the command-line flags of a study. It also holds the functions that validate the flags after parsing.
 type Flags struct {
 	*pflag.FlagSet
 	// ZeroMeansDefault lets the user pass 0 to get a flag's default. It applies to the flags declared with the

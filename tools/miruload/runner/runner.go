@@ -20,9 +20,9 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/result"
 )
 
-// Runner holds the state of a running study (a benchmark). It owns the study's clusters and clients, and stops them
-// in the reverse order of their start. Anything that was started for one table of the report is stopped once that
-// table has been measured. The rest is stopped when the study ends.
+// Runner holds the state of a running study. It owns the study's clusters and clients, and stops them in the reverse
+// order of their start. Anything that was started for one table of the report is stopped once that table has been
+// measured. The rest is stopped when the study ends.
 type Runner struct {
 	// BinDir is the directory with the binaries of miructl and the daemons.
 	BinDir string

@@ -7,8 +7,8 @@ import "sync/atomic"
 // until a scan has failed for lack of it.
 type scanMode struct{ withTypes atomic.Bool }
 
-// run performs a scan. If the scan fails on a collection such as a Redis hash, it is repeated with the option
-// with_types, which allows collections. The option then stays on for all later scans.
+// run performs a scan. If the scan fails on a collection, it is repeated with the option with_types. The option then
+// stays on for all later scans.
 func (m *scanMode) run(kv KV, scan func(withTypes bool) (records int, err error)) (records int, err error) {
 	withTypes := m.withTypes.Load()
 	records, err = scan(withTypes)

@@ -32,8 +32,7 @@ type readable struct {
 	Exact  bool   `json:"exact"`
 }
 
-// maxReadable limits the length of sessionView.Readable, the list of keys and prefixes that the console's user may
-// read.
+// maxReadable limits the length of sessionView.Readable.
 const maxReadable = 100
 
 func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {

@@ -29,7 +29,7 @@ const (
 	// stores report only once a second, and not all at the same moment.
 	rateWindow    = 6 * time.Second
 	minRateWindow = 2 * time.Second
-	// pastOperations is how many finished operations, such as replica moves, the console lists.
+	// pastOperations is how many finished operations the console lists.
 	pastOperations = 20
 )
 

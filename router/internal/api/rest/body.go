@@ -46,7 +46,6 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 	return b.buf, b.release, nil
 }
 
-// bodyReader reads one request body.
 type bodyReader struct {
 	handler   *handler
 	control   *http.ResponseController

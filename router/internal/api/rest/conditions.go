@@ -12,7 +12,6 @@ import (
 // version.
 func etag(version uint64) string { return strconv.Quote(strconv.FormatUint(version, 10)) }
 
-// setVersion puts the version into the response headers.
 func setVersion(w http.ResponseWriter, version uint64) {
 	if version != 0 {
 		w.Header().Set("ETag", etag(version))

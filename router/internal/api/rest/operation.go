@@ -10,8 +10,8 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// maxKeyBytes is the maximum size of a key. All keys of a batch are checked while the batch is parsed. So an
-// oversized key is refused before any write has run, and the error can name the faulty operation.
+// All keys of a batch are checked while the batch is parsed. So an oversized key is refused before any write has run,
+// and the error can name the faulty operation.
 const maxKeyBytes = command.MaxKey
 
 // operation is one get, put, delete or increment in a batch or transaction. A field that was not given has its zero
@@ -40,7 +40,6 @@ func (o *operation) parse(v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
 	return o.checkSizes(maxValueBytes)
 }
 
-// set decodes one field of an operation's JSON object into o.
 func (o *operation) set(name string, v jsonValue) (err error) {
 	switch name {
 	case "op":

@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// maxOperations is the maximum number of operations in a batch or transaction.
 const maxOperations = 1024
 
 // serveOperations serves a batch or a transaction. If the headers, body and URL parameters are valid, it calls

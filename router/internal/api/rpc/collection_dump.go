@@ -19,8 +19,7 @@ import (
 // Small collections can be handled in bulk. Scans and BatchGet can return their elements, and BatchLoad writes many
 // pieces in one call (collection_load.go).
 
-// Dump returns one chunk of a collection's elements. It reads the current data, or a cut (a consistent snapshot) if
-// the request names one.
+// Dump returns one chunk of a collection's elements. It reads the current data, or a cut if the request names one.
 func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
 	if len(r.Stretches) > collection.MaxStretches {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)

@@ -32,9 +32,9 @@ func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResp
 	return loaded, nil
 }
 
-// BatchLoad runs many Load requests, each of which writes a chunk of a collection's elements. It first sends as many
-// as it can in one batch of writes. It then sends the rest, such as those with an expiry, as separate requests. These
-// run concurrently, so that they can share network messages and Raft log entries.
+// BatchLoad runs many Load requests. It first sends as many as it can in one batch of writes. It then sends the rest,
+// such as those with an expiry, as separate requests. These run concurrently, so that they can share network messages
+// and Raft log entries.
 func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvpb.BatchLoadResponse, error) {
 	if d := write.Refusal(command.CheckBatch(len(r.Loads), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)

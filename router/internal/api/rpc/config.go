@@ -65,8 +65,7 @@ const callWorkers = 256
 
 const (
 	// maxStreams bounds the calls that one client's connection may have open.
-	maxStreams = 1 << 10
-	// handshakeTimeout bounds connection setup.
+	maxStreams       = 1 << 10
 	handshakeTimeout = 10 * time.Second
 )
 
@@ -92,17 +91,16 @@ const (
 )
 
 const (
-	// maxCutTime bounds how long CreateCut keeps trying to take a cut, which is a consistent snapshot of all shards.
-	// It is long enough to wait out an election or a split. It also covers several attempts and the mandatory pauses
-	// between them.
+	// maxCutTime bounds how long CreateCut keeps trying to take a cut. It is long enough to wait out an election or a
+	// split. It also covers several attempts and the mandatory pauses between them.
 	maxCutTime = 30 * time.Second
 	// renewPinsEvery is how often the router tells stores to keep the pins that a client is reading. A pin is a
 	// snapshot of one shard. A store drops a pin after four such intervals without a read or a renewal (B5).
 	renewPinsEvery = 30 * time.Second
 )
 
-// A cut is a consistent snapshot of all shards, and expires unless it is renewed. maxRenewedCuts bounds the map that
-// holds the time of each cut's last renewal. The bound is ample, because shards keep far fewer cuts at a time.
+// A cut expires unless it is renewed. maxRenewedCuts bounds the map that holds the time of each cut's last renewal. The
+// bound is ample, because shards keep far fewer cuts at a time.
 const maxRenewedCuts = 64
 
 // maxReceivingBytes returns the size of the memory budget for gRPC requests that are being received. The budget is

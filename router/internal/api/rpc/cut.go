@@ -25,23 +25,22 @@ import (
 // cuts holds what the router needs to take cluster-wide snapshots and keep them alive. Such a snapshot is called a
 // cut.
 type cuts struct {
-	// This channel is a lock, which CreateCut holds while it takes a cut (a snapshot of all shards). Without the
-	// lock, two concurrent calls would make each other fail.
+	// This channel is a lock, which CreateCut holds while it takes a cut. Without the lock, two concurrent calls would
+	// make each other fail.
 	making            chan struct{}
 	succeeded, failed prometheus.Counter
 	renewals          *renewals
 }
 
-// The type "renewals" ensures that reads renew a cut at most once per renewPinsEvery. A cut is a consistent snapshot
-// of all shards. Each shard drops its part when that part goes unused for a while. So a read from one shard must
-// renew the cut on all the others.
+// The type "renewals" ensures that reads renew a cut at most once per renewPinsEvery. Each shard drops its part when
+// that part goes unused for a while. So a read from one shard must renew the cut on all the others.
 type renewals struct {
 	mu sync.Mutex
 	at map[uint64]time.Time
 }
 
-// begin reports whether the caller must now renew a cut, so that it does not expire. A cut is a consistent snapshot
-// of all shards. After returning true, begin returns false for that cut until renewPinsEvery has passed.
+// begin reports whether the caller must now renew a cut, so that it does not expire. After returning true, begin
+// returns false for that cut until renewPinsEvery has passed.
 func (r *renewals) begin(cut uint64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -86,8 +85,8 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	// Log the new cut (a snapshot of all shards), unless it is for a continuous backup. Such a backup sets
-	// HoldHistory, and makes so many cuts that they would flood the log.
+	// Log the new cut, unless it is for a continuous backup. Such a backup sets HoldHistory, and makes so many cuts
+	// that they would flood the log.
 	if !r.HoldHistory {
 		s.config.Log.Info("made a cut", "shards", len(made.Cut.Pins), "attempts", made.Attempts, "pause", made.Pause)
 	}
@@ -106,8 +105,7 @@ func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *k
 	return calls.ChargeMany(ctx, action, 1, bytes)
 }
 
-// makeCut takes a cut, which is a consistent snapshot of all shards. A cut.Maker decides which requests are needed,
-// and makeCut sends them.
+// makeCut takes a cut. A cut.Maker decides which requests are needed, and makeCut sends them.
 //
 // Taking a cut may need several attempts, each of which briefly pauses the shards' writes. makeCut always finishes a
 // running attempt, even if ctx ends, so that no shard is left paused.
@@ -155,8 +153,8 @@ func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
 	}
 }
 
-// startStep sends one step of a cut, which is a snapshot of all shards. A step is a request for one shard to take,
-// renew or release its part of the cut. It runs with the router's permissions, instead of a user's.
+// startStep sends one step of a cut. A step is a request for one shard to take, renew or release its part of the cut.
+// It runs with the router's permissions, instead of a user's.
 //
 // The callback gets the response. The response is nil if the shard has left the routing table, for example after a
 // split.
@@ -171,9 +169,8 @@ func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 	})
 }
 
-// awaitSteps sends the given steps, and waits for the responses. Each step asks one shard to renew or release its
-// part of a cut (a snapshot of all shards). Failures are ignored. At worst that part expires, and the next read of it
-// reports an error.
+// awaitSteps sends the given steps, and waits for the responses. Each step asks one shard to renew or release its part
+// of a cut. Failures are ignored. At worst that part expires, and the next read of it reports an error.
 func (s *service) awaitSteps(steps []*cut.Step) {
 	var open sync.WaitGroup
 	open.Add(len(steps))
@@ -183,8 +180,7 @@ func (s *service) awaitSteps(steps []*cut.Step) {
 	open.Wait()
 }
 
-// ReleaseCut tells the stores to drop a cut (a consistent snapshot of all shards). It succeeds even if the cut is
-// already gone, or some stores are down.
+// ReleaseCut tells the stores to drop a cut. It succeeds even if the cut is already gone, or some stores are down.
 func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (_ *kvpb.ReleaseCutResponse, err error) {
 	if d := s.admitCutCall(ctx, "release_cut", r.SizeVT()); d != nil {
 		return nil, kvpb.Error(d)
@@ -210,8 +206,8 @@ func (s *service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
 	return c, d
 }
 
-// ScanCut is like Scan, but reads from a cut, which is a consistent snapshot of all shards (B4). The caller needs the
-// same permissions as for Scan: knowing the token that identifies the cut grants no access.
+// ScanCut is like Scan, but reads from a cut (B4). The caller needs the same permissions as for Scan: knowing the token
+// that identifies the cut grants no access.
 func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	ctx, r := stream.Context(), cmp.Or(call.Scan, &kvpb.ScanRequest{})
 	if r.Stale != nil {
@@ -241,9 +237,8 @@ func (s *service) scanCut(ctx context.Context, token []byte, r *kvpb.ScanRequest
 	})
 }
 
-// renewPins periodically tells the stores to keep a cut, which is a consistent snapshot of all shards. Each shard's
-// part of the cut is called a pin. Without renewals, a pin could expire before a slow scan reads it. renewPins
-// returns when the given channel is closed.
+// renewPins periodically tells the stores to keep a cut. Each shard's part of the cut is called a pin. Without
+// renewals, a pin could expire before a slow scan reads it. renewPins returns when the given channel is closed.
 func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	due := time.NewTicker(renewPinsEvery)
 	defer due.Stop()
@@ -257,8 +252,8 @@ func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 	}
 }
 
-// renewIfDue extends the lifetime of a cut (a consistent snapshot) on all shards, unless that was done recently.
-// Without renewals, a long read of one shard would let the cut expire on the other shards.
+// renewIfDue extends the lifetime of a cut on all shards, unless that was done recently. Without renewals, a long read
+// of one shard would let the cut expire on the other shards.
 func (s *service) renewIfDue(c *cut.Cut) {
 	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {

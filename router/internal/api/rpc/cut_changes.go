@@ -9,9 +9,9 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// CutChanges returns a page of the records that have changed between two cuts, which are consistent snapshots of all
-// shards (B9). r.Token identifies the newer cut. r.After says which shard to read, and from which position. The page
-// may contain any key, so the caller needs read permission on all keys.
+// CutChanges returns a page of the records that have changed between two cuts (B9). r.Token identifies the newer cut.
+// r.After says which shard to read, and from which position. The page may contain any key, so the caller needs read
+// permission on all keys.
 func (s *service) CutChanges(ctx context.Context, r *kvpb.CutChangesRequest) (*kvpb.CutChangesResponse, error) {
 	if d := refuseSelection(ctx, "cut_changes"); d != nil {
 		return nil, kvpb.Error(d)
@@ -37,14 +37,13 @@ func (s *service) CutChanges(ctx context.Context, r *kvpb.CutChangesRequest) (*k
 	return cut.ChangesOf(response.GetPinPage()), nil
 }
 
-// readPin sends a read to the store that holds a pin. A pin is one shard's part of a cut, which is a snapshot of all
-// shards. The read runs with the caller's permissions.
+// readPin sends a read to the store that holds a pin. The read runs with the caller's permissions.
 func (s *service) readPin(ctx context.Context, c *cut.Cut, pin cut.Pin, read *kvpb.Request) (*kvpb.Response, error) {
 	responses := make(chan *kvpb.Response, 1)
 	s.calls.Dispatcher.StartAtStore(ctx, pin.Store, pin.Shard, read, s.calls.Deadline(ctx), func(r *kvpb.Response) { responses <- r })
 	response, err := calls.AwaitResponse(ctx, responses)
-	// Extend the lifetime of c, the cluster-wide snapshot being read. Do so only after a successful read, which
-	// proves that c exists and that the caller may use it.
+	// Extend the lifetime of c. Do so only after a successful read, which proves that c exists and that the caller may
+	// use it.
 	if err == nil {
 		s.renewIfDue(c)
 	}

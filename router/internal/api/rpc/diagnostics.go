@@ -24,7 +24,7 @@ import (
 // pageTimeout bounds the wait for a diagnostic page, such as a profile, from another process.
 const pageTimeout = 2 * diagpb.MaxProfileSeconds * time.Second
 
-// PageReader returns a diagnostic page of this router, such as a profile. It checks no permission.
+// PageReader returns a diagnostic page of this router. It checks no permission.
 type PageReader func(context.Context, *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error)
 
 // diagnostics fetches diagnostic pages, such as profiles, from any process of the cluster. Administrators use it

@@ -19,8 +19,7 @@ type Queues struct {
 	unary budget.Budget // counts the unary gRPC calls that are waiting, for example for a retry
 }
 
-// NewQueues returns a Queues, which counts the gRPC requests that wait for an unavailable shard. Pass the server's
-// Config.MaxInflightBytes. It determines the limit on unary calls.
+// NewQueues returns a Queues. Pass the server's Config.MaxInflightBytes. It determines the limit on unary calls.
 func NewQueues(maxInflightBytes int64) *Queues {
 	return &Queues{unary: budget.Budget{Max: maxUnaryCalls(maxInflightBytes)}}
 }

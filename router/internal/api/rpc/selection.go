@@ -32,8 +32,7 @@ func registerPlainKV(services grpc.ServiceRegistrar, s *service) {
 // service and has no protobuf descriptor.
 type describedServices struct{ *grpc.Server }
 
-// GetServiceInfo lists the services for gRPC reflection. It omits plainkeys.Service, which is only a second name for
-// the KV service. It implements reflection.ServiceInfoProvider.
+// GetServiceInfo lists the services for gRPC reflection. It implements reflection.ServiceInfoProvider.
 func (s describedServices) GetServiceInfo() map[string]grpc.ServiceInfo {
 	services := s.Server.GetServiceInfo()
 	delete(services, plainkeys.Service)

@@ -35,9 +35,8 @@ func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.
 	}
 }
 
-// askShards sends a SetModeRequest to every shard. Each shard answers with its resulting mode, such as read-only or
-// standby. askShards returns these modes without duplicates. If a shard splits meanwhile, the result is (nil, nil),
-// and the caller must try again.
+// askShards sends a SetModeRequest to every shard. Each shard answers with its resulting mode. askShards returns these
+// modes without duplicates. If a shard splits meanwhile, the result is (nil, nil), and the caller must try again.
 func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadline time.Time) (*kvpb.SetModeResponse, error) {
 	table, d := s.calls.Dispatcher.Routes()
 	if d != nil {

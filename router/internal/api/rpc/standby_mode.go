@@ -15,9 +15,8 @@ type modeObserver struct {
 	newest *pdpb.ObservedMode
 }
 
-// ObservedMode returns the newest cluster mode (read-write, read-only or standby) that shards have reported to this
-// router. It is nil if the router has seen none, or if the mode was never changed. The caller must not modify the
-// result.
+// ObservedMode returns the newest cluster mode that shards have reported to this router. It is nil if the router has
+// seen none, or if the mode was never changed. The caller must not modify the result.
 func (f *Server) ObservedMode() *pdpb.ObservedMode {
 	o := &f.kv.mode
 	o.mu.Lock()

@@ -12,7 +12,6 @@ const (
 	errBit       = "ERR bit is not an integer or out of range"
 )
 
-// bitCommands returns the commands of Redis's bitmap group.
 func bitCommands() []Row {
 	const (
 		whole  = "O(N) where N is the length of the value"

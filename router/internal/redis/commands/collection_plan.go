@@ -60,7 +60,7 @@ func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err
 	return req, nil
 }
 
-// isLimit reports whether opRequest has refused an op for exceeding one of Miruvor's limits, such as a size limit.
+// isLimit reports whether opRequest has refused an op for exceeding one of Miruvor's limits.
 func isLimit(err error) bool {
 	refusal, ok := errors.AsType[*collection.Refusal](err)
 	return ok && refusal.Reason.IsLimit()

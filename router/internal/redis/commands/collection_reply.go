@@ -42,7 +42,6 @@ func onOp(then func(w *wire.Writer, v collection.Value)) Reply {
 	return onEncoded(func(w *wire.Writer, r collection.Reply) { then(w, r.Decode()) })
 }
 
-// writeValue writes a collection.Value to the client in the Redis protocol.
 func writeValue(w *wire.Writer, v collection.Value) { writeNextValue(w, encodeValue(v)) }
 
 func encodeValue(v collection.Value) collection.Reply {

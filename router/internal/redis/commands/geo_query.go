@@ -21,7 +21,6 @@ type geoSyntax struct {
 	stores bool
 }
 
-// geoQuery holds the parsed arguments of a command such as GEOSEARCH or GEORADIUS.
 type geoQuery struct {
 	geo.Query
 	syntax geoSyntax

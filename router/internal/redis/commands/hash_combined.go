@@ -25,7 +25,6 @@ func combinedHashCommands() []Row {
 	}
 }
 
-// hsetEx is a parsed HSETEX.
 type hsetEx struct {
 	key           []byte
 	pairs, fields [][]byte

@@ -98,7 +98,6 @@ func OKUnless(errText string) Reply {
 	return ReplyOK
 }
 
-// get plans a read of a key.
 func (p *Planner) get(key []byte) { p.read(&kvpb.GetRequest{Key: key}) }
 
 // Head plans a read of a key's metadata, without its value.

@@ -77,8 +77,7 @@ func (c Row) on(keys keySpec) Row {
 	return c
 }
 
-// blocking returns a copy of c that is marked as a blocking command, such as BLPOP. The callback gets the command's
-// arguments, and returns the keys to wait for and the timeout.
+// blocking returns a copy of c that is marked as a blocking command.
 func (c Row) blocking(blocks func(args [][]byte) *Blocking) Row {
 	c.Blocks = blocks
 	return c

@@ -25,7 +25,6 @@ func sortCommands() []Row {
 	return rows
 }
 
-// sorting holds the arguments of SORT.
 type sorting struct {
 	key           []byte
 	store         [][]byte // the destination key of STORE, or nil

@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// stringCommands returns the commands of Redis's string group that set and get values.
 func stringCommands() []Row {
 	return []Row{
 		{

@@ -11,7 +11,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// numberCommands are the commands of Redis's string group that increment or decrement a number.
 func numberCommands() []Row {
 	return []Row{
 		{

@@ -8,7 +8,6 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// lcsOptions holds the options of LCS.
 type lcsOptions struct {
 	onlyLength, indexes, withLengths bool
 	minLength                        int64

@@ -28,7 +28,6 @@ type scriptCache struct {
 	flushingUntil time.Time
 }
 
-// cachedScript is an entry of a scriptCache.
 type cachedScript struct {
 	sha    string
 	source []byte
@@ -94,7 +93,7 @@ func (c *scriptCache) listOf(s *cachedScript) *fairlru.List[cachedScript] {
 	return &c.others
 }
 
-// remove deletes a script from the cache. The caller holds c.mu.
+// The caller holds c.mu.
 func (c *scriptCache) remove(item *fairlru.Item[cachedScript]) {
 	delete(c.bySHA, item.Value.sha)
 	c.listOf(&item.Value).Remove(item)

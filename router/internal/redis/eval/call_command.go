@@ -106,7 +106,7 @@ func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (refusal str
 	return "", nil
 }
 
-// executePlanned runs a data command, such as GET, in the job's transaction.
+// executePlanned runs a data command in the job's transaction.
 func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (refusal string, err error) {
 	step := scratch.plan(j.Caller(), c.selected, in)
 	if errText := j.permit(in.Command.Name, step.Requests); errText != "" {

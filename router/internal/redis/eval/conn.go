@@ -38,11 +38,10 @@ type CommandTable interface {
 // partition hashes. A job asks the Pipeline before it uses a hash that it has not declared, and must not use that
 // hash if it gets an error. In both methods, "home" is the hash of the job's declared keys.
 type Pipeline interface {
-	// EnterHash lets the job use a partition hash other than "home", which is the hash of its declared keys. It fails
-	// if another command of the pipeline uses the requested hash.
+	// EnterHash lets the job use a partition hash other than "home". It fails if another command of the pipeline uses
+	// the requested hash.
 	EnterHash(home, hash partition.Hash) error
-	// EnterAllHashes is called before the job runs a command, such as SCAN, that uses all partition hashes. "home" is
-	// the hash of the job's declared keys.
+	// EnterAllHashes is called before the job runs a command, such as SCAN, that uses all partition hashes.
 	//
 	// The call fails if the pipeline has a concurrent command on a different hash. That command and the job could
 	// otherwise take effect out of order.
@@ -82,8 +81,7 @@ type Tracker interface {
 	Commit()
 }
 
-// Command describes one Redis command, such as GET, to the jobs that run it. It wraps the command's entry in the
-// command table.
+// Command describes one Redis command to the jobs that run it. It wraps the command's entry in the command table.
 type Command struct {
 	*commands.Row
 	// Index is the command's position in the command table. The connection uses it to identify the command.

@@ -105,7 +105,7 @@ func (e *Evaluator) KillAll() { e.engine.Kill(0) }
 // Session creates the jobs of one connection. It is immutable, so the jobs use it from any goroutine.
 type Session struct {
 	evaluator *Evaluator
-	// caller is the connection's user, with its permissions and quotas.
+	// caller is the connection's user.
 	caller *guard.Caller
 	conn   Conn
 }

@@ -25,8 +25,8 @@ import (
 // Other limits do not need this type. Running out of time or memory aborts the job directly. If disk space is low or
 // the read-only mode is on, the whole commit is refused.
 type runLimits struct {
-	// refusal is the error reply of the first command that exceeded one of Miruvor's limits, such as a quota. It is
-	// "" if no command did.
+	// refusal is the error reply of the first command that exceeded one of Miruvor's limits. It is "" if no command
+	// did.
 	refusal string
 	// publishes is true if the job will publish a Pub/Sub message after its commit. Like a job that writes, such a
 	// job must not be left half done. So Job.checkLimits aborts it if one of its commands exceeds a limit.

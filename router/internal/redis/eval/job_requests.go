@@ -122,7 +122,6 @@ func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	return response, nil
 }
 
-// evaluate runs a request in the job's transaction.
 func (j *Job) evaluate(req *commands.KeyRequest) (*kvpb.Response, error) {
 	request := req.Request
 	if req.Extract != nil {

@@ -19,8 +19,7 @@ const AbortedBecause = "EXECABORT Transaction discarded because of: "
 type Transaction struct {
 	// Watched has one comparison for each key of WATCH. The steps run only if all comparisons hold.
 	Watched []*kvpb.Compare
-	// Steps has one step for each queued command.
-	Steps []Step
+	Steps   []Step
 	// Keys holds the watched keys and the keys of the queued commands' requests, each with its database's prefix.
 	Keys [][]byte
 	// Monitored holds the transaction's commands for the output of MONITOR, one per step. It is nil if no client is
@@ -126,11 +125,11 @@ func (t *Transaction) RereadsString() bool {
 // sets "script", and a command such as SCAN sets "listing". Any other command does its work in Step.Reply, which runs
 // once after the commit.
 type Step struct {
-	// Requests holds the planned requests if the step is a data command, such as GET.
+	// Requests holds the planned requests if the step is a data command.
 	Requests []commands.KeyRequest
 	// script is set for an EVAL or EVALSHA.
 	script *Call
-	// listing is set for a command on a whole database, such as SCAN.
+	// listing is set for a command on a whole database.
 	listing *queuedListing
 	// Responses has one response for each request once the step has run.
 	Responses []*kvpb.Response
@@ -144,8 +143,7 @@ type Step struct {
 	Publishes bool
 }
 
-// PlanStep turns a data command, such as GET, into a Step with its requests. The planner must not have any requests
-// yet.
+// PlanStep turns a data command into a Step with its requests. The planner must not have any requests yet.
 func PlanStep(p *commands.Planner, in Invocation) Step {
 	p.Name, p.Refusal = in.Command.Name, ""
 	reply := in.Command.Plan(p, in.Args)

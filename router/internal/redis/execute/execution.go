@@ -46,7 +46,6 @@ type execution struct {
 	// does not start as a job unless it has to, because a job's response has no versions.
 	needsVersions bool
 
-	// strategy is the strategy in progress.
 	strategy strategy
 	// queuedAt is when the command first became a job, or zero if it never has.
 	queuedAt time.Time
@@ -176,7 +175,6 @@ func (x *execution) mayUse(next strategy) bool {
 	}
 }
 
-// finish delivers the final response to the client.
 func (x *execution) finish(response *kvpb.Response) {
 	if x.atomic != nil {
 		respondToEach(x.atomic, response, x.quiet)

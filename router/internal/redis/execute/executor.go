@@ -29,8 +29,7 @@ type Store interface {
 
 // Config connects an Executor to the router.
 type Config struct {
-	Store Store
-	// Runner runs the commands that become jobs.
+	Store  Store
 	Runner *optimistic.Runner
 	// Budget is the memory for commands and replies.
 	Budget *budget.Budget

@@ -23,8 +23,8 @@ const (
 	// is a write with a very large result. A shard must save the result of each direct write for retries, and cannot
 	// save one that large (C12).
 	onlyQueued
-	// persistent is like the strategy "direct", which sends the request straight to the stores. The difference is
-	// that a transaction is retried after lock conflicts, until its deadline.
+	// persistent is like the strategy "direct". The difference is that a transaction is retried after lock conflicts,
+	// until its deadline.
 	persistent
 	// editing runs many edits of one string as a job, which copies the string only once (edits.go).
 	editing
@@ -48,7 +48,6 @@ const (
 	strategyCount
 )
 
-// transition is a row of [transitions].
 type transition struct {
 	from  strategy
 	after []transact.Refusal

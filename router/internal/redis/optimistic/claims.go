@@ -41,7 +41,7 @@ type Claim struct {
 	// Hashes lists at least one partition hash to claim. If a claim with the same ID was announced before, its
 	// earlier hashes stay claimed too.
 	Hashes []partition.Hash
-	// Keys lists the keys to claim, which are those that the round has read. Each key is given as a 64-bit digest.
+	// Keys lists the keys to claim, which are those that the round has read.
 	Keys []Fingerprint
 	// ID identifies the claim. Of several claims on one hash, the one with the lowest ID goes first.
 	ID string
@@ -61,8 +61,8 @@ func fingerprint(key []byte) Fingerprint {
 	return Fingerprint(binary.LittleEndian.Uint64(sum[:]))
 }
 
-// fingerprintsOver returns the fingerprints (64-bit digests) under which a key may be claimed. The first is the key's
-// own fingerprint. A key in a one-shard namespace has a second one, which stands for the whole namespace.
+// fingerprintsOver returns the fingerprints under which a key may be claimed. The first is the key's own fingerprint. A
+// key in a one-shard namespace has a second one, which stands for the whole namespace.
 func fingerprintsOver(key []byte) []Fingerprint {
 	if !keyspace.InOneShard(key) {
 		return []Fingerprint{fingerprint(key)}
@@ -151,9 +151,8 @@ func (all *Claims) earlierOnKey(id string, key []byte) []chan struct{} {
 	return all.byKey.earlierThan(id, fingerprints)
 }
 
-// earlierThan finds the claims that cover one of the partition hashes and have priority over the claim "id". A lower
-// ID has priority. If "id" is empty, all claims on the hashes count. Each returned channel is closed when its claim
-// ends.
+// earlierThan finds the claims that cover one of the partition hashes and have priority over the claim "id". If "id" is
+// empty, all claims on the hashes count. Each returned channel is closed when its claim ends.
 func (all *Claims) earlierThan(id string, hashes ...partition.Hash) []chan struct{} {
 	if all.byHash.size.Load() == 0 {
 		return nil
@@ -189,8 +188,7 @@ func (all *Claims) newID() string {
 	return fmt.Sprintf("%s%0*x%s", ticketMark, ticketDigits, all.ticket, rand.Text())
 }
 
-// ticketOf extracts the ticket, the counter that orders claims, from a claim's ID. It returns zero if the ID has no
-// ticket.
+// ticketOf extracts the ticket from a claim's ID. It returns zero if the ID has no ticket.
 func ticketOf(id string) uint64 {
 	digits, marked := strings.CutPrefix(id, ticketMark)
 	if !marked || len(digits) < ticketDigits {
@@ -235,8 +233,8 @@ type claimIndex[T comparable] struct {
 	claims map[T][]*heldClaim
 }
 
-// add records that a claim covers some items, which are partition hashes or digests of keys. It returns the items
-// that it has added. Once the index holds maxClaimed items in total, further items are ignored.
+// add records that a claim covers some items. It returns the items that it has added. Once the index holds maxClaimed
+// items in total, further items are ignored.
 func (x *claimIndex[T]) add(held *heldClaim, items []T) (added []T) {
 	if x.claims == nil {
 		x.claims = map[T][]*heldClaim{}

@@ -13,14 +13,12 @@ import (
 type ownClaim struct {
 	runner *Runner
 	// id is empty until the round has begun a claim.
-	id string
-	// hashes is the set of hashes that the claim covers.
+	id     string
 	hashes map[partition.Hash]bool
 	// first is the partition hash that is listed first whenever the claim is sent to the routers. It never changes,
 	// because routers of release 0.2 read only the first hash of a claim.
 	first partition.Hash
-	// keys holds the fingerprints (64-bit digests) of the claimed keys. It is nil until a conflict makes the round
-	// claim keys.
+	// keys holds the fingerprints of the claimed keys. It is nil until a conflict makes the round claim keys.
 	keys map[Fingerprint]bool
 	// A goroutine keeps the claim alive by announcing it repeatedly. stopRefreshing stops that goroutine, and waits
 	// for any announcement in progress. It is nil until the first call of ownClaim.renew.
@@ -72,8 +70,8 @@ func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 	return before > 0 && len(c.keys) > before
 }
 
-// readsOutside returns what the round must add to its claim: the fingerprints (64-bit digests) of the keys that it
-// has read but not claimed.
+// readsOutside returns what the round must add to its claim: the fingerprints of the keys that it has read but not
+// claimed.
 //
 // A job with very many keys (tx.wide) must claim its whole namespace, because its commit checks whole key ranges. The
 // result is then the namespace's fingerprint, or empty if the namespace is already claimed.

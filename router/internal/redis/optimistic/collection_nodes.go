@@ -21,9 +21,9 @@ import (
 //     trees.
 //   - Changed nodes are stored separately and take precedence, so a later fetch cannot overwrite one.
 type nodes struct {
-	// fetched holds the B+tree nodes in which collections are stored, exactly as the shards have returned them.
+	// fetched holds the B+tree nodes, exactly as the shards have returned them.
 	fetched map[nodeID][]byte
-	// changed holds the nodes that jobs have created or modified in the B+trees that store collections.
+	// changed holds the nodes that jobs have created or modified.
 	changed map[nodeID][]byte
 	// undo holds the previous content of each B+tree node that the current job has changed. It is used to roll back
 	// that job's changes to collections.
@@ -69,12 +69,11 @@ type nodeID struct {
 	number uint64
 }
 
-// nodeUndo is an undo log for the B+trees that store collections. It maps each changed node to the node's previous
-// value in nodes.changed. That value is nil if the transaction had not changed the node before.
+// nodeUndo is an undo log for the B+trees. It maps each changed node to the node's previous value in nodes.changed.
+// That value is nil if the transaction had not changed the node before.
 type nodeUndo map[nodeID][]byte
 
-// find returns the current content of a node in the B+tree that stores a collection. It returns nil if the node has
-// been neither fetched nor written.
+// find returns the current content of a node. It returns nil if the node has been neither fetched nor written.
 func (n *nodes) find(id nodeID) []byte {
 	if data := n.changed[id]; data != nil {
 		return data
@@ -82,8 +81,8 @@ func (n *nodes) find(id nodeID) []byte {
 	return n.fetched[id]
 }
 
-// apply records an op's changes to the B+tree that stores a collection. The previous content of each written or freed
-// node is saved for rollbacks, in up to two places:
+// apply records an op's changes to the B+tree. The previous content of each written or freed node is saved for
+// rollbacks, in up to two places:
 //   - n.undo, which can undo the whole job.
 //   - "savepoint", if not nil, which can undo only the current command.
 func (n *nodes) apply(of treeID, c *tree.Changes, savepoint nodeUndo) {
@@ -126,8 +125,7 @@ func (u nodeUndo) save(id nodeID, data []byte) {
 	}
 }
 
-// set stores the uncommitted content of one node of a collection's B+tree. If data is nil, the node's uncommitted
-// content is dropped.
+// set stores the uncommitted content of one node. If data is nil, the node's uncommitted content is dropped.
 func (n *nodes) set(id nodeID, data []byte) {
 	if old := n.changed[id]; old != nil {
 		n.bytes -= nodeOverhead + len(old)
@@ -152,8 +150,7 @@ type nodeReader struct {
 	key, op []byte
 }
 
-// Nodes returns the reader through which the given op accesses the collection at this key. A collection is stored as
-// a B+tree, and the reader supplies the tree's nodes.
+// Nodes returns the reader through which the given op accesses the collection at this key.
 func (s *records) Nodes(key []byte, _ *keys.Record, op []byte) collection.Nodes {
 	s.reader = nodeReader{s.tx, key, op}
 	return &s.reader

@@ -10,7 +10,6 @@ import (
 
 // These limits apply to the goroutines that serve queues (runner.go).
 const (
-	// maxRoundJobs is the maximum number of jobs in one round.
 	maxRoundJobs = 256
 	// idleTime is how long an idle goroutine waits for a new queue to serve before it exits. Reusing goroutines saves
 	// the cost of growing a new stack. That cost would be a sixth of the CPU time that the router spends on a script.
@@ -54,8 +53,7 @@ const (
 	// MaxWideKeys is the maximum number of keys for a job in a one-shard namespace. Elsewhere the lower limit MaxKeys
 	// applies. Reading an absent key does not count towards MaxWideKeys.
 	MaxWideKeys = 128 << 10
-	// WideTimes multiplies the timeout of a wide job (one with more than MaxKeys keys). The factor gives a job enough
-	// time to use MaxWideKeys keys.
+	// WideTimes multiplies the timeout of a wide job. The factor gives a job enough time to use MaxWideKeys keys.
 	WideTimes = 6
 	// pagesAfterKeys is how many keys a job uses before it starts to read whole key ranges (pages), which saves round
 	// trips. The value is high enough that ordinary scripts never reach it. It is low enough that the single reads
@@ -125,8 +123,8 @@ const (
 	// because time lost to conflicts and claims is added to the job's deadline. The value is chosen so that even the
 	// slowest permitted script can run five times.
 	contestedTimes = 3
-	// A round adds the time that it loses to conflicts or claims to its jobs' deadlines. This is called a refund. A
-	// loss below minRefund is ignored, because it is not worth updating every job in the queue.
+	// A round adds the time that it loses to conflicts or claims to its jobs' deadlines. A loss below minRefund is
+	// ignored, because it is not worth updating every job in the queue.
 	minRefund = 10 * time.Millisecond
 	// abandonAfter is the age at which a waiting job is dropped if its client has disconnected. Younger jobs are
 	// kept, because some clients close or half-close the connection right after sending a script, and still expect it
@@ -216,8 +214,7 @@ const (
 	// maxPredictions is the maximum number of scripts for which one attempt predicts keys. To predict, the round
 	// observes one call of a script, and prefetches the keys that its queued calls will probably read.
 	maxPredictions = 8
-	// maxPrefetchedReads limits how many predicted keys a round prefetches, per script and attempt. Predicted keys
-	// are those that the waiting calls of a script will probably read.
+	// maxPrefetchedReads limits how many predicted keys a round prefetches, per script and attempt.
 	maxPrefetchedReads = 1024
 	// sweepShare limits prefetching for a script that loops over a collection. The prefetching stops once the
 	// attempt's data takes 1/sweepShare of the router's memory budget.

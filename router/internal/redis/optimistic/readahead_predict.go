@@ -48,8 +48,7 @@ func (j *Job) arguments() readahead.Arguments {
 	return readahead.Arguments{Keys: j.leadingKeys(), Args: j.Call.Args()}
 }
 
-// prediction is the state of one call of Tx.predict. That method guesses which keys the waiting calls of a script
-// will read, and prefetches them. prediction implements readahead.Round.
+// prediction is the state of one call of Tx.predict. prediction implements readahead.Round.
 type prediction struct {
 	tx *Tx
 	// calls are the waiting jobs for which keys are guessed and prefetched. They all call the same script.
@@ -98,8 +97,8 @@ type bestEffortNodes struct {
 	fetched bool
 }
 
-// errNodeNotFetched means that a prefetch still lacks a node of a collection's B+tree after one request to the shard.
-// The prefetch then gives up, because it may send only one such request.
+// errNodeNotFetched means that a prefetch still lacks a node after one request to the shard. The prefetch then gives
+// up, because it may send only one such request.
 var errNodeNotFetched = errors.New("the prediction has not fetched the node")
 
 func (n *bestEffortNodes) Node(number uint64) ([]byte, error) {

@@ -61,8 +61,7 @@ func (tx *Tx) useSpeculativeRead() {
 	}
 }
 
-// findNode returns a node of the B+tree that stores a collection, if the round or the cache has it. It returns nil if
-// the node must be read from the shard.
+// findNode returns a node, if the round or the cache has it. It returns nil if the node must be read from the shard.
 func (tx *Tx) findNode(id nodeID) []byte {
 	if data := tx.nodes.find(id); data != nil || !tx.usedCache || id.storedAt == "" {
 		return data

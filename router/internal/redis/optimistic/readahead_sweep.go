@@ -5,8 +5,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// sweepOf returns a collection's Sweep, and creates it if needed. A Sweep detects that the current job loops over the
-// collection, and decides what to prefetch. If the round has renamed the collection, pass its original key.
+// sweepOf returns a collection's Sweep, and creates it if needed. If the round has renamed the collection, pass its
+// original key.
 func (n *nodes) sweepOf(key string) *readahead.Sweep {
 	if n.sweeps == nil {
 		n.sweeps = map[string]*readahead.Sweep{}

@@ -41,8 +41,7 @@ type round struct {
 	deadline time.Time
 	// began is when the first attempt started.
 	began time.Time
-	// refunded is the total time that the round has added to its jobs' deadlines since its first attempt. A round
-	// adds the time that it loses to conflicts and to waiting for claims (deadline.go).
+	// refunded is the total time that the round has added to its jobs' deadlines since its first attempt.
 	refunded time.Duration
 	// parked holds the jobs that will wait outside the queue, for a shard's leader or for a backoff (parked.go).
 	parked []parkedJob

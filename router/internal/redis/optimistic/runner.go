@@ -75,8 +75,7 @@ type Runner struct {
 	// scheduler admits jobs and shares the CPU between their runs.
 	scheduler *scheduler.Scheduler
 	// cache holds the records for speculative reads.
-	cache *readahead.Cache
-	// claims holds the current claims of all routers.
+	cache  *readahead.Cache
 	claims *Claims
 	// idle is the channel on which idle goroutines wait for a new queue to serve.
 	idle chan queueID

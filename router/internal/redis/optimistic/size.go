@@ -18,9 +18,8 @@ type size struct {
 	// The field "writes" counts the writes that the commit needs beyond one per key. A changed collection needs such
 	// extra writes, because each op is a separate write.
 	writes int
-	// headBytes is the total size of the heads of changed collections. A head is the record under the collection's
-	// key. Heads take memory in the router. They add nothing to the commit, which sends the ops instead of their
-	// results.
+	// headBytes is the total size of the heads of changed collections. Heads take memory in the router. They add
+	// nothing to the commit, which sends the ops instead of their results.
 	headBytes int
 	// acceptedKeys is the number of changed keys, summed over the jobs that have already succeeded in this attempt. A
 	// key that two jobs have changed counts twice.

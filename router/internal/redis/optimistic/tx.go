@@ -106,8 +106,7 @@ type Tx struct {
 	// of at the commit. This keeps a job that reads a TTL and writes it back from extending the key's life
 	// (clock.go).
 	ttlFromRead bool
-	// records is the adapter through which effect.Evaluator runs the job's current command on this Tx. Shards execute
-	// commands with the same Evaluator.
+	// records is the adapter through which effect.Evaluator runs the job's current command on this Tx.
 	records records
 	// opRefusal is the reason for which the op of the job's last request was refused, or zero.
 	opRefusal collection.Reason
@@ -190,8 +189,7 @@ type entry struct {
 	blind  bool
 	exists bool
 	typ    collection.Type
-	// value is the value of a string. For a collection it is the head, the record that is stored under the
-	// collection's key.
+	// value is the value of a string. For a collection it is the head.
 	value []byte
 	// tree identifies the B+tree that stores the key's collection, if the round has created or renamed that
 	// collection. Otherwise it is zero, and the key itself identifies the tree. entry.treeID returns the right ID in

@@ -51,8 +51,8 @@ func (tx *Tx) hasOnlyHash(hash partition.Hash) bool {
 
 func (tx *Tx) wideComparisons() int { return len(tx.reads) - tx.pages.reads + tx.pages.loaded.Len() }
 
-// checkWide returns an error if a wide job (one with more than MaxKeys keys) exceeds a size limit. It ignores the
-// encoding overhead of the commit request. sendWide checks the encoded size later.
+// checkWide returns an error if a wide job exceeds a size limit. It ignores the encoding overhead of the commit
+// request. sendWide checks the encoded size later.
 func (tx *Tx) checkWide(keys int, s size) error {
 	switch {
 	case keys > MaxWideKeys:
@@ -65,9 +65,8 @@ func (tx *Tx) checkWide(keys int, s size) error {
 	return nil
 }
 
-// wideComparison returns a commit that only validates the reads of a wide job (one with more than MaxKeys keys). Keys
-// that came from range scans are checked a whole range at a time. Each key that was read individually gets a version
-// check.
+// wideComparison returns a commit that only validates the reads of a wide job. Keys that came from range scans are
+// checked a whole range at a time. Each key that was read individually gets a version check.
 func (tx *Tx) wideComparison() commit {
 	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.pages.hash, oneHash: true, wide: true, ranges: tx.pages.loaded.Comparisons()}
 	for key, e := range tx.entries {
@@ -78,8 +77,8 @@ func (tx *Tx) wideComparison() commit {
 	return c
 }
 
-// sendWide sends the commit of a wide job (one with more than MaxKeys keys) as one LargeTxn. The commit needs no
-// cross-shard transaction, because all its keys have one partition hash, and so stay in one shard through any split.
+// sendWide sends the commit of a wide job as one LargeTxn. The commit needs no cross-shard transaction, because all its
+// keys have one partition hash, and so stay in one shard through any split.
 func (r *Runner) sendWide(c commit, o transact.Options) (*kvpb.Response, error) {
 	txn := c.asLarge()
 	if txn.SizeVT() > command.MaxBatchBytes {

@@ -72,8 +72,8 @@ func (h *Hub) Topics(kind Kind) int {
 	return len(h.topics[kind])
 }
 
-// run executes an operation, such as a publish, on this router's subscriptions, and never waits for a subscriber. An
-// unknown operation, which a router of a later release may send, gets an empty result.
+// run executes an operation on this router's subscriptions, and never waits for a subscriber. An unknown operation,
+// which a router of a later release may send, gets an empty result.
 func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	result := &relaypb.Result{}
 	if op.Kind < Channel || op.Kind >= kinds {

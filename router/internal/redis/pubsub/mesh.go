@@ -179,8 +179,8 @@ func (m *Mesh) AwaitJoined() {
 	}
 }
 
-// Start runs an operation, such as publishing a message, on all routers with a Redis port. Operations run in the
-// order in which they were started. Start keeps a reference to op.
+// Start runs an operation on all routers with a Redis port. Operations run in the order in which they were started.
+// Start keeps a reference to op.
 //
 // The caller must call Call.Wait before it starts many more operations. Nothing else limits how many are queued for a
 // healthy router.
@@ -197,8 +197,8 @@ func (m *Mesh) broadcast(op *relaypb.Op) *Call {
 }
 
 // multicast runs an operation on each router that has a Redis port and whose ID passes the filter, possibly including
-// this router. If the operation is a claim (a request to hold back writes), it also goes to routers without a Redis
-// port, because their clients write too.
+// this router. If the operation is a claim, it also goes to routers without a Redis port, because their clients write
+// too.
 func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
@@ -224,13 +224,12 @@ func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 // not block or return nil.
 type Handler func(*relaypb.Op) *relaypb.Result
 
-// Handle registers the function for all operations other than Pub/Sub. An example is another router's lookup of a
-// SCAN cursor. Until Handle is called, such operations return empty results.
+// Handle registers the function for all operations other than Pub/Sub. Until Handle is called, such operations return
+// empty results.
 func (m *Mesh) Handle(h Handler) { m.handler.Store(&h) }
 
 // Do passes an operation other than Pub/Sub to the Handler of every router with a Redis port. It waits up to
-// Config.MaxWait for the results. If the operation is a claim (a request to hold back writes), routers without a
-// Redis port get it too.
+// Config.MaxWait for the results. If the operation is a claim, routers without a Redis port get it too.
 func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait() }
 
 // Ask runs an operation on the routers whose IDs pass the given filter. It waits up to Config.MaxWait for their

@@ -30,13 +30,12 @@ type Cache struct {
 
 	// mu guards the fields below.
 	mu sync.Mutex
-	// The maps "young" and "old" hold the cached entries by key. New entries go into the young map. When the young
-	// map is full, it replaces the old map. No key is in both maps.
+	// The maps "young" and "old" hold the cached entries by key. No key is in both maps.
 	young, old map[string]*entry
 	// youngBytes is the total memory of the entries in c.young.
 	youngBytes int
-	// scores records how often speculative reads would have been right lately. Similar keys, such as job:17:lock and
-	// job:18:lock, share a score (speculate.go).
+	// scores records how often speculative reads would have been right lately. Similar keys share a score
+	// (speculate.go).
 	scores [scoreSlots]int8
 }
 
@@ -78,8 +77,7 @@ func (c *Cache) Node(key string, version, number uint64) []byte {
 
 // Store replaces the cached record of a key. The caller must not modify the record afterwards.
 //
-// A large collection is stored as a tree. The argument "nodes" holds tree nodes to cache with the record. Store
-// copies them, up to maxCachedNodeBytes.
+// The argument "nodes" holds tree nodes to cache with the record. Store copies them, up to maxCachedNodeBytes.
 //
 // Store can also keep the nodes that it has cached for an earlier version of the key. To allow this, pass that
 // version as "base", and include all changed nodes in "nodes". Otherwise pass zero.
@@ -141,8 +139,8 @@ func (e *entry) size(key string) int {
 	return entryOverhead + len(key) + len(e.record.Value) + e.nodeBytes
 }
 
-// A large collection is stored as a tree. copyNodes adds copies of the given tree nodes to the entry, up to
-// maxCachedNodeBytes. It reports whether all of them fit.
+// copyNodes adds copies of the given tree nodes to the entry, up to maxCachedNodeBytes. It reports whether all of them
+// fit.
 func (e *entry) copyNodes(nodes map[uint64][]byte) (complete bool) {
 	for number, data := range nodes {
 		if e.nodeBytes+nodeOverhead+len(data) > maxCachedNodeBytes {

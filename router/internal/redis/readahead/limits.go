@@ -12,8 +12,7 @@ const (
 	maxCachedNodeBytes = 256 << 10
 	// entryOverhead is the memory that a cached record takes in addition to its key and data.
 	entryOverhead = 320
-	// A large collection is stored as a tree of nodes. nodeOverhead is the memory that one cached node takes in
-	// addition to its data.
+	// nodeOverhead is the memory that one cached node takes in addition to its data.
 	nodeOverhead = 128
 )
 
@@ -45,8 +44,7 @@ const (
 	// maxSearchedArgs is how many of a script's KEYS, and how many of its ARGV, are searched for IDs such as the 17
 	// in job:17:lock. The router uses these IDs to guess which keys later calls will read.
 	maxSearchedArgs = 64
-	// maxSearchedBytes is how many leading bytes of a key or argument are searched for IDs, such as the 17 in
-	// job:17:lock.
+	// maxSearchedBytes is how many leading bytes of a key or argument are searched for IDs.
 	maxSearchedBytes = 512
 	// The router guesses what the next script call will read by replacing IDs in names. For example, job:17:lock
 	// becomes job:18:lock. If a name contains more than maxIDsInText IDs, the router makes no guess from it.
@@ -62,8 +60,8 @@ const (
 	// The limit does not apply to a job with very many keys. Such a job needs the scans, because its commit checks
 	// scanned ranges for conflicts instead of single keys.
 	RecordsPerKey = 32
-	// maxPageRecords and maxPageBytes bound the result of one range scan (a page), so that a store reads it in about
-	// a millisecond.
+	// maxPageRecords and maxPageBytes bound the result of one range scan, so that a store reads it in about a
+	// millisecond.
 	maxPageRecords, maxPageBytes = 1024, 512 << 10
 	// pageOverhead is the memory that the result of one range scan takes in addition to its records.
 	pageOverhead = 256
@@ -84,8 +82,7 @@ const (
 	// as much as one round trip over loopback.
 	roundTripBytes = 12 << 10
 	// sweepAfterMisses is the least number of misses in a collection before a job may sweep (prefetch) the whole
-	// collection. A miss is a read that the job had to wait for. A script reaches this number only if it loops over
-	// the collection.
+	// collection. A script reaches this number only if it loops over the collection.
 	sweepAfterMisses = 16
 	// segmentBytes is the intended size of a segment, the part of a collection that one read-ahead request covers.
 	segmentBytes = 64 << 10
@@ -94,7 +91,7 @@ const (
 	MaxSegmentBytes = 16 * segmentBytes
 	// maxSegmentElements limits how many elements of a collection one request prefetches with the op collection.Dump.
 	maxSegmentElements = collection.MaxStretches / 2
-	// segmentsPerMiss sets the pace at which a job prefetches a whole collection. Each time the job needs data that
-	// has not been read yet (a miss), it requests this many segments, or parts, of the collection.
+	// segmentsPerMiss sets the pace at which a job prefetches a whole collection. Each time the job needs data that has
+	// not been read yet (a miss), it requests this many segments of the collection.
 	segmentsPerMiss = 4
 )

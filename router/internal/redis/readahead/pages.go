@@ -28,7 +28,7 @@ import (
 //   - Pages do not overlap and are never replaced, so a key has the same record throughout the attempt.
 //   - Every key that Use has looked up in a page lies between the page's firstUsed and lastUsed.
 type Pages struct {
-	// sorted holds the pages (results of range scans) in key order.
+	// sorted holds the pages in key order.
 	sorted []page
 	// records is the total number of records that all range scans have returned.
 	records int
@@ -45,7 +45,7 @@ type page struct {
 	firstUsed, lastUsed []byte
 }
 
-// Len returns the number of pages, each of which is the result of one range scan.
+// Len returns the number of pages.
 func (p *Pages) Len() int { return len(p.sorted) }
 
 // Covers reports whether a key lies in a range that has already been scanned.
@@ -54,8 +54,8 @@ func (p *Pages) Covers(key []byte) bool {
 	return covered
 }
 
-// find returns the index of the page (scan result) whose range includes the key. If there is none, it returns the
-// index at which such a page would be inserted.
+// find returns the index of the page whose range includes the key. If there is none, it returns the index at which such
+// a page would be inserted.
 func (p *Pages) find(key []byte) (at int, covered bool) {
 	at, covered = slices.BinarySearchFunc(p.sorted, key, func(g page, key []byte) int { return bytes.Compare(g.start, key) })
 	if !covered && at > 0 && bytes.Compare(key, p.sorted[at-1].end) < 0 {
@@ -111,8 +111,8 @@ func PageBytes(response *kvpb.ScanPageResponse) int {
 	return pageOverhead + len(response.Records)*pageRecordOverhead + response.SizeVT()
 }
 
-// Add stores the result of a range scan (a page). The request must come from Pages.Requests. If the scan has stopped
-// at its limit, the page covers only the range that was read.
+// Add stores the result of a range scan. The request must come from Pages.Requests. If the scan has stopped at its
+// limit, the page covers only the range that was read.
 func (p *Pages) Add(request *kvpb.ScanPageRequest, response *kvpb.ScanPageResponse) {
 	g := page{start: request.Start, end: request.End, records: response.Records}
 	if request.Reverse {

@@ -78,8 +78,8 @@ type Round interface {
 // Reset empties the Example, so that it can record another script call. It keeps the allocated slices.
 func (x *Example) Reset() { *x = Example{misses: x.misses[:0], sources: x.sources[:0]} }
 
-// NoteMiss records a miss, which is a read that the running script had to wait for. If the read fetched a part of a
-// large collection, pass the encoded op that needed the part. For any other read of the key, pass a nil op.
+// NoteMiss records a miss. If the read fetched a part of a large collection, pass the encoded op that needed the part.
+// For any other read of the key, pass a nil op.
 func (x *Example) NoteMiss(key, op []byte) {
 	if len(x.misses) < maxMisses {
 		x.misses = append(x.misses, miss{key: key, op: op})

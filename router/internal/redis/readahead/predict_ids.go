@@ -10,8 +10,8 @@ import (
 // 18, or nil if the ID is unknown.
 type ids map[string]func(call int) []byte
 
-// add records a word as a likely ID, such as the 17 in job:17:lock, unless it is already recorded. later(i) must
-// return the ID that the script's queued call i will use in its place.
+// add records a word as a likely ID, unless it is already recorded. later(i) must return the ID that the script's
+// queued call i will use in its place.
 func (all ids) add(word []byte, later func(call int) []byte) {
 	if all[string(word)] == nil && len(word) > 0 {
 		all[string(word)] = later
@@ -38,8 +38,7 @@ func (all ids) addWords(text []byte, later func(call int) []byte) {
 }
 
 // idsInArguments finds likely IDs in the KEYS and ARGV of a finished script call. It compares them word by word with
-// those of the script's next queued call. For example, if one call has job:17:lock and the next has job:18:lock, then
-// 17 is an ID.
+// those of the script's next queued call.
 func idsInArguments(own Arguments, round Round) ids {
 	all := ids{}
 	for _, list := range []func(Arguments) [][]byte{Arguments.keys, Arguments.args} {
@@ -135,7 +134,6 @@ func nthWord(text []byte, n int) []byte {
 	return nil
 }
 
-// sharesWord reports whether two texts have a word in common.
 func sharesWord(a, b []byte) bool {
 	for _, word := range words(a) {
 		for _, other := range words(b) {

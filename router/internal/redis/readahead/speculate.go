@@ -72,8 +72,7 @@ func (c *Cache) candidate(r Reader, shape uint64, key []byte, nowMs uint64) (rec
 	return found.record, &c.scores[shape%scoreSlots&^1]
 }
 
-// shapeOf returns a hash that is the same for similar keys, such as job:17:lock and job:18:lock. The hash has three
-// inputs:
+// shapeOf returns a hash that is the same for similar keys. The hash has three inputs:
 //   - the script or command in r
 //   - the name of the key's namespace
 //   - the parts of the key that contain no digit

@@ -34,8 +34,8 @@ type Sweep struct {
 	needsRanks bool
 }
 
-// NoteNode collects a sample for estimating the size of the collection. A large collection is stored as a tree. Call
-// NoteNode for each tree node that the job has had to read.
+// NoteNode collects a sample for estimating the size of the collection. Call NoteNode for each tree node that the job
+// has had to read.
 func (s *Sweep) NoteNode(number uint64, data []byte) {
 	if tree.IsValue(number) {
 		return

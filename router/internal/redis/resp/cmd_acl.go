@@ -153,8 +153,8 @@ func shownPatterns(u *access.User) []*pdpb.Grant {
 	return rules.patterns
 }
 
-// aclPatterns formats a user's grants (permission entries) as Redis ACL patterns, such as ~prefix*. It covers the
-// grants on channels if "channels" is true, and otherwise those on keys.
+// aclPatterns formats a user's grants as Redis ACL patterns, such as ~prefix*. It covers the grants on channels if
+// "channels" is true, and otherwise those on keys.
 func aclPatterns(grants []*pdpb.Grant, channels bool) (patterns []string) {
 	for _, g := range grants {
 		if g.Channel != channels || access.RightsOf(g) == 0 {
@@ -167,8 +167,8 @@ func aclPatterns(grants []*pdpb.Grant, channels bool) (patterns []string) {
 	return patterns
 }
 
-// aclPattern formats a grant (permission entry) as an ACL rule, such as ~prefix*. It is the inverse of parsePattern.
-// It replaces white space with "?", because a rule cannot contain white space.
+// aclPattern formats a grant as an ACL rule, such as ~prefix*. It is the inverse of parsePattern. It replaces white
+// space with "?", because a rule cannot contain white space.
 func aclPattern(g *pdpb.Grant) string {
 	pattern := []byte(map[access.Right]string{access.Read: "%R", access.Write: "%W"}[access.RightsOf(g)])
 	if g.Channel {

@@ -46,9 +46,8 @@ const (
 	ruleSeparators = " \t\n\v\f\r\x00"
 )
 
-// rulesOf returns a user's Redis ACL rules. They are stored as text in the last of the user's grants (permission
-// entries). If that text is missing or contradicts the other grants, rulesOf infers the narrowest rules that give the
-// same rights.
+// rulesOf returns a user's Redis ACL rules. They are stored as text in the last of the user's grants. If that text is
+// missing or contradicts the other grants, rulesOf infers the narrowest rules that give the same rights.
 func rulesOf(u *pdpb.User) (rules ruleSet, inferred bool) {
 	if n := len(u.Grants); n > 0 {
 		noted, ok := parseNote(u.Grants[n-1])
@@ -118,9 +117,9 @@ func (s *ruleSet) add(g *pdpb.Grant) {
 	p.Write = p.Write || g.Write || g.Admin
 }
 
-// stored converts the ACL rules into the grants (permission entries) that are saved for the user. The conversion
-// loses details that a later ACL SETUSER needs. So the rules are also saved as text, in an extra grant without
-// rights. The extra grant is left out if the user already has the maximum number of grants.
+// stored converts the ACL rules into the grants that are saved for the user. The conversion loses details that a later
+// ACL SETUSER needs. So the rules are also saved as text, in an extra grant without rights. The extra grant is left out
+// if the user already has the maximum number of grants.
 func (s *ruleSet) stored() []*pdpb.Grant {
 	grants, allowed := s.grants(), s.allowed
 	if !slices.ContainsFunc(grants, administers) {

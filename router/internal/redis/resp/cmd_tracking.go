@@ -20,7 +20,6 @@ var (
 	errPrefixTooLong   = fmt.Sprintf("ERR the prefix has more than %d bytes, the maximum of a key", commands.MaxKeyBytes)
 )
 
-// trackingCommands are subcommands of CLIENT.
 func trackingCommands() []command {
 	rows := []command{
 		{Row: commands.Row{Name: "tracking", Arity: -3, Since: "6.0.0", Summary: "Turn invalidations for a client-side cache on or off"}, alone: runClientTracking},

@@ -52,18 +52,16 @@ func (ch *chain) follows(p *commandPlan) bool {
 	return hasJob && b.used > 0 && b.used <= maxRequestsPerSwitch
 }
 
-// begin starts a chain, which collects the connection's next commands and runs them all as jobs. Jobs return no key
-// versions, so no chain starts while the connection needs versions. CLIENT TRACKING needs them, and so does a WATCH
-// on a missing key.
+// begin starts a chain. Jobs return no key versions, so no chain starts while the connection needs versions. CLIENT
+// TRACKING needs them, and so does a WATCH on a missing key.
 func (ch *chain) begin() {
 	c := ch.conn
 	ch.collecting = c.tracker == nil && c.batch.observe == nil && !c.batch.order.inDoubt && !c.server.runner.Confined()
 	ch.user = c.caller.Name()
 }
 
-// add appends a command to the chain, a series of pipelined commands that will all run as jobs. If the command cannot
-// join, add executes the chain and returns false. The caller must then add the command to the connection's ordinary
-// batch.
+// add appends a command to the chain. If the command cannot join, add executes the chain and returns false. The caller
+// must then add the command to the connection's ordinary batch.
 func (ch *chain) add(p commandPlan, c call) bool {
 	if ch.requests+len(p.requests) > window || len(ch.links) == maxBatchCalls {
 		if ranAll := ch.execute(); ranAll {
@@ -80,8 +78,8 @@ func (ch *chain) add(p commandPlan, c call) bool {
 	return true
 }
 
-// admits reports whether a command may join the chain. A chain runs a series of pipelined commands as jobs. So admits
-// refuses any command that would have a different reply or effect as a job.
+// admits reports whether a command may join the chain. admits refuses any command that would have a different reply or
+// effect as a job.
 func (ch *chain) admits(p *commandPlan, cmd *command) bool {
 	switch {
 	case ch.conn.caller.Name() != ch.user, len(p.requests) > window, !ch.growth.admits(ch.conn.caller, p, len(ch.links) == 0):
@@ -150,9 +148,8 @@ func (ch *chain) moveToBatch(l link) {
 	}
 }
 
-// answer writes the reply to one command of a chain (pipelined commands that have run together as jobs). It passes
-// the reply through the connection's batch, which updates the statistics and SLOWLOG. The chain is timed as a whole,
-// so SLOWLOG records only its first command.
+// answer writes the reply to one command of a chain. It passes the reply through the connection's batch, which updates
+// the statistics and SLOWLOG. The chain is timed as a whole, so SLOWLOG records only its first command.
 func (ch *chain) answer(l link, began time.Time, first bool) {
 	c, b := ch.conn, ch.conn.batch
 	c.executeBatch()

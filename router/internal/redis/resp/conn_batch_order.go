@@ -32,8 +32,7 @@ type tagOrder struct {
 	// All jobs of a batch must belong to the same user, whose name this field holds. Each new job is checked, because
 	// a new access policy can change a connection's user between two commands.
 	user string
-	// lastExclusive is the batch's last exclusive job, or nil. An exclusive job may use any key, and shares a batch
-	// only with other exclusive jobs.
+	// lastExclusive is the batch's last exclusive job, or nil.
 	lastExclusive *eval.Job
 	// unclassified is the first script in the batch that has never run on this router, or nil. Until such a script
 	// has run, it is treated as if it could use any key.

@@ -14,8 +14,7 @@ type slot struct {
 	at int // the slot's index in batch.slots
 	// merged is the request that combines several pipelined writes to one key. It is nil unless writes were combined.
 	merged *kvpb.BatchWriteRequest
-	// The Txn "reads" combines several pipelined read ops on one key, such as two HGETs. It is nil unless ops were
-	// combined.
+	// The Txn "reads" combines several pipelined read ops on one key. It is nil unless ops were combined.
 	reads    *kvpb.TxnRequest
 	response atomic.Pointer[kvpb.Response]
 	held     int // how many bytes are reserved for the response in the memory budget s.heldIn

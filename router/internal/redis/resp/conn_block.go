@@ -54,7 +54,6 @@ type blockedCall struct {
 	unblocked bool          // CLIENT UNBLOCK has ended the command; valid once b.ended is closed
 }
 
-// block runs a command that can block, such as BLPOP.
 func (c *conn) block(cmd *command, q wire.Command) {
 	how := cmd.Blocks(q.Args)
 	if how == nil {

@@ -94,8 +94,8 @@ type place struct {
 	queue   *waitQueue
 	element *list.Element
 	trying  bool // the blocked command is being retried now, because this queue has woken it
-	// The field "awaits" is nonzero while this blocked client lets the clients ahead of it retry first. The queue
-	// numbers its retries. If "awaits" is 5, this client may go on once retry 5 or a later one has found no element.
+	// The field "awaits" is nonzero while this blocked client lets the clients ahead of it retry first. If "awaits" is
+	// 5, this client may go on once retry 5 or a later one has found no element.
 	awaits int64
 }
 

@@ -11,7 +11,6 @@ type clientInfo struct {
 	tracking                          trackingInfo
 }
 
-// getInfo returns the client's metadata.
 func (c *conn) getInfo() clientInfo {
 	c.mu.Lock()
 	defer c.mu.Unlock()

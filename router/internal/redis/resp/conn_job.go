@@ -75,12 +75,10 @@ func (c *command) kindInScript() eval.Kind {
 	return eval.Forbidden
 }
 
-// inJob converts a command and its arguments to the type that package eval uses.
 func (in invocation) inJob() eval.Invocation {
 	return eval.Invocation{Command: &in.cmd.inJob, Args: in.args}
 }
 
-// invocationOf converts a command and its arguments from package eval's type back to this package's type.
 func (t *table) invocationOf(in eval.Invocation) invocation {
 	return invocation{t.rows[in.Command.Index], in.Args}
 }

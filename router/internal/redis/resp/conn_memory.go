@@ -122,8 +122,8 @@ func (req *batchRequest) returnsValues() bool { return req.Write && (req.HasPrev
 
 func (r *returningWrites) full() bool { return r.count >= minReturningWrites+r.extra }
 
-// adapt sets how many value-returning writes, such as GETDEL, the next batch may hold. The smaller this batch's
-// responses were, the more it allows.
+// adapt sets how many value-returning writes the next batch may hold. The smaller this batch's responses were, the more
+// it allows.
 func (r *returningWrites) adapt(answered []*slot) {
 	if r.count == 0 {
 		return

@@ -78,8 +78,8 @@ func (c *conn) checkChunks(cmd *command, args [][]byte) (errText string) {
 	return ""
 }
 
-// planChunks splits the keys of a large command, such as MGET, into chunks of chunkKeys() keys. It yields the store
-// requests for one chunk at a time. The yielded slice is reused for the next chunk.
+// planChunks splits the keys of a large command into chunks of chunkKeys() keys. It yields the store requests for one
+// chunk at a time. The yielded slice is reused for the next chunk.
 func (c *conn) planChunks(cmd *command, args [][]byte, chunkKeys func() int) iter.Seq[[]commands.KeyRequest] {
 	return func(yield func([]commands.KeyRequest) bool) {
 		defer c.planner.Reset()

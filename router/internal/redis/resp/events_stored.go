@@ -60,8 +60,7 @@ func (s *Server) NoticePolicy(old *access.Policy, silence time.Duration) {
 	}
 }
 
-// eventStore saves the value of CONFIG SET notify-keyspace-events in the access policy. It makes only one such change
-// at a time.
+// eventStore saves the value of CONFIG SET notify-keyspace-events in the access policy.
 type eventStore struct {
 	// The channel "turn" is a lock that allows one change of the setting at a time. It also guards fullAt.
 	turn chan struct{}
@@ -109,8 +108,7 @@ func (e *eventStore) set(c *conn, classes eventClasses) string {
 	return ""
 }
 
-// admit reports whether a namespace's rate limit allows another change of notify-keyspace-events, and counts the
-// change if so.
+// admit reports whether a namespace's rate limit allows another change, and counts the change if so.
 func (e *eventStore) admit(namespace uint64, now time.Time) bool {
 	maps.DeleteFunc(e.fullAt, func(_ uint64, at time.Time) bool { return !at.After(now) })
 	debt := max(0, e.fullAt[namespace].Sub(now)) + settingInterval
@@ -121,7 +119,6 @@ func (e *eventStore) admit(namespace uint64, now time.Time) bool {
 	return true
 }
 
-// storeEvents returns a function that sets a namespace's notify-keyspace-events in the access policy.
 func storeEvents(n guard.Namespace, classes string) func(*pdpb.AccessPolicy) error {
 	return func(p *pdpb.AccessPolicy) error {
 		if n.IsRoot() {

@@ -34,8 +34,7 @@ type follower struct {
 
 	mu    sync.Mutex
 	users int
-	// run is the state of the latest feed (the stream of key changes). The field stays set after that feed has been
-	// stopped.
+	// run is the state of the latest feed. The field stays set after that feed has been stopped.
 	run *feedRun
 	// listeners maps each subscriber of keyspace events to its namespace. Each subscriber keeps the feed running.
 	listeners map[*conn]string
@@ -56,8 +55,7 @@ type feedRun struct {
 	changed   chan struct{} // closed and replaced whenever the stream of key changes starts or fails
 }
 
-// acquire keeps the feed (the stream of all key changes) running until f.release is called. It starts the feed if
-// necessary.
+// acquire keeps the feed running until f.release is called. It starts the feed if necessary.
 func (f *follower) acquire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -72,8 +70,7 @@ func (f *follower) acquire() {
 	go func() {
 		defer close(r.ended)
 		if previous != nil {
-			// Wait until the previous stream of key changes has ended. If two streams ran at once, events would be
-			// sent twice.
+			// Wait until the previous stream has ended. If two streams ran at once, events would be sent twice.
 			<-previous.ended
 		}
 		var ticking sync.WaitGroup
@@ -118,8 +115,8 @@ func (f *follower) follow(ctx context.Context, r *feedRun) {
 	s.tracking.SetCurrent(false)
 }
 
-// setState records the state of the stream of key changes. A nil err means that the stream has started, and any other
-// err means that it has failed. The result is true only for the first failure of a series.
+// setState records the state of the stream. A nil err means that the stream has started, and any other err means that
+// it has failed. The result is true only for the first failure of a series.
 func (f *follower) setState(r *feedRun, err error) (first bool) {
 	following := err == nil
 	f.server.tracking.SetCurrent(following)
@@ -169,17 +166,16 @@ func (f *follower) tick(ctx context.Context) {
 
 var errFeedLate = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "not every shard has answered yet: try again")
 
-// await waits until the stream of key changes is running, or returns the reason why it is not. The caller must have
-// called f.acquire. If "needed" is false, await waits only for the first attempt to start the stream.
+// await waits until the stream is running, or returns the reason why it is not. The caller must have called f.acquire.
+// If "needed" is false, await waits only for the first attempt to start the stream.
 func (f *follower) await(ctx context.Context, needed bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.awaitLocked(ctx, needed)
 }
 
-// awaitLocked waits until the stream of key changes is running, or returns the reason why it is not. If "needed" is
-// false, it waits only for the first attempt to start the stream. The caller holds f.mu, which is released during the
-// wait.
+// awaitLocked waits until the stream is running, or returns the reason why it is not. If "needed" is false, it waits
+// only for the first attempt to start the stream. The caller holds f.mu, which is released during the wait.
 func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 	r := f.run
 	deadline := r.began.Add(feedStartTime)
@@ -209,8 +205,8 @@ func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 // addListener registers a connection for keyspace events. From then on, the connection is closed if it may have
 // missed an event.
 //
-// If events are enabled but the stream of key changes does not start, addListener fails. The exception is a cluster
-// whose feature level is too low for events. SUBSCRIBE must still work in such a cluster.
+// If events are enabled but the stream does not start, addListener fails. The exception is a cluster whose feature
+// level is too low for events. SUBSCRIBE must still work in such a cluster.
 func (f *follower) addListener(c *conn) error {
 	f.acquire()
 	needed := f.server.eventClassesOf(c.namespace.Name).enabled()

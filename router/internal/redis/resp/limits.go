@@ -23,8 +23,7 @@ const (
 const (
 	// maxRejecting bounds how many excess connections are being sent the max-clients error at once. Further
 	// connections are closed without a reply.
-	maxRejecting = 64
-	// rejectTimeout bounds the time for sending the max-clients error to one connection.
+	maxRejecting  = 64
 	rejectTimeout = time.Second
 	// maxNameBytes bounds the length of each name that a client sets, as with CLIENT SETNAME or CLIENT SETINFO.
 	maxNameBytes = 1 << 10
@@ -115,17 +114,16 @@ const (
 	// maxInboxBytes limits the size of one inbox. If the inbox overflows, its contents are replaced by one
 	// invalidation of all keys.
 	maxInboxBytes = 1 << 20
-	// With the REDIRECT option of CLIENT TRACKING, invalidations are queued in another connection's inbox.
 	// inboxKeyBytes is the memory overhead of each queued key. It assumes the worst case of one key per invalidation.
 	inboxKeyBytes = 64
-	// feedStartTime is how long a command such as CLIENT TRACKING ON waits for the feed (the stream of key changes)
-	// to start. If the feed takes longer, the command goes on without it.
+	// feedStartTime is how long a command such as CLIENT TRACKING ON waits for the feed to start. If the feed takes
+	// longer, the command goes on without it.
 	feedStartTime = 2 * time.Second
-	// feedWaitTime is how long a subscription to keyspace events waits for the feed (the stream of key changes) to
-	// start. It is long enough for a Raft election.
+	// feedWaitTime is how long a subscription to keyspace events waits for the feed to start. It is long enough for a
+	// Raft election.
 	feedWaitTime = 5 * time.Second
-	// If the feed (the stream of key changes) fails, it is restarted after a pause. The pause starts at minFeedPause,
-	// and doubles up to maxFeedPause.
+	// If the feed fails, it is restarted after a pause. The pause starts at minFeedPause, and doubles up to
+	// maxFeedPause.
 	minFeedPause = 50 * time.Millisecond
 	maxFeedPause = 2 * time.Second
 	// feedTick is the interval at which a router repeats two tasks:
@@ -152,7 +150,6 @@ const (
 	// maxScanBytes limits a SCAN reply. The scan stops once the matching keys have this total size, even if COUNT
 	// asks for more.
 	maxScanBytes = 1 << 20
-	// Size limit of a KEYS reply.
 	maxKeysBytes = 64 << 20
 	// RANDOMKEY starts at a random position in key order, and reads pages of randomPage keys. After each page it
 	// stops with probability 1/2, and picks a key from that page. It reads at most randomPages pages.

@@ -54,7 +54,6 @@ func (n namespace) fullChannels(names [][]byte) [][]byte {
 	return full
 }
 
-// channelName removes the namespace's prefix from a channel or pattern.
 func (n namespace) channelName(full []byte) []byte {
 	name, _ := n.Cut(full)
 	return name

@@ -91,9 +91,8 @@ func (s *Server) ServeAsReplica(ctx context.Context, l net.Listener, master stri
 	return s.accept(ctx, l, port{replicaOf: master})
 }
 
-// closeIfOutdated closes the connection if this router's Redis role, master or replica, is no longer the one that the
-// client assumes. It does nothing while the server stops, because Server.Stop lets the commands finish before it
-// closes the connection.
+// closeIfOutdated closes the connection if this router's Redis role is no longer the one that the client assumes. It
+// does nothing while the server stops, because Server.Stop lets the commands finish before it closes the connection.
 func (c *conn) closeIfOutdated() {
 	assumed := c.role.assumed.Load()
 	if assumed == nil {

@@ -181,7 +181,6 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// admit starts to serve a connection, unless there are too many.
 func (s *Server) admit(ctx context.Context, nc net.Conn, p port) {
 	slot := s.shares.Admit(socketOf(nc))
 	s.mu.Lock()
@@ -275,7 +274,6 @@ func (s *Server) Clients() int {
 	return len(s.conns)
 }
 
-// find returns the connection with an ID, or nil.
 func (s *Server) find(id int64) *conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -296,7 +294,6 @@ func (s *Server) list() []*conn {
 	return all
 }
 
-// countingReader counts what is read.
 type countingReader struct {
 	io.Reader
 	n *atomic.Int64

@@ -33,7 +33,7 @@ type command struct {
 	// above.
 	needs needs
 
-	// A command that has no Plan function to build store requests sets one of these functions instead:
+	// A command that has no Plan function sets one of these functions instead:
 	//   - "local" runs when it is the command's turn to reply.
 	//   - "alone" runs after all earlier commands have been answered, and before any later command starts.
 	//   - "control" runs as soon as the command is parsed, and must queue the reply itself.
@@ -105,7 +105,6 @@ func (t *table) addRows(cmd *command) {
 	}
 }
 
-// dataCommands converts the command definitions of package commands into entries of this package's command table.
 func dataCommands(rows []commands.Row) (cmds []command) {
 	for _, row := range rows {
 		cmd := command{Row: row, subs: dataCommands(row.Subcommands)}

@@ -16,7 +16,6 @@ func (c *command) countKeys(args [][]byte) int {
 	return c.Keys.CountRange(args)
 }
 
-// keysOf returns the arguments that are keys.
 func (c *command) keysOf(args [][]byte) [][]byte {
 	switch k := c.Keys; {
 	case c.Group == "pubsub":

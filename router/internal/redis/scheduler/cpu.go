@@ -8,8 +8,7 @@ import (
 	"time"
 )
 
-// cpu hands out slices of CPU time to long-running jobs, which are those that have computed for at least longAfter
-// (X27). The type is safe for concurrent use.
+// cpu hands out slices of CPU time to long-running jobs (X27). The type is safe for concurrent use.
 //
 // At most maxSlices such jobs compute at the same time, which leaves a quarter of the cores to other commands. Users
 // take turns. Among the jobs of one user, the job that has computed least goes first, so an endless script does not
@@ -20,16 +19,14 @@ import (
 //
 // Invariant: a user is in cpu.users exactly while one of its jobs waits for a slice.
 type cpu struct {
-	// maxSlices is how many jobs may hold a slice of CPU time at once.
 	maxSlices int
-	// singleCore is true if the router has only one core. Scripts must then pause between their time slices, to let
-	// other commands run.
+	// singleCore is true if the router has only one core.
 	singleCore bool
 
 	// mu guards the fields below, and User.waiting of every user.
 	mu sync.Mutex
-	// slicesInUse counts the slices of CPU time that jobs currently hold. On a single core, a slice is followed by a
-	// pause for other goroutines, and stays counted until that pause ends.
+	// slicesInUse counts the slices that jobs currently hold. On a single core, a slice is followed by a pause for
+	// other goroutines, and stays counted until that pause ends.
 	slicesInUse int
 	// users holds the users whose jobs are waiting for CPU time. The first user gets the next time slice.
 	users []*User
@@ -42,8 +39,8 @@ type cpu struct {
 // that can use the CPU at once. The extra jobs keep the cores busy while others wait for reads.
 func (c *cpu) permitsPerUser() int { return max(8, 2*c.maxSlices) }
 
-// acquire waits until a job gets a slice of CPU time. It returns false if the given channel is closed or the job is
-// cancelled first.
+// acquire waits until a job gets a slice. It returns false if the given channel is closed or the job is cancelled
+// first.
 func (c *cpu) acquire(p *Pacer, stop <-chan struct{}) bool {
 	if c.acquireOrEnqueue(p) {
 		return true
@@ -75,7 +72,7 @@ func (c *cpu) acquireOrEnqueue(p *Pacer) (acquired bool) {
 	return false
 }
 
-// withdraw ends a job's wait for a slice of CPU time. It returns false if the job has been granted a slice meanwhile.
+// withdraw ends a job's wait for a slice. It returns false if the job has been granted a slice meanwhile.
 func (c *cpu) withdraw(p *Pacer) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -86,7 +83,7 @@ func (c *cpu) withdraw(p *Pacer) bool {
 	return true
 }
 
-// dequeue removes a job from the jobs that wait for CPU time. The caller holds c.mu.
+// The caller holds c.mu.
 func (c *cpu) dequeue(p *Pacer) {
 	u := p.user
 	u.waiting = slices.DeleteFunc(u.waiting, func(other *Pacer) bool { return other == p })
@@ -95,8 +92,8 @@ func (c *cpu) dequeue(p *Pacer) {
 	}
 }
 
-// release ends a slice of CPU time, which one of u's jobs has held for the given duration. If u has other jobs
-// waiting, u goes to the back of the queue, so that other users get their turn.
+// release ends a slice, which one of u's jobs has held for the given duration. If u has other jobs waiting, u goes to
+// the back of the queue, so that other users get their turn.
 func (c *cpu) release(u *User, held time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -117,8 +114,7 @@ func (c *cpu) release(u *User, held time.Duration) {
 	c.sincePause = 0
 }
 
-// grantNext passes a released slice of CPU time to the next waiting job, or frees the slice if no job waits. The
-// caller holds c.mu.
+// grantNext passes a released slice to the next waiting job, or frees the slice if no job waits. The caller holds c.mu.
 func (c *cpu) grantNext() {
 	if len(c.users) == 0 {
 		c.slicesInUse--

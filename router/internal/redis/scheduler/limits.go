@@ -28,12 +28,12 @@ const (
 	// at once, and further long-running jobs must wait. A waiting job fails if none of the running ones succeeds
 	// within maxStall.
 	maxStall = time.Second
-	// MinChargedWork is how much work (estimated CPU cost) a job must do before its running time counts against its
-	// user's quota. It equals about a millisecond of computing. A smaller job can be slow only because it waits for a
-	// core, and the user should not pay for waiting.
+	// MinChargedWork is how much work a job must do before its running time counts against its user's quota. It equals
+	// about a millisecond of computing. A smaller job can be slow only because it waits for a core, and the user should
+	// not pay for waiting.
 	MinChargedWork = 64 << 10
-	// paceWork is how much each call of Pacer.Pace adds to a job's work (estimated CPU cost). It stands for a tenth
-	// of a millisecond of computing, the usual time between two calls.
+	// paceWork is how much each call of Pacer.Pace adds to a job's work. It stands for a tenth of a millisecond of
+	// computing, the usual time between two calls.
 	paceWork = MinChargedWork / 10
 )
 

@@ -21,7 +21,7 @@ type Payer interface {
 type Pacer struct {
 	scheduler *Scheduler
 	user      *User
-	// payer is charged for the time of the run. It may be nil.
+	// payer may be nil.
 	payer Payer
 	// done is closed when the run is cancelled.
 	done <-chan struct{}
@@ -34,13 +34,10 @@ type Pacer struct {
 	charged time.Duration
 	// The field "work" estimates the job's CPU cost without using a clock. AddWork and Pace increase it. While the
 	// estimate is below MinChargedWork, the job's time is not charged to the user's quota.
-	work int
-	// hasPermit is true while the run holds a place in User.permits, the semaphore that limits a user's long-running
-	// jobs.
+	work      int
 	hasPermit bool
-	// hasSlice is true while the run holds a time slice.
-	hasSlice bool
-	// granted is closed when the waiting job gets its slice of CPU time.
+	hasSlice  bool
+	// granted is closed when the waiting job gets its slice.
 	granted chan struct{}
 }
 
@@ -63,7 +60,6 @@ func (p *Pacer) Pace(stop <-chan struct{}) error {
 	return nil
 }
 
-// mayContinue reports whether the job may go on computing without asking for a new slice of CPU time.
 func (p *Pacer) mayContinue() bool {
 	elapsed := time.Since(p.resumedAt)
 	if p.hasSlice {
@@ -72,9 +68,8 @@ func (p *Pacer) mayContinue() bool {
 	return p.computed+elapsed < longAfter && len(p.user.permits) < cap(p.user.permits)
 }
 
-// acquirePermit waits for one of the user's few permits. Each long-running job needs a permit. If no permit holder
-// succeeds within maxStall, the method marks the user as stalled and returns an error. For a stalled user, it returns
-// the error instead of waiting.
+// acquirePermit waits for one of the user's few permits. If no permit holder succeeds within maxStall, the method marks
+// the user as stalled and returns an error. For a stalled user, it returns the error instead of waiting.
 //
 // If the waiting job is cancelled, the method returns nil and leaves p.hasPermit false.
 func (p *Pacer) acquirePermit(stop <-chan struct{}) error {
@@ -130,8 +125,8 @@ func (p *Pacer) Resume() { p.resumedAt = time.Now() }
 // End must be called when a job has finished running, with the error that the job has returned. It releases the job's
 // slice of CPU time, and stops counting the job against the limits on running and long-running jobs.
 func (p *Pacer) End(err error) {
-	// Release the job's slice of CPU time, and charge its user. Skip that for a job so short that it never called
-	// Pace, because it has no slice and owes nothing.
+	// Release the job's slice, and charge its user. Skip that for a job so short that it never called Pace, because it
+	// has no slice and owes nothing.
 	if p.work >= paceWork {
 		p.Pause()
 	}
@@ -141,9 +136,8 @@ func (p *Pacer) End(err error) {
 	p.scheduler.freeRunSlot(p.user)
 }
 
-// releasePermit gives back the permit that each long-running job holds. It also records progress if the job has
-// succeeded, or if all the user's permits are now free. Jobs that wait for a permit give up if they see no progress
-// within maxStall.
+// releasePermit gives back the permit. It also records progress if the job has succeeded, or if all the user's permits
+// are now free. Jobs that wait for a permit give up if they see no progress within maxStall.
 func (p *Pacer) releasePermit(succeeded bool) {
 	u := p.user
 	<-u.permits

@@ -66,8 +66,7 @@ type User struct {
 	// runSlots is a semaphore that limits how many of the user's jobs run at once.
 	runSlots chan struct{}
 
-	// permits is a semaphore that limits how many long-running jobs the user has at once. A job is long-running once
-	// it has computed for the duration longAfter.
+	// permits is a semaphore that limits how many long-running jobs the user has at once.
 	permits chan struct{}
 	// progress shows waiting jobs that the user's long-running jobs are not stuck. The counter increases whenever a
 	// long-running job succeeds. It also increases when the number of long-running jobs falls to zero.

@@ -101,7 +101,6 @@ func (c call) value(arg int) lua.LValue {
 	return c.Get(arg)
 }
 
-// table returns the first argument, and raises a Lua error if that is not a table.
 func (c call) table() *lua.LTable {
 	t, ok := c.Get(1).(*lua.LTable)
 	c.requireType(ok, 1, "table")

@@ -21,8 +21,8 @@ type largeRuns struct {
 	freed  chan struct{} // closed when a script that holds much memory ends; nil while no script waits for that
 }
 
-// take asks whether a script may grow beyond smallRunBytes of memory. Only a few scripts may be that large at once. A
-// nil result means yes. Otherwise the caller should wait until the returned channel is closed, and ask again.
+// take asks whether a script may grow beyond smallRunBytes of memory. A nil result means yes. Otherwise the caller
+// should wait until the returned channel is closed, and ask again.
 func (l *largeRuns) take(owner string) <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()

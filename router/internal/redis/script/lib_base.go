@@ -78,7 +78,7 @@ func baseError(c call) int {
 	return 0
 }
 
-// basePcall implements Lua's pcall. It returns the error of a Redis command as a string, as Redis does.
+// basePcall returns the error of a Redis command as a string, as Redis does.
 func basePcall(c call) int {
 	c.value(1)
 	thrown := c.try(c.GetTop())

@@ -8,7 +8,6 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// jsonNull is cjson.null.
 var jsonNull lua.LValue = &lua.LUserData{Metatable: lua.LNil}
 
 // jsonOptions are the settings of cjson. They last for one run.

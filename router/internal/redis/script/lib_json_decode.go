@@ -45,7 +45,6 @@ func jsonDecode(c call) int {
 	return c.results(v)
 }
 
-// expect consumes a token of the given kind.
 func (d *jsonDecoder) expect(kind, description string) {
 	if d.kind != kind {
 		d.fail("Expected %s but found %s at character %d", description, d.kind, d.start+1)

@@ -99,7 +99,6 @@ func (s *state) raiseLimit() int64 {
 	return limit
 }
 
-// grow makes room for n more bytes.
 func (s *state) grow(buf []byte, n int) []byte {
 	if len(buf)+n <= cap(buf) {
 		s.poll()

@@ -146,7 +146,7 @@ func concat(c call) int {
 	return 1
 }
 
-// lengthOperator implements Lua's "#" operator. It ignores the metamethod __len, as Lua 5.1 does for tables.
+// lengthOperator ignores the metamethod __len, as Lua 5.1 does for tables.
 func lengthOperator(c call) int {
 	switch v := c.Get(1).(type) {
 	case lua.LString:

@@ -31,7 +31,6 @@ func (c call) newMatcher(subject, pattern string) *matcher {
 	return m
 }
 
-// search finds the first match at or after an offset.
 func (m *matcher) search(from int) bool {
 	for m.start = from; m.start <= len(m.subject); m.start++ {
 		m.captures = m.captures[:0]

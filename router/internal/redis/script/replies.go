@@ -84,7 +84,6 @@ func (r *replyReader) readAggregate(kind byte, n int) lua.LValue {
 	return t
 }
 
-// appendReply converts the result of a script to RESP.
 func (c call) appendReply(buf []byte, v lua.LValue, depth int) []byte {
 	buf = c.grow(buf, headerBytes)
 	if depth > maxDataDepth {

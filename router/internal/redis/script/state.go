@@ -59,8 +59,8 @@ type run struct {
 	seed   uint64 // the state of math.random
 	seeded bool
 
-	// steps counts the script's work since it last called Pacer.Pace to let other scripts run. One step takes about
-	// as long as a Lua instruction. The next call is due when the count reaches stepsPerPace.
+	// steps counts the script's work since it last called Pacer.Pace. The next call is due when the count reaches
+	// stepsPerPace.
 	steps    int
 	pcalls   int
 	throwing bool   // the current error comes from state.throw, not from the virtual machine

@@ -14,7 +14,6 @@ import (
 // redisVersion is the release of Redis Sentinel whose replies this package imitates.
 const redisVersion = "7.4.0"
 
-// command describes one command that Sentinel serves.
 type command struct {
 	minArgs, maxArgs int // both count the command's name; a maximum of 0 means no limit
 	run              func(c *conn, args [][]byte)
@@ -22,7 +21,7 @@ type command struct {
 	whileSubscribed  bool // also runs on a subscribed RESP2 connection
 }
 
-// newCommands returns the table of Sentinel's commands. A subcommand's key is "command|subcommand".
+// A subcommand's key is "command|subcommand".
 func newCommands() map[string]command {
 	return map[string]command{
 		"auth":  {minArgs: 2, maxArgs: 3, run: runAuth, public: true},

@@ -16,8 +16,8 @@ const (
 	// refreshInterval is how often Sentinel rereads the list of serving routers. If a master drops out of that list,
 	// clients get the event +switch-master within this time.
 	refreshInterval = 100 * time.Millisecond
-	// maxViewAge is how long this router trusts its view (its list of Sentinel masters) without a refresh. It must be
-	// well below 3 s, because the other routers replace a master that has been silent for that long.
+	// maxViewAge is how long this router trusts its view without a refresh. It must be well below 3 s, because the
+	// other routers replace a master that has been silent for that long.
 	maxViewAge = time.Second
 	// maxHandover is how long Server.Master waits at most for a newly chosen master to learn of its role. Routers
 	// exchange their votes for masters every 500 ms, and a handover takes two exchanges.
@@ -49,8 +49,7 @@ type Config struct {
 	AwaitRouters func()
 	// Guard authenticates clients, and provides the list of namespaces.
 	Guard *guard.Guard
-	// TLS, if set, encrypts the connections.
-	TLS *tls.Config
+	TLS   *tls.Config
 	// NoPassword serves clients without credentials as if they were users of the root namespace.
 	NoPassword bool
 	// MaxClients bounds the connections. Further ones get an error and are closed.

@@ -64,7 +64,6 @@ func (g group) replicas(n name, masterRedisAddr string) (addrs []string) {
 	return addrs
 }
 
-// without returns the routers that the other group lacks.
 func (g group) without(other group) group {
 	return slices.DeleteFunc(slices.Clone(g), func(r Router) bool { return slices.Contains(other, r) })
 }
@@ -82,7 +81,6 @@ func (g group) preferred(namespace string) (addr string) {
 	return addr
 }
 
-// others returns the routers whose Sentinel address differs from that of the given router.
 func (g group) others(self Router) []Router {
 	return slices.DeleteFunc(slices.Clone(g), func(r Router) bool { return r.SentinelAddr == self.SentinelAddr })
 }

@@ -12,7 +12,6 @@ import (
 type name struct {
 	name, namespace string
 	// usesMasterPort is true if Sentinel gives the client Router.MasterAddr instead of the normal Redis port.
-	// MasterAddr is an extra port, on which a router acts as a master only while Sentinel has chosen it.
 	//
 	// Each namespace has its own master, and the port takes the namespace from the client's login. So the field is
 	// true only if an authenticated client asks about its own namespace.
@@ -45,7 +44,6 @@ func (c *conn) names() []name {
 	return names
 }
 
-// master holds what Sentinel reports about one master name.
 type master struct {
 	name, addr string
 	others     []Router // the other Sentinels

@@ -20,8 +20,8 @@ import (
 //     clients back here.
 func (s *Server) Master(namespace string) (addr string, own bool) {
 	for {
-		// Check the time of the last refresh before loading s.view, the list of masters. Otherwise a refresh between
-		// the two lines could make an outdated list look fresh.
+		// Check the time of the last refresh before loading s.view. Otherwise a refresh between the two lines could
+		// make an outdated list look fresh.
 		fresh := s.refreshed.age() < maxViewAge
 		v := s.view.Load()
 		if !fresh || v.master(namespace) == "" {
@@ -37,8 +37,7 @@ func (s *Server) Master(namespace string) (addr string, own bool) {
 	}
 }
 
-// MasterPorts returns the addresses of the serving routers' master ports. A master port is an optional extra Redis
-// port for Sentinel's clients, set with --sentinel-master-addr.
+// MasterPorts returns the addresses of the serving routers' master ports.
 func (s *Server) MasterPorts() (addrs []string) {
 	for _, r := range s.view.Load().routers {
 		if r.MasterAddr != "" {

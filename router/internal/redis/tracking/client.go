@@ -146,8 +146,7 @@ func (e *Entry) Show(version uint64) {
 	}
 }
 
-// Now returns a logical time: the number of key changes that the router's tracking table has processed. Pass it to
-// HasRead later, which checks whether a key has changed since.
+// Now returns a logical time. Pass it to HasRead later, which checks whether a key has changed since.
 func (c *Client) Now() Moment {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()

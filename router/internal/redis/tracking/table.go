@@ -89,8 +89,8 @@ func NewTable(maxBytes int) *Table {
 	}
 }
 
-// PrefixRoom returns the memory budget for the key prefixes that clients track in broadcast mode. If
-// Client.AddPrefixes fails, the caller uses this budget to word the error message.
+// PrefixRoom returns the memory budget for the key prefixes. If Client.AddPrefixes fails, the caller uses this budget
+// to word the error message.
 func (t *Table) PrefixRoom() *budget.Shared { return &t.prefixRoom }
 
 // SetCurrent tells the table whether the stream of key changes from the stores is working and up to date. Clients

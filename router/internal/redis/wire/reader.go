@@ -210,7 +210,6 @@ func (r *Reader) inline() (bool, error) {
 	return true, nil
 }
 
-// gather reads arguments until the command is complete.
 func (r *Reader) gather() (bool, error) {
 	for r.left > 0 {
 		if r.bulk < 0 {
@@ -233,7 +232,6 @@ func (r *Reader) gather() (bool, error) {
 	return true, nil
 }
 
-// header reads the length of the next argument.
 func (r *Reader) header() (bool, error) {
 	line, ok, err := r.line("too big bulk count string")
 	if err != nil || !ok {
@@ -332,7 +330,6 @@ func (r *Reader) body() bool {
 	return true
 }
 
-// copyArg copies an argument out of the buffer.
 func (r *Reader) copyArg(b []byte) {
 	if r.refusal != "" {
 		return

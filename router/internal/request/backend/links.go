@@ -139,8 +139,6 @@ func (p *Pool) nextReachable(after, except ident.StoreID) *store {
 	return nil
 }
 
-// asDown returns the *callstream.DownError in err, which says that a stream has no connection. It returns nil for any
-// other error.
 func asDown(err error) *callstream.DownError {
 	down, _ := errors.AsType[*callstream.DownError](err)
 	return down

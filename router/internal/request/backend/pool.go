@@ -71,8 +71,6 @@ func (c Config) validate() error {
 	return nil
 }
 
-// streamConfig returns the settings for every stream to a store, whether it connects directly or through another
-// store.
 func (c Config) streamConfig() callstream.Config {
 	return callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, Sent: c.Sent, Notice: c.Notice}
 }

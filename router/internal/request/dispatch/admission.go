@@ -24,8 +24,7 @@ type admission struct {
 // Cause names the limit that rejected a request. It is a metric label.
 type Cause string
 
-// These causes of rejection stand for limits that are enforced outside this package, by the router's listeners. Each
-// is a metric label.
+// These causes of rejection stand for limits that are enforced outside this package, by the router's listeners.
 const (
 	CauseUnreadResponses Cause = "answers"
 	CauseConnections     Cause = "connections"
@@ -76,7 +75,6 @@ func (a *admission) force(bytes int) {
 	a.bytes.ForceAcquire(bytes)
 }
 
-// release stops counting an admitted request, and its bytes, towards the limits on requests in flight.
 func (a *admission) release(bytes int) {
 	a.requests.Release(1)
 	a.bytes.Release(bytes)

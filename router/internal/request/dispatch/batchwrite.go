@@ -50,9 +50,8 @@ func (d *Dispatcher) startParts(ctx context.Context, req *kvpb.Request, deadline
 	w.start(w.advance(func() {}))
 }
 
-// A batch of writes is sent in parts, one for each shard. advance first runs "record" under the lock, which lets the
-// caller store a part's outcome. It then returns the parts that are ready to be sent. If the whole batch has ended,
-// it responds to the client instead.
+// advance first runs "record" under the lock, which lets the caller store a part's outcome. It then returns the parts
+// that are ready to be sent. If the whole batch has ended, it responds to the client instead.
 func (w *batchWrite) advance(record func()) []*parts.BatchPart {
 	w.mu.Lock()
 	record()

@@ -43,8 +43,7 @@ func (f *flight) attemptAfterClaims() {
 	go f.awaitClaims(ends) // the new goroutine owns f from here on
 }
 
-// findClaims returns a channel for each claim that the write must wait for. The channel is closed when the claim
-// ends.
+// findClaims returns a channel for each claim that the write must wait for.
 //
 // Two kinds of writes never wait:
 //   - Writes that the router itself issues, such as a script's commit. The commit would otherwise wait for the

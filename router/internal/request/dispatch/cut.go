@@ -12,8 +12,7 @@ import (
 )
 
 // StartAtStore is like Start, but always sends the read to the given store, even after a leader change or a split. It
-// is used to read a cut, which is a consistent snapshot of all shards. Each shard's snapshot exists on only one
-// store.
+// is used to read a cut. Each shard's snapshot exists on only one store.
 func (d *Dispatcher) StartAtStore(
 	ctx context.Context, store ident.StoreID, shard ident.ShardID, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response),
 ) {

@@ -77,9 +77,8 @@ type Stores interface {
 	Err(id ident.StoreID) error
 }
 
-// Dispatcher starts a flight for each request. A flight is the request with all its attempts. The Dispatcher holds
-// what flights share: routes, connections, the router's session and the admission limits. It never retries; each
-// flight does that for itself.
+// Dispatcher starts a flight for each request. The Dispatcher holds what flights share: routes, connections, the
+// router's session and the admission limits. It never retries; each flight does that for itself.
 //
 // It is safe for concurrent use and has no goroutine. The router owns the routes and the connections, and keeps them
 // up to date.
@@ -250,7 +249,6 @@ func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
 	return d.admission.acquire(f.memory, f.isLargeWrite())
 }
 
-// release stops counting a finished request towards the router's limits.
 func (d *Dispatcher) release(f *flight) {
 	f.reservation.Settle()
 	f.hold.Release()

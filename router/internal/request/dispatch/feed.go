@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// StartFeedPage requests a batch of key changes (a feed page) for watches, from the shard that owns the request's
-// hash range. It fails with EPOCH_STALE if that range lies in several shards.
+// StartFeedPage requests a feed page for watches, from the shard that owns the request's hash range. It fails with
+// EPOCH_STALE if that range lies in several shards.
 //
 // The request is a long poll, which the store may hold while no key changes. It therefore does not count towards the
 // router's limit on requests in flight, and is neither timed nor logged as slow. The caller must bound the number of

@@ -77,14 +77,12 @@ type flight struct {
 	// releaseMemory frees the reservation for a large value; nil if there is none.
 	releaseMemory func()
 
-	// permit is the write's state in the throttle, which spaces out expensive writes. It is nil if the request
-	// bypasses the throttle.
+	// permit is the write's state in the throttle. It is nil if the request bypasses the throttle.
 	permit *permit
 	// costlyFor is set for an expensive write that the router makes on behalf of a user. It names that user, so that
 	// the write is throttled like the user's own writes.
 	costlyFor string
-	// reportsWork is set if the response must include Response.Work, the processing cost that the stores have
-	// reported.
+	// reportsWork is set if the response must include Response.Work.
 	reportsWork bool
 	cost        cost
 
@@ -203,7 +201,7 @@ func (f *flight) queue(table *routes.Table, c *callstream.Call) {
 	}
 }
 
-// session returns the session to send with the request. The shard uses it to deduplicate the attempts of a write.
+// session returns the session to send with the request.
 func (f *flight) session() *kvpb.Session {
 	if f.routerWrite != nil {
 		return f.routerWrite.Stamp()

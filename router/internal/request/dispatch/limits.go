@@ -93,8 +93,7 @@ const (
 // replicasPerShard is the usual number of stores that must apply each write.
 const replicasPerShard = 3
 
-// These constants control how concurrent transactions send their steps (requests to stores) together as a group
-// (txn_groups.go).
+// These constants control how concurrent transactions send their steps together as a group (txn_groups.go).
 const (
 	// Concurrent transactions delay their requests to stores briefly, so that several requests can share a log entry.
 	// This pays only if at least minGrouped transactions are running. With fewer, requests are sent at once.

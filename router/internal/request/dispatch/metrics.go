@@ -82,7 +82,6 @@ func (d *Dispatcher) RequestMetrics() []prometheus.Collector {
 	return []prometheus.Collector{d.metrics.requests, d.metrics.seconds, d.metrics.readOnlyTxns}
 }
 
-// register creates the metrics of admission.
 func (a *admission) register(r prometheus.Registerer) {
 	a.rejected = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_turned_away_total", Help: "Requests answered BUSY by this router itself, by cause.",

@@ -27,9 +27,8 @@ func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
 	return denied
 }
 
-// beginQuotaWait handles a write whose quota check has returned guard.ErrMustWait. Such a write must wait until the
-// quota's usage is measured again, or until keys are evicted. It waits on a new goroutine. If too many requests are
-// waiting already, it fails instead.
+// beginQuotaWait handles a write whose quota check has returned guard.ErrMustWait. It waits on a new goroutine. If too
+// many requests are waiting already, it fails instead.
 func (f *flight) beginQuotaWait() {
 	if busy := f.dispatcher.admission.beginWait(f.ctx, f.attempts.Doubt != nil); busy != nil {
 		f.fail(busy)

@@ -105,8 +105,8 @@ func (s *sharedFetch) send() {
 	}
 }
 
-// Settled handles the result of the Fetch request that combines the gets. It answers each get from the result, or
-// sends that get again by itself.
+// Settled handles the result of the Fetch request. It answers each get from the result, or sends that get again by
+// itself.
 func (s *sharedFetch) Settled(c *callstream.Call) {
 	if c.Fate != callstream.Answered || !request.Matches(&c.Request, c.Response) {
 		s.fail()
@@ -142,7 +142,6 @@ func (s *sharedFetch) pause() {
 	s.dispatcher.gets.pausedUntil.Store(&until)
 }
 
-// sendAlone sends a get as a request of its own, after the get had been queued to be combined with others.
 func (f *flight) sendAlone() { f.queue(f.dispatcher.cache.Table(), &f.call) }
 
 // responseToGet wraps a record of a Fetch as the response to a get, with a single allocation.

@@ -23,7 +23,6 @@ type stages struct {
 	wire, store time.Duration
 }
 
-// stages returns the latency breakdown of a request that ends now.
 func (f *flight) stages() stages {
 	s := stages{total: time.Since(f.began)}
 	s.store = min(f.took, f.roundTrip)
@@ -47,7 +46,6 @@ func newSlowLog(log *slog.Logger, threshold time.Duration) *slowLog {
 
 func (l *slowLog) isSlow(s stages) bool { return l.threshold > 0 && s.total >= l.threshold }
 
-// record logs a slow request.
 func (l *slowLog) record(f *flight, r *kvpb.Response, s stages) {
 	if !l.limit.Allow() {
 		l.suppressed.Add(1)

@@ -44,9 +44,8 @@ type lane struct {
 	group uint64
 }
 
-// takenBy returns how long a write of the given duration occupies the lane. A lane is the schedule of one shard's or
-// one user's expensive writes. The result is a multiple of the duration, to leave time for other requests. It is
-// capped at maxTaken.
+// takenBy returns how long a write of the given duration occupies the lane. The result is a multiple of the duration,
+// to leave time for other requests. It is capped at maxTaken.
 func (l lane) takenBy(write time.Duration) time.Duration {
 	factor := minFactor
 	if l.user == "" {
@@ -61,7 +60,6 @@ type window struct {
 	queue         []*permit
 }
 
-// permit holds the throttle's state for one write.
 type permit struct {
 	user string
 	// targets lists the request's operations that may be expensive, such as a SETRANGE at a high offset. It is never
@@ -73,8 +71,7 @@ type permit struct {
 
 	// throttle.mu guards the fields from here on.
 	//
-	// window limits how many writes with the same user, op and key run at once. The field is nil until the window
-	// admits this write.
+	// The field is nil until the window admits this write.
 	window   *window
 	wake     chan struct{} // closed when the write need no longer wait for earlier writes to its key
 	shard    ident.ShardID // the shard of the write's most expensive operation
@@ -118,9 +115,9 @@ const (
 	// The caller must call throttle.enter again when the channel permit.wake is closed, or throttle.leaveQueue if it
 	// gives up.
 	inQueue
-	// inLanes means that the write is expected to be expensive, and must wait for its turn in the schedules (lanes)
-	// of its shard and user. It may start at permit.startAt. The caller must call throttle.endWait at that time, or
-	// when it gives up.
+	// inLanes means that the write is expected to be expensive, and must wait for its turn in the lanes of its shard
+	// and user. It may start at permit.startAt. The caller must call throttle.endWait at that time, or when it gives
+	// up.
 	inLanes
 	turnedAway
 )
@@ -256,8 +253,8 @@ func (t *throttle) remember(x *permit, took time.Duration) {
 	}
 }
 
-// Each shard and each user has a lane, which is a schedule for expensive writes. The write x was scheduled with an
-// estimated duration, x.reserved. correctLanes replaces that estimate with the actual duration, "took".
+// The write x was scheduled with an estimated duration, x.reserved. correctLanes replaces that estimate with the actual
+// duration, "took".
 func (t *throttle) correctLanes(x *permit, now time.Time, took time.Duration) {
 	for _, l := range x.lanes() {
 		before := later(t.freeAt[l], x.startAt)

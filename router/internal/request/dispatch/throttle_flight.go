@@ -9,8 +9,8 @@ import (
 
 const causeCostlyWrites Cause = "costly_writes"
 
-// attemptWithPermit sends a request for the first time. A write that may be expensive for a store must first wait for
-// a permit. The throttle issues these permits, and thereby spaces out such writes.
+// attemptWithPermit sends a request for the first time. A write that may be expensive for a store must first wait for a
+// permit.
 func (f *flight) attemptWithPermit() {
 	f.permit = f.newPermit()
 	if f.permit == nil {
@@ -31,8 +31,7 @@ func (f *flight) attemptWithPermit() {
 	}()
 }
 
-// newPermit returns the request's state for the throttle, which spaces out expensive writes. It returns nil if the
-// request is exempt.
+// newPermit returns the request's state for the throttle. It returns nil if the request is exempt.
 //
 // A write is exempt if an earlier attempt has an unknown outcome. Commits of jobs are normally exempt too, because
 // one commit for hundreds of cheap jobs would look expensive. Such a commit is throttled only if f.costlyFor names
@@ -89,8 +88,8 @@ func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
 	return nil
 }
 
-// awaitWindow waits for room in the write's window, which limits the concurrent writes with the same user, op and
-// key. The wait can be long if the shard is down, so it counts towards the router's limit on waiting requests.
+// awaitWindow waits for room in the write's window. The wait can be long if the shard is down, so it counts towards the
+// router's limit on waiting requests.
 func (f *flight) awaitWindow() *kvpb.ErrorDetail {
 	t, a, x := f.dispatcher.throttle, &f.dispatcher.admission, f.permit
 	if d := a.beginWait(f.ctx, false); d != nil {

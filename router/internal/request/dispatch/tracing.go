@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// flightTrace holds the tracing state of one request across its attempts.
 type flightTrace struct {
 	span   *tracing.Span
 	queued time.Time // when the wait for the next attempt began

@@ -59,8 +59,7 @@ func hasOneHash(req *kvpb.Request) bool {
 	return hashes.First == hashes.Last
 }
 
-// begin starts the state machine that executes the transaction. The client's request is not itself sent to a store.
-// The state machine sends its own requests instead.
+// begin starts the state machine that executes the transaction.
 func (x *transaction) begin() {
 	f := x.flight
 	x.machine = f.dispatcher.coordinator.Begin(transact.Call{
@@ -72,9 +71,9 @@ func (x *transaction) begin() {
 	f.dispatcher.startRun(&run{ctx: f.ctx, machine: x.machine, txn: x})
 }
 
-// noteStep accounts for a finished step, which is one of the transaction's requests to a store. It adds the step's
-// cost to the transaction, and counts the returned values towards the router's limit on bytes in flight. It copies
-// the step's route and times to the transaction, for the slow log. The caller holds run.mu.
+// noteStep accounts for a finished step. It adds the step's cost to the transaction, and counts the returned values
+// towards the router's limit on bytes in flight. It copies the step's route and times to the transaction, for the slow
+// log. The caller holds run.mu.
 func (x *transaction) noteStep(step *flight, r *kvpb.Response) {
 	f := x.flight
 	if x.answered {
@@ -129,7 +128,6 @@ func (x *transaction) shareWindow(step *flight) {
 	}
 }
 
-// finish gives the client its result.
 func (x *transaction) finish(result *transact.Result) {
 	f := x.flight
 	x.result = *result

@@ -15,8 +15,8 @@ import (
 // background tracks the cleanup after transactions. No client waits for this work, and it is safe to skip. Stores
 // report any unfinished transaction as abandoned, and a router then completes it (X9).
 type background struct {
-	// active counts the running transaction state machines, plus the TxnForget requests in flight. Those requests let
-	// shards delete their records of finished commits. Dispatcher.Drain waits until the count is zero.
+	// active counts the running transaction state machines, plus the TxnForget requests in flight. Dispatcher.Drain
+	// waits until the count is zero.
 	active atomic.Int64
 
 	mu        sync.Mutex
@@ -67,8 +67,8 @@ func (d *Dispatcher) Adopt(list *kvpb.Response) {
 	}
 }
 
-// startResolver starts a resolver, a state machine that completes an abandoned transaction. It does nothing if
-// another resolver is already doing the same work, or if too many are running.
+// startResolver starts a resolver. It does nothing if another resolver is already doing the same work, or if too many
+// are running.
 func (d *Dispatcher) startResolver(cause resolveCause, what resolution, resolver *transact.Resolver) {
 	b := &d.background
 	b.mu.Lock()
@@ -90,7 +90,7 @@ func (d *Dispatcher) startResolver(cause resolveCause, what resolution, resolver
 	}})
 }
 
-// forget queues a TxnForget request, which lets a shard drop its record of a finished commit.
+// forget queues a TxnForget request.
 func (d *Dispatcher) forget(a *kvpb.TxnAttempt) {
 	b := &d.background
 	b.mu.Lock()

@@ -29,15 +29,14 @@ type txnGroups struct {
 	// that group.
 	open    groupID
 	waiting int
-	// Transactions send their requests to stores in groups. "ending" counts the transactions in the next group that
-	// only release locks in the background. Later groups do not wait for the responses to those requests.
+	// "ending" counts the transactions in the next group that only release locks in the background. Later groups do not
+	// wait for the responses to those requests.
 	ending int
 	// sent counts the transactions that have sent requests to stores and await the responses. The next group of
 	// requests is held back until this count is low. If that takes longer than maxDelay, the count is reset to zero.
 	sent int
-	// Transactions send their requests to stores in groups. Each group waits for the responses to earlier groups, but
-	// for at most maxDelay. "overdue" is the latest group that was not answered in that time. New groups wait neither
-	// for it nor for any older group.
+	// Each group waits for the responses to earlier groups, but for at most maxDelay. "overdue" is the latest group
+	// that was not answered in that time. New groups wait neither for it nor for any older group.
 	overdue groupID
 	timer   *time.Timer // enforces maxDelay; runs while transactions wait for their steps to be sent
 }
@@ -52,17 +51,16 @@ func newTxnGroups(maxDelay time.Duration, flush func()) *txnGroups {
 	return g
 }
 
-// join adds a transaction to the next group, and returns that group's ID. A group's transactions send their requests
-// to the stores together. This transaction must have queued its requests already. "former" is the group that it last
-// joined, or zero.
+// join adds a transaction to the next group, and returns that group's ID. This transaction must have queued its
+// requests already. "former" is the group that it last joined, or zero.
 func (g *txnGroups) join(former groupID) groupID {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.add(former)
 }
 
-// joinAndLeave adds a transaction to the next group of transactions that send their requests together. Unlike with
-// join, later groups do not wait for this transaction's responses.
+// joinAndLeave adds a transaction to the next group. Unlike with join, later groups do not wait for this transaction's
+// responses.
 //
 // Use it if the transaction only releases locks in the background, because stores may answer such requests late.
 func (g *txnGroups) joinAndLeave(former groupID) {
@@ -84,9 +82,8 @@ func (g *txnGroups) add(former groupID) groupID {
 	return joined
 }
 
-// leave records that one transaction of the given group has no requests in flight any more. Transactions send their
-// requests in groups, and the next group waits until most earlier transactions are answered. If enough are now
-// answered, leave sends the next group.
+// leave records that one transaction of the given group has no requests in flight any more. If enough are now answered,
+// leave sends the next group.
 func (g *txnGroups) leave(id groupID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
-// txnMetrics holds the metrics of cross-shard transactions.
 type txnMetrics struct {
 	committed, read, rolledBack, refused, unknown prometheus.Counter
 	attempts, conflicts, lockedReads              prometheus.Counter

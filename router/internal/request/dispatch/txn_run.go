@@ -28,7 +28,7 @@ type run struct {
 	driving bool
 	pending bool // an event has occurred since the state machine was last asked for work
 	ended   bool
-	// inFlight counts the requests (steps) that the state machine has asked to send and that have not ended yet.
+	// inFlight counts the steps that the state machine has asked to send and that have not ended yet.
 	inFlight int
 
 	// These fields need no lock. Only the goroutine that has set r.driving uses them.

@@ -20,8 +20,7 @@ type Config struct {
 
 const (
 	// MessageBytes is the size at which a scan sends the records that it has collected as one message.
-	MessageBytes = 64 << 10
-	// messageRecords bounds the records in one message of a scan.
+	MessageBytes   = 64 << 10
 	messageRecords = 512
 )
 

@@ -10,8 +10,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/parts"
 )
 
-// SendCut is like Send, but reads from a cut, which is a consistent snapshot of all shards (B4). It must be called
-// from the function that is passed to Admit.
+// SendCut is like Send, but reads from a cut (B4). It must be called from the function that is passed to Admit.
 func (s *Scanner) SendCut(ctx context.Context, c *cut.Cut, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	if r.WithSizes {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut has no sizes: scan the current keys")
@@ -19,8 +18,8 @@ func (s *Scanner) SendCut(ctx context.Context, c *cut.Cut, r *kvpb.ScanRequest, 
 	return s.mergeFrom(ctx, s.pinsOf(c), r, func(m *merge) error { return sendRecords(m, r, send) })
 }
 
-// pinsOf returns the functions with which a scan reads from a cut, a consistent snapshot of all shards. Each shard's
-// part of the cut is called a pin. Requests go to the store that holds the pin.
+// pinsOf returns the functions with which a scan reads from a cut. Each shard's part of the cut is called a pin.
+// Requests go to the store that holds the pin.
 func (s *Scanner) pinsOf(c *cut.Cut) source {
 	pins := make(map[ident.ShardID]cut.Pin, len(c.Pins))
 	for _, p := range c.Pins {

@@ -49,13 +49,12 @@ type merge struct {
 	from    source
 	held    *calls.Gathering // accounts for the memory of records that are larger than a page
 	cursors []*cursor        // a heap, ordered by each cursor's first record; no cursor here is empty
-	// empty holds the shard readers (cursors) that have run out of buffered records. Each must receive its next page
-	// before the scan can return another record.
+	// empty holds the cursors that have run out of buffered records. Each must receive its next page before the scan
+	// can return another record.
 	empty []*cursor
 }
 
-// source holds the functions with which a scan reads its records. They read either the live shards, or a consistent
-// snapshot of all shards (a cut).
+// source holds the functions with which a scan reads its records. They read either the live shards, or a cut.
 type source struct {
 	divide func(partition.Range) []parts.Piece
 	fetch  fetcher
@@ -83,7 +82,7 @@ type span struct {
 	stale      *kvpb.Stale
 }
 
-// newMerge returns the state of a scan that merges the records of several shards. It reads nothing yet.
+// newMerge reads nothing yet.
 func newMerge(ctx context.Context, from source, r *kvpb.ScanRequest, s span, held *calls.Gathering) *merge {
 	m := &merge{ctx: ctx, span: s, limit: r.Limit, from: from, held: held}
 	if m.limit == 0 {
@@ -127,8 +126,8 @@ func (m *merge) begin(hashes partition.Range, window int) error {
 	return err
 }
 
-// open creates readers (cursors) for the shards that overlap the given hash range. Each cursor requests its first
-// page of records within the key range s. Together, the new cursors may buffer "window" bytes.
+// open creates cursors for the shards that overlap the given hash range. Each cursor requests its first page of records
+// within the key range s. Together, the new cursors may buffer "window" bytes.
 func (m *merge) open(hashes partition.Range, s span, window int) {
 	pieces := m.from.divide(hashes)
 	m.shards += len(pieces)
@@ -172,8 +171,8 @@ func hashesOf(pieces []parts.Piece) (total uint64) {
 	return total
 }
 
-// fill waits for the next page of each shard reader (cursor) that has run out of records. It puts the cursors that
-// get more records into the heap.
+// fill waits for the next page of each cursor that has run out of records. It puts the cursors that get more records
+// into the heap.
 func (m *merge) fill() error {
 	for len(m.empty) > 0 {
 		c := m.empty[0]
@@ -223,8 +222,8 @@ func (m *merge) more() bool {
 	return false
 }
 
-// A scan keeps its shard readers (cursors) in a heap, ordered by their next key. fixHeap restores that order after a
-// record was taken from the top cursor, c.
+// A scan keeps its cursors in a heap, ordered by their next key. fixHeap restores that order after a record was taken
+// from the top cursor, c.
 func (m *merge) fixHeap(c *cursor) error {
 	if len(c.records) > 0 {
 		heap.Fix(m, 0)

@@ -51,7 +51,6 @@ func (s *Scanner) Each(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvp
 	})
 }
 
-// scan admits a client's scan and runs it.
 func (s *Scanner) scan(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
 	return s.Admit(ctx, r, func() error { return s.mergeShards(ctx, r, consume) })
 }

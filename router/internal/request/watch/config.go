@@ -105,8 +105,8 @@ const (
 
 // These limits apply to the router's cache of a shard's recent changes (ring.go).
 const (
-	// maxOlderPages bounds the pages (batches) of old changes that are cached per shard for lagging watches. The
-	// bound keeps searches in the cache short. maxPagesAtOnce bounds how many cached pages a watch takes at a time.
+	// maxOlderPages bounds the pages of old changes that are cached per shard for lagging watches. The bound keeps
+	// searches in the cache short. maxPagesAtOnce bounds how many cached pages a watch takes at a time.
 	maxOlderPages  = 256
 	maxPagesAtOnce = 64
 )
@@ -129,9 +129,8 @@ const (
 
 // This constant applies to the timers that make watches send resume tokens (token_timers.go).
 const (
-	// Watches use timers to send their resume tokens. Timers that are due within timerSpread of each other share one
-	// Go timer, so a token may be sent this much early. Even an early token must respect the minimum gap between
-	// tokens (tokenEvery), so keep this value small.
+	// Timers that are due within timerSpread of each other share one Go timer, so a token may be sent this much early.
+	// Even an early token must respect the minimum gap between tokens (tokenEvery), so keep this value small.
 	timerSpread = 100 * time.Millisecond
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// cursor reads the changes of one shard on behalf of all watches of the router. It requests one batch of changes (a
-// page) at a time. It queues each change for the matching watches that have caught up with this shard.
+// cursor reads the changes of one shard on behalf of all watches of the router. It requests one page at a time. It
+// queues each change for the matching watches that have caught up with this shard.
 //
 // Invariant: c.position advances only after the changes up to it are queued, and both happen under mu. So a watch
 // that joins under mu misses nothing, and a watch that has caught up is never behind the cursor's position.

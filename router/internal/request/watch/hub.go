@@ -37,15 +37,15 @@ type Hub struct {
 	passedBytes atomic.Int64
 	round       atomic.Uint64 // incremented each time that all watches are sent a resume token
 	tokenTimers tokenTimers
-	// allCursors holds one cursor per shard. A cursor reads the shard's changes. Watches that span all shards share
-	// this slice, and so need no copy of their own.
+	// allCursors holds one cursor per shard. Watches that span all shards share this slice, and so need no copy of
+	// their own.
 	allCursors atomic.Pointer[[]*cursor]
 
 	mu      sync.Mutex
 	cursors map[partition.Range]*cursor
 }
 
-// NewHub returns a Hub, which serves a router's watches, and registers its metrics. The caller must then call Run.
+// NewHub returns a Hub and registers its metrics. The caller must then call Run.
 func NewHub(c Config) *Hub {
 	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
 	h.slots.Max = int64(c.MaxWatches)
@@ -104,8 +104,8 @@ func (h *Hub) requestTokens(stopping <-chan struct{}) {
 	}
 }
 
-// acquire returns the cursor that reads the changes of the shard with this hash range, and starts it if necessary.
-// The caller must release the cursor.
+// acquire returns the cursor of the shard with this hash range, and starts it if necessary. The caller must release the
+// cursor.
 func (h *Hub) acquire(hashes partition.Range) *cursor {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -119,9 +119,8 @@ func (h *Hub) acquire(hashes partition.Range) *cursor {
 	return c
 }
 
-// share lets all watches that cover every shard use the same slice of cursors (the readers of the shards' changes).
-// If the cached slice h.allCursors equals the argument, share returns the cached slice. Otherwise it caches and
-// returns the argument.
+// share lets all watches that cover every shard use the same slice of cursors. If the cached slice h.allCursors equals
+// the argument, share returns the cached slice. Otherwise it caches and returns the argument.
 func (h *Hub) share(cursors []*cursor) []*cursor {
 	if last := h.allCursors.Load(); last != nil && slices.Equal(*last, cursors) {
 		return *last
@@ -130,8 +129,8 @@ func (h *Hub) share(cursors []*cursor) []*cursor {
 	return cursors
 }
 
-// unlist unregisters the cursor that reads a shard's changes, so that no further watch can attach to it. It does
-// nothing and returns false if the cursor is in use, unless evenIfUsed is set.
+// unlist unregisters the cursor, so that no further watch can attach to it. It does nothing and returns false if the
+// cursor is in use, unless evenIfUsed is set.
 func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -9,9 +9,8 @@ type pace struct {
 	lastWanted time.Time
 }
 
-// pauseAfter returns how long to wait before requesting more changes from a shard. The router pauses to save CPU time
-// while the shard's changes match no watch. There is no pause after a full response, because more changes are
-// probably waiting.
+// pauseAfter returns how long to wait before requesting more changes from a shard. There is no pause after a full
+// response, because more changes are probably waiting.
 //
 // The pauses of all shards end at the same instants, so that the requests to one store can share a message.
 func (p *pace) pauseAfter(bytes, fullBytes int, now time.Time) time.Duration {

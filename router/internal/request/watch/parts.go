@@ -11,7 +11,7 @@ import (
 
 // part is a watch's progress in one hash range, which lies within one shard. It is guarded by watch.mu.
 //
-// One cursor reads the shard's changes for all watches. A part is in one of two states:
+// A part is in one of two states:
 //   - Live: it has caught up, and the cursor adds each new change to the watch's queue.
 //   - Behind: the watch takes the changes from the cursor's buffer at its own pace.
 //
@@ -25,8 +25,7 @@ type part struct {
 	// verified is set once a store has confirmed that the watch can continue from this position. A position from a
 	// resume token may be too old, or refer to changes that the shard has lost in a recovery.
 	verified bool
-	// listed is true if this part is in the list watch.ahead, and prevents duplicates there. The list holds the parts
-	// that may have advanced further than their cursor.
+	// listed is true if this part is in the list watch.ahead, and prevents duplicates there.
 	listed bool
 	// The field "until" is the shard version that a starting watch must reach before it tells its client that it is
 	// up to date.
@@ -48,8 +47,7 @@ func (p *part) reached() position {
 }
 
 // reviewAhead prunes the list w.ahead, because resume tokens are cheaper to build while that list is empty. It keeps
-// only the hash ranges in which the watch is still ahead of the cursor that reads the shard's changes. The caller
-// must hold mu.
+// only the hash ranges in which the watch is still ahead of the cursor. The caller must hold mu.
 func (w *watch) reviewAhead() {
 	w.ahead = slices.DeleteFunc(w.ahead, func(p *part) bool {
 		p.listed = p.live && p.reached() != *p.cursor.position.Load()
@@ -57,9 +55,8 @@ func (w *watch) reviewAhead() {
 	})
 }
 
-// noteAhead records that the watch may be ahead of p.cursor, which reads the shard's changes for all watches. This
-// can happen because a cursor queues changes for the watches before it updates its position. Resume tokens must then
-// use the watch's position instead of the cursor's.
+// noteAhead records that the watch may be ahead of p.cursor. This can happen because a cursor queues changes for the
+// watches before it updates its position. Resume tokens must then use the watch's position instead of the cursor's.
 //
 // The call is needed only if p has caught up (p.live). The caller must hold mu.
 func (w *watch) noteAhead(p *part) {
@@ -91,8 +88,7 @@ func cut(parts []part, ranges []partition.Range, each func(*part, int)) []part {
 	return pieces
 }
 
-// bind connects the watch to its shards. Each shard has one cursor, which reads its changes for all watches. bind
-// attaches each of the watch's hash ranges to the right cursor, and divides a range if its shard has split.
+// bind attaches each of the watch's hash ranges to the right cursor, and divides a range if its shard has split.
 //
 // The optional callback can replace the ranges (w.parts) first, for example to set their starting positions.
 func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
@@ -124,8 +120,7 @@ func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	return nil
 }
 
-// unbind detaches hash ranges of the watch from the cursors that read their changes. The ranges keep their positions.
-// The caller must hold mu.
+// unbind detaches hash ranges of the watch from the cursors. The ranges keep their positions. The caller must hold mu.
 func (w *watch) unbind(parts []part) {
 	for i := range parts {
 		p := &parts[i]
@@ -195,14 +190,14 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	}
 }
 
-// enqueue adds an event to the watch's queue. The caller must hold mu.
+// The caller must hold mu.
 func (w *watch) enqueue(e *event) {
 	w.queue = append(w.queue, e)
 	w.queuedBytes += e.queuedBytes()
 }
 
-// goLive marks the hash range p as live if the watch has caught up with p.cursor, which reads the shard's changes.
-// From then on, the cursor adds new changes directly to the watch's queue.
+// goLive marks the hash range p as live if the watch has caught up with p.cursor. From then on, the cursor adds new
+// changes directly to the watch's queue.
 //
 // "at" is the cursor's position, or nil before the cursor's first response from a store. The caller must hold the
 // cursor's lock.
@@ -231,8 +226,7 @@ func (w *watch) skipTo(p *part, at position) {
 	p.verified = true
 }
 
-// leave detaches the watch from a cursor that has stopped reading a shard's changes. It wakes the watch, which then
-// attaches to a new cursor.
+// leave detaches the watch from a cursor that has stopped. It wakes the watch, which then attaches to a new cursor.
 func (w *watch) leave(c *cursor) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -19,8 +19,8 @@ type Stream struct {
 	// bytes were reserved from Budget for the message. Send must release them.
 	Send   func(encoded []byte, charged int) error
 	Budget *budget.Budget
-	// StateTimeout applies while a watch sends its initial state, the records that exist when it starts. The watch
-	// fails if it must wait this long for the client to read.
+	// StateTimeout applies while a watch sends its initial state. The watch fails if it must wait this long for the
+	// client to read.
 	StateTimeout time.Duration
 }
 
@@ -182,8 +182,7 @@ func (s *shared) leave(m *member) {
 	s.signal()
 }
 
-// schedule asks the stream's goroutine to run an idle watch that has new work. An idle watch has no goroutine of its
-// own.
+// schedule asks the stream's goroutine to run an idle watch that has new work.
 func (s *shared) schedule(m *member) {
 	s.mu.Lock()
 	s.ready = append(s.ready, m)

@@ -15,7 +15,6 @@ const (
 	batchBytes = 16 << 10
 	// maxBatchBytes bounds what is sent as one message of gRPC, unless a single change is larger.
 	maxBatchBytes = 1 << 20
-	// messagesField is the protobuf field number of WatchesResponse.messages.
 	messagesField = 1
 )
 

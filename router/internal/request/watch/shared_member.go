@@ -121,8 +121,7 @@ func (m *member) end(err error) {
 	m.stream.leave(m)
 }
 
-// send adds a watch's message to the send buffer of the stream that it shares with other watches. It implements
-// Sink.Send.
+// send adds a watch's message to the send buffer of the stream. It implements Sink.Send.
 func (m *member) send(r *kvpb.WatchResponse, charged int) error {
 	m.inState = (m.inState || r.StateBegins) && !r.StateComplete
 	s := m.stream

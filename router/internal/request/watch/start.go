@@ -13,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// start sets the watch's starting position in each shard. If the request asks for the initial state (the current
-// records), start also sends that state.
+// start sets the watch's starting position in each shard. If the request asks for the initial state, start also sends
+// that state.
 func (w *watch) start(r *kvpb.WatchRequest) error {
 	if len(r.ResumeToken) > 0 {
 		return w.resume(r.ResumeToken)
@@ -103,8 +103,7 @@ func (w *watch) sendState(first []mark) error {
 }
 
 // aimAt gives the watch a target version in each shard. When the watch has reached all targets, it tells the client
-// that it is up to date. By then, a new watch has sent all existing records, and a resumed watch has sent all missed
-// changes.
+// that it is up to date.
 func (w *watch) aimAt(target []mark) error {
 	ranges := make([]partition.Range, len(target))
 	for i := range target {

@@ -63,8 +63,7 @@ func PackToken(token []byte) []byte {
 
 func isPacked(token []byte) bool { return binary.BigEndian.Uint64(token[1:]) == packedMark }
 
-// columnsOf prepares the hash ranges of a resume token for compression. A range's shape is its width and its
-// generation. The results are:
+// columnsOf prepares the hash ranges of a resume token for compression. The results are:
 //   - shapes: each distinct shape, listed once.
 //   - indexes: for each range, the index of its shape.
 //   - steps: for each range, its version minus the previous range's version, zigzag-encoded.

@@ -24,8 +24,7 @@ type sharedTimer struct {
 	watches [64]tokenTimer
 }
 
-// tokenTimer is one watch's pending reminder to send a resume token. Several reminders share a Go timer
-// (sharedTimer).
+// tokenTimer is one watch's pending reminder to send a resume token.
 type tokenTimer struct{ watch atomic.Pointer[watch] }
 
 func (t *tokenTimers) start(w *watch, now time.Time) *tokenTimer {

@@ -16,7 +16,6 @@ import (
 // avoid duplicate reads, watches share one read for each key and version. The number of concurrent reads is limited
 // too, so that they do not crowd out client requests.
 type values struct {
-	// slots is a semaphore that limits how many values are being read from the stores at once.
 	slots chan struct{}
 	// The cache of values has two halves, the maps "newer" and "older". Each holds at most maxBytes.
 	maxBytes int

@@ -47,20 +47,18 @@ type watch struct {
 	// parts holds the watch's progress in each hash range, sorted by hash. Only the watch's goroutine replaces the
 	// slice.
 	parts []part
-	// cursors holds one cursor per shard. A cursor reads the shard's changes for all watches. Building a resume token
-	// from this slice is faster than from w.parts.
+	// cursors holds one cursor per shard. Building a resume token from this slice is faster than from w.parts.
 	//
 	// The slice is nil unless the watch covers every shard, with exactly one part in each. Several watches may share
 	// it.
 	cursors []*cursor
 	behind  int // the number of hash ranges in which the watch is still catching up
-	// ahead lists the hash ranges in which the watch may be ahead of the cursor that reads the shard's changes. While
-	// the list is not empty, resume tokens cannot simply use the cursors' positions. Only ranges that have caught up
-	// need to be listed.
+	// ahead lists the hash ranges in which the watch may be ahead of the cursor. While the list is not empty, resume
+	// tokens cannot simply use the cursors' positions. Only ranges that have caught up need to be listed.
 	ahead     []*part
 	aheadRoom [2]*part
-	// unbound is true if a cursor that supplied this watch with a shard's changes has stopped, for example after a
-	// split. The watch must then call w.bind to get new cursors.
+	// unbound is true if a cursor has stopped, for example after a split. The watch must then call w.bind to get new
+	// cursors.
 	unbound bool
 	queue   []*event
 	// firstRoom is the initial backing array of w.queue and w.spare, each of which usually holds just one event.
@@ -85,7 +83,7 @@ type watch struct {
 	ignoreContext func() bool
 	releaseQuota  func()
 	owner         string // the user to whom this watch is counted, in the router's limit on watches
-	// A new watch can begin by sending its initial state: the records that already exist.
+	// A new watch can begin by sending its initial state.
 	//   - stateBegins is true until the state's first message is sent.
 	//   - "incomplete" is true until the state's last message is sent.
 	stateBegins, incomplete bool
@@ -320,8 +318,8 @@ func (w *watch) token() *[]byte {
 
 // appendMarks appends the watch's position in each hash range to a resume token. The caller must hold mu.
 //
-// One cursor per shard reads changes for all watches. If the watch is exactly level with the cursors, appendMarks
-// uses the cursors' positions. That is faster, because the shared cursors are already in the CPU's cache.
+// If the watch is exactly level with the cursors, appendMarks uses the cursors' positions. That is faster, because the
+// shared cursors are already in the CPU's cache.
 func (w *watch) appendMarks(b []byte) []byte {
 	if w.cursors == nil || w.behind > 0 || len(w.ahead) > 0 {
 		for i := range w.parts {

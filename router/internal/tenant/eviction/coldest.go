@@ -67,7 +67,7 @@ func compareParts(all []*part, random float64) (c comparison) {
 	return c
 }
 
-// coldKeys returns the shard's report on its least recently used (cold) keys, or nil if there is none.
+// coldKeys returns the shard's report on its cold keys, or nil if there is none.
 //
 // It also returns nil while the shard refuses to evict. If that shard reported the coldest keys, no other shard would
 // be asked to evict, and eviction would stop.

@@ -88,9 +88,9 @@ type part struct {
 	refusing bool
 }
 
-// Shrink measures a namespace that acts as a cache. If the namespace is over its quota, Shrink makes one attempt to
-// evict the excess. It soon gives up on an unavailable shard, which would otherwise delay eviction in the other
-// shards. It implements guard.Shrink.
+// Shrink measures a cache. If the namespace is over its quota, Shrink makes one attempt to evict the excess. It soon
+// gives up on an unavailable shard, which would otherwise delay eviction in the other shards. It implements
+// guard.Shrink.
 func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.CacheSize, error) {
 	changed := e.guard.Changed()
 	// Take the quota from the current access policy, and not from "record", which may be older. The quota must match

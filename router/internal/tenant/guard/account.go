@@ -69,7 +69,7 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 	return accounts
 }
 
-// cacheOf returns an account's namespace if that namespace is a cache, which evicts keys. Otherwise it returns nil.
+// cacheOf returns an account's namespace if that namespace is a cache. Otherwise it returns nil.
 func cacheOf(p *access.Policy, account string) *pdpb.Namespace {
 	name, ofNamespace := strings.CutPrefix(account, namespacePrefix)
 	if n := p.Namespace(name); ofNamespace && access.Evicts(n.GetQuota()) {
@@ -91,8 +91,8 @@ func (v *view) accountNames() []string {
 	return append(names, clusterAccount)
 }
 
-// accountsFor looks up the accounts with the given names. An account tracks the quotas of a user, a namespace or the
-// cluster. The result omits accounts that limit neither a rate nor the stored data.
+// accountsFor looks up the accounts with the given names. The result omits accounts that limit neither a rate nor the
+// stored data.
 func (s *state) accountsFor(names ...string) (found []*account) {
 	for _, name := range names {
 		if a := s.accounts[name]; a != nil && (a.requests != nil || a.bytes != nil || a.data != nil) {

@@ -31,9 +31,8 @@ type Caller struct {
 	remote   fmt.Stringer
 	view     atomic.Pointer[view]
 	reportTo *atomic.Pointer[access.Login] // set by ReportLoginTo; may be nil
-	// ClaimConnection counts a connection towards its namespace's connection limit. "claimed" is the caller's view
-	// (its cached permissions and namespace) at that time. ClaimConnection needs to act again only if a login or a
-	// new policy has replaced the view.
+	// ClaimConnection counts a connection towards its namespace's connection limit. "claimed" is the caller's view at
+	// that time. ClaimConnection needs to act again only if a login or a new policy has replaced the view.
 	claimed atomic.Pointer[view]
 
 	defaultNamespace string // the namespace for a caller that has none of its own

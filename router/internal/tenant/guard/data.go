@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// amount is a number of keys and a number of bytes.
 type amount struct{ keys, bytes uint64 }
 
 // dataQuota limits the number of keys and the stored bytes in some key ranges.
@@ -81,7 +80,7 @@ const (
 	// against quotas.
 	NoMove Move = iota
 	// MoveToNewKey marks a write that moves existing data to a key that may be new, as RENAME does. Only the new key
-	// and its name count against quotas. The moved data does not count again.
+	// and its name count against quotas.
 	MoveToNewKey
 	// MoveToExistingKey marks a write that moves existing data to an existing key. A full quota does not refuse it.
 	MoveToExistingKey

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Shrink makes one attempt to bring a cache within its quota, and returns the resulting size. A cache is a namespace
-// that evicts keys. The size includes every write that had ended before the call.
+// Shrink makes one attempt to bring a cache within its quota, and returns the resulting size. The size includes every
+// write that had ended before the call.
 type Shrink func(ctx context.Context, cache *pdpb.Namespace) (CacheSize, error)
 
 // CacheSize is the size of a namespace that evicts keys, as measured after an eviction.
@@ -22,7 +22,7 @@ type CacheSize struct {
 	Exhausted bool
 }
 
-// cacheGate delays writes to a namespace that evicts keys (a cache), so that they cannot outrun eviction (R58).
+// cacheGate delays writes to a cache, so that they cannot outrun eviction (R58).
 //
 // The router repeatedly measures the cache, and evicts any excess. Between two measurements, the gate admits a
 // limited amount of data, called the allowance. It requests the next measurement when half of the allowance is used.
@@ -78,8 +78,8 @@ func sameCache(a, b *pdpb.Namespace) bool {
 	return a.GetId() == b.GetId() && a.GetQuota().GetEviction() == b.GetQuota().GetEviction()
 }
 
-// cacheReservation records how many keys and bytes one write or job may add to a cache (a namespace that evicts
-// keys). The zero value reserves nothing.
+// cacheReservation records how many keys and bytes one write or job may add to a cache. The zero value reserves
+// nothing.
 type cacheReservation struct {
 	gate   *cacheGate
 	growth amount
@@ -88,9 +88,8 @@ type cacheReservation struct {
 	inFlight amount
 }
 
-// reserveInCache reserves room for a write in a cache (a namespace that evicts keys). It waits for eviction if
-// necessary. If the wait fails, it returns an error and gives up the whole reservation r, including any room in other
-// quotas.
+// reserveInCache reserves room for a write in a cache. It waits for eviction if necessary. If the wait fails, it
+// returns an error and gives up the whole reservation r, including any room in other quotas.
 func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *Wait) *kvpb.ErrorDetail {
 	var ok bool
 	if r.cache, ok = a.data.cache.reserve(growth, uint64(r.caller.guard.routers.Load()), isJob, w); ok {
@@ -105,8 +104,8 @@ func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *
 	return d
 }
 
-// reserve reserves room for a write in a namespace that evicts keys. If there is no room, it waits for eviction. It
-// returns false if there is still no room after maxEvictionWait.
+// reserve reserves room for a write. If there is no room, it waits for eviction. It returns false if there is still no
+// room after maxEvictionWait.
 func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait) (r cacheReservation, ok bool) {
 	if isJob || len(g.turn) > 0 {
 		if r, counted := g.tryReserve(growth, routers, isJob); counted == nil {
@@ -134,9 +133,9 @@ func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait)
 	}
 }
 
-// tryReserve tries to admit a write to a namespace that evicts keys, without waiting. Each router may add only a
-// limited amount between two measurements of the namespace's size. If any of that amount is left, the write is
-// admitted, however large it is. Otherwise tryReserve returns a channel that is closed after the next measurement.
+// tryReserve tries to admit a write, without waiting. Each router may add only a limited amount between two
+// measurements of the namespace's size. If any of that amount is left, the write is admitted, however large it is.
+// Otherwise tryReserve returns a channel that is closed after the next measurement.
 func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r cacheReservation, counted <-chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -180,9 +179,8 @@ func (r *cacheReservation) settle(routers uint64) {
 	g.ended = g.ended.plus(r.growth)
 }
 
-// count measures the namespace's size, and evicts keys if it is over its quota. It then renews the allowance, the
-// amount that may be written until the next measurement. It renews the allowance even if the measurement fails, so
-// that one unavailable shard does not stop all writes.
+// count measures the namespace's size, and evicts keys if it is over its quota. It then renews the allowance. It renews
+// the allowance even if the measurement fails, so that one unavailable shard does not stop all writes.
 func (g *cacheGate) count(ctx context.Context, q *dataQuota, shrink Shrink) error {
 	g.mu.Lock()
 	ended, before := g.ended, g.size

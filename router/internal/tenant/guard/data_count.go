@@ -20,7 +20,7 @@ type Scan func(ctx context.Context, s Span, sized bool, visit func(key []byte, b
 type Sources struct {
 	Counters ReadCounters
 	Scan     Scan
-	// Shrink measures a namespace that acts as a cache, and evicts keys if it is over its quota.
+	// Shrink measures a cache, and evicts keys if it is over its quota.
 	Shrink Shrink
 }
 
@@ -160,9 +160,8 @@ func pause(ctx context.Context, d time.Duration, until signal) bool {
 
 // countOnce measures a quota's usage once.
 //
-// A router may write only a limited amount between two measurements, called its allowance. countOnce renews the
-// allowance: writes that ended before the call stop counting against it. The allowance is renewed even if the
-// measurement fails, so that one unavailable shard does not stop all writes.
+// countOnce renews the allowance: writes that ended before the call stop counting against it. The allowance is renewed
+// even if the measurement fails, so that one unavailable shard does not stop all writes.
 func (c *counting) countOnce(ctx context.Context, q *dataQuota) (result countResult) {
 	if q.cache != nil {
 		return countResult{err: q.cache.count(ctx, q, c.sources.Shrink)}

@@ -40,13 +40,13 @@ type countRounds struct {
 	needed, written, refused signal
 
 	mu sync.Mutex
-	// next is closed when the next measurement of the quota's usage ends. A measurement that is already running does
-	// not close it. The channel is nil once the measurements have stopped.
+	// next is closed when the next measurement ends. A measurement that is already running does not close it. The
+	// channel is nil once the measurements have stopped.
 	next chan struct{}
-	// began is when the running measurement of the quota's usage started, or zero if none runs.
+	// began is when the running measurement started, or zero if none runs.
 	began time.Time
 	last  countResult
-	// lastBegan is the start time of the most recently completed measurement of the quota's usage.
+	// lastBegan is the start time of the most recently completed measurement.
 	lastBegan time.Time
 }
 
@@ -57,8 +57,7 @@ type countResult struct {
 	err     error
 }
 
-// begin records that a measurement of the quota's usage starts. The caller must pass the measurement's result to the
-// returned function.
+// begin records that a measurement starts. The caller must pass the measurement's result to the returned function.
 func (r *countRounds) begin() (end func(countResult)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -85,15 +84,14 @@ func (r *countRounds) stop() {
 	}
 }
 
-// scans reports whether the last measurement of the quota's usage had to scan keys.
+// scans reports whether the last measurement had to scan keys.
 func (r *countRounds) scans() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.last.scanned
 }
 
-// await waits for a fresh measurement of the quota's usage, and reports whether it got one. It requests the
-// measurement if needed.
+// await waits for a fresh measurement, and reports whether it got one. It requests the measurement if needed.
 //   - "after": only a measurement that starts later than this time is fresh. Zero means now.
 //   - "limit": the deadline for the wait.
 //

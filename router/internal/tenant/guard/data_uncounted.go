@@ -28,8 +28,7 @@ type uncounted struct {
 	mu    sync.Mutex
 	room  uint64 // the quota's free bytes as last measured; zero at first, and after a failed measurement
 	bytes uint64
-	// settled is the part of "bytes" that comes from finished writes. The next measurement of the quota's usage will
-	// include those writes.
+	// settled is the part of "bytes" that comes from finished writes. The next measurement will include those writes.
 	settled uint64
 	// lengths remembers how much of a string has already been counted against the quota, for strings that SETBIT or
 	// SETRANGE has written. It is indexed by the hash of the key (keyHash). Without this map, each SETBIT would count
@@ -247,8 +246,7 @@ func (q *dataQuota) awaitAllowance(g *Growth, routers uint64, isRequest bool, w 
 }
 
 // reserve sets aside quota for some writes, and returns the reserved bytes. It fails if this router has used up its
-// allowance, the bytes that it may write between two measurements of the quota's usage. If any allowance is left, it
-// accepts writes of any size.
+// allowance. If any allowance is left, it accepts writes of any size.
 func (q *dataQuota) reserve(g *Growth, routers uint64) (bytes uint64, ok bool) {
 	u := &q.uncounted
 	u.mu.Lock()
@@ -266,8 +264,8 @@ func (q *dataQuota) addUnasked(bytes, routers uint64) {
 	q.add(bytes, routers)
 }
 
-// add counts bytes against the router's allowance, which is how much it may write until the quota's usage is measured
-// again. Once half of the allowance is used, add requests a new measurement. The caller must hold the lock.
+// add counts bytes against the router's allowance. Once half of the allowance is used, add requests a new measurement.
+// The caller must hold the lock.
 func (q *dataQuota) add(bytes, routers uint64) {
 	u := &q.uncounted
 	u.bytes += bytes
@@ -276,8 +274,7 @@ func (q *dataQuota) add(bytes, routers uint64) {
 	}
 }
 
-// allowance returns how many bytes this router may write between two measurements of the quota's usage. The caller
-// must hold the lock.
+// allowance returns how many bytes this router may write between two measurements. The caller must hold the lock.
 func (q *dataQuota) allowance(routers uint64) uint64 {
 	return max(1, max(q.limit.bytes/allowancePart, min(q.uncounted.room, maxTrustedRoom))/routers)
 }
@@ -307,8 +304,8 @@ func (u *uncounted) settle(bytes uint64) {
 	u.wake()
 }
 
-// progress tells a write what to wait for when the router's allowance is used up. The allowance is how much the
-// router may write until the quota's usage is measured again. A measurement frees only the share of finished writes.
+// progress tells a write what to wait for when the router's allowance is used up. A measurement frees only the share of
+// finished writes.
 //   - If "settled" is true, some writes have finished, so wait for a measurement.
 //   - Otherwise wait on "changed" for a write to finish. A nil channel means that another write has already waited in
 //     vain.
@@ -352,9 +349,8 @@ func (u *uncounted) wake() {
 type countMark struct {
 	room, settled uint64
 	scanned       bool
-	// lengths holds the actual lengths of strings, as found by a scan and indexed by the hash of the key. When the
-	// scan ends, this map replaces uncounted.lengths. The router needs the lengths to tell how many bytes a SETBIT or
-	// SETRANGE adds.
+	// lengths holds the actual lengths of strings, as found by a scan and indexed by the hash of the key. When the scan
+	// ends, this map replaces uncounted.lengths.
 	lengths map[uint64]uint64
 }
 
@@ -386,7 +382,7 @@ func (u *uncounted) endCount(m *countMark) {
 		u.wake()
 	}
 	u.room = m.room
-	// Replace the remembered string lengths, which tell how many bytes a SETBIT or SETRANGE adds.
+	// Replace the remembered string lengths.
 	//
 	// If this measurement did not scan the keys, m.lengths is empty. The next SETBIT then counts its whole bitmap as
 	// new. To keep that rare, clear the lengths at most once per countInterval.

@@ -27,7 +27,7 @@ const (
 )
 
 // When a quota refuses a request, load reports show the quota's owner as "throttled". throttledFor is how long that
-// label stays. The owner is a user, a namespace or the cluster.
+// label stays.
 const throttledFor = 10 * time.Second
 
 // An expensive request, such as a long script, counts several times against rate quotas. Each full unitTime of
@@ -133,8 +133,8 @@ const (
 	// together may write quota/cacheAllowancePart. This allowance shrinks when the cache is well over its quota, so
 	// that the excess stays within 2*quota/cacheAllowancePart.
 	cacheAllowancePart = 24
-	// cacheBatchPart limits the keys and bytes in one batch of pipelined writes to a cache, a namespace that evicts
-	// keys when full. The limit is quota/cacheBatchPart, divided by the number of routers.
+	// cacheBatchPart limits the keys and bytes in one batch of pipelined writes to a cache. The limit is
+	// quota/cacheBatchPart, divided by the number of routers.
 	//
 	// A router admits a whole batch even if only a part fits into the quota. Small batches help to keep the excess
 	// below 10 % of the quota.

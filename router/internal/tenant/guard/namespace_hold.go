@@ -55,8 +55,7 @@ func (c *Caller) HoldNamespace() (h Hold) {
 	return h
 }
 
-// Held reports whether the hold has been acquired and not yet released. If the namespace is removed during that time,
-// the deletion of its keys waits for the release.
+// Held reports whether the hold has been acquired and not yet released.
 func (h *Hold) Held() bool { return h.of != nil }
 
 // Release marks the work in the namespace as finished, so that it no longer delays the namespace's removal. Further

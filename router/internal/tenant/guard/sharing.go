@@ -104,7 +104,7 @@ func (s *state) hasSharedQuota() bool {
 }
 
 // measureUsage returns how much of the rate and watch quotas this router uses. The result has one entry for each
-// account (a user, a namespace or the cluster) whose quotas are in use.
+// account whose quotas are in use.
 func (g *Guard) measureUsage(s *state) (usage []*relaypb.AccountUsage) {
 	g.sharing.mu.Lock()
 	defer g.sharing.mu.Unlock()

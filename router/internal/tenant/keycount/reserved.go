@@ -11,27 +11,24 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// ReservedKeys is the result of a search for keys with reserved prefixes. Databases and namespaces need those
-// prefixes, and cannot be enabled while such keys exist. The router searches only when the placement driver asks it
-// to. The zero value means that there is no result.
+// ReservedKeys is the result of a search for keys with reserved prefixes. The router searches only when the placement
+// driver asks it to. The zero value means that there is no result.
 type ReservedKeys struct {
 	None bool
-	// First is the first key with a reserved prefix that the search has found, or nil. Such a key prevents enabling
-	// databases and namespaces.
+	// First is the first key with a reserved prefix that the search has found, or nil.
 	First []byte
 }
 
-// Reserved returns the result of the last check whether databases and namespaces can be enabled. These features need
-// certain key prefixes, which no existing key may use. The router reports the result to the placement driver.
+// Reserved returns the result of the last check whether databases and namespaces can be enabled. The router reports the
+// result to the placement driver.
 func (c *Counter) Reserved() ReservedKeys {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.reserved
 }
 
-// checkReserved searches for a key that prevents enabling databases and namespaces. Such a key begins with one of the
-// prefixes that these features need. The search runs only while the placement driver asks for it. It is repeated at
-// every call, because the key may have been deleted.
+// checkReserved searches for a key that prevents enabling databases and namespaces. The search runs only while the
+// placement driver asks for it. It is repeated at every call, because the key may have been deleted.
 func (c *Counter) checkReserved(policy *access.Policy) {
 	var found ReservedKeys
 	if policy.Record().Keyspaces == pdpb.KeyspaceState_KEYSPACE_STATE_CHECKING {

@@ -53,8 +53,7 @@ type conn struct {
 	opened   time.Time
 	local    localAddr
 	login    atomic.Pointer[access.Login] // of the last gRPC or HTTP call
-	// "session" is the connection's protocol-specific state, such as that of a Redis client. It is nil for gRPC and
-	// HTTP.
+	// "session" is the connection's protocol-specific state. It is nil for gRPC and HTTP.
 	session  atomic.Pointer[Session]
 	ofRouter atomic.Bool // another router has opened the connection
 }
@@ -145,9 +144,9 @@ func MarkRouter(ctx context.Context) {
 	}
 }
 
-// AttachSession links protocol-specific state, such as that of a Redis client, to a connection. The router uses s to
-// describe the connection in the list of clients, and to close it on request. To identify the connection, pass the
-// result of its LocalAddr method as "local".
+// AttachSession links protocol-specific state to a connection. The router uses s to describe the connection in the list
+// of clients, and to close it on request. To identify the connection, pass the result of its LocalAddr method as
+// "local".
 func AttachSession(local net.Addr, s Session) {
 	if c := connOf(local); c != nil {
 		c.session.Store(&s)

@@ -69,9 +69,9 @@ type plan struct {
 	release      func()
 }
 
-// plan chooses the routers to ask for a call such as listing the cluster's clients. By default it chooses all
-// routers. "local" restricts the choice to this router. "only", if set, restricts it to the router with that address.
-// The caller must call the result's release function.
+// plan chooses the routers to ask for a call. By default it chooses all routers. "local" restricts the choice to this
+// router. "only", if set, restricts it to the router with that address. The caller must call the result's release
+// function.
 func (s *Service) plan(ctx context.Context, caller *guard.Caller, isAdmin, local bool, only string) (*plan, error) {
 	table := s.config.Routes.Table()
 	if table == nil || s.addr.Load() == nil {

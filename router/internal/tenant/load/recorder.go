@@ -163,8 +163,7 @@ func (r *Recorder) Run(ctx context.Context) {
 }
 
 // Tick does the Recorder's periodic work. It chooses what fraction of the requests to sample, based on the traffic
-// since the last call. Once per windowLength, it also starts a new measuring period (a window), and keeps only the
-// one that has just ended.
+// since the last call. Once per windowLength, it also starts a new window, and keeps only the one that has just ended.
 func (r *Recorder) Tick(now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -13,7 +13,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// maxSlowRequests is how many slow requests a router keeps.
 const maxSlowRequests = 128
 
 type slowRequests struct {

@@ -21,8 +21,7 @@ var message = regexp.MustCompile(`^\s*\S+\.go:\d+: |^panic: |^fatal error: `)
 type result struct {
 	pkg, test string
 	// outcome is "pass", "fail" or "skip". It is empty if the test binary ended during the test.
-	outcome string
-	// requestedRerun is true if the test has asked to be run again, by calling rerun.Fatalf.
+	outcome        string
 	requestedRerun bool
 	// hasMessage is set if the test has printed a message that could be an error. Such a test is not rerun.
 	//
@@ -33,7 +32,6 @@ type result struct {
 
 type results []*result
 
-// parseResults reads the output of `go test -json`.
 func parseResults(events []byte) (all results) {
 	byName := map[[2]string]*result{}
 	for line := range bytes.Lines(events) {

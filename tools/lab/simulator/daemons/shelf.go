@@ -23,8 +23,7 @@ type shelf[T interface{ Clone() T }] struct {
 	frozen []bool
 }
 
-// open returns the in-memory fake of RocksDB or etcd that belongs to a directory. It creates one if the directory has
-// none.
+// open returns the in-memory fake that belongs to a directory. It creates one if the directory has none.
 func (s *shelf[T]) open(dir string) (T, error) {
 	item, frozen, err := s.read(dir)
 	switch {
@@ -78,9 +77,9 @@ func (s *shelf[T]) walk(root string, visit func(dir string, item T) error) error
 	})
 }
 
-// freeze adds the in-memory fakes of RocksDB or etcd to a volume snapshot. The caller has already copied the volume's
-// files to the directory "root". freeze gives that copy its own clones of the fakes, so that later writes do not
-// change the snapshot.
+// freeze adds the in-memory fakes to a volume snapshot. The caller has already copied the volume's files to the
+// directory "root". freeze gives that copy its own clones of the fakes, so that later writes do not change the
+// snapshot.
 func (s *shelf[T]) freeze(root string) error {
 	return s.walk(root, func(dir string, item T) error { return s.put(dir, item.Clone(), true) })
 }

@@ -24,8 +24,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/cli"
 )
 
-// Site provides simulated machines for tests that inject pairs of faults, and implements pairs.Site. It must be
-// created and used within one call of synctest.Test.
+// Site implements pairs.Site. It must be created and used within one call of synctest.Test.
 type Site struct {
 	log       *slog.Logger
 	network   *network

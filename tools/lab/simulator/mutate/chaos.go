@@ -14,8 +14,8 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// runChaos checks that the fault injector miruchaos finds a deliberately planted bug. It builds the daemons with the
-// bug, and runs miruchaos on a real cluster of them. It returns an error unless miruchaos reports a violation.
+// runChaos checks that miruchaos finds a planted bug. It builds the daemons with the bug, and runs miruchaos on a real
+// cluster of them. It returns an error unless miruchaos reports a violation.
 func (m *mutant) runChaos(overlay string, files []string) error {
 	began := time.Now()
 	bin := filepath.Join(m.dir, "bin")
@@ -23,8 +23,8 @@ func (m *mutant) runChaos(overlay string, files []string) error {
 		return err
 	}
 	flags := strings.Fields(cmp.Or(m.chaosFlags, "--faults=last-word,amnesia,kill,router,alone"))
-	// Make the stores sync only at intervals. Some deliberately planted bugs omit or delay a sync, and syncing before
-	// every response would hide them.
+	// Make the stores sync only at intervals. Some planted bugs omit or delay a sync, and syncing before every response
+	// would hide them.
 	flags = append(flags, "--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds))
 	out, err := exec.Command(filepath.Join(bin, "miruchaos"), flags...).CombinedOutput()
 	var exit *exec.ExitError
@@ -45,8 +45,8 @@ const codeFound = 6
 var violation = regexp.MustCompile(`miruchaos: round (\d+), (.*)`)
 
 // Each patch file plants one bug, which the tests must find. Some bugs need the real router or RocksDB, so the
-// simulator cannot find them. inRealCluster matches the line that marks such a patch. The line may also give flags
-// for miruchaos, which injects faults into a real cluster.
+// simulator cannot find them. inRealCluster matches the line that marks such a patch. The line may also give flags for
+// miruchaos.
 var inRealCluster = regexp.MustCompile(`(?m)^Found by miruchaos( --.*)?\.$`)
 
 // binaries fills the directory bin with the binaries of a cluster. It rebuilds the patched daemons, and links to the

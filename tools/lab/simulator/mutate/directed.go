@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A directed test is an ordinary Go test that must catch one deliberately planted bug. Such tests cover code that the
-// simulator does not easily reach, such as startup code or the details of one type.
+// A directed test is an ordinary Go test that must catch one planted bug. Such tests cover code that the simulator does
+// not easily reach, such as startup code or the details of one type.
 type directed struct{ pkg, name string }
 
 var directedLine = regexp.MustCompile(`(?m)^Found by (Test\w+) in (\S+)\.$`)

@@ -25,8 +25,8 @@ type runner struct {
 	// If "names" is not empty, exactly the patch files with these names are tested. The prefix filter in the field
 	// "only" is then ignored.
 	names []string
-	// Normally the simulator must find the deliberately planted bugs. If "chaos" is set, the fault injector miruchaos
-	// must find them in a real cluster instead. The value is the directory with Miruvor's binaries.
+	// Normally the simulator must find the planted bugs. If "chaos" is set, miruchaos must find them in a real cluster
+	// instead. The value is the directory with Miruvor's binaries.
 	chaos  string
 	rounds int
 }
@@ -47,7 +47,6 @@ func (r *runner) run() error {
 	return errors.Join(failures...)
 }
 
-// selectPatches returns the paths of the patches to run.
 func (r *runner) selectPatches() ([]string, error) {
 	patterns := r.names
 	if len(patterns) == 0 {
@@ -80,7 +79,7 @@ type mutant struct {
 	seedFlag string
 	// real is set if only a cluster of real processes shows the bug.
 	real bool
-	// chaosFlags holds the command-line flags that the fault injector miruchaos needs to find this planted bug.
+	// chaosFlags holds the command-line flags that miruchaos needs to find this planted bug.
 	chaosFlags string
 	dir        string // a temporary directory for the patched files
 	out        io.Writer
@@ -123,8 +122,8 @@ func (m *mutant) check() error {
 
 var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
 
-// Each patch file plants one bug, which the simulator must find. Some bugs show only in one kind of run, such as runs
-// with splits. bySomeSeeds matches the line in the patch that names this kind.
+// Some bugs show only in one kind of run, such as runs with splits. bySomeSeeds matches the line in the patch that
+// names this kind.
 var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions|collections)\.$`)
 
 // apply copies the source files that the patch changes into m.dir, and applies the patch to the copies. It returns

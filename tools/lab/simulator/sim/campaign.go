@@ -36,7 +36,7 @@ const (
 	extraEvery = 4
 	// One in collectionsEvery seeds gets an additional run that tests collections.
 	collectionsEvery = 8
-	// porcupineBudget is how long the linearizability checker Porcupine may spend on one key.
+	// porcupineBudget is how long Porcupine may spend on one key.
 	porcupineBudget = 20 * time.Millisecond
 )
 

@@ -29,7 +29,7 @@ type Checker struct {
 	// A write's version is its sequence number in the shard plus an offset, fsm.State.VersionBase. versionBases holds
 	// all offsets that each shard's replicas have used.
 	versionBases map[ident.ShardID]map[uint64]bool
-	// transfers is set if the simulated clients also send transactions, which transfer amounts between accounts.
+	// transfers is set if the simulated clients also send transactions.
 	transfers    bool
 	splitLineage splitLineage
 }
@@ -293,8 +293,7 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 	switch {
 	case isCollectionKey(e.key):
 		x.world.collections.replay(h.newest(e.key), e)
-	// Skip the keys of the "bank" workload, which runs transactions over several shards. They are checked at the end
-	// of the run.
+	// Skip the keys of the "bank" workload. They are checked at the end of the run.
 	case !isBankKey(e.key):
 		x.attribute(h, p, e, at.Time)
 	}

@@ -238,8 +238,7 @@ func (a *attempt) receive(try int, r *kvpb.Response) {
 	}
 }
 
-// retry sends an operation again. That must be safe: either the last try had no effect, or the operation has a
-// session, which prevents duplicates.
+// retry sends an operation again. That must be safe: either the last try had no effect, or the operation has a session.
 func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	c, o, w := a.client, a.operation, a.client.world
 	if o.effect != 0 && !a.open {

@@ -161,7 +161,6 @@ func namesOf(keys []collectionKey) (names []string) {
 // changes returns the writes to a key, oldest first.
 func (x *collections) changes(key string) []*effect { return x.historyOf(key).changesOf(key) }
 
-// newest returns the last write to a key.
 func (x *collections) newest(key string) *effect { return x.historyOf(key).newest(key) }
 
 func (x *collections) historyOf(key string) *history {

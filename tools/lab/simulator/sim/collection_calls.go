@@ -24,7 +24,6 @@ var (
 )
 
 const (
-	// maxOperations is the largest number of operations in one call.
 	maxOperations = 16
 	// longQueue is the length at which useQueue stops pushing to a queue, and only pops from it.
 	longQueue = 40
@@ -35,7 +34,6 @@ const (
 	fillElements = 280
 )
 
-// drawCall draws the next call of a client.
 func (x *collections) drawCall() *bankCall {
 	c := &bankCall{number: len(x.calls) + 1, kind: plainCall, began: x.now, txn: &kvpb.TxnRequest{NonAtomic: true}, collections: true}
 	x.calls = append(x.calls, c)
@@ -155,8 +153,8 @@ func (x *collections) move(c *bankCall, from collectionKey) {
 	x.addOp(c, to.name, push)
 }
 
-// A bag is a test collection that is not used as a queue. useBag chooses an op that changes the bag k, and adds that
-// op to the call. If the key currently holds a string, useBag often adds a deletion of the key instead.
+// useBag chooses an op that changes the bag k, and adds that op to the call. If the key currently holds a string,
+// useBag often adds a deletion of the key instead.
 func (x *collections) useBag(c *bankCall, k collectionKey) {
 	if k.typ == collection.String {
 		x.addOp(c, k.name, x.adding(c, k.typ, 1, 0))

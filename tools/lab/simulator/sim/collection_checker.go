@@ -351,7 +351,6 @@ func (x *collections) checkEachElementOnce() {
 	}
 }
 
-// bulksOf returns the strings in a reply.
 func bulksOf(reply collection.Reply) (bulks [][]byte) {
 	for len(reply) > 0 {
 		var v collection.Value

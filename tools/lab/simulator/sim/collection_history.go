@@ -156,7 +156,6 @@ func (n *node) overtakeReader() {
 	n.reading = true
 }
 
-// read runs one iteration of the simulated store's loop that serves reads.
 func (n *node) read() bool {
 	n.reading = true
 	defer func() { n.reading = false }()

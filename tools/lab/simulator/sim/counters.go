@@ -67,7 +67,6 @@ func checkCounters(w *World) {
 	}
 }
 
-// eachReplica runs a check on the data of every replica of every shard, and returns the first error.
 func eachReplica(w *World, check func(engine.View) error) error {
 	for _, id := range w.shardIDs() {
 		for _, m := range w.shape.members[id-1] {

@@ -82,7 +82,6 @@ func (w *World) suspendedReplica() string {
 	return ""
 }
 
-// damageableView is an engine view whose reads fail when they hit simulated bad disk blocks.
 type damageableView struct {
 	engine.View
 	node *node

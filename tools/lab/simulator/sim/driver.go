@@ -37,7 +37,6 @@ type driver struct {
 // reload, because only the leader can write.
 const readEvery = 20
 
-// read loads all records from etcd.
 func (d *driver) read() {
 	for _, r := range d.pd.registry {
 		d.view.ApplyStore(proto.CloneOf(r.Store), r.version)
@@ -50,7 +49,6 @@ func (d *driver) read() {
 	}
 }
 
-// remember stores a shard's record in the driver's in-memory state of the cluster.
 func (d *driver) remember(s shardRecord) {
 	i := int(s.Id) - 1
 	d.known = append(d.known[:i], append([]shardRecord{s}, d.known[min(i+1, len(d.known)):]...)...)

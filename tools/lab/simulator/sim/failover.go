@@ -4,7 +4,6 @@ package sim
 // unreliable: a refusal may come late, repeatedly or not at all. It may also come from a firewall in front of a
 // healthy store.
 
-// suspect tells this node's store that the peer has refused a connection.
 func (n *node) suspect(peer *node) {
 	if !n.up() || n == peer {
 		return

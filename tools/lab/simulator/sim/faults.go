@@ -10,7 +10,6 @@ import (
 // Unless shape.quorumLoss is set, random faults destroy the Raft logs of only a minority of each shard's replicas, so
 // no shard needs a recovery. All other faults may hit all stores at once.
 
-// injector injects random faults until it is stopped.
 type injector struct {
 	world   *World
 	stopped bool
@@ -100,7 +99,6 @@ func (p *injector) crash(n *node) {
 	p.world.after(down, n.start)
 }
 
-// stop stops a store gracefully and sometimes reboots its machine.
 func (p *injector) stop(n *node) {
 	if !n.up() {
 		return
@@ -109,7 +107,6 @@ func (p *injector) stop(n *node) {
 	n.stop(w.pd.formed && w.odds(0.5), func() { w.after(w.between(5*millisecond, 300*millisecond), n.start) })
 }
 
-// powerCut cuts the power of one machine or of all.
 func (p *injector) powerCut() {
 	w := p.world
 	struck := []*node{pick(w, w.nodes...)}

@@ -37,7 +37,7 @@ type consumer struct {
 // some.
 func (w *World) trims() bool { return w.watched() && w.seed/4%3 == 0 }
 
-// watched reports whether a run has consumers that follow the shards' changes, as watches do.
+// watched reports whether a run has consumers that follow the shards' changes.
 func (w *World) watched() bool {
 	if w.shape.splits && !w.shape.bank {
 		return w.seed%2 == 0
@@ -211,7 +211,7 @@ func (c *consumer) caughtUp() bool {
 	return c.at != nil && c.world.pd.records[c.shard-1].Serves() && len(c.seen) == len(all) && maps.Equal(c.state, stateAfter(all))
 }
 
-// checkConsumers checks that all simulated watches (consumers) catch up with their shards after the last fault.
+// checkConsumers checks that all simulated watches catch up with their shards after the last fault.
 func (w *World) checkConsumers() {
 	behind := func() int { return slices.IndexFunc(w.consumers, func(c *consumer) bool { return !c.caughtUp() }) }
 	if w.releases.level < level.Watch {
@@ -229,8 +229,8 @@ func (w *World) pauseConsumers(paused bool) {
 	}
 }
 
-// withConsumers adds simulated watches (consumers) to a scenario, if the run has watches. It may also replace the
-// scenario with one that specifically tests watches.
+// withConsumers adds simulated watches to a scenario, if the run has watches. It may also replace the scenario with one
+// that specifically tests watches.
 func (w *World) withConsumers(p scenario) scenario {
 	if !w.watched() {
 		return p
@@ -283,8 +283,8 @@ func twoRecoveries(w *World) {
 	w.advance(200 * millisecond)
 }
 
-// trimmedHistory tests a watch that resumes just as the shard trims (discards) its old changes. The watch must either
-// get every change that it has missed, or be told that some are gone.
+// trimmedHistory tests a watch that resumes just as the shard trims its old changes. The watch must either get every
+// change that it has missed, or be told that some are gone.
 //
 // The scenario pauses one simulated watch for about as long as the shard retains changes. A second watch stays
 // active, so that the shard keeps recording new changes.
@@ -299,8 +299,8 @@ func trimmedHistory(w *World) {
 	w.spreadClients()
 }
 
-// quiescedLeaderCutOff checks that a watch's request for changes does not wake an idle (quiesced) Raft group. It also
-// checks that such a request stops waiting for changes when the leader is cut off (F7).
+// quiescedLeaderCutOff checks that a watch's request for changes does not wake a quiesced Raft group. It also checks
+// that such a request stops waiting for changes when the leader is cut off (F7).
 func quiescedLeaderCutOff(w *World) {
 	defer func() { w.clientsPaused = false; w.pauseConsumers(false) }()
 	c := w.consumers[0]

@@ -51,7 +51,7 @@ func (n *node) loopsOf(kinds ...loopKind) []*loop {
 	return slices.DeleteFunc(slices.Clone(n.loops), func(l *loop) bool { return !slices.Contains(kinds, l.kind) })
 }
 
-// hangDisk simulates a hung data disk. It blocks each of the store's simulated goroutines (loops) that uses the disk.
+// hangDisk simulates a hung data disk. It blocks each of the store's simulated goroutines that uses the disk.
 func (n *node) hangDisk() (resume func()) {
 	return n.hang(n.stepper.HangSync, n.loopsOf(applierLoop, recorderLoop, readerLoop, logSyncLoop, syncerLoop, copierLoop)...)
 }
@@ -102,8 +102,8 @@ func hungQuiescedLeader(w *World) {
 	w.clientsPaused = false
 }
 
-// hungWorker blocks only the worker that runs the leader of an idle (quiesced) Raft group. The group must get a new
-// leader, even if another worker keeps sending the store's heartbeats.
+// hungWorker blocks only the worker that runs the leader of a quiesced Raft group. The group must get a new leader,
+// even if another worker keeps sending the store's heartbeats.
 func hungWorker(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
 		i := int(targetShard) % leader.stepper.Workers()

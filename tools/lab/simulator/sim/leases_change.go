@@ -153,8 +153,7 @@ func (c *leaseChanges) finish(on bool) {
 }
 
 // losePlan makes the stores disagree about leases: it turns leases off on a shard's followers, but not on its leader.
-// In a real cluster, that can happen if etcd is restored to an older state. etcd then loses the plan, which is its
-// record of the latest change of settings.
+// In a real cluster, that can happen if etcd is restored to an older state. etcd then loses the plan.
 func (c *leaseChanges) losePlan() {
 	_, followers := c.roles()
 	if c.failure != "" {

@@ -12,9 +12,8 @@ import (
 // events can happen between them.
 func (n *node) submit(r *store.Request) {
 	var read *store.LocalRead
-	// In half of the runs, first try a local read, as a router inside the store's process would. The number of set
-	// bits in the seed selects those runs. seed%2 would not do, because some scenarios get only even seeds or only
-	// odd seeds.
+	// In half of the runs, first try a local read. The number of set bits in the seed selects those runs. seed%2 would
+	// not do, because some scenarios get only even seeds or only odd seeds.
 	if bits.OnesCount64(n.world.seed)%2 == 1 {
 		read = n.store.LocalReads.Begin(r.Call)
 	}
@@ -31,8 +30,8 @@ func (n *node) submit(r *store.Request) {
 	})
 }
 
-// continueLocalRead schedules the next step of a local read, which is a read by a router in the store's own process.
-// The step runs after a random pause, which is sometimes longer than an election.
+// continueLocalRead schedules the next step of a local read. The step runs after a random pause, which is sometimes
+// longer than an election.
 func (n *node) continueLocalRead(step func()) {
 	w, read := n.world, n.localRead
 	longest := w.shape.readerDelay
@@ -59,8 +58,7 @@ func (n *node) finishLocalRead(r *store.Request) {
 	r.Respond(r, response)
 }
 
-// dropLocalRead abandons n.localRead, a read that a router in the store's own process has begun. The store's Close
-// would otherwise wait for that read.
+// dropLocalRead abandons n.localRead. The store's Close would otherwise wait for that read.
 func (n *node) dropLocalRead() {
 	if n.localRead != nil {
 		n.localRead.Finish()

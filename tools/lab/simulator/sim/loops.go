@@ -66,8 +66,8 @@ func (n *node) addLoop(kind loopKind, body func() bool) {
 	n.loops = append(n.loops, l)
 }
 
-// kick wakes the simulated store, whose goroutines are represented by n.loops. It schedules each loop to run after a
-// random delay, unless that loop is already scheduled.
+// kick wakes the simulated store. It schedules each loop to run after a random delay, unless that loop is already
+// scheduled.
 func (n *node) kick() {
 	for _, l := range n.loops {
 		if l.due {
@@ -83,7 +83,7 @@ func (s *shape) delay(kind loopKind) Time {
 	return [...]Time{s.workerDelay, s.applierDelay, s.recorderDelay, s.readerDelay, s.syncDelay, s.syncDelay, s.copierDelay}[kind]
 }
 
-// stall pauses the store's simulated goroutines (loops) of the given kind for the time d.
+// stall pauses the store's simulated goroutines of the given kind for the time d.
 func (n *node) stall(kind loopKind, d Time) {
 	n.world.mark('T', uint64(n.id), uint64(kind), uint64(d))
 	n.world.tracef("store %v: loops of kind %d stall for %v", n.id, kind, d)
@@ -94,7 +94,7 @@ func (n *node) stall(kind loopKind, d Time) {
 	}
 }
 
-// stalled reports whether any of the store's simulated goroutines (loops) of the given kind is paused or hung.
+// stalled reports whether any of the store's simulated goroutines of the given kind is paused or hung.
 func (n *node) stalled(kind loopKind) bool {
 	return slices.ContainsFunc(n.loops, func(l *loop) bool { return l.kind == kind && (l.hung || l.stall > n.world.now) })
 }

@@ -23,7 +23,6 @@ type membership struct {
 	left map[ident.PeerID]departure
 }
 
-// confOf is a shard's Raft configuration, together with the generation that it belongs to.
 type confOf struct {
 	generation uint32
 	fsm.Configuration

@@ -107,7 +107,6 @@ func (s *state) member(store uint64) bool {
 	return slices.ContainsFunc(s.leader.Peers, func(p *metapb.Peer) bool { return p.Store == store })
 }
 
-// stepShard takes the next step in moving the replicas of one shard.
 func (d *driver) stepShard(id ident.ShardID) {
 	w, s := d.pd.world, d.shardState(id)
 	if s.leader == nil || s.leader.ConfPending {

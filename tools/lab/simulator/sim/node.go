@@ -101,8 +101,7 @@ type node struct {
 	lost            bool          // the store has lost its log, and has not rejoined all shards
 	mute            bool          // the store reports to no placement driver
 	stream          *stream       // its heartbeat stream to a driver, or nil
-	// powerLosses lists the machine's power failures.
-	powerLosses []powerLoss
+	powerLosses     []powerLoss
 
 	// rowsInDoubt is set if the store has changed its replicas' metadata records (rows), and the sync has failed. The
 	// simulator cannot know whether that change will survive. It therefore skips the checks that depend on those

@@ -99,7 +99,7 @@ func (n *node) copyDirectory() (restore func()) {
 }
 
 // rejoinFromOldCopy restarts a store that was refused because its data directory is an outdated copy. Like an
-// administrator, it uses --copied-raft-log=discard, which lets the store rejoin with new replica IDs.
+// administrator, it uses --copied-raft-log=discard.
 func (n *node) rejoinFromOldCopy() {
 	// Start the store many times. It can rejoin only once a refused start has recorded on disk that the data
 	// directory is outdated. In the simulator, each refused start writes that record with a probability of only 50%.

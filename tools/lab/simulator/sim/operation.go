@@ -102,7 +102,6 @@ func putNumber(value string) int {
 	return n
 }
 
-// request builds the request for a store.
 func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 	r := &kvpb.Request{
 		Id: uint64(o.number), Session: o.session, Target: target,
@@ -147,7 +146,7 @@ type observation struct {
 	effect  bool // the operation itself wrote this state
 }
 
-// observed returns what the operation's response shows about the key, such as its version and value.
+// observed returns what the operation's response shows about the key.
 func (o *operation) observed() observation {
 	if o.call != nil {
 		return observation{}

@@ -67,7 +67,6 @@ func newPD(w *World) *pd {
 	return p
 }
 
-// reportEvery is how often stores report to a driver.
 const reportEvery = 20 * millisecond
 
 func (p *pd) start() {

@@ -18,15 +18,15 @@ func quiesceScenarios() []scenario {
 	}
 }
 
-// wakeTimeout is how long an idle (quiesced) Raft group may take to wake and elect a leader. It covers two election
-// timeouts and a few campaigns.
+// wakeTimeout is how long a quiesced Raft group may take to wake and elect a leader. It covers two election timeouts
+// and a few campaigns.
 const wakeTimeout = 1200 * millisecond
 
 // quiesced reports whether the node's replica of targetShard is quiesced.
 func (n *node) quiesced() bool { return n.up() && n.stepper.Quiesced(targetShard) }
 
-// awaitQuiesced pauses the clients, and waits until targetShard has gone idle (quiesced) on all given nodes. It
-// returns false after a timeout.
+// awaitQuiesced pauses the clients, and waits until targetShard has quiesced on all given nodes. It returns false after
+// a timeout.
 func (w *World) awaitQuiesced(nodes ...*node) bool {
 	w.clientsPaused = true
 	return w.until(1500*millisecond, func() bool {
@@ -93,9 +93,9 @@ func quiescedLeaderCrash(w *World) {
 	w.clientsPaused = false
 }
 
-// quiescedLeaderRestart restarts the leader of an idle (quiesced) Raft group before the other stores notice its
-// absence. The other replicas must wake by themselves and elect a new leader. To keep the restarted replica from
-// waking them, the network drops all its messages except responses to appends and heartbeats.
+// quiescedLeaderRestart restarts the leader of a quiesced Raft group before the other stores notice its absence. The
+// other replicas must wake by themselves and elect a new leader. To keep the restarted replica from waking them, the
+// network drops all its messages except responses to appends and heartbeats.
 func quiescedLeaderRestart(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
 		term := w.termOf(leader)
@@ -108,9 +108,9 @@ func quiescedLeaderRestart(w *World) {
 	w.clientsPaused = false
 }
 
-// quiescedFollowerReturn isolates a follower, which misses some writes, and lets the other two members go idle
-// (quiesce). When the follower reconnects, the leader must wake by itself and send the missing entries. To keep the
-// follower from waking the leader, the network drops all of the follower's messages except responses.
+// quiescedFollowerReturn isolates a follower, which misses some writes, and lets the other two members quiesce. When
+// the follower reconnects, the leader must wake by itself and send the missing entries. To keep the follower from
+// waking the leader, the network drops all of the follower's messages except responses.
 func quiescedFollowerReturn(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()
@@ -135,8 +135,8 @@ func quiescedFollowerReturn(w *World) {
 	w.clientsPaused = false
 }
 
-// quiescedExpiry writes a key that expires long after its Raft group has gone idle (quiesced). The group must remove
-// the key, although no client reads it.
+// quiescedExpiry writes a key that expires long after its Raft group has quiesced. The group must remove the key,
+// although no client reads it.
 func quiescedExpiry(w *World) {
 	w.advance(w.between(20*millisecond, 200*millisecond))
 	leader, followers := w.roles()

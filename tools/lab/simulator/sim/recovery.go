@@ -274,7 +274,6 @@ func (w *World) takeDown(n *node, losesLog, absent bool) {
 	w.after(back, n.start)
 }
 
-// disturbRecovery injects faults while the shard is being recovered.
 func (w *World) disturbRecovery() {
 	before := w.pd.generation(targetShard)
 	w.until(2*second, func() bool { return w.pd.sealing(targetShard) })
@@ -290,7 +289,6 @@ func (w *World) disturbRecovery() {
 	w.advance(w.between(50*millisecond, 600*millisecond))
 }
 
-// recoveryFault injects one fault into a recovery.
 func (w *World) recoveryFault() {
 	n := w.nodes[pick(w, w.shape.members[targetShard-1]...)]
 	switch w.rng.IntN(4) {

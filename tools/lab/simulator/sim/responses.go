@@ -79,8 +79,8 @@ func (x *Checker) compare(o *operation, h *history, s observation, at uint64) {
 }
 
 // absence explains why an operation has found its key absent. It returns the sequence number of a deletion, or of a
-// record that may have expired. It picks the earliest one from o.floor on. o.floor is the key's newest write that
-// clients had seen before the operation began. If there is none to pick, the read was stale, and the run fails.
+// record that may have expired. It picks the earliest one from o.floor on. If there is none to pick, the read was
+// stale, and the run fails.
 func (x *Checker) absence(o *operation, h *history, k *keyHistory) uint64 {
 	if o.floor == 0 {
 		return 0

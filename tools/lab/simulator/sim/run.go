@@ -73,7 +73,6 @@ const (
 	recoveryTimeout = 6 * second
 )
 
-// runPhases runs startup, the faults and the final checks.
 func (w *World) runPhases(p scenario) {
 	for _, n := range w.nodes {
 		n.start()
@@ -207,8 +206,8 @@ func (w *World) behind() string {
 	return ""
 }
 
-// A store that has lost its Raft log rejoins its shards with new replica IDs. notRejoined returns a failure message
-// if some member does not see n's new replica as a voter yet. Otherwise it returns "".
+// notRejoined returns a failure message if some member does not see n's new replica as a voter yet. Otherwise it
+// returns "".
 func (w *World) notRejoined(n *node) string {
 	for _, own := range n.reports() {
 		id := ident.ShardID(own.Shard)

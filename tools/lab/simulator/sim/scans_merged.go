@@ -62,8 +62,7 @@ func (a *attempt) ownPart(asked *kvpb.Request, r *kvpb.Response) *kvpb.Response 
 	return r
 }
 
-// scanMerged sends the store n a merged scan, which is one request that reads several shards. It does so even if n
-// leads none of those shards.
+// scanMerged sends the store n a merged scan. It does so even if n leads none of those shards.
 func (w *World) scanMerged(n *node) {
 	c := newClient(w, 1002)
 	c.pinnedStore = n.id

@@ -19,7 +19,6 @@ type scenario struct {
 	chaos bool           // if set, the run goes on with random faults after the script
 }
 
-// scenario draws the scenario of a seed.
 func (w *World) scenario() scenario {
 	if p := bankScenarioOf(w.seed); p != nil {
 		return p.scenario()
@@ -103,7 +102,6 @@ func (w *World) scenario() scenario {
 	return p
 }
 
-// movingScenario draws the scenario of a run in which replicas move.
 func (w *World) movingScenario() scenario {
 	switch {
 	case !w.quorumLoss():
@@ -234,7 +232,6 @@ func (w *World) read(n *node) {
 	w.scanMerged(n)
 }
 
-// claimsToLead reports whether the simulated store believes that it leads targetShard.
 func (n *node) claimsToLead() bool {
 	for _, r := range n.reports() {
 		if ident.ShardID(r.Shard) == targetShard {

@@ -39,8 +39,8 @@ type shape struct {
 
 	spills bool // stores spill entries to disk for a replica that lags
 	leases bool // leaders serve reads under leases
-	// quiesceAfter is the number of idle ticks before a Raft group stops its heartbeats (quiesces); a negative value
-	// means never. If "lazy" is set, clients pause so that groups can quiesce.
+	// quiesceAfter is the number of idle ticks before a Raft group quiesces; a negative value means never. If "lazy" is
+	// set, clients pause so that groups can quiesce.
 	quiesceAfter int
 	lazy         bool
 
@@ -52,7 +52,7 @@ type shape struct {
 	copyStepBytes int
 	copierDelay   Time
 
-	// bank replaces the ordinary clients with the bank workload, which tests cross-shard transactions (txn.go).
+	// bank replaces the ordinary clients with the bank workload (txn.go).
 	bank bool
 }
 

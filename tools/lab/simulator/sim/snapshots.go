@@ -22,7 +22,6 @@ import (
 // real code reads, receives and installs each snapshot.
 type carrier struct{ node *node }
 
-// maxOutgoingSnapshots limits a store's concurrent outgoing snapshots.
 const maxOutgoingSnapshots = 2
 
 // Carry starts a simulated snapshot transfer. It returns false if the store is already sending too many snapshots. It
@@ -68,14 +67,13 @@ func (s *snapshotStream) senderUp() bool {
 
 func (s *snapshotStream) receiverUp() bool { return s.to.up() && s.to.incarnation == s.toIncarnation }
 
-// connected reports whether the snapshot's sender and receiver can reach each other in both directions.
 func (s *snapshotStream) connected() bool {
 	cut := s.world.network.cut
 	return !cut[link{s.from.id, s.to.id}] && !cut[link{s.to.id, s.from.id}]
 }
 
-// next schedules the next step of the snapshot transfer, such as sending a chunk. While the network is faulty, it
-// sometimes crashes the sender or the receiver first, and the transfer fails.
+// next schedules the next step of the snapshot transfer. While the network is faulty, it sometimes crashes the sender
+// or the receiver first, and the transfer fails.
 func (s *snapshotStream) next(step func()) {
 	w := s.world
 	w.after(w.between(50*microsecond, w.shape.chunkDelay), func() {
@@ -219,8 +217,8 @@ func (s *snapshotStream) report(err error) {
 // replicaPrefix is the key prefix of the metadata records that a store keeps, one for each of its replicas.
 var replicaPrefix = []byte("replica/")
 
-// A row is the metadata record that a store keeps for a replica. If the given write stores a row, recordRow adds it
-// to b.rows. When the batch commits, the simulator learns from b.rows how the store's replicas have changed.
+// If the given write stores a row, recordRow adds it to b.rows. When the batch commits, the simulator learns from
+// b.rows how the store's replicas have changed.
 func (b *tappedBatch) recordRow(key, value []byte) {
 	if !bytes.HasPrefix(key, replicaPrefix) {
 		return

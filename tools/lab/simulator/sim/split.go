@@ -83,7 +83,6 @@ func (s *shape) drawSplits(w *World) {
 	}
 }
 
-// splitScenarios lists the scenarios that split shards under random faults.
 func splitScenarios() []scenario {
 	return []scenario{
 		{name: "splits in chaos", act: splitAtRandom, chaos: true},

@@ -54,9 +54,8 @@ func (x *Checker) home(id ident.ShardID, key string) ident.ShardID {
 	return id
 }
 
-// checkEnded checks a replica of a shard that has ended, that is, handed its keys to the children of a split. The
-// replica's state must not have changed since the handover (S12). The first call for a split also gives each child a
-// copy of the parent's history of writes.
+// checkEnded checks a replica of a shard that has ended. The replica's state must not have changed since the handover
+// (S12). The first call for a split also gives each child a copy of the parent's history of writes.
 func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fsm.End) {
 	h := x.historyIn(id, state.Generation)
 	if at := h.marks[end.At.Index]; at.sequence != state.Sequence || at.time != state.Time || at.level != state.Level {

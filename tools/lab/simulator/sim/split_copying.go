@@ -101,9 +101,8 @@ func (n *node) tamper(fill func(engine.Batch)) {
 	}
 }
 
-// rejoinBeforeTheEnd delays EndShard, the instruction that makes a split's parent hand its keys to the children.
-// Meanwhile a follower rejoins with a new replica ID. The delayed instruction was meant for the former members, so it
-// must have no effect. The next EndShard must succeed (S12).
+// rejoinBeforeTheEnd delays EndShard. Meanwhile a follower rejoins with a new replica ID. The delayed instruction was
+// meant for the former members, so it must have no effect. The next EndShard must succeed (S12).
 func rejoinBeforeTheEnd(s *scene) {
 	s.makeReady()
 	victim := s.followers[0]

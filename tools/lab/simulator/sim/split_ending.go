@@ -59,8 +59,8 @@ func retryAtAChild(s *scene) {
 	s.expect("a child answers the retry", o.outcome == answered && a.to != targetShard)
 }
 
-// lateEndShard tests that an outdated EndShard has no effect. EndShard is the instruction that makes a split's parent
-// hand its keys to the children. The scenario holds it back, abandons the split, and then delivers it three times:
+// lateEndShard tests that an outdated EndShard has no effect. The scenario holds it back, abandons the split, and then
+// delivers it three times:
 //   - at once, while the stores still hold the children's data
 //   - during the next attempt at the split
 //   - after that attempt

@@ -62,8 +62,8 @@ func directedSplitOf(seed uint64) *directedSplit {
 	return &all[slot/2]
 }
 
-// reshape adjusts the run's parameters (its shape) for a scripted split. It turns off everything that could disturb
-// the script, such as replica moves.
+// reshape adjusts the run's parameters for a scripted split. It turns off everything that could disturb the script,
+// such as replica moves.
 func (d *directedSplit) reshape(w *World, s *shape) {
 	s.stores, s.replicas, s.shards, s.members = 3, 3, 1, [][]int{w.rng.Perm(3)}
 	s.moves, s.quorumLoss, s.largeValues, s.lazy = false, false, false, false
@@ -94,7 +94,7 @@ type scene struct {
 	children  []ident.ShardID
 
 	// holding is set while the scenario keeps a split from finishing. Two instructions of the driver are then not
-	// delivered: RaiseFence, and EndShard, which would hand the parent shard's keys to the children.
+	// delivered: RaiseFence, and EndShard.
 	holding bool
 	// An EndShard instruction tells a split's parent to hand its keys to the children. endShard is the first such
 	// instruction that the scenario has held back.
@@ -102,7 +102,6 @@ type scene struct {
 	keys     int // a counter that makes the keys from newKey unique
 }
 
-// sceneTimeout bounds each wait of a scenario.
 const sceneTimeout = 5 * second
 
 // await runs events until the condition holds, and stops right after the event that made it true.
@@ -164,8 +163,7 @@ func (s *scene) begin() {
 	}
 }
 
-// makeReady runs a split until the driver sends EndShard, the instruction that makes the parent hand its keys to the
-// children. The instruction is held back until the scenario calls s.end.
+// makeReady runs a split until the driver sends EndShard. The instruction is held back until the scenario calls s.end.
 func (s *scene) makeReady() {
 	s.castRoles()
 	s.holding = true
@@ -183,8 +181,7 @@ func (s *scene) withholds(o *pdpb.Order) bool {
 	return o.GetEndShard() != nil || o.GetRaiseFence() != nil
 }
 
-// end lets the split finish, by delivering the EndShard instruction that the scenario has held back. That instruction
-// makes the parent shard hand its keys to the children.
+// end lets the split finish, by delivering the EndShard instruction that the scenario has held back.
 func (s *scene) end() {
 	s.leader.store.Execute(s.endShard)
 	s.leader.kick()

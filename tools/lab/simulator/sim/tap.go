@@ -100,7 +100,6 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 	return err
 }
 
-// tappedBatch is a batch that records its writes.
 type tappedBatch struct {
 	engine.Batch
 	touched []touched

@@ -89,8 +89,8 @@ const (
 	drainLimit    = 100 * millisecond
 )
 
-// drawBank draws the parameters of a run with the bank workload, which tests cross-shard transactions. It keeps the
-// run small, because many such runs are needed.
+// drawBank draws the parameters of a run with the bank workload. It keeps the run small, because many such runs are
+// needed.
 func (s *shape) drawBank(w *World, p *bankScenario) {
 	if p.splits {
 		s.drawSplits(w)
@@ -184,7 +184,7 @@ func (b *bank) hop() Time { return b.between(50*microsecond, b.shape.latency) }
 // callTimeout is how long routers and the bank's clients keep retrying a call.
 func (b *bank) callTimeout() Time { return 3 * b.limit }
 
-// open starts two routers and the given number of clients (tellers).
+// open starts two routers and the given number of tellers.
 func (b *bank) open(tellers int) {
 	b.routers = make([]*router, 2)
 	b.poll(formTimeout, func() bool { return b.leader(targetShard) != nil })

@@ -102,7 +102,6 @@ func (b *bank) newCall(kind callKind) *bankCall {
 	return c
 }
 
-// drawCall draws the next call of a client.
 func (b *bank) drawCall() *bankCall {
 	if b.collections != nil {
 		return b.collections.drawCall()

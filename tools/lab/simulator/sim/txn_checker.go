@@ -144,8 +144,7 @@ func (w *World) allowStaleness(s *step) {
 	s.began, s.ended = s.began-staleAge-Time(w.mostSkew-w.leastSkew+1)*millisecond, never
 }
 
-// answeredStep works out from the call's answer what the call has read and written. It returns the result as a step,
-// which is the input format of the serializability check.
+// answeredStep works out from the call's answer what the call has read and written. It returns the result as a step.
 func (c *bankCall) answeredStep() *step {
 	s := &step{call: c, began: c.began, ended: c.ended}
 	if c.answer.Succeeded {

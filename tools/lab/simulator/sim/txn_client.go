@@ -175,7 +175,6 @@ func (a *callRun) end(f outcome) {
 	}
 }
 
-// serve runs a call on the router.
 func (r *router) serve(c *bankCall, respond func(*kvpb.Response)) {
 	switch c.kind {
 	case transaction:

@@ -15,7 +15,7 @@ import (
 // backup as a transaction that reads all keys. So, as in any such read, the balances of the bank workload's accounts
 // must add up to zero. A backup that includes a client's write must also include that client's earlier writes.
 
-// These are the simulated stores' time limits for a cut, the consistent snapshot that a backup reads.
+// These are the simulated stores' time limits for a cut.
 //   - cutPause is how long a shard may pause its writes for the cut.
 //   - cutWait is the longest time from the cut's first step until that pause.
 //   - pinLifetime is the idle time after which a shard discards its part of the snapshot (its pin).
@@ -34,7 +34,7 @@ func (t *teller) backUp() {
 	t.do(b.reading(backupCut, b.keys()), func() { b.after(b.between(20*millisecond, 200*millisecond), t.backUp) })
 }
 
-// backup is a consistent snapshot of all shards (a cut), which a router makes and then reads.
+// backup is a cut, which a router makes and then reads.
 type backup struct {
 	router  *router
 	call    *bankCall
@@ -131,11 +131,11 @@ func (k *backup) end(response *kvpb.Response) {
 	k.respond(response)
 }
 
-// The rest of this file has the scripted scenarios for backups. If a scenario makes the backup's consistent snapshot
-// (cut) fail, the simulated router takes a new one.
+// The rest of this file has the scripted scenarios for backups. If a scenario makes the backup's cut fail, the
+// simulated router takes a new one.
 
-// holdCutStep delays one step of a backup's consistent snapshot (cut) on the given shards. The step's requests are
-// held back until the returned gate is released.
+// holdCutStep delays one step of a backup's cut on the given shards. The step's requests are held back until the
+// returned gate is released.
 func (s bankScene) holdCutStep(step kvpb.CutStep, shards ...ident.ShardID) *gate {
 	return s.holdIf(func(f *flight) bool {
 		return f.step.Request.GetCutStep().GetStep() == step && slices.Contains(shards, f.step.Pin.Shard)
@@ -201,9 +201,9 @@ func deposedLeaderPins(s bankScene) {
 	s.network.heal()
 }
 
-// pinLostDuringBackup tests a backup that loses a pin, the snapshot of one shard (B5). The backup reads the first
-// shard, and is then held back. Meanwhile a transfer changes both shards, and the second shard's pin expires. The
-// backup must not go on with newer data, because it would then contain half of the transfer.
+// pinLostDuringBackup tests a backup that loses a pin (B5). The backup reads the first shard, and is then held back.
+// Meanwhile a transfer changes both shards, and the second shard's pin expires. The backup must not go on with newer
+// data, because it would then contain half of the transfer.
 func pinLostDuringBackup(s bankScene) {
 	s.beginBackup(s.holdIf(func(f *flight) bool { return f.step.Request.GetPinPage() != nil && f.step.Pin.Shard == otherShard }))
 	s.run(s.pay(s.accounts[0], s.accounts[1]))

@@ -29,8 +29,8 @@ type flight struct {
 	moved func(doubt *kvpb.ErrorDetail)
 
 	router *router
-	// "write" is this request's entry in the router's session. The session keeps a retried request from taking effect
-	// twice. The field is nil if the request does not use the router's session.
+	// "write" is this request's entry in the router's session. The field is nil if the request does not use the
+	// router's session.
 	write    *session.Write
 	session  *kvpb.Session
 	attempts retry.Attempts

@@ -37,8 +37,8 @@ type savedKey struct {
 	elements []collection.Element
 }
 
-// followerRound is one iteration of the simulated continuous backup ("backup follow"). It takes one consistent
-// snapshot, and reads the changes since the previous snapshot.
+// followerRound is one iteration of the simulated continuous backup. It takes one consistent snapshot, and reads the
+// changes since the previous snapshot.
 type followerRound struct {
 	backup
 	follower *follower
@@ -52,7 +52,7 @@ type followerRound struct {
 // router has died, and gives that snapshot up.
 const followerTimeout = 600 * millisecond
 
-// followed reports whether this run simulates "miructl backup follow", the continuous backup.
+// followed reports whether this run simulates "miructl backup follow".
 func (b *bank) followed() bool { return b.seed%5 < 2 && b.releases.level >= level.Deltas }
 
 // startFollower starts the continuous backup. It waits for the first, full backup, so that the incremental backups
@@ -102,9 +102,8 @@ func (r *followerRound) readAll() {
 	}
 }
 
-// ask sends a read request to a pin, the snapshot that one shard keeps for the backup. A successful response goes to
-// the callback. The first error is saved in r.failure. The response to the last outstanding read also completes this
-// iteration of the backup.
+// ask sends a read request to a pin. A successful response goes to the callback. The first error is saved in r.failure.
+// The response to the last outstanding read also completes this iteration of the backup.
 func (r *followerRound) ask(pin cut.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
 	r.open++
 	deadline := r.router.now().Add(r.router.bank.limit.duration())

@@ -168,8 +168,7 @@ func (o *serialOrder) claim(s *step, write keyWrite) {
 	states[at].writer = s
 }
 
-// orderWrites adds one key's history to the serializability graph. Each change of the key gets an edge to the next
-// change.
+// orderWrites adds one key's history to the graph. Each change of the key gets an edge to the next change.
 //
 // Most changes come from a client call, which already has a vertex. orderWrites adds a vertex for each expiry, and
 // for each deletion that cannot be traced to a call.
@@ -235,9 +234,8 @@ func (o *serialOrder) nextWriter(key string, at int) *step {
 	return o.states[key][at+1].writer
 }
 
-// place adds the edges for one read to the serializability graph. The call s has seen one of the key's states, with
-// an index from "first" to "last". So s comes after the writer of state "first", and before the writer of state
-// last+1.
+// place adds the edges for one read to the graph. The call s has seen one of the key's states, with an index from
+// "first" to "last". So s comes after the writer of state "first", and before the writer of state last+1.
 func (o *serialOrder) place(s *step, key string, first, last int) {
 	precede(o.states[key][first].writer, s)
 	precede(s, o.nextWriter(key, last))
@@ -264,8 +262,8 @@ func (o *serialOrder) orderRead(s *step, r keyRead) {
 	o.place(s, r.key, at, last)
 }
 
-// orderAbsence adds a read that found no record to the serializability graph. The read must fall into a period in
-// which the key was absent. If several periods are possible, the read is put into o.ambiguous, and handled later.
+// orderAbsence adds a read that found no record to the graph. The read must fall into a period in which the key was
+// absent. If several periods are possible, the read is put into o.ambiguous, and handled later.
 func (o *serialOrder) orderAbsence(s *step, key string) {
 	var candidates []int
 	for at, state := range o.states[key] {
@@ -318,8 +316,7 @@ func (o *serialOrder) orderByRealTime(steps []*step) {
 	}
 }
 
-// cycle looks for a cycle in the serializability graph. It returns the cycle's vertices in order, or nil if there is
-// none.
+// cycle looks for a cycle in the graph. It returns the cycle's vertices in order, or nil if there is none.
 func (o *serialOrder) cycle() []*step {
 	o.visit++
 	var path []*step
@@ -347,8 +344,8 @@ func (o *serialOrder) cycle() []*step {
 	return shortened(path)
 }
 
-// shortened returns a shorter version of a cycle in the serializability graph, for the failure message. Wherever an
-// edge offers a shortcut, it leaves out the vertices in between.
+// shortened returns a shorter version of a cycle in the graph, for the failure message. Wherever an edge offers a
+// shortcut, it leaves out the vertices in between.
 func shortened(cycle []*step) (short []*step) {
 	for at := 0; at < len(cycle); {
 		s := cycle[at]
@@ -377,7 +374,6 @@ func (o *serialOrder) narrow(r ambiguousRead) {
 	o.place(r.step, r.key, left[0], left[len(left)-1])
 }
 
-// precedes reports whether the serializability graph has a path from the first vertex to the second.
 func (o *serialOrder) precedes(first, then *step) bool {
 	if first == nil || then == nil {
 		return false

@@ -37,7 +37,6 @@ type router struct {
 // finished transactions.
 const forgetEvery = 30 * millisecond
 
-// startRouter starts or restarts the simulated router with the given number.
 func (b *bank) startRouter(number int) {
 	b.sessions++
 	r := &router{bank: b, number: number, session: session.New(b.sessions), skew: pick(b.World, b.routerSkews...)}
@@ -160,7 +159,7 @@ func (b *bank) announced(list *kvpb.Response) {
 	})
 }
 
-// forget queues a finished transaction for the next TxnForget request, which deletes the transaction's commit record.
+// forget queues a finished transaction for the next TxnForget request.
 func (r *router) forget(a *kvpb.TxnAttempt) {
 	if r.forgetter.Len() == 0 {
 		r.after(r.bank.between(0, forgetEvery), func() {

@@ -8,7 +8,7 @@ import (
 	"github.com/miruvor/miruvor/shard/request"
 )
 
-// bankScenario is a scenario for the bank workload, which tests cross-shard transactions.
+// bankScenario is a scenario for the bank workload.
 type bankScenario struct {
 	name   string
 	splits bool

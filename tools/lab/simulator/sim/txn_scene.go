@@ -19,8 +19,7 @@ import (
 // abort. That shard is called the transaction's home.
 type bankScene struct{ *bank }
 
-// These are the two shards of a scripted transaction scenario. If a transaction writes to both, homeShard records
-// whether it has committed.
+// These are the two shards of a scripted transaction scenario.
 const (
 	homeShard  = targetShard
 	otherShard = targetShard + 1
@@ -98,8 +97,8 @@ func (s bankScene) hold(kinds ...request.Kind) *gate {
 	return s.holdIf(func(f *flight) bool { return slices.Contains(kinds, f.kind()) })
 }
 
-// release removes the given gates (filters that delay requests), and lets the routers send the delayed requests.
-// Another gate may delay those requests again.
+// release removes the given gates, and lets the routers send the delayed requests. Another gate may delay those
+// requests again.
 func (s bankScene) release(gates ...*gate) {
 	for _, g := range slices.Clone(gates) {
 		s.gates = slices.DeleteFunc(s.gates, func(other *gate) bool { return other == g })

@@ -45,8 +45,8 @@ func newVerification() verification {
 	return verification{records: map[ident.ShardID]*pdpb.VerifyRecord{}, digests: map[digestPlace]*pdpb.VerifyReport{}}
 }
 
-// install gives a simulated placement driver its verifier, the component that compares replicas. It configures small
-// steps, so that comparing one shard takes several of them.
+// install gives a simulated placement driver its verifier. It configures small steps, so that comparing one shard takes
+// several of them.
 func (v *verification) install(d *driver) {
 	records := map[ident.ShardID]*pdpb.VerifyRecord{}
 	for id, record := range v.records {

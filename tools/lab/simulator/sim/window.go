@@ -8,8 +8,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/transport"
 )
 
-// canLoseWindow reports whether this run's parameters suit the scenario lostWindow, which drops all appends in flight
-// to one follower.
+// canLoseWindow reports whether this run's parameters suit the scenario lostWindow.
 //
 // Leases must be off, because the scenario needs reads to trigger frequent heartbeats. The log must not be tiny, or
 // the follower would simply get a snapshot.

@@ -109,7 +109,6 @@ func (c seededReader) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// after schedules an event.
 func (w *World) after(d Time, do func()) {
 	w.planned++
 	w.events.push(event{at: w.now + max(d, 0), order: w.planned, do: do})
@@ -202,7 +201,6 @@ func hashBytes(b []byte) uint64 {
 	return h
 }
 
-// tracef adds a line to the trace.
 func (w *World) tracef(format string, args ...any) {
 	if w.trace != nil {
 		fmt.Fprintf(w.trace, "%10v  ", w.now)

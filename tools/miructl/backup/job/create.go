@@ -16,11 +16,11 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// CutMode says whether a backup is read from a cut, which is a consistent snapshot of all shards.
+// CutMode says whether a backup is read from a cut.
 type CutMode string
 
-// These modes say whether a backup reads from a consistent snapshot (cut). If the cluster cannot take one, CutAuto
-// warns and continues without it, and CutRequire fails. CutOff never takes one.
+// These modes say whether a backup reads from a cut. If the cluster cannot take one, CutAuto warns and continues
+// without it, and CutRequire fails. CutOff never takes one.
 const (
 	CutAuto    CutMode = "auto"
 	CutRequire CutMode = "require"

@@ -17,14 +17,12 @@ import (
 // placement driver. keptPageTimeout is how long one page is retried, which is enough for a failover of the driver.
 const keptPageTimeout = time.Minute
 
-// SaveKept is one run of `miructl kept backup`. It turns a kept copy (a replica's data that a store has set aside)
-// into a backup.
+// SaveKept is one run of `miructl kept backup`. It turns a kept copy into a backup.
 type SaveKept struct {
 	Cluster  *admin.Cluster
 	Terminal admin.Terminal
 
-	// Store and Name identify the kept copy to back up, which is replica data that a store retains but no longer
-	// serves.
+	// Store and Name identify the kept copy to back up.
 	Store uint64
 	Name  string
 	To    backup.Location
@@ -57,8 +55,7 @@ func (b *SaveKept) Run(ctx context.Context) (_ Created, err error) {
 	return Created{Summary: summarize(b.To, m, b.Options.Attachments), Seconds: time.Since(begin).Seconds()}, nil
 }
 
-// Incomplete reports whether Run could read only a part of the kept copy (replica data that a store has set aside).
-// The backup then lacks the rest.
+// Incomplete reports whether Run could read only a part of the kept copy. The backup then lacks the rest.
 func (b *SaveKept) Incomplete() bool { return b.incomplete }
 
 // Hidden counts the values that Run left out because their keys had another value too. The map's keys name the kept
@@ -84,8 +81,7 @@ func (b *SaveKept) describeOrigin(ctx context.Context) error {
 	})
 }
 
-// records yields each record of the kept copy (replica data that a store retains but no longer serves). It fetches
-// one page at a time.
+// records yields each record of the kept copy. It fetches one page at a time.
 func (b *SaveKept) records(ctx context.Context, yield func(*kvpb.Record, error) bool) {
 	b.hidden = map[string]uint64{}
 	for from := new(pdpb.KeptCursor); from != nil; {

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// ChainSummary describes one chain of a continuous backup. A chain is an unbroken series of incremental backups.
+// ChainSummary describes one chain of a continuous backup.
 type ChainSummary struct {
 	Dir string `json:"dir"`
 	// State is "complete", "verified", "damaged" or "unreadable". It is "no base" if there is no full backup yet.
@@ -27,15 +27,14 @@ type ChainSummary struct {
 	Encrypted bool      `json:"encrypted"`
 	// Excluded are the namespaces whose keys are left out.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
-	// EndedBy says why this chain (unbroken series of incremental backups) could not be continued.
+	// EndedBy says why this chain could not be continued.
 	EndedBy string `json:"ended_by,omitempty"`
-	// Behind says why the backup is out of date, and is empty if it is current. It is set only for a location's
-	// newest chain (unbroken series of incremental backups).
+	// Behind says why the backup is out of date, and is empty if it is current. It is set only for a location's newest
+	// chain.
 	Behind string `json:"behind,omitempty"`
 }
 
-// describeChains returns a summary of each unbroken series (chain) of incremental backups in a location, including
-// damaged ones.
+// describeChains returns a summary of each chain in a location, including damaged ones.
 func (l *List) describeChains(ctx context.Context, at backup.Location) (views []ChainSummary, failed error) {
 	began := time.Now()
 	chains, err := backup.ListChains(ctx, at, l.Identities)
@@ -54,8 +53,7 @@ func (l *List) describeChains(ctx context.Context, at backup.Location) (views []
 		}
 		err := c.Check()
 		if err == nil && len(c.Bases) == 0 && i+1 < len(chains) {
-			// Omit a chain (series of incremental backups) that ended without any full backup. Nothing could ever be
-			// restored from it.
+			// Omit a chain that ended without any full backup. Nothing could ever be restored from it.
 			continue
 		}
 		if err == nil && l.Verify {

@@ -124,9 +124,9 @@ func changeMode(ctx context.Context, kv *client.Client, kind kvpb.ModeKind) erro
 	return err
 }
 
-// awaitReportedMode waits until a router has reported the cluster's new mode, such as read-only, to the placement
-// driver. Only then does `cluster health` show the mode. If the wait fails, the function merely warns, because the
-// shards enforce the mode anyway.
+// awaitReportedMode waits until a router has reported the cluster's new mode to the placement driver. Only then does
+// `cluster health` show the mode. If the wait fails, the function merely warns, because the shards enforce the mode
+// anyway.
 func awaitReportedMode(ctx context.Context, c *admin.Cluster, terminal admin.Terminal, mode string) {
 	ctx, cancel := context.WithTimeout(ctx, modeReportTimeout)
 	defer cancel()

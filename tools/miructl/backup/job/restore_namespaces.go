@@ -193,7 +193,6 @@ func (r *Restore) checkNothingSelected() error {
 	return nil
 }
 
-// restoreNamespaces creates the missing namespaces.
 func (r *Restore) restoreNamespaces(ctx context.Context) error {
 	s := &r.Scope
 	if len(s.missing) > 0 && s.obstacle == "" {

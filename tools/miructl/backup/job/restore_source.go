@@ -20,7 +20,7 @@ type restoreSource struct {
 	release  func()        // allows the backup's files to be pruned again; may be nil
 }
 
-// openSource opens the backup and checks its files. It returns the backup's metadata, such as settings and users.
+// openSource opens the backup and checks its files. It returns the backup's metadata.
 func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
 	m, err := backup.ReadManifest(ctx, r.From)
 	if isFollowed(ctx, r.From, err) {

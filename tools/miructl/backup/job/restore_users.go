@@ -71,7 +71,7 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 	return append(changes, dropped...), err
 }
 
-// savedUsers returns the access policy (users, roles and quotas) that is stored in the backup.
+// savedUsers returns the access policy that is stored in the backup.
 func (r *Restore) savedUsers() (*pdpb.AccessPolicy, error) {
 	text, held := r.attached[backup.UsersAttachment]
 	if !held {
@@ -121,7 +121,6 @@ func (s *Scope) narrowUsers(saved *pdpb.AccessPolicy) {
 	saved.Quota, saved.KeyspaceEvents = nil, nil
 }
 
-// callerOf describes who runs the command.
 func callerOf(ctx context.Context, c *admin.Cluster) (backup.Caller, error) {
 	me, err := c.WhoAmI(ctx)
 	if err != nil || c.TLS.Cert == "" {

@@ -13,8 +13,7 @@ const toEnd = 1 << 40
 // core is a section of a Redis list that can stay in place when an incremental backup is applied. Its elements are
 // kept or overwritten, but none is inserted or removed, so none moves relative to the others.
 type core struct {
-	// firstRun and lastRun are the indexes of the first and last edit.Run in this section of the list. An edit.Run is
-	// a group of consecutive elements that are all kept or all inserted.
+	// firstRun and lastRun are the indexes of the first and last edit.Run in this section of the list.
 	firstRun, lastRun int
 	// old is the range of list indexes that stays in place. The indexes refer to the list before the incremental
 	// backup is applied.

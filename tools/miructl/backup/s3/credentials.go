@@ -87,8 +87,8 @@ func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
 // miructl runs the program again after processKeysLifetime. A long-running backup thus picks up rotated keys.
 const processKeysLifetime = 5 * time.Minute
 
-// cachedProcess caches the access keys that an external program supplies (the AWS setting credential_process). The S3
-// library treats keys without an expiration as expired, and would otherwise run the program for each request.
+// cachedProcess caches the access keys that an external program supplies. The S3 library treats keys without an
+// expiration as expired, and would otherwise run the program for each request.
 type cachedProcess struct{ credentials.FileAWSCredentials }
 
 // RetrieveWithCredContext fetches the access keys. If they have no expiration, it makes them valid for

@@ -74,7 +74,6 @@ func isWrongRegion(answer minio.ErrorResponse) bool {
 	return slices.Contains([]string{"AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect", "IllegalLocationConstraintException"}, answer.Code)
 }
 
-// temporary reports whether a request that has failed with the given error may succeed if it is repeated.
 func temporary(err error) bool {
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {

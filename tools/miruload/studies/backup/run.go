@@ -46,7 +46,6 @@ at which many keys are backed up and restored.`,
 	}
 }
 
-// run holds the command-line flags and the state of `miruload backup`.
 type run struct {
 	*runner.Runner
 	Shards          []int

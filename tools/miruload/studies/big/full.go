@@ -35,7 +35,6 @@ and restarts it. Kvrocks gets the same puts and gets if it is installed.`,
 	}
 }
 
-// fullStudy holds the flags of `miruload full`.
 type fullStudy struct {
 	*runner.Runner
 	Keys, ValueBytes int

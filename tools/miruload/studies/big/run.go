@@ -70,7 +70,6 @@ func (r *run) measure(ctx context.Context) (_ *result.Study, err error) {
 	return r.report(), nil
 }
 
-// run holds the command-line flags and the results of `miruload big`.
 type run struct {
 	*runner.Runner
 	Keys                          uint64

@@ -74,7 +74,6 @@ func (w *watcher) look() (sample, error) {
 	return m, nil
 }
 
-// samples returns all measurements so far.
 func (w *watcher) samples() []sample {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -54,7 +54,6 @@ connection closes. The load comes from this machine.`,
 	}
 }
 
-// study holds the command-line flags and the results of `miruload capacity`.
 type study struct {
 	*runner.Runner
 	Stores                                           []int
@@ -84,9 +83,8 @@ const (
 
 	keyBytes   = 16
 	valueBytes = 100
-	// callersPerTransfer scales down the concurrency for transfers (two-key transactions). For every four clients
-	// that a measurement of puts or gets uses, a measurement of transfers uses one. That is enough because each
-	// transfer makes several writes.
+	// callersPerTransfer scales down the concurrency for transfers. For every four clients that a measurement of puts
+	// or gets uses, a measurement of transfers uses one. That is enough because each transfer makes several writes.
 	callersPerTransfer = 4
 
 	// serverCores lets the benchmark's largest cluster use 60 % of this machine's cores. The load generator needs

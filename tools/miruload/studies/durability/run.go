@@ -43,7 +43,6 @@ temporary files (TMPDIR) must be on a disk.`,
 	}
 }
 
-// study holds the flags of `miruload durability`.
 type study struct {
 	*runner.Runner
 	Callers []int
@@ -99,8 +98,8 @@ func describeDelays(on *cluster.Cluster) (string, error) {
 		zoneDelays.RoundTrip, zoneDelays.Sync, report.Micros(roundTrip.Microseconds()), report.Micros(sync.Microseconds())), err
 }
 
-// compare starts one cluster for each mode (a combination of durability settings), and measures every workload on
-// every cluster. The returned table compares each mode with modes[0].
+// compare starts one cluster for each mode, and measures every workload on every cluster. The returned table compares
+// each mode with modes[0].
 func (s *study) compare(ctx context.Context, title string, modes []*mode) (result.Table, error) {
 	table := result.Table{Title: title, Numbers: 2}
 	for _, m := range modes {

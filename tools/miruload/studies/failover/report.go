@@ -21,7 +21,6 @@ const (
 	wantedPlanned = 50 * time.Millisecond
 )
 
-// report builds the report from the results of all failovers.
 func (r *run) report() *result.Study {
 	s := &result.Study{}
 	what, wanted := "Time to the first acknowledged write", wantedKilled

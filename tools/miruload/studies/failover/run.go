@@ -67,7 +67,6 @@ const (
 	lookEvery     = 20 * time.Millisecond
 )
 
-// run holds the command-line flags and the state of `miruload failover`.
 type run struct {
 	*runner.Runner
 	Kills, Callers int
@@ -140,8 +139,8 @@ func (r *run) begin(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Open two connections. One carries the background load. The other carries the probes, which are writes that
-	// measure each shard's downtime. On a shared connection, background calls to a dead store could delay the probes.
+	// Open two connections. One carries the background load. The other carries the probes. On a shared connection,
+	// background calls to a dead store could delay the probes.
 	for range 2 {
 		kv, err := target.Open(ctx, "miruvor", target.Options{Endpoints: ready.Endpoints("miruvor"), Callers: r.Callers})
 		if err != nil {

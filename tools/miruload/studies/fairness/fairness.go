@@ -42,7 +42,6 @@ runs endless scripts, with and without a quota.`,
 	}
 }
 
-// study holds the flags of `miruload fairness`.
 type study struct {
 	*runner.Runner
 	PlaygroundFlags   []string

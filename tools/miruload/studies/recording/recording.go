@@ -60,7 +60,6 @@ and the difference of the two clusters that do not record as the noise.`,
 	}
 }
 
-// study holds the flags of `miruload recording`.
 type study struct {
 	*runner.Runner
 	ValueBytes, Callers []int

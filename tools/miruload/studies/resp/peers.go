@@ -107,8 +107,8 @@ func (s *study) valkey(fsync string) peer {
 	}}
 }
 
-// startPeers starts the competing systems, such as Kvrocks and Valkey. It skips those that are not installed. For
-// each system, it adds a note to table.Intro that gives the settings, or the reason for skipping it.
+// startPeers starts the competing systems. It skips those that are not installed. For each system, it adds a note to
+// table.Intro that gives the settings, or the reason for skipping it.
 func (s *study) startPeers(ctx context.Context, table *result.Table, peers ...peer) (theirs []*server, _ error) {
 	notes := []string{table.Intro, "A peer has two replicas, and answers before they have a write."}
 	for _, p := range peers {

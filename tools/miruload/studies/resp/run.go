@@ -51,7 +51,6 @@ leases, and the effect of --timer-slack=0, of --reads-lease, and of
 	}
 }
 
-// study holds the flags of `miruload redis`.
 type study struct {
 	*runner.Runner
 	Kvrocks, Valkey string

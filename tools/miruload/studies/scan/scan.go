@@ -51,7 +51,6 @@ that grows by more than --most-growth.`,
 	}
 }
 
-// run holds the command-line flags and the results of `miruload scan`.
 type run struct {
 	*runner.Runner
 	Keys                 uint64
@@ -368,7 +367,6 @@ func byRedis(ctx context.Context, addr string, see func([]byte) error) (err erro
 	}
 }
 
-// report builds the report of the scans.
 func (r *run) report() *result.Study {
 	memory := result.Chart{Title: "Memory of the router over keys scanned", X: "keys", Y: "MiB resident"}
 	figures := result.Table{

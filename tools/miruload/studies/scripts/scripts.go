@@ -33,7 +33,6 @@ a call fails or an increment is lost.`,
 	}
 }
 
-// study holds the flags of `miruload scripts`.
 type study struct {
 	*runner.Runner
 	Redis   string

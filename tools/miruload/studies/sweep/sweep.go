@@ -55,8 +55,7 @@ keys, one of these at a time.`,
 	}
 }
 
-// Config configures a sweep: a benchmark that repeats workloads while it varies one parameter, such as the number of
-// shards.
+// Config configures a sweep.
 type Config struct {
 	*runner.Runner
 	// Points, if set, lists the values to try for the parameter that the benchmark varies. It replaces the default
@@ -128,8 +127,7 @@ func (s *study) vary(ctx context.Context, a axis) (result.Table, error) {
 // Cells holds the repeated measurements of each workload at each value of the varied parameter.
 type Cells map[At]*result.Cell
 
-// At is the key of one result in a sweep. A sweep measures workloads while it varies a parameter, such as the number
-// of shards. Mix names the workload, and Point is the parameter's value.
+// At is the key of one result in a sweep. Mix names the workload, and Point is the parameter's value.
 type At struct {
 	Mix   string
 	Point int
@@ -147,7 +145,7 @@ func Measure(ctx context.Context, c Config, varied string) (Cells, error) {
 	return nil, fmt.Errorf("there is no axis %q", varied)
 }
 
-// measurement holds the results of varying one parameter, such as the number of shards.
+// measurement holds the results of varying one parameter.
 type measurement struct {
 	Config
 	axis  axis
@@ -171,8 +169,8 @@ func newMeasurement(c Config, a axis) *measurement {
 	return &measurement{Config: c, axis: a, cells: Cells{}}
 }
 
-// The method "measure" tries all values (points) of the parameter under study, such as the number of shards. It
-// repeats this m.Rounds times. If each value needs its own cluster, each repetition starts with a different value.
+// The method "measure" tries all values of the parameter under study. It repeats this m.Rounds times. If each value
+// needs its own cluster, each repetition starts with a different value.
 func (m *measurement) measure(ctx context.Context) error {
 	points := m.axis.points
 	for round := range m.Rounds {
@@ -193,8 +191,7 @@ func (m *measurement) measure(ctx context.Context) error {
 	return nil
 }
 
-// The method "on" starts a cluster with the given flags, and measures every workload at each of the given points. A
-// point is one setting of the parameter under study, such as 64 concurrent clients.
+// The method "on" starts a cluster with the given flags, and measures every workload at each of the given points.
 func (m *measurement) on(ctx context.Context, flags []string, points []int) error {
 	running, err := m.StartMiruvor(ctx, flags...)
 	if err != nil {
@@ -322,8 +319,8 @@ type axis struct {
 	name, unit string
 	points     []int
 	callers    int // callers is the number of concurrent clients. It is 0 if the benchmark varies that number.
-	// load applies one value of the parameter under study, such as 64 clients, to the workload's configuration. It is
-	// nil for a parameter that affects only the cluster.
+	// load applies one value of the parameter under study to the workload's configuration. It is nil for a parameter
+	// that affects only the cluster.
 	load func(*load.Config, int)
 	// If the function "flags" is set, each value of the parameter under study gets a new cluster. The function
 	// returns that cluster's flags for `miructl playground`. Without the function, all values are measured on one

@@ -40,7 +40,6 @@ repeated or out of order.`,
 	}
 }
 
-// study holds the flags of `miruload watch`.
 type study struct {
 	*runner.Runner
 	Etcd                  string

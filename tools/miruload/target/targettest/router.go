@@ -54,8 +54,8 @@ func (r *Router) Refuse(reason kvpb.Reason) {
 	r.refuse = reason
 }
 
-// AddCollection makes the fake pretend that it holds a collection, such as a hash. Later scans then fail unless they
-// set the option with_types.
+// AddCollection makes the fake pretend that it holds a collection. Later scans then fail unless they set the option
+// with_types.
 func (r *Router) AddCollection() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
