@@ -23,16 +23,10 @@ func TestALastPieceHasNoReservationWhileItWaitsForALock(t *testing.T) {
 			x.readResponses()
 		}
 		x.must(finishCall(holder, false))
-		if !memoryIsFree {
-			if x.wantRefusal(commit, kvpb.Reason_REASON_BUSY, "--memory").IsShed() {
-				t.Error("the router would not retry")
-			}
-			commit = x.waits(last)
-			x.readResponses()
-		}
 		if commit.Response == nil || !x.must(getCall("k")).GetGet().Found || len(x.handle().txns.held) > 0 {
 			t.Errorf("the commit got %v, and holds %v", commit.Response, x.handle().txns.held)
 		}
+		x.readResponses()
 		x.wantNoRoomInUse()
 	}
 }

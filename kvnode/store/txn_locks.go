@@ -245,10 +245,10 @@ func (wl *workerLocks) advanceWaiter(r *Request) {
 		wl.worker.retainView(r)
 		return
 	}
-	if bytes := r.piecedMemory(); bytes > 0 && !r.reserveReply(bytes) { // The router's retry waits in the queue for memory.
-		h.txns.unhold(wait.held)
-		wl.store.replies.refuse(r, reservationRetryMs)
-		return
+	// A last piece that queued for memory again could lose its keys to a new lock each time. It may exceed the pool, as
+	// it does on a follower, because a store runs one [join] at a time.
+	if bytes := r.piecedMemory(); bytes > 0 {
+		wl.store.replies.resize(&r.reservation, min(bytes, wl.store.replies.maxLarge))
 	}
 	h.raft.Propose(r.proposal)
 	wl.worker.touch(h)
