@@ -25,10 +25,8 @@ func newLevelCheck(cluster *admin.Cluster, warn func(string)) backup.LevelCheck 
 			if err != nil {
 				return err
 			}
+			// ShardsBehind is no reason to refuse, because it includes the shards that have not reported yet.
 			reached = level.Of(status.GetLevel().GetLevel())
-			if status.GetLevel().GetShardsBehind() > 0 {
-				reached--
-			}
 			return nil
 		})
 		if err != nil {
