@@ -1,8 +1,10 @@
 package e2e
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -43,16 +45,23 @@ func TestEndToEndLeadersFollowTheirTraffic(t *testing.T) {
 			}
 		})
 	}
-	tick := time.Tick(20 * time.Millisecond)
-	readUntil := func(shard, text string) {
+	// The reads go on while the placement driver restarts. The new one has no history, and would move an idle shard's leader.
+	ctx, stop := context.WithCancel(t.Context())
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer stop()
+	reader.Go(func() {
+		for tick := time.Tick(20 * time.Millisecond); ctx.Err() == nil; <-tick {
+			for _, read := range reads {
+				read()
+			}
+		}
+	})
+	poll := time.Tick(time.Second)
+	awaitReason := func(shard, text string) {
 		t.Helper()
 		eventually(t, 2*time.Minute, text, func() error {
-			for range 50 {
-				<-tick
-				for _, read := range reads {
-					read()
-				}
-			}
+			<-poll
 			if why := c.ctl("scheduler", "why", "shard", shard); !strings.Contains(why, text) {
 				return fmt.Errorf("shard %s:\n%s", shard, why)
 			}
@@ -61,10 +70,10 @@ func TestEndToEndLeadersFollowTheirTraffic(t *testing.T) {
 	}
 
 	began := time.Now()
-	readUntil("1", "store 2 keeps the leader")
+	awaitReason("1", "store 2 keeps the leader")
 	t.Logf("the leader followed after %v", time.Since(began))
-	readUntil("1", "100 % of its requests come through the router inside store 2")
-	readUntil("2", "store 2 keeps the leader")
+	awaitReason("1", "100 % of its requests come through the router inside store 2")
+	awaitReason("2", "store 2 keeps the leader")
 	if out := c.ctl("shard", "transfer-leader", "1", "--to=3", "--dry-run"); !strings.Contains(out, "scheduler pause locality") {
 		t.Errorf("a transfer away from the traffic has no warning: %s", out)
 	}
@@ -73,12 +82,12 @@ func TestEndToEndLeadersFollowTheirTraffic(t *testing.T) {
 	c.pd.kill()
 	c.pd.start()
 	c.awaitHealthy()
-	readUntil("3", "all stores are equally near")
-	readUntil("2", "store 2 keeps the leader")
+	awaitReason("3", "all stores are equally near")
+	awaitReason("2", "store 2 keeps the leader")
 	if log := c.pd.logText(); strings.Count(log, "by=locality") != 2 || c.leadsMost().Leaders != 2 {
 		t.Fatalf("more than two leaders have moved: %+v", c.shardList())
 	}
 
 	c.ctl("scheduler", "pause", "locality")
-	readUntil("1", "leads it and 1 shard in all")
+	awaitReason("1", "leads it and 1 shard in all")
 }
