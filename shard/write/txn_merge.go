@@ -26,10 +26,11 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 	default:
 		return nil
 	}
-	if outcome.Home.GetResultNotKept() || outcome.Home.GetTooLarge() && d.hasLongOp() {
+	tooLarge := d.isTooLarge(outcome)
+	if outcome.Home.GetResultNotKept() || tooLarge && d.hasLongOp() {
 		return kvpb.ErrorResponse(refused(effect.ResultNotKept, d.Parts[0].Shard))
 	}
-	if outcome.Home.GetTooLarge() {
+	if tooLarge {
 		return kvpb.ErrorResponse(refused(effect.TxnTooLarge, d.Parts[0].Shard))
 	}
 	txn, ok := d.merge(outcome)
@@ -37,6 +38,16 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 		return kvpb.ErrorResponse(invalid("the sequence of the session was used for a different request: give each write its own"))
 	}
 	return d.wrap(txn, outcome.FailedHash)
+}
+
+// isTooLarge reports whether any part was too large. The home does not say so if one of its own writes has failed, but
+// that part's results are still missing.
+func (d *Division) isTooLarge(outcome *kvpb.TxnOutcome) bool {
+	if home := outcome.Home; home.GetTooLarge() || home.GetApplied() {
+		return home.GetTooLarge()
+	}
+	others, ok := d.othersOf(outcome)
+	return ok && others.TooLarge
 }
 
 // hasLongOp reports whether a prepared part has refused an op as long (C34). The home learns only that it is too large.
