@@ -303,6 +303,9 @@ type Namespace struct {
 	Quota *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
 	// Its keys are being deleted, and it serves no client. This cannot be undone.
 	Removing bool `protobuf:"varint,5,opt,name=removing,proto3" json:"removing,omitempty"`
+	// Not zero while a restore replaces its keys, and it serves no client. Each run of the restore
+	// stores a higher number. From feature level 13.
+	Restoring uint64 `protobuf:"varint,12,opt,name=restoring,proto3" json:"restoring,omitempty"`
 	// Random. It tells a namespace from an earlier one with its name.
 	Id uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`
 	// The letters of notify-keyspace-events; empty means no events. While it is unset, each router's
@@ -377,6 +380,13 @@ func (x *Namespace) GetRemoving() bool {
 		return x.Removing
 	}
 	return false
+}
+
+func (x *Namespace) GetRestoring() uint64 {
+	if x != nil {
+		return x.Restoring
+	}
+	return 0
 }
 
 func (x *Namespace) GetId() uint64 {
@@ -1775,13 +1785,14 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durabilityB\x12\n" +
-	"\x10_keyspace_events\"\xa3\x02\n" +
+	"\x10_keyspace_events\"\xc1\x02\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
 	"\x11ordered_pipelines\x18\x03 \x01(\bR\x10orderedPipelines\x12*\n" +
 	"\x05quota\x18\x04 \x01(\v2\x14.miruvor.pd.v1.QuotaR\x05quota\x12\x1a\n" +
-	"\bremoving\x18\x05 \x01(\bR\bremoving\x12\x0e\n" +
+	"\bremoving\x18\x05 \x01(\bR\bremoving\x12\x1c\n" +
+	"\trestoring\x18\f \x01(\x04R\trestoring\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\x06R\x02id\x12,\n" +
 	"\x0fkeyspace_events\x18\a \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01\x12#\n" +
 	"\rredis_cluster\x18\b \x01(\bR\fredisClusterB\x12\n" +

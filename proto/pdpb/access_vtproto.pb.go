@@ -240,6 +240,11 @@ func (m *Namespace) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Restoring != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Restoring))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.RedisCluster {
 		i--
 		if m.RedisCluster {
@@ -1714,6 +1719,9 @@ func (m *Namespace) SizeVT() (n int) {
 	if m.RedisCluster {
 		n += 2
 	}
+	if m.Restoring != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Restoring))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -2904,6 +2912,25 @@ func (m *Namespace) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.RedisCluster = bool(v != 0)
+		case 12:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Restoring", wireType)
+			}
+			m.Restoring = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Restoring |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

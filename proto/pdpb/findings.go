@@ -43,6 +43,8 @@ const (
 	FindingStandbyLate    = "standby_late"
 	FindingStandbyStopped = "standby_stopped"
 
+	FindingNamespaceRestoring = "namespace_restoring"
+
 	NoticeKeyspacesBlocked  = "keyspaces_blocked"
 	NoticeNamespaceRemoving = "namespace_removing"
 	NoticeNamespaceFull     = "namespace_full"
