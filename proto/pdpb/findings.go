@@ -49,6 +49,7 @@ const (
 	NoticeNamespaceRemoving = "namespace_removing"
 	NoticeNamespaceFull     = "namespace_full"
 	NoticeNamespaceHot      = "namespace_hot"
+	NoticeNamespaceLarge    = "namespace_large"
 	NoticeNamespaceShared   = "namespace_shared"
 
 	NoticeLimitRefusals = "limit_refusals"
