@@ -78,6 +78,15 @@ func (l *SyncLag) Pending() bool {
 
 // forgetSynced stops tracking the writes that a majority of the voters has synced to disk.
 func (l *SyncLag) forgetSynced() {
+	synced := l.syncedByMajority()
+	l.answered = slices.DeleteFunc(l.answered, func(a answeredWrites) bool { return a.index <= synced })
+}
+
+// Synced returns the index up to which a leader and a majority of its voters have synced the applied state.
+func (l *SyncLag) Synced() uint64 { return min(l.replica.durable, l.syncedByMajority()) }
+
+// syncedByMajority counts this replica as synced.
+func (l *SyncLag) syncedByMajority() uint64 {
 	voters := l.replica.conf.Voters
 	indexes := make([]uint64, len(voters))
 	for i, id := range voters {
@@ -87,7 +96,7 @@ func (l *SyncLag) forgetSynced() {
 		}
 	}
 	slices.Sort(indexes)
-	l.answered = slices.DeleteFunc(l.answered, func(a answeredWrites) bool { return a.index <= indexes[(len(indexes)-1)/2] })
+	return indexes[(len(indexes)-1)/2]
 }
 
 func isResponseToLeader(m *raftpb.Message) bool {

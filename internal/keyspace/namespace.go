@@ -70,6 +70,19 @@ func (n Namespace) IsRoot() bool { return n.Name == "" }
 // so all its keys have the same hash value.
 func (n Namespace) OneShard() bool { return !n.IsRoot() && !n.Spread }
 
+// OtherLayout returns the namespace with the same name and the opposite value of Spread.
+func (n Namespace) OtherLayout() Namespace { return Namespace{Name: n.Name, Spread: !n.Spread} }
+
+// InOtherLayout returns the name that a key of a namespace has in the other layout. It also converts the bounds of
+// a range within one database. Any other key stays as it is.
+func InOtherLayout(full []byte) []byte {
+	n, rest, ok := NamespaceOf(full)
+	if !ok {
+		return full
+	}
+	return slices.Concat(n.OtherLayout().Prefix(), rest)
+}
+
 // Database returns the namespace's database with the given number.
 func (n Namespace) Database(db int) Keyspace { return Keyspace{Namespace: n, DB: db} }
 

@@ -67,9 +67,11 @@ const (
 	Clocks Level = 11
 	// Large adds large members, strings in chunks, and writes that exceed one log entry.
 	Large Level = 12
+	// Spread adds the gates with which a namespace is spread over all shards while it serves.
+	Spread Level = 13
 
 	// Newest is the highest level that this build reads and writes.
-	Newest = Large
+	Newest = Spread
 )
 
 // Of converts a received or stored number to a feature level. Zero becomes First, because a process that reports no

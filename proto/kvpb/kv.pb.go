@@ -338,6 +338,63 @@ func (ModeKind) EnumDescriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{4}
 }
 
+type GateKind int32
+
+const (
+	// No gate.
+	// buf:lint:ignore ENUM_ZERO_VALUE_SUFFIX
+	GateKind_GATE_KIND_OPEN GateKind = 0
+	// The prefix receives a copy. It can be read.
+	GateKind_GATE_KIND_LOADING GateKind = 1
+	// The prefix can be read only at a cut. The access policy decides whether it serves again.
+	GateKind_GATE_KIND_CLOSED GateKind = 2
+	// Like closed, and the namespace is known to be spread.
+	GateKind_GATE_KIND_MOVED GateKind = 3
+)
+
+// Enum value maps for GateKind.
+var (
+	GateKind_name = map[int32]string{
+		0: "GATE_KIND_OPEN",
+		1: "GATE_KIND_LOADING",
+		2: "GATE_KIND_CLOSED",
+		3: "GATE_KIND_MOVED",
+	}
+	GateKind_value = map[string]int32{
+		"GATE_KIND_OPEN":    0,
+		"GATE_KIND_LOADING": 1,
+		"GATE_KIND_CLOSED":  2,
+		"GATE_KIND_MOVED":   3,
+	}
+)
+
+func (x GateKind) Enum() *GateKind {
+	p := new(GateKind)
+	*p = x
+	return p
+}
+
+func (x GateKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (GateKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
+}
+
+func (GateKind) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[5]
+}
+
+func (x GateKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use GateKind.Descriptor instead.
+func (GateKind) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
+}
+
 // CutStep is what a router asks of one shard for a cut. The drain goes to the leader, and all
 // later steps to the store that answered it.
 type CutStep int32
@@ -387,11 +444,11 @@ func (x CutStep) String() string {
 }
 
 func (CutStep) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[5].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[6].Descriptor()
 }
 
 func (CutStep) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[5]
+	return &file_kvpb_kv_proto_enumTypes[6]
 }
 
 func (x CutStep) Number() protoreflect.EnumNumber {
@@ -400,7 +457,7 @@ func (x CutStep) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CutStep.Descriptor instead.
 func (CutStep) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{5}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
 }
 
 // Kind says what a failed request may have done.
@@ -443,11 +500,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[6].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[7].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[6]
+	return &file_kvpb_kv_proto_enumTypes[7]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -456,7 +513,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{7}
 }
 
 type Reason int32
@@ -593,11 +650,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[7].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[8].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[7]
+	return &file_kvpb_kv_proto_enumTypes[8]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -606,7 +663,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{7}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{8}
 }
 
 // Condition guards a write. One that does not hold is an answer, not an error.
@@ -6581,7 +6638,9 @@ type DeleteRangeRequest struct {
 	// call has passed a key, in-flight steps of earlier calls cannot remove it. Without a session
 	// they can for 10 s. A call that is too old for a shard, after 5 minutes at the latest, fails
 	// with CLOCK_SKEW or SESSION_EXPIRED: resume with another call.
-	Session       *Session `protobuf:"bytes,5,opt,name=session,proto3" json:"session,omitempty"`
+	Session *Session `protobuf:"bytes,5,opt,name=session,proto3" json:"session,omitempty"`
+	// For miructl: the epoch of the gate that covers the range. Needs the role admin.
+	GateEpoch     uint64 `protobuf:"varint,20,opt,name=gate_epoch,json=gateEpoch,proto3" json:"gate_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6649,6 +6708,13 @@ func (x *DeleteRangeRequest) GetSession() *Session {
 		return x.Session
 	}
 	return nil
+}
+
+func (x *DeleteRangeRequest) GetGateEpoch() uint64 {
+	if x != nil {
+		return x.GateEpoch
+	}
+	return 0
 }
 
 // DeleteRangeResponse reports progress. The last one has no token.
@@ -7846,7 +7912,11 @@ func (x *FeedPageResponse) GetHint() uint64 {
 type CreateCutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Have the shards record their changes, and keep them for CutChanges at a later cut. Needs feature level 8.
-	HoldHistory   bool `protobuf:"varint,1,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
+	HoldHistory bool `protobuf:"varint,1,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
+	// For miructl: the cut has only the shard of this key, and shows all other shards as empty.
+	OnlyShardOf []byte `protobuf:"bytes,10,opt,name=only_shard_of,json=onlyShardOf,proto3" json:"only_shard_of,omitempty"`
+	// With only_shard_of: clients wait for the cut, so the shard takes part however recent its last one is.
+	Urgent        bool `protobuf:"varint,11,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7888,6 +7958,20 @@ func (x *CreateCutRequest) GetHoldHistory() bool {
 	return false
 }
 
+func (x *CreateCutRequest) GetOnlyShardOf() []byte {
+	if x != nil {
+		return x.OnlyShardOf
+	}
+	return nil
+}
+
+func (x *CreateCutRequest) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
+}
+
 type CreateCutResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names the cut. It grants no rights.
@@ -7897,7 +7981,9 @@ type CreateCutResponse struct {
 	// The longest time for which a shard held writes back in the successful attempt.
 	PauseMs uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
 	// With hold_history. They ascend, and together have every hash.
-	Positions     []*CutPosition `protobuf:"bytes,4,rep,name=positions,proto3" json:"positions,omitempty"`
+	Positions []*CutPosition `protobuf:"bytes,4,rep,name=positions,proto3" json:"positions,omitempty"`
+	// The gates that are closed or moved at the cut.
+	Gates         []*Gate `protobuf:"bytes,10,rep,name=gates,proto3" json:"gates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7956,6 +8042,13 @@ func (x *CreateCutResponse) GetPauseMs() uint32 {
 func (x *CreateCutResponse) GetPositions() []*CutPosition {
 	if x != nil {
 		return x.Positions
+	}
+	return nil
+}
+
+func (x *CreateCutResponse) GetGates() []*Gate {
+	if x != nil {
+		return x.Gates
 	}
 	return nil
 }
@@ -8497,9 +8590,215 @@ func (x *SetModeResponse) GetModes() []*Mode {
 	return nil
 }
 
+// Gate keeps clients from one prefix of a namespace that is being spread. Only writes with its epoch pass.
+type Gate struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prefix []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Kind   GateKind               `protobuf:"varint,2,opt,name=kind,proto3,enum=miruvor.kv.v1.GateKind" json:"kind,omitempty"`
+	// The upper 32 bits are a revision of the access policy.
+	Epoch         uint64 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	NamespaceId   uint64 `protobuf:"fixed64,4,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Gate) Reset() {
+	*x = Gate{}
+	mi := &file_kvpb_kv_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Gate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Gate) ProtoMessage() {}
+
+func (x *Gate) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Gate.ProtoReflect.Descriptor instead.
+func (*Gate) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *Gate) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *Gate) GetKind() GateKind {
+	if x != nil {
+		return x.Kind
+	}
+	return GateKind_GATE_KIND_OPEN
+}
+
+func (x *Gate) GetEpoch() uint64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
+func (x *Gate) GetNamespaceId() uint64 {
+	if x != nil {
+		return x.NamespaceId
+	}
+	return 0
+}
+
+type SetGateRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It goes to all shards that can have keys with its prefix. With epoch 0, the call only reads.
+	Gate *Gate `protobuf:"bytes,1,opt,name=gate,proto3" json:"gate,omitempty"`
+	// A shard that accepts the gate gives later writes higher versions than this.
+	VersionFloor uint64 `protobuf:"varint,2,opt,name=version_floor,json=versionFloor,proto3" json:"version_floor,omitempty"`
+	// Answer only when a majority of each shard has synced the gate, and so all earlier writes.
+	Durable       bool `protobuf:"varint,3,opt,name=durable,proto3" json:"durable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetGateRequest) Reset() {
+	*x = SetGateRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetGateRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetGateRequest) ProtoMessage() {}
+
+func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetGateRequest.ProtoReflect.Descriptor instead.
+func (*SetGateRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *SetGateRequest) GetGate() *Gate {
+	if x != nil {
+		return x.Gate
+	}
+	return nil
+}
+
+func (x *SetGateRequest) GetVersionFloor() uint64 {
+	if x != nil {
+		return x.VersionFloor
+	}
+	return 0
+}
+
+func (x *SetGateRequest) GetDurable() bool {
+	if x != nil {
+		return x.Durable
+	}
+	return false
+}
+
+type SetGateResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Whether all shards have accepted the gate.
+	Accepted bool `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"`
+	// What one of the shards has afterwards.
+	Gate *Gate `protobuf:"bytes,2,opt,name=gate,proto3" json:"gate,omitempty"`
+	// The lowest time of the shards.
+	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	// Changes whenever one of the shards is recovered with a possible loss, and not when one splits.
+	Losses        uint64 `protobuf:"varint,4,opt,name=losses,proto3" json:"losses,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetGateResponse) Reset() {
+	*x = SetGateResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetGateResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetGateResponse) ProtoMessage() {}
+
+func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetGateResponse.ProtoReflect.Descriptor instead.
+func (*SetGateResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *SetGateResponse) GetAccepted() bool {
+	if x != nil {
+		return x.Accepted
+	}
+	return false
+}
+
+func (x *SetGateResponse) GetGate() *Gate {
+	if x != nil {
+		return x.Gate
+	}
+	return nil
+}
+
+func (x *SetGateResponse) GetTimeMs() uint64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+func (x *SetGateResponse) GetLosses() uint64 {
+	if x != nil {
+		return x.Losses
+	}
+	return 0
+}
+
 type StandbyWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Epoch uint64                 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	// Of the mode, or of a gate.
+	Epoch uint64 `protobuf:"varint,1,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	// Types that are valid to be assigned to Call:
 	//
 	//	*StandbyWriteRequest_BatchWrite
@@ -8513,7 +8812,7 @@ type StandbyWriteRequest struct {
 
 func (x *StandbyWriteRequest) Reset() {
 	*x = StandbyWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8525,7 +8824,7 @@ func (x *StandbyWriteRequest) String() string {
 func (*StandbyWriteRequest) ProtoMessage() {}
 
 func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8538,7 +8837,7 @@ func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
 func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *StandbyWriteRequest) GetEpoch() uint64 {
@@ -8636,7 +8935,7 @@ type StandbyEditRequest struct {
 
 func (x *StandbyEditRequest) Reset() {
 	*x = StandbyEditRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8648,7 +8947,7 @@ func (x *StandbyEditRequest) String() string {
 func (*StandbyEditRequest) ProtoMessage() {}
 
 func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8661,7 +8960,7 @@ func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
 func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *StandbyEditRequest) GetKey() []byte {
@@ -8702,7 +9001,7 @@ type StandbyEditResponse struct {
 
 func (x *StandbyEditResponse) Reset() {
 	*x = StandbyEditResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8714,7 +9013,7 @@ func (x *StandbyEditResponse) String() string {
 func (*StandbyEditResponse) ProtoMessage() {}
 
 func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8727,7 +9026,7 @@ func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
 func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *StandbyEditResponse) GetApplied() bool {
@@ -8752,7 +9051,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8764,7 +9063,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8777,7 +9076,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -8864,7 +9163,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8876,7 +9175,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8889,7 +9188,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -8927,7 +9226,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8939,7 +9238,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8952,7 +9251,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -8989,14 +9288,16 @@ type CutStepRequest struct {
 	Cut  uint64  `protobuf:"fixed64,1,opt,name=cut,proto3" json:"cut,omitempty"`
 	Step CutStep `protobuf:"varint,2,opt,name=step,proto3,enum=miruvor.kv.v1.CutStep" json:"step,omitempty"`
 	// Of a drain: as in CreateCutRequest.
-	HoldHistory   bool `protobuf:"varint,3,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
+	HoldHistory bool `protobuf:"varint,3,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
+	// Of a drain: as in CreateCutRequest.
+	Urgent        bool `protobuf:"varint,10,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9008,7 +9309,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9021,7 +9322,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -9045,6 +9346,13 @@ func (x *CutStepRequest) GetHoldHistory() bool {
 	return false
 }
 
+func (x *CutStepRequest) GetUrgent() bool {
+	if x != nil {
+		return x.Urgent
+	}
+	return false
+}
+
 type CutStepResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The store that answers.
@@ -9054,14 +9362,16 @@ type CutStepResponse struct {
 	// Of a confirmation: for how long writes were held back.
 	PauseMs uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
 	// Of a pin, if its drain had hold_history.
-	Position      *FeedPosition `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	Position *FeedPosition `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	// Of a pin: as in CreateCutResponse.
+	Gates         []*Gate `protobuf:"bytes,10,rep,name=gates,proto3" json:"gates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9073,7 +9383,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9086,7 +9396,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -9117,6 +9427,13 @@ func (x *CutStepResponse) GetPosition() *FeedPosition {
 	return nil
 }
 
+func (x *CutStepResponse) GetGates() []*Gate {
+	if x != nil {
+		return x.Gates
+	}
+	return nil
+}
+
 // PinPageRequest asks a store for a page of the snapshot that it took of a shard for a cut.
 type PinPageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9132,7 +9449,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9144,7 +9461,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9157,7 +9474,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -9202,7 +9519,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9214,7 +9531,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9227,7 +9544,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -9271,7 +9588,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9283,7 +9600,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9296,7 +9613,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *EvictRequest) GetPrefix() []byte {
@@ -9349,7 +9666,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9361,7 +9678,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9374,7 +9691,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -9422,7 +9739,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9434,7 +9751,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9447,7 +9764,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -9500,7 +9817,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9512,7 +9829,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9525,7 +9842,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -9610,7 +9927,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9622,7 +9939,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9635,7 +9952,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -9677,7 +9994,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9689,7 +10006,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9702,7 +10019,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -9761,6 +10078,7 @@ type Request struct {
 	//	*Request_PinPage
 	//	*Request_PinGet
 	//	*Request_SetMode
+	//	*Request_SetGate
 	//	*Request_Evict
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
@@ -9779,7 +10097,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9791,7 +10109,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9804,7 +10122,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Request) GetId() uint64 {
@@ -10096,6 +10414,15 @@ func (x *Request) GetSetMode() *SetModeRequest {
 	return nil
 }
 
+func (x *Request) GetSetGate() *SetGateRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_SetGate); ok {
+			return x.SetGate
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetEvict() *EvictRequest {
 	if x != nil {
 		if x, ok := x.Call.(*Request_Evict); ok {
@@ -10253,6 +10580,10 @@ type Request_SetMode struct {
 	SetMode *SetModeRequest `protobuf:"bytes,43,opt,name=set_mode,json=setMode,proto3,oneof"`
 }
 
+type Request_SetGate struct {
+	SetGate *SetGateRequest `protobuf:"bytes,44,opt,name=set_gate,json=setGate,proto3,oneof"`
+}
+
 type Request_Evict struct {
 	Evict *EvictRequest `protobuf:"bytes,45,opt,name=evict,proto3,oneof"`
 }
@@ -10315,6 +10646,8 @@ func (*Request_PinGet) isRequest_Call() {}
 
 func (*Request_SetMode) isRequest_Call() {}
 
+func (*Request_SetGate) isRequest_Call() {}
+
 func (*Request_Evict) isRequest_Call() {}
 
 type Response struct {
@@ -10362,6 +10695,7 @@ type Response struct {
 	//	*Response_PinPage
 	//	*Response_PinGet
 	//	*Response_SetMode
+	//	*Response_SetGate
 	//	*Response_Evict
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
@@ -10370,7 +10704,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10382,7 +10716,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10395,7 +10729,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *Response) GetId() uint64 {
@@ -10703,6 +11037,15 @@ func (x *Response) GetSetMode() *Mode {
 	return nil
 }
 
+func (x *Response) GetSetGate() *SetGateResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_SetGate); ok {
+			return x.SetGate
+		}
+	}
+	return nil
+}
+
 func (x *Response) GetEvict() *EvictResponse {
 	if x != nil {
 		if x, ok := x.Answer.(*Response_Evict); ok {
@@ -10836,6 +11179,10 @@ type Response_SetMode struct {
 	SetMode *Mode `protobuf:"bytes,43,opt,name=set_mode,json=setMode,proto3,oneof"`
 }
 
+type Response_SetGate struct {
+	SetGate *SetGateResponse `protobuf:"bytes,44,opt,name=set_gate,json=setGate,proto3,oneof"`
+}
+
 type Response_Evict struct {
 	Evict *EvictResponse `protobuf:"bytes,45,opt,name=evict,proto3,oneof"`
 }
@@ -10900,6 +11247,8 @@ func (*Response_PinGet) isResponse_Answer() {}
 
 func (*Response_SetMode) isResponse_Answer() {}
 
+func (*Response_SetGate) isResponse_Answer() {}
+
 func (*Response_Evict) isResponse_Answer() {}
 
 type Requests struct {
@@ -10911,7 +11260,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10923,7 +11272,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10936,7 +11285,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -10955,7 +11304,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10967,7 +11316,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10980,7 +11329,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -11004,7 +11353,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11016,7 +11365,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11029,7 +11378,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -11085,13 +11434,15 @@ type ErrorDetail struct {
 	// With TOO_LARGE from a store: the shard could not have kept the result of a write to a collection
 	// for a retry, so it undid the write. A quiet transaction with the same ops succeeds.
 	ResultNotKept bool `protobuf:"varint,14,opt,name=result_not_kept,json=resultNotKept,proto3" json:"result_not_kept,omitempty"`
+	// With BUSY from a store: the gate that the request has met. Clients never get it.
+	Gate          *Gate `protobuf:"bytes,15,opt,name=gate,proto3" json:"gate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11103,7 +11454,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11116,7 +11467,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -11217,6 +11568,13 @@ func (x *ErrorDetail) GetResultNotKept() bool {
 	return false
 }
 
+func (x *ErrorDetail) GetGate() *Gate {
+	if x != nil {
+		return x.Gate
+	}
+	return nil
+}
+
 // ErrorTrailer decodes the trailer grpc-status-details-bin, a google.rpc.Status, for libraries that do not.
 type ErrorTrailer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -11227,7 +11585,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11239,7 +11597,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11252,7 +11610,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -11273,7 +11631,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11285,7 +11643,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11298,7 +11656,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -11328,7 +11686,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11340,7 +11698,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11353,7 +11711,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -11833,14 +12191,16 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"with_sizes\x18\v \x01(\bR\twithSizes\"g\n" +
 	"\fScanResponse\x12/\n" +
 	"\arecords\x18\x01 \x03(\v2\x15.miruvor.kv.v1.RecordR\arecords\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xa5\x01\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xc4\x01\n" +
 	"\x12DeleteRangeRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x1d\n" +
 	"\n" +
 	"page_token\x18\x04 \x01(\fR\tpageToken\x120\n" +
-	"\asession\x18\x05 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\"W\n" +
+	"\asession\x18\x05 \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12\x1d\n" +
+	"\n" +
+	"gate_epoch\x18\x14 \x01(\x04R\tgateEpoch\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xfe\x02\n" +
@@ -11936,14 +12296,19 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x10FeedPageResponse\x12\x18\n" +
 	"\achanges\x18\x01 \x01(\fR\achanges\x125\n" +
 	"\areached\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\x04R\x04hint\"5\n" +
+	"\x04hint\x18\x03 \x01(\x04R\x04hint\"q\n" +
 	"\x10CreateCutRequest\x12!\n" +
-	"\fhold_history\x18\x01 \x01(\bR\vholdHistory\"\x97\x01\n" +
+	"\fhold_history\x18\x01 \x01(\bR\vholdHistory\x12\"\n" +
+	"\ronly_shard_of\x18\n" +
+	" \x01(\fR\vonlyShardOf\x12\x16\n" +
+	"\x06urgent\x18\v \x01(\bR\x06urgent\"\xc2\x01\n" +
 	"\x11CreateCutResponse\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\fR\x05token\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x04R\x06timeMs\x12\x19\n" +
 	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\x128\n" +
-	"\tpositions\x18\x04 \x03(\v2\x1a.miruvor.kv.v1.CutPositionR\tpositions\"x\n" +
+	"\tpositions\x18\x04 \x03(\v2\x1a.miruvor.kv.v1.CutPositionR\tpositions\x12)\n" +
+	"\x05gates\x18\n" +
+	" \x03(\v2\x13.miruvor.kv.v1.GateR\x05gates\"x\n" +
 	"\vCutPosition\x120\n" +
 	"\x05range\x18\x01 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x127\n" +
 	"\bposition\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\"[\n" +
@@ -11974,7 +12339,21 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04mode\x18\x01 \x01(\v2\x13.miruvor.kv.v1.ModeR\x04mode\x12#\n" +
 	"\rversion_floor\x18\x02 \x01(\x04R\fversionFloor\"<\n" +
 	"\x0fSetModeResponse\x12)\n" +
-	"\x05modes\x18\x01 \x03(\v2\x13.miruvor.kv.v1.ModeR\x05modes\"\xa5\x02\n" +
+	"\x05modes\x18\x01 \x03(\v2\x13.miruvor.kv.v1.ModeR\x05modes\"\x84\x01\n" +
+	"\x04Gate\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12+\n" +
+	"\x04kind\x18\x02 \x01(\x0e2\x17.miruvor.kv.v1.GateKindR\x04kind\x12\x14\n" +
+	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12!\n" +
+	"\fnamespace_id\x18\x04 \x01(\x06R\vnamespaceId\"x\n" +
+	"\x0eSetGateRequest\x12'\n" +
+	"\x04gate\x18\x01 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12#\n" +
+	"\rversion_floor\x18\x02 \x01(\x04R\fversionFloor\x12\x18\n" +
+	"\adurable\x18\x03 \x01(\bR\adurable\"\x87\x01\n" +
+	"\x0fSetGateResponse\x12\x1a\n" +
+	"\baccepted\x18\x01 \x01(\bR\baccepted\x12'\n" +
+	"\x04gate\x18\x02 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12\x17\n" +
+	"\atime_ms\x18\x03 \x01(\x04R\x06timeMs\x12\x16\n" +
+	"\x06losses\x18\x04 \x01(\x04R\x06losses\"\xa5\x02\n" +
 	"\x13StandbyWriteRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12C\n" +
 	"\vbatch_write\x18\x02 \x01(\v2 .miruvor.kv.v1.BatchWriteRequestH\x00R\n" +
@@ -12007,16 +12386,20 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x14\n" +
 	"\x05store\x18\x03 \x01(\x04R\x05store\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"q\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\x89\x01\n" +
 	"\x0eCutStepRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12*\n" +
 	"\x04step\x18\x02 \x01(\x0e2\x16.miruvor.kv.v1.CutStepR\x04step\x12!\n" +
-	"\fhold_history\x18\x03 \x01(\bR\vholdHistory\"\x91\x01\n" +
+	"\fhold_history\x18\x03 \x01(\bR\vholdHistory\x12\x16\n" +
+	"\x06urgent\x18\n" +
+	" \x01(\bR\x06urgent\"\xbc\x01\n" +
 	"\x0fCutStepResponse\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x19\n" +
 	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\x127\n" +
-	"\bposition\x18\x04 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\"\xad\x01\n" +
+	"\bposition\x18\x04 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\x12)\n" +
+	"\x05gates\x18\n" +
+	" \x03(\v2\x13.miruvor.kv.v1.GateR\x05gates\"\xad\x01\n" +
 	"\x0ePinPageRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x122\n" +
@@ -12059,7 +12442,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xa8\x10\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xe4\x10\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -12101,13 +12484,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bcut_step\x18( \x01(\v2\x1d.miruvor.kv.v1.CutStepRequestH\x00R\acutStep\x12:\n" +
 	"\bpin_page\x18) \x01(\v2\x1d.miruvor.kv.v1.PinPageRequestH\x00R\apinPage\x127\n" +
 	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x12:\n" +
-	"\bset_mode\x18+ \x01(\v2\x1d.miruvor.kv.v1.SetModeRequestH\x00R\asetMode\x123\n" +
+	"\bset_mode\x18+ \x01(\v2\x1d.miruvor.kv.v1.SetModeRequestH\x00R\asetMode\x12:\n" +
+	"\bset_gate\x18, \x01(\v2\x1d.miruvor.kv.v1.SetGateRequestH\x00R\asetGate\x123\n" +
 	"\x05evict\x18- \x01(\v2\x1b.miruvor.kv.v1.EvictRequestH\x00R\x05evict\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValue\x12 \n" +
 	"\vtraceparent\x18< \x01(\tR\vtraceparent\x12#\n" +
 	"\rstandby_epoch\x18= \x01(\x04R\fstandbyEpochB\x06\n" +
-	"\x04call\"\xcb\x0f\n" +
+	"\x04call\"\x88\x10\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x12\x12\n" +
@@ -12150,7 +12534,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bcut_step\x18( \x01(\v2\x1e.miruvor.kv.v1.CutStepResponseH\x00R\acutStep\x12<\n" +
 	"\bpin_page\x18) \x01(\v2\x1f.miruvor.kv.v1.ScanPageResponseH\x00R\apinPage\x125\n" +
 	"\apin_get\x18* \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x06pinGet\x120\n" +
-	"\bset_mode\x18+ \x01(\v2\x13.miruvor.kv.v1.ModeH\x00R\asetMode\x124\n" +
+	"\bset_mode\x18+ \x01(\v2\x13.miruvor.kv.v1.ModeH\x00R\asetMode\x12;\n" +
+	"\bset_gate\x18, \x01(\v2\x1e.miruvor.kv.v1.SetGateResponseH\x00R\asetGate\x124\n" +
 	"\x05evict\x18- \x01(\v2\x1c.miruvor.kv.v1.EvictResponseH\x00R\x05evictB\b\n" +
 	"\x06answer\">\n" +
 	"\bRequests\x122\n" +
@@ -12164,7 +12549,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\x8a\x04\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xb3\x04\n" +
 	"\vErrorDetail\x12'\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x13.miruvor.kv.v1.KindR\x04kind\x12-\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x15.miruvor.kv.v1.ReasonR\x06reason\x12\x18\n" +
@@ -12183,7 +12568,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04lock\x18\f \x01(\v2\x16.miruvor.kv.v1.TxnLockR\x04lock\x12\x1d\n" +
 	"\n" +
 	"wrong_type\x18\r \x01(\bR\twrongType\x12&\n" +
-	"\x0fresult_not_kept\x18\x0e \x01(\bR\rresultNotKept\"D\n" +
+	"\x0fresult_not_kept\x18\x0e \x01(\bR\rresultNotKept\x12'\n" +
+	"\x04gate\x18\x0f \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\"D\n" +
 	"\fErrorTrailer\x124\n" +
 	"\adetails\x18\x03 \x03(\v2\x1a.miruvor.kv.v1.PackedErrorR\adetails\"Z\n" +
 	"\vPackedError\x12\x19\n" +
@@ -12234,7 +12620,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bModeKind\x12\x18\n" +
 	"\x14MODE_KIND_READ_WRITE\x10\x00\x12\x17\n" +
 	"\x13MODE_KIND_READ_ONLY\x10\x01\x12\x15\n" +
-	"\x11MODE_KIND_STANDBY\x10\x02*\x89\x01\n" +
+	"\x11MODE_KIND_STANDBY\x10\x02*`\n" +
+	"\bGateKind\x12\x12\n" +
+	"\x0eGATE_KIND_OPEN\x10\x00\x12\x15\n" +
+	"\x11GATE_KIND_LOADING\x10\x01\x12\x14\n" +
+	"\x10GATE_KIND_CLOSED\x10\x02\x12\x13\n" +
+	"\x0fGATE_KIND_MOVED\x10\x03*\x89\x01\n" +
 	"\aCutStep\x12\x18\n" +
 	"\x14CUT_STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCUT_STEP_DRAIN\x10\x01\x12\x10\n" +
@@ -12279,7 +12670,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\xd3\x0e\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\x9d\x0f\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -12307,7 +12698,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04Load\x12\x1a.miruvor.kv.v1.LoadRequest\x1a\x1b.miruvor.kv.v1.LoadResponse\x12N\n" +
 	"\tBatchLoad\x12\x1f.miruvor.kv.v1.BatchLoadRequest\x1a .miruvor.kv.v1.BatchLoadResponse\x12H\n" +
 	"\aSetMode\x12\x1d.miruvor.kv.v1.SetModeRequest\x1a\x1e.miruvor.kv.v1.SetModeResponse\x12W\n" +
-	"\fStandbyWrite\x12\".miruvor.kv.v1.StandbyWriteRequest\x1a#.miruvor.kv.v1.StandbyWriteResponse\x12?\n" +
+	"\fStandbyWrite\x12\".miruvor.kv.v1.StandbyWriteRequest\x1a#.miruvor.kv.v1.StandbyWriteResponse\x12H\n" +
+	"\aSetGate\x12\x1d.miruvor.kv.v1.SetGateRequest\x1a\x1e.miruvor.kv.v1.SetGateResponse\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
 	"\x06Shards\x12>\n" +
 	"\x05Serve\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x01B'Z%github.com/miruvor/miruvor/proto/kvpbb\x06proto3"
@@ -12324,433 +12716,447 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 131)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 134)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
 	(ChangeKind)(0),                // 2: miruvor.kv.v1.ChangeKind
 	(ChangeCause)(0),               // 3: miruvor.kv.v1.ChangeCause
 	(ModeKind)(0),                  // 4: miruvor.kv.v1.ModeKind
-	(CutStep)(0),                   // 5: miruvor.kv.v1.CutStep
-	(Kind)(0),                      // 6: miruvor.kv.v1.Kind
-	(Reason)(0),                    // 7: miruvor.kv.v1.Reason
-	(*Condition)(nil),              // 8: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                 // 9: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                  // 10: miruvor.kv.v1.Stale
-	(*Record)(nil),                 // 11: miruvor.kv.v1.Record
-	(*GetRequest)(nil),             // 12: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),            // 13: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),             // 14: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),            // 15: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),          // 16: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),         // 17: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),       // 18: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),      // 19: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),  // 20: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil), // 21: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),          // 22: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 23: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),        // 24: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),       // 25: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),          // 26: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),         // 27: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),        // 28: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),       // 29: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),         // 30: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),           // 31: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),          // 32: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                  // 33: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),            // 34: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),      // 35: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),     // 36: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                // 37: miruvor.kv.v1.Compare
-	(*TxnOp)(nil),                  // 38: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),             // 39: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),              // 40: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),            // 41: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),        // 42: miruvor.kv.v1.LargeTxnRequest
-	(*TxnPiece)(nil),               // 43: miruvor.kv.v1.TxnPiece
-	(*RangeCompare)(nil),           // 44: miruvor.kv.v1.RangeCompare
-	(*LargeTxnResponse)(nil),       // 45: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),             // 46: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                // 47: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),              // 48: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),              // 49: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),      // 50: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),     // 51: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),              // 52: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),       // 53: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),        // 54: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),            // 55: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),             // 56: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),       // 57: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),      // 58: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),       // 59: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),      // 60: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                // 61: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),           // 62: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),          // 63: miruvor.kv.v1.FetchResponse
-	(*CountersRequest)(nil),        // 64: miruvor.kv.v1.CountersRequest
-	(*CountersResponse)(nil),       // 65: miruvor.kv.v1.CountersResponse
-	(*OpenTxnsRequest)(nil),        // 66: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),       // 67: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                // 68: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                  // 69: miruvor.kv.v1.Piece
-	(*Element)(nil),                // 70: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),            // 71: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),           // 72: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),            // 73: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),           // 74: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),       // 75: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),      // 76: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),        // 77: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),      // 78: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),     // 79: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),         // 80: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),            // 81: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),           // 82: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),            // 83: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 84: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 85: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 86: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 87: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                // 88: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),       // 89: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 90: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 91: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 92: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 93: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),         // 94: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),           // 95: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),        // 96: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),           // 97: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                 // 98: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 99: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 100: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 101: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 102: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 103: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),            // 104: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),      // 105: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),     // 106: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),         // 107: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),         // 108: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 109: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 110: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                   // 111: miruvor.kv.v1.Mode
-	(*SetModeRequest)(nil),         // 112: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),        // 113: miruvor.kv.v1.SetModeResponse
-	(*StandbyWriteRequest)(nil),    // 114: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),     // 115: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),    // 116: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),   // 117: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),               // 118: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 119: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 120: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 121: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 122: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 123: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),           // 124: miruvor.kv.v1.EvictRequest
-	(*EvictTarget)(nil),            // 125: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),               // 126: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),          // 127: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                // 128: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 129: miruvor.kv.v1.Target
-	(*Request)(nil),                // 130: miruvor.kv.v1.Request
-	(*Response)(nil),               // 131: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 132: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 133: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 134: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 135: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 136: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 137: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 138: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 139: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 140: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 141: miruvor.meta.v1.Peer
+	(GateKind)(0),                  // 5: miruvor.kv.v1.GateKind
+	(CutStep)(0),                   // 6: miruvor.kv.v1.CutStep
+	(Kind)(0),                      // 7: miruvor.kv.v1.Kind
+	(Reason)(0),                    // 8: miruvor.kv.v1.Reason
+	(*Condition)(nil),              // 9: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                 // 10: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                  // 11: miruvor.kv.v1.Stale
+	(*Record)(nil),                 // 12: miruvor.kv.v1.Record
+	(*GetRequest)(nil),             // 13: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),            // 14: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),             // 15: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),            // 16: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),          // 17: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),         // 18: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),       // 19: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),      // 20: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),  // 21: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil), // 22: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),          // 23: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),         // 24: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),        // 25: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),       // 26: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),          // 27: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),         // 28: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),        // 29: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),       // 30: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),         // 31: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),           // 32: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),          // 33: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                  // 34: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),            // 35: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),      // 36: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),     // 37: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                // 38: miruvor.kv.v1.Compare
+	(*TxnOp)(nil),                  // 39: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),             // 40: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),              // 41: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),            // 42: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),        // 43: miruvor.kv.v1.LargeTxnRequest
+	(*TxnPiece)(nil),               // 44: miruvor.kv.v1.TxnPiece
+	(*RangeCompare)(nil),           // 45: miruvor.kv.v1.RangeCompare
+	(*LargeTxnResponse)(nil),       // 46: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),             // 47: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                // 48: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),              // 49: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),              // 50: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),      // 51: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),     // 52: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),              // 53: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),       // 54: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),        // 55: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),            // 56: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),             // 57: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),       // 58: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),      // 59: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),       // 60: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),      // 61: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                // 62: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),           // 63: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),          // 64: miruvor.kv.v1.FetchResponse
+	(*CountersRequest)(nil),        // 65: miruvor.kv.v1.CountersRequest
+	(*CountersResponse)(nil),       // 66: miruvor.kv.v1.CountersResponse
+	(*OpenTxnsRequest)(nil),        // 67: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),       // 68: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                // 69: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                  // 70: miruvor.kv.v1.Piece
+	(*Element)(nil),                // 71: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),            // 72: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),           // 73: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),            // 74: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),           // 75: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),       // 76: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),      // 77: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),        // 78: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),      // 79: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),     // 80: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),         // 81: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),            // 82: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),           // 83: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),            // 84: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),           // 85: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),     // 86: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),    // 87: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),        // 88: miruvor.kv.v1.ScanPageRequest
+	(*Targets)(nil),                // 89: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),       // 90: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),      // 91: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),     // 92: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),           // 93: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),          // 94: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),         // 95: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),           // 96: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),        // 97: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),           // 98: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                 // 99: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),           // 100: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),        // 101: miruvor.kv.v1.FeedPageRequest
+	(*FeedPageResponse)(nil),       // 102: miruvor.kv.v1.FeedPageResponse
+	(*CreateCutRequest)(nil),       // 103: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),      // 104: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),            // 105: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),      // 106: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),     // 107: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),         // 108: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),         // 109: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),      // 110: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),     // 111: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                   // 112: miruvor.kv.v1.Mode
+	(*SetModeRequest)(nil),         // 113: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),        // 114: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                   // 115: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),         // 116: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),        // 117: miruvor.kv.v1.SetGateResponse
+	(*StandbyWriteRequest)(nil),    // 118: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),     // 119: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),    // 120: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),   // 121: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),               // 122: miruvor.kv.v1.CutToken
+	(*CutPin)(nil),                 // 123: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),         // 124: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),        // 125: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),         // 126: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),          // 127: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),           // 128: miruvor.kv.v1.EvictRequest
+	(*EvictTarget)(nil),            // 129: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),               // 130: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),          // 131: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                // 132: miruvor.kv.v1.Session
+	(*Target)(nil),                 // 133: miruvor.kv.v1.Target
+	(*Request)(nil),                // 134: miruvor.kv.v1.Request
+	(*Response)(nil),               // 135: miruvor.kv.v1.Response
+	(*Requests)(nil),               // 136: miruvor.kv.v1.Requests
+	(*Responses)(nil),              // 137: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),             // 138: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),            // 139: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),           // 140: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),            // 141: miruvor.kv.v1.PackedError
+	(*Successor)(nil),              // 142: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),       // 143: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),           // 144: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),            // 145: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	107, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
-	10,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	108, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	11,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
-	8,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	11,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	8,   // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	9,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	12,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	9,   // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	10,  // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	1,   // 18: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	8,   // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	11,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	10,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	30,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	13,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	135, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	8,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	9,   // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	11,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	14,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	16,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	18,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	20,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	24,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	26,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	31,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	135, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	15,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	17,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	19,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	21,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	25,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	27,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	32,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	33,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	34,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	8,   // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 48: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	33,  // 49: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	37,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	38,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	38,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	135, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	34,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	40,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	39,  // 57: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	44,  // 58: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
-	43,  // 59: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
-	41,  // 60: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	39,  // 61: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	11,  // 62: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	48,  // 63: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	48,  // 64: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	46,  // 65: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	47,  // 66: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	49,  // 67: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	49,  // 68: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	46,  // 69: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	47,  // 70: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	52,  // 71: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	52,  // 72: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	46,  // 73: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	128, // 74: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	56,  // 75: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	61,  // 76: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	49,  // 77: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	46,  // 78: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	46,  // 79: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	46,  // 80: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	13,  // 81: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	68,  // 82: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	46,  // 83: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	9,   // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	12,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	31,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	14,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	139, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	9,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	10,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	12,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	15,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	17,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	19,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	21,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	25,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	27,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	32,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	139, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	16,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	18,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	20,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	22,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	26,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	28,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	33,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	34,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	35,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	9,   // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 48: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	34,  // 49: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	38,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	39,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	39,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	139, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	35,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	41,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	40,  // 57: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	45,  // 58: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
+	44,  // 59: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
+	42,  // 60: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	40,  // 61: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	12,  // 62: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	49,  // 63: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	49,  // 64: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	47,  // 65: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	48,  // 66: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	50,  // 67: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	50,  // 68: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	47,  // 69: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	48,  // 70: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	53,  // 71: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	53,  // 72: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	47,  // 73: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	132, // 74: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	57,  // 75: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	62,  // 76: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	50,  // 77: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	47,  // 78: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	47,  // 79: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	47,  // 80: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	14,  // 81: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	69,  // 82: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	47,  // 83: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	0,   // 84: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	70,  // 85: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	10,  // 86: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	69,  // 87: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	69,  // 88: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	9,   // 89: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	8,   // 90: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	73,  // 91: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	77,  // 92: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	74,  // 93: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	135, // 94: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 95: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	80,  // 96: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	10,  // 97: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	11,  // 98: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	128, // 99: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	10,  // 100: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	88,  // 101: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	11,  // 102: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	107, // 103: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	99,  // 104: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	98,  // 105: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	95,  // 106: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	92,  // 107: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	97,  // 108: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	93,  // 109: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	135, // 110: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	71,  // 85: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	11,  // 86: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	70,  // 87: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	70,  // 88: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	10,  // 89: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	9,   // 90: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	74,  // 91: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	78,  // 92: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	75,  // 93: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	139, // 94: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 95: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	81,  // 96: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	11,  // 97: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	12,  // 98: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	132, // 99: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	11,  // 100: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	89,  // 101: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	12,  // 102: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	108, // 103: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	100, // 104: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	99,  // 105: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	96,  // 106: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	93,  // 107: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	98,  // 108: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	94,  // 109: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	139, // 110: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 111: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 112: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 113: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	99,  // 114: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	139, // 115: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	99,  // 116: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	104, // 117: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	139, // 118: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	99,  // 119: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	104, // 120: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	11,  // 121: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	107, // 122: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	99,  // 123: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	83,  // 124: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 125: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	111, // 126: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	111, // 127: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	35,  // 128: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	73,  // 129: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	75,  // 130: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	115, // 131: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	9,   // 132: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	36,  // 133: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	74,  // 134: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	76,  // 135: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	116, // 136: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	119, // 137: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	139, // 138: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	5,   // 139: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	99,  // 140: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	87,  // 141: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	104, // 142: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 143: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	125, // 144: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	126, // 145: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	140, // 146: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	129, // 147: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	12,  // 148: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	14,  // 149: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	16,  // 150: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	18,  // 151: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	87,  // 152: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	20,  // 153: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 154: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	24,  // 155: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	26,  // 156: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	35,  // 157: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	90,  // 158: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	31,  // 159: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	39,  // 160: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	100, // 161: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	42,  // 162: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	50,  // 163: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	53,  // 164: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	57,  // 165: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	54,  // 166: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	59,  // 167: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	62,  // 168: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	66,  // 169: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	78,  // 170: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	81,  // 171: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	64,  // 172: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	120, // 173: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	122, // 174: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	123, // 175: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	112, // 176: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	124, // 177: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	128, // 178: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	135, // 179: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	13,  // 180: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	15,  // 181: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	17,  // 182: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	19,  // 183: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	89,  // 184: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	21,  // 185: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 186: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	25,  // 187: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	27,  // 188: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	36,  // 189: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	91,  // 190: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	32,  // 191: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	41,  // 192: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	101, // 193: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	45,  // 194: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	51,  // 195: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	55,  // 196: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	58,  // 197: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	55,  // 198: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	60,  // 199: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	63,  // 200: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	67,  // 201: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	79,  // 202: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	82,  // 203: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	65,  // 204: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	121, // 205: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	89,  // 206: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	13,  // 207: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	111, // 208: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	127, // 209: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	130, // 210: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	131, // 211: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	6,   // 212: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	7,   // 213: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	134, // 214: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	140, // 215: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	138, // 216: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	61,  // 217: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	137, // 218: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	135, // 219: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	139, // 220: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	140, // 221: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	141, // 222: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	12,  // 223: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	14,  // 224: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	16,  // 225: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	18,  // 226: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	20,  // 227: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	22,  // 228: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	24,  // 229: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	26,  // 230: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	28,  // 231: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	35,  // 232: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	39,  // 233: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	83,  // 234: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	85,  // 235: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	92,  // 236: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	94,  // 237: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	102, // 238: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	108, // 239: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	105, // 240: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	109, // 241: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	71,  // 242: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	73,  // 243: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	75,  // 244: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	112, // 245: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	114, // 246: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	132, // 247: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	132, // 248: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	13,  // 249: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	15,  // 250: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	17,  // 251: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	19,  // 252: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	21,  // 253: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	23,  // 254: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	25,  // 255: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	27,  // 256: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	29,  // 257: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	36,  // 258: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	41,  // 259: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	84,  // 260: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	86,  // 261: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	93,  // 262: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	96,  // 263: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	103, // 264: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	84,  // 265: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	106, // 266: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	110, // 267: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	72,  // 268: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	74,  // 269: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	76,  // 270: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	113, // 271: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	117, // 272: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	133, // 273: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	133, // 274: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	249, // [249:275] is the sub-list for method output_type
-	223, // [223:249] is the sub-list for method input_type
-	223, // [223:223] is the sub-list for extension type_name
-	223, // [223:223] is the sub-list for extension extendee
-	0,   // [0:223] is the sub-list for field type_name
+	100, // 114: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	143, // 115: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	100, // 116: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	105, // 117: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	115, // 118: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	143, // 119: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	100, // 120: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	105, // 121: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 122: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	108, // 123: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	100, // 124: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	84,  // 125: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 126: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	112, // 127: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	112, // 128: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	5,   // 129: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	115, // 130: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	115, // 131: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	36,  // 132: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	74,  // 133: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	76,  // 134: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	119, // 135: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	10,  // 136: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	37,  // 137: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	75,  // 138: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	77,  // 139: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	120, // 140: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	123, // 141: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	143, // 142: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 143: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	100, // 144: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	115, // 145: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	88,  // 146: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	105, // 147: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 148: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	129, // 149: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	130, // 150: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	144, // 151: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	133, // 152: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	13,  // 153: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	15,  // 154: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	17,  // 155: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	19,  // 156: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	88,  // 157: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	21,  // 158: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 159: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	25,  // 160: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	27,  // 161: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	36,  // 162: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	91,  // 163: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	32,  // 164: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	40,  // 165: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	101, // 166: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	43,  // 167: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	51,  // 168: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	54,  // 169: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	58,  // 170: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	55,  // 171: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	60,  // 172: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	63,  // 173: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	67,  // 174: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	79,  // 175: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	82,  // 176: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	65,  // 177: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	124, // 178: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	126, // 179: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	127, // 180: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	113, // 181: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	116, // 182: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	128, // 183: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	132, // 184: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	139, // 185: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 186: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	16,  // 187: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	18,  // 188: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	20,  // 189: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	90,  // 190: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	22,  // 191: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 192: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	26,  // 193: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	28,  // 194: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	37,  // 195: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	92,  // 196: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	33,  // 197: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	42,  // 198: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	102, // 199: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	46,  // 200: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	52,  // 201: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	56,  // 202: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	59,  // 203: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	56,  // 204: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	61,  // 205: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	64,  // 206: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	68,  // 207: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	80,  // 208: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	83,  // 209: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	66,  // 210: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	125, // 211: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	90,  // 212: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	14,  // 213: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	112, // 214: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	117, // 215: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	131, // 216: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	134, // 217: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	135, // 218: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	7,   // 219: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	8,   // 220: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	138, // 221: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	144, // 222: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	142, // 223: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	62,  // 224: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	115, // 225: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	141, // 226: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	139, // 227: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	143, // 228: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	144, // 229: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	145, // 230: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	13,  // 231: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	15,  // 232: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	17,  // 233: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	19,  // 234: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	21,  // 235: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 236: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	25,  // 237: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	27,  // 238: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	29,  // 239: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	36,  // 240: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	40,  // 241: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	84,  // 242: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	86,  // 243: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	93,  // 244: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	95,  // 245: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	103, // 246: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	109, // 247: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	106, // 248: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	110, // 249: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	72,  // 250: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	74,  // 251: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	76,  // 252: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	113, // 253: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	118, // 254: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	116, // 255: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	136, // 256: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	136, // 257: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	14,  // 258: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	16,  // 259: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	18,  // 260: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	20,  // 261: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	22,  // 262: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 263: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	26,  // 264: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	28,  // 265: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	30,  // 266: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	37,  // 267: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	42,  // 268: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	85,  // 269: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	87,  // 270: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	94,  // 271: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	97,  // 272: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	104, // 273: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	85,  // 274: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	107, // 275: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	111, // 276: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	73,  // 277: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	75,  // 278: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	77,  // 279: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	114, // 280: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	121, // 281: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	117, // 282: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	137, // 283: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	137, // 284: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	258, // [258:285] is the sub-list for method output_type
+	231, // [231:258] is the sub-list for method input_type
+	231, // [231:231] is the sub-list for extension type_name
+	231, // [231:231] is the sub-list for extension extendee
+	0,   // [0:231] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -12808,19 +13214,19 @@ func file_kvpb_kv_proto_init() {
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[106].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[109].OneofWrappers = []any{
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
 		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[109].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[112].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[122].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[125].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -12850,9 +13256,10 @@ func file_kvpb_kv_proto_init() {
 		(*Request_PinPage)(nil),
 		(*Request_PinGet)(nil),
 		(*Request_SetMode)(nil),
+		(*Request_SetGate)(nil),
 		(*Request_Evict)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[123].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[126].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -12883,6 +13290,7 @@ func file_kvpb_kv_proto_init() {
 		(*Response_PinPage)(nil),
 		(*Response_PinGet)(nil),
 		(*Response_SetMode)(nil),
+		(*Response_SetGate)(nil),
 		(*Response_Evict)(nil),
 	}
 	type x struct{}
@@ -12890,8 +13298,8 @@ func file_kvpb_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      8,
-			NumMessages:   131,
+			NumEnums:      9,
+			NumMessages:   134,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -45,6 +45,7 @@ const (
 	KV_BatchLoad_FullMethodName      = "/miruvor.kv.v1.KV/BatchLoad"
 	KV_SetMode_FullMethodName        = "/miruvor.kv.v1.KV/SetMode"
 	KV_StandbyWrite_FullMethodName   = "/miruvor.kv.v1.KV/StandbyWrite"
+	KV_SetGate_FullMethodName        = "/miruvor.kv.v1.KV/SetGate"
 	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
 )
 
@@ -104,6 +105,8 @@ type KVClient interface {
 	SetMode(ctx context.Context, in *SetModeRequest, opts ...grpc.CallOption) (*SetModeResponse, error)
 	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
 	StandbyWrite(ctx context.Context, in *StandbyWriteRequest, opts ...grpc.CallOption) (*StandbyWriteResponse, error)
+	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin and feature level 13.
+	SetGate(ctx context.Context, in *SetGateRequest, opts ...grpc.CallOption) (*SetGateResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
@@ -396,6 +399,16 @@ func (c *kVClient) StandbyWrite(ctx context.Context, in *StandbyWriteRequest, op
 	return out, nil
 }
 
+func (c *kVClient) SetGate(ctx context.Context, in *SetGateRequest, opts ...grpc.CallOption) (*SetGateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetGateResponse)
+	err := c.cc.Invoke(ctx, KV_SetGate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[5], KV_Stream_FullMethodName, cOpts...)
@@ -465,6 +478,8 @@ type KVServer interface {
 	SetMode(context.Context, *SetModeRequest) (*SetModeResponse, error)
 	// Writes to a standby, for miructl. Needs the role admin, and is charged to no quota.
 	StandbyWrite(context.Context, *StandbyWriteRequest) (*StandbyWriteResponse, error)
+	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin and feature level 13.
+	SetGate(context.Context, *SetGateRequest) (*SetGateResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
@@ -549,6 +564,9 @@ func (UnimplementedKVServer) SetMode(context.Context, *SetModeRequest) (*SetMode
 }
 func (UnimplementedKVServer) StandbyWrite(context.Context, *StandbyWriteRequest) (*StandbyWriteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method StandbyWrite not implemented")
+}
+func (UnimplementedKVServer) SetGate(context.Context, *SetGateRequest) (*SetGateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetGate not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[Requests, Responses]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -967,6 +985,24 @@ func _KV_StandbyWrite_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_SetGate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetGateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).SetGate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_SetGate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).SetGate(ctx, req.(*SetGateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[Requests, Responses]{ServerStream: stream})
 }
@@ -1056,6 +1092,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "StandbyWrite",
 			Handler:    _KV_StandbyWrite_Handler,
+		},
+		{
+			MethodName: "SetGate",
+			Handler:    _KV_SetGate_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

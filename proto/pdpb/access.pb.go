@@ -77,6 +77,61 @@ func (KeyspaceState) EnumDescriptor() ([]byte, []int) {
 	return file_pdpb_access_proto_rawDescGZIP(), []int{0}
 }
 
+type SpreadStage int32
+
+const (
+	SpreadStage_SPREAD_STAGE_UNSPECIFIED SpreadStage = 0
+	// The keys are being copied, and the old prefix serves.
+	SpreadStage_SPREAD_STAGE_COPYING SpreadStage = 1
+	// Clients wait. The placement driver ends this stage if the command does not.
+	SpreadStage_SPREAD_STAGE_SWITCHING SpreadStage = 2
+	// The keys of the layout that does not serve are being deleted.
+	SpreadStage_SPREAD_STAGE_CLEANING SpreadStage = 3
+)
+
+// Enum value maps for SpreadStage.
+var (
+	SpreadStage_name = map[int32]string{
+		0: "SPREAD_STAGE_UNSPECIFIED",
+		1: "SPREAD_STAGE_COPYING",
+		2: "SPREAD_STAGE_SWITCHING",
+		3: "SPREAD_STAGE_CLEANING",
+	}
+	SpreadStage_value = map[string]int32{
+		"SPREAD_STAGE_UNSPECIFIED": 0,
+		"SPREAD_STAGE_COPYING":     1,
+		"SPREAD_STAGE_SWITCHING":   2,
+		"SPREAD_STAGE_CLEANING":    3,
+	}
+)
+
+func (x SpreadStage) Enum() *SpreadStage {
+	p := new(SpreadStage)
+	*p = x
+	return p
+}
+
+func (x SpreadStage) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (SpreadStage) Descriptor() protoreflect.EnumDescriptor {
+	return file_pdpb_access_proto_enumTypes[1].Descriptor()
+}
+
+func (SpreadStage) Type() protoreflect.EnumType {
+	return &file_pdpb_access_proto_enumTypes[1]
+}
+
+func (x SpreadStage) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use SpreadStage.Descriptor instead.
+func (SpreadStage) EnumDescriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{1}
+}
+
 // Eviction says which keys a namespace removes to stay within its quota.
 type Eviction int32
 
@@ -114,11 +169,11 @@ func (x Eviction) String() string {
 }
 
 func (Eviction) Descriptor() protoreflect.EnumDescriptor {
-	return file_pdpb_access_proto_enumTypes[1].Descriptor()
+	return file_pdpb_access_proto_enumTypes[2].Descriptor()
 }
 
 func (Eviction) Type() protoreflect.EnumType {
-	return &file_pdpb_access_proto_enumTypes[1]
+	return &file_pdpb_access_proto_enumTypes[2]
 }
 
 func (x Eviction) Number() protoreflect.EnumNumber {
@@ -127,7 +182,7 @@ func (x Eviction) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Eviction.Descriptor instead.
 func (Eviction) EnumDescriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{1}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{2}
 }
 
 type AccessPolicy struct {
@@ -295,7 +350,7 @@ func (x *AccessPolicy) GetDurability() *metapb.Durability {
 type Namespace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The keys' own tags decide their shards. Otherwise all keys are in one. It never changes.
+	// The keys' own tags decide their shards. Otherwise all keys are in one.
 	Spread bool `protobuf:"varint,2,opt,name=spread,proto3" json:"spread,omitempty"`
 	// Pipelined Redis commands take effect in the order sent, also if the namespace is spread.
 	OrderedPipelines bool `protobuf:"varint,3,opt,name=ordered_pipelines,json=orderedPipelines,proto3" json:"ordered_pipelines,omitempty"`
@@ -312,7 +367,11 @@ type Namespace struct {
 	// --redis-notify-keyspace-events applies. From feature level 9.
 	KeyspaceEvents *string `protobuf:"bytes,7,opt,name=keyspace_events,json=keyspaceEvents,proto3,oneof" json:"keyspace_events,omitempty"`
 	// Routers present themselves to its Redis clients as a Redis Cluster. From feature level 10.
-	RedisCluster  bool `protobuf:"varint,8,opt,name=redis_cluster,json=redisCluster,proto3" json:"redis_cluster,omitempty"`
+	RedisCluster bool `protobuf:"varint,8,opt,name=redis_cluster,json=redisCluster,proto3" json:"redis_cluster,omitempty"`
+	// Set while the prefix of the other layout may have keys. From feature level 13.
+	Spreading *Spreading `protobuf:"bytes,20,opt,name=spreading,proto3" json:"spreading,omitempty"`
+	// If it was spread while it served: the time of its former shard when the old prefix closed.
+	SpreadAtMs    uint64 `protobuf:"varint,21,opt,name=spread_at_ms,json=spreadAtMs,proto3" json:"spread_at_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -410,6 +469,83 @@ func (x *Namespace) GetRedisCluster() bool {
 	return false
 }
 
+func (x *Namespace) GetSpreading() *Spreading {
+	if x != nil {
+		return x.Spreading
+	}
+	return nil
+}
+
+func (x *Namespace) GetSpreadAtMs() uint64 {
+	if x != nil {
+		return x.SpreadAtMs
+	}
+	return 0
+}
+
+// Spreading is the state of miructl namespace spread.
+type Spreading struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Stage SpreadStage            `protobuf:"varint,1,opt,name=stage,proto3,enum=miruvor.pd.v1.SpreadStage" json:"stage,omitempty"`
+	// Random. It names the run of the command that may go on.
+	Attempt uint64 `protobuf:"fixed64,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// The revision of the policy from which that run derives the epochs of its gates.
+	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Spreading) Reset() {
+	*x = Spreading{}
+	mi := &file_pdpb_access_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Spreading) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Spreading) ProtoMessage() {}
+
+func (x *Spreading) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Spreading.ProtoReflect.Descriptor instead.
+func (*Spreading) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Spreading) GetStage() SpreadStage {
+	if x != nil {
+		return x.Stage
+	}
+	return SpreadStage_SPREAD_STAGE_UNSPECIFIED
+}
+
+func (x *Spreading) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Spreading) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type User struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Name      string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -432,7 +568,7 @@ type User struct {
 
 func (x *User) Reset() {
 	*x = User{}
-	mi := &file_pdpb_access_proto_msgTypes[2]
+	mi := &file_pdpb_access_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -444,7 +580,7 @@ func (x *User) String() string {
 func (*User) ProtoMessage() {}
 
 func (x *User) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[2]
+	mi := &file_pdpb_access_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -457,7 +593,7 @@ func (x *User) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use User.ProtoReflect.Descriptor instead.
 func (*User) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{2}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *User) GetName() string {
@@ -549,7 +685,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_pdpb_access_proto_msgTypes[3]
+	mi := &file_pdpb_access_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -561,7 +697,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[3]
+	mi := &file_pdpb_access_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -574,7 +710,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{3}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Secret) GetId() string {
@@ -629,7 +765,7 @@ type AccessRole struct {
 
 func (x *AccessRole) Reset() {
 	*x = AccessRole{}
-	mi := &file_pdpb_access_proto_msgTypes[4]
+	mi := &file_pdpb_access_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -641,7 +777,7 @@ func (x *AccessRole) String() string {
 func (*AccessRole) ProtoMessage() {}
 
 func (x *AccessRole) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[4]
+	mi := &file_pdpb_access_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -654,7 +790,7 @@ func (x *AccessRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRole.ProtoReflect.Descriptor instead.
 func (*AccessRole) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{4}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AccessRole) GetName() string {
@@ -689,7 +825,7 @@ type Grant struct {
 
 func (x *Grant) Reset() {
 	*x = Grant{}
-	mi := &file_pdpb_access_proto_msgTypes[5]
+	mi := &file_pdpb_access_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -701,7 +837,7 @@ func (x *Grant) String() string {
 func (*Grant) ProtoMessage() {}
 
 func (x *Grant) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[5]
+	mi := &file_pdpb_access_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -714,7 +850,7 @@ func (x *Grant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Grant.ProtoReflect.Descriptor instead.
 func (*Grant) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{5}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Grant) GetPrefix() []byte {
@@ -777,7 +913,7 @@ type Quota struct {
 
 func (x *Quota) Reset() {
 	*x = Quota{}
-	mi := &file_pdpb_access_proto_msgTypes[6]
+	mi := &file_pdpb_access_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -789,7 +925,7 @@ func (x *Quota) String() string {
 func (*Quota) ProtoMessage() {}
 
 func (x *Quota) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[6]
+	mi := &file_pdpb_access_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +938,7 @@ func (x *Quota) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Quota.ProtoReflect.Descriptor instead.
 func (*Quota) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{6}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Quota) GetRequestsPerSecond() uint64 {
@@ -855,7 +991,7 @@ type GetAccessRequest struct {
 
 func (x *GetAccessRequest) Reset() {
 	*x = GetAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[7]
+	mi := &file_pdpb_access_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -867,7 +1003,7 @@ func (x *GetAccessRequest) String() string {
 func (*GetAccessRequest) ProtoMessage() {}
 
 func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[7]
+	mi := &file_pdpb_access_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -880,7 +1016,7 @@ func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRequest.ProtoReflect.Descriptor instead.
 func (*GetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{7}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
 }
 
 type GetAccessResponse struct {
@@ -894,13 +1030,15 @@ type GetAccessResponse struct {
 	KnowsKeyspaceEvents bool `protobuf:"varint,55,opt,name=knows_keyspace_events,json=knowsKeyspaceEvents,proto3" json:"knows_keyspace_events,omitempty"`
 	// Unset by a driver that cannot store Namespace.redis_cluster.
 	KnowsRedisCluster bool `protobuf:"varint,56,opt,name=knows_redis_cluster,json=knowsRedisCluster,proto3" json:"knows_redis_cluster,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Unset by a driver that cannot store Namespace.spreading.
+	KnowsSpreading bool `protobuf:"varint,60,opt,name=knows_spreading,json=knowsSpreading,proto3" json:"knows_spreading,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
 	*x = GetAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1050,7 @@ func (x *GetAccessResponse) String() string {
 func (*GetAccessResponse) ProtoMessage() {}
 
 func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[8]
+	mi := &file_pdpb_access_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1063,7 @@ func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessResponse.ProtoReflect.Descriptor instead.
 func (*GetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{8}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *GetAccessResponse) GetPolicy() *AccessPolicy {
@@ -963,6 +1101,13 @@ func (x *GetAccessResponse) GetKnowsRedisCluster() bool {
 	return false
 }
 
+func (x *GetAccessResponse) GetKnowsSpreading() bool {
+	if x != nil {
+		return x.KnowsSpreading
+	}
+	return false
+}
+
 type ExportAccessRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Without this, the call fails if there are namespaces: the copy would free their users.
@@ -973,7 +1118,7 @@ type ExportAccessRequest struct {
 
 func (x *ExportAccessRequest) Reset() {
 	*x = ExportAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -985,7 +1130,7 @@ func (x *ExportAccessRequest) String() string {
 func (*ExportAccessRequest) ProtoMessage() {}
 
 func (x *ExportAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[9]
+	mi := &file_pdpb_access_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -998,7 +1143,7 @@ func (x *ExportAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAccessRequest.ProtoReflect.Descriptor instead.
 func (*ExportAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{9}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExportAccessRequest) GetKnowsNamespaces() bool {
@@ -1018,7 +1163,7 @@ type ExportAccessResponse struct {
 
 func (x *ExportAccessResponse) Reset() {
 	*x = ExportAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1030,7 +1175,7 @@ func (x *ExportAccessResponse) String() string {
 func (*ExportAccessResponse) ProtoMessage() {}
 
 func (x *ExportAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[10]
+	mi := &file_pdpb_access_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1043,7 +1188,7 @@ func (x *ExportAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportAccessResponse.ProtoReflect.Descriptor instead.
 func (*ExportAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{10}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExportAccessResponse) GetPolicy() *AccessPolicy {
@@ -1073,7 +1218,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1085,7 +1230,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[11]
+	mi := &file_pdpb_access_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1098,7 +1243,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{11}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SetAccessRequest) GetPolicy() *AccessPolicy {
@@ -1157,7 +1302,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1169,7 +1314,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[12]
+	mi := &file_pdpb_access_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1182,7 +1327,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{12}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SetAccessResponse) GetConflict() bool {
@@ -1224,7 +1369,7 @@ type UnconfirmedRouter struct {
 
 func (x *UnconfirmedRouter) Reset() {
 	*x = UnconfirmedRouter{}
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1236,7 +1381,7 @@ func (x *UnconfirmedRouter) String() string {
 func (*UnconfirmedRouter) ProtoMessage() {}
 
 func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[13]
+	mi := &file_pdpb_access_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1249,7 +1394,7 @@ func (x *UnconfirmedRouter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnconfirmedRouter.ProtoReflect.Descriptor instead.
 func (*UnconfirmedRouter) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{13}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *UnconfirmedRouter) GetAddr() string {
@@ -1274,7 +1419,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1431,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[14]
+	mi := &file_pdpb_access_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1444,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{14}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{15}
 }
 
 type WhoAmIResponse struct {
@@ -1313,7 +1458,7 @@ type WhoAmIResponse struct {
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[15]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1470,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[15]
+	mi := &file_pdpb_access_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1483,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{15}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WhoAmIResponse) GetEnabled() bool {
@@ -1364,7 +1509,7 @@ type SetPasswordRequest struct {
 
 func (x *SetPasswordRequest) Reset() {
 	*x = SetPasswordRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[16]
+	mi := &file_pdpb_access_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1376,7 +1521,7 @@ func (x *SetPasswordRequest) String() string {
 func (*SetPasswordRequest) ProtoMessage() {}
 
 func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[16]
+	mi := &file_pdpb_access_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1389,7 +1534,7 @@ func (x *SetPasswordRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordRequest.ProtoReflect.Descriptor instead.
 func (*SetPasswordRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{16}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetPasswordRequest) GetPassword() *Secret {
@@ -1408,7 +1553,7 @@ type SetPasswordResponse struct {
 
 func (x *SetPasswordResponse) Reset() {
 	*x = SetPasswordResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[17]
+	mi := &file_pdpb_access_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1565,7 @@ func (x *SetPasswordResponse) String() string {
 func (*SetPasswordResponse) ProtoMessage() {}
 
 func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[17]
+	mi := &file_pdpb_access_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1578,7 @@ func (x *SetPasswordResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetPasswordResponse.ProtoReflect.Descriptor instead.
 func (*SetPasswordResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{17}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SetPasswordResponse) GetUnconfirmed() []*UnconfirmedRouter {
@@ -1451,7 +1596,7 @@ type ListNamespacesRequest struct {
 
 func (x *ListNamespacesRequest) Reset() {
 	*x = ListNamespacesRequest{}
-	mi := &file_pdpb_access_proto_msgTypes[18]
+	mi := &file_pdpb_access_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1463,7 +1608,7 @@ func (x *ListNamespacesRequest) String() string {
 func (*ListNamespacesRequest) ProtoMessage() {}
 
 func (x *ListNamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[18]
+	mi := &file_pdpb_access_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1476,7 +1621,7 @@ func (x *ListNamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamespacesRequest.ProtoReflect.Descriptor instead.
 func (*ListNamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{18}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{19}
 }
 
 type ListNamespacesResponse struct {
@@ -1492,7 +1637,7 @@ type ListNamespacesResponse struct {
 
 func (x *ListNamespacesResponse) Reset() {
 	*x = ListNamespacesResponse{}
-	mi := &file_pdpb_access_proto_msgTypes[19]
+	mi := &file_pdpb_access_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1649,7 @@ func (x *ListNamespacesResponse) String() string {
 func (*ListNamespacesResponse) ProtoMessage() {}
 
 func (x *ListNamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[19]
+	mi := &file_pdpb_access_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1662,7 @@ func (x *ListNamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNamespacesResponse.ProtoReflect.Descriptor instead.
 func (*ListNamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{19}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListNamespacesResponse) GetNamespaces() []*NamespaceStatus {
@@ -1558,7 +1703,7 @@ type NamespaceStatus struct {
 
 func (x *NamespaceStatus) Reset() {
 	*x = NamespaceStatus{}
-	mi := &file_pdpb_access_proto_msgTypes[20]
+	mi := &file_pdpb_access_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1570,7 +1715,7 @@ func (x *NamespaceStatus) String() string {
 func (*NamespaceStatus) ProtoMessage() {}
 
 func (x *NamespaceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[20]
+	mi := &file_pdpb_access_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1583,7 +1728,7 @@ func (x *NamespaceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceStatus.ProtoReflect.Descriptor instead.
 func (*NamespaceStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{20}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NamespaceStatus) GetNamespace() *Namespace {
@@ -1649,13 +1794,15 @@ type NamespaceUsage struct {
 	EvictedKeys uint64 `protobuf:"varint,45,opt,name=evicted_keys,json=evictedKeys,proto3" json:"evicted_keys,omitempty"`
 	// A cache is over its quota, and has no key that it may evict.
 	EvictionExhausted bool `protobuf:"varint,46,opt,name=eviction_exhausted,json=evictionExhausted,proto3" json:"eviction_exhausted,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// A router has heard from miructl namespace spread in the last minute.
+	SpreadRuns    bool `protobuf:"varint,60,opt,name=spread_runs,json=spreadRuns,proto3" json:"spread_runs,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NamespaceUsage) Reset() {
 	*x = NamespaceUsage{}
-	mi := &file_pdpb_access_proto_msgTypes[21]
+	mi := &file_pdpb_access_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1814,7 @@ func (x *NamespaceUsage) String() string {
 func (*NamespaceUsage) ProtoMessage() {}
 
 func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[21]
+	mi := &file_pdpb_access_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1827,7 @@ func (x *NamespaceUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUsage.ProtoReflect.Descriptor instead.
 func (*NamespaceUsage) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{21}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *NamespaceUsage) GetId() uint64 {
@@ -1760,6 +1907,13 @@ func (x *NamespaceUsage) GetEvictionExhausted() bool {
 	return false
 }
 
+func (x *NamespaceUsage) GetSpreadRuns() bool {
+	if x != nil {
+		return x.SpreadRuns
+	}
+	return false
+}
+
 var File_pdpb_access_proto protoreflect.FileDescriptor
 
 const file_pdpb_access_proto_rawDesc = "" +
@@ -1785,7 +1939,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durabilityB\x12\n" +
-	"\x10_keyspace_events\"\xc1\x02\n" +
+	"\x10_keyspace_events\"\x9b\x03\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
@@ -1795,8 +1949,15 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\trestoring\x18\f \x01(\x04R\trestoring\x12\x0e\n" +
 	"\x02id\x18\x06 \x01(\x06R\x02id\x12,\n" +
 	"\x0fkeyspace_events\x18\a \x01(\tH\x00R\x0ekeyspaceEvents\x88\x01\x01\x12#\n" +
-	"\rredis_cluster\x18\b \x01(\bR\fredisClusterB\x12\n" +
-	"\x10_keyspace_events\"\xea\x02\n" +
+	"\rredis_cluster\x18\b \x01(\bR\fredisCluster\x126\n" +
+	"\tspreading\x18\x14 \x01(\v2\x18.miruvor.pd.v1.SpreadingR\tspreading\x12 \n" +
+	"\fspread_at_ms\x18\x15 \x01(\x04R\n" +
+	"spreadAtMsB\x12\n" +
+	"\x10_keyspace_events\"s\n" +
+	"\tSpreading\x120\n" +
+	"\x05stage\x18\x01 \x01(\x0e2\x1a.miruvor.pd.v1.SpreadStageR\x05stage\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\x06R\aattempt\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\"\xea\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdisabled\x18\x02 \x01(\bR\bdisabled\x123\n" +
@@ -1836,13 +1997,14 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\awatches\x18\x04 \x01(\x04R\awatches\x12#\n" +
 	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x123\n" +
 	"\beviction\x18\x06 \x01(\x0e2\x17.miruvor.pd.v1.EvictionR\beviction\"\x12\n" +
-	"\x10GetAccessRequest\"\x85\x02\n" +
+	"\x10GetAccessRequest\"\xae\x02\n" +
 	"\x11GetAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x120\n" +
 	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\x12%\n" +
 	"\x0eknows_eviction\x18- \x01(\bR\rknowsEviction\x122\n" +
 	"\x15knows_keyspace_events\x187 \x01(\bR\x13knowsKeyspaceEvents\x12.\n" +
-	"\x13knows_redis_cluster\x188 \x01(\bR\x11knowsRedisCluster\"@\n" +
+	"\x13knows_redis_cluster\x188 \x01(\bR\x11knowsRedisCluster\x12'\n" +
+	"\x0fknows_spreading\x18< \x01(\bR\x0eknowsSpreading\"@\n" +
 	"\x13ExportAccessRequest\x12)\n" +
 	"\x10knows_namespaces\x18\x01 \x01(\bR\x0fknowsNamespaces\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +
@@ -1885,7 +2047,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x05users\x18\x04 \x01(\rR\x05users\x12\x16\n" +
 	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
 	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
-	"isolatedIn\"\x89\x03\n" +
+	"isolatedIn\"\xaa\x03\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
@@ -1897,11 +2059,18 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x10bytes_per_second\x18\b \x01(\x01R\x0ebytesPerSecond\x12\x1c\n" +
 	"\tthrottled\x18\t \x01(\bR\tthrottled\x12!\n" +
 	"\fevicted_keys\x18- \x01(\x04R\vevictedKeys\x12-\n" +
-	"\x12eviction_exhausted\x18. \x01(\bR\x11evictionExhausted*i\n" +
+	"\x12eviction_exhausted\x18. \x01(\bR\x11evictionExhausted\x12\x1f\n" +
+	"\vspread_runs\x18< \x01(\bR\n" +
+	"spreadRuns*i\n" +
 	"\rKeyspaceState\x12\x1e\n" +
 	"\x1aKEYSPACE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17KEYSPACE_STATE_CHECKING\x10\x01\x12\x1b\n" +
-	"\x17KEYSPACE_STATE_RESERVED\x10\x02*Y\n" +
+	"\x17KEYSPACE_STATE_RESERVED\x10\x02*|\n" +
+	"\vSpreadStage\x12\x1c\n" +
+	"\x18SPREAD_STAGE_UNSPECIFIED\x10\x00\x12\x18\n" +
+	"\x14SPREAD_STAGE_COPYING\x10\x01\x12\x1a\n" +
+	"\x16SPREAD_STAGE_SWITCHING\x10\x02\x12\x19\n" +
+	"\x15SPREAD_STAGE_CLEANING\x10\x03*Y\n" +
 	"\bEviction\x12\x18\n" +
 	"\x14EVICTION_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14EVICTION_ALLKEYS_LRU\x10\x01\x12\x19\n" +
@@ -1926,78 +2095,82 @@ func file_pdpb_access_proto_rawDescGZIP() []byte {
 	return file_pdpb_access_proto_rawDescData
 }
 
-var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_pdpb_access_proto_goTypes = []any{
 	(KeyspaceState)(0),             // 0: miruvor.pd.v1.KeyspaceState
-	(Eviction)(0),                  // 1: miruvor.pd.v1.Eviction
-	(*AccessPolicy)(nil),           // 2: miruvor.pd.v1.AccessPolicy
-	(*Namespace)(nil),              // 3: miruvor.pd.v1.Namespace
-	(*User)(nil),                   // 4: miruvor.pd.v1.User
-	(*Secret)(nil),                 // 5: miruvor.pd.v1.Secret
-	(*AccessRole)(nil),             // 6: miruvor.pd.v1.AccessRole
-	(*Grant)(nil),                  // 7: miruvor.pd.v1.Grant
-	(*Quota)(nil),                  // 8: miruvor.pd.v1.Quota
-	(*GetAccessRequest)(nil),       // 9: miruvor.pd.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),      // 10: miruvor.pd.v1.GetAccessResponse
-	(*ExportAccessRequest)(nil),    // 11: miruvor.pd.v1.ExportAccessRequest
-	(*ExportAccessResponse)(nil),   // 12: miruvor.pd.v1.ExportAccessResponse
-	(*SetAccessRequest)(nil),       // 13: miruvor.pd.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),      // 14: miruvor.pd.v1.SetAccessResponse
-	(*UnconfirmedRouter)(nil),      // 15: miruvor.pd.v1.UnconfirmedRouter
-	(*WhoAmIRequest)(nil),          // 16: miruvor.pd.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),         // 17: miruvor.pd.v1.WhoAmIResponse
-	(*SetPasswordRequest)(nil),     // 18: miruvor.pd.v1.SetPasswordRequest
-	(*SetPasswordResponse)(nil),    // 19: miruvor.pd.v1.SetPasswordResponse
-	(*ListNamespacesRequest)(nil),  // 20: miruvor.pd.v1.ListNamespacesRequest
-	(*ListNamespacesResponse)(nil), // 21: miruvor.pd.v1.ListNamespacesResponse
-	(*NamespaceStatus)(nil),        // 22: miruvor.pd.v1.NamespaceStatus
-	(*NamespaceUsage)(nil),         // 23: miruvor.pd.v1.NamespaceUsage
-	(*metapb.Durability)(nil),      // 24: miruvor.meta.v1.Durability
-	(*metapb.HashRange)(nil),       // 25: miruvor.meta.v1.HashRange
+	(SpreadStage)(0),               // 1: miruvor.pd.v1.SpreadStage
+	(Eviction)(0),                  // 2: miruvor.pd.v1.Eviction
+	(*AccessPolicy)(nil),           // 3: miruvor.pd.v1.AccessPolicy
+	(*Namespace)(nil),              // 4: miruvor.pd.v1.Namespace
+	(*Spreading)(nil),              // 5: miruvor.pd.v1.Spreading
+	(*User)(nil),                   // 6: miruvor.pd.v1.User
+	(*Secret)(nil),                 // 7: miruvor.pd.v1.Secret
+	(*AccessRole)(nil),             // 8: miruvor.pd.v1.AccessRole
+	(*Grant)(nil),                  // 9: miruvor.pd.v1.Grant
+	(*Quota)(nil),                  // 10: miruvor.pd.v1.Quota
+	(*GetAccessRequest)(nil),       // 11: miruvor.pd.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),      // 12: miruvor.pd.v1.GetAccessResponse
+	(*ExportAccessRequest)(nil),    // 13: miruvor.pd.v1.ExportAccessRequest
+	(*ExportAccessResponse)(nil),   // 14: miruvor.pd.v1.ExportAccessResponse
+	(*SetAccessRequest)(nil),       // 15: miruvor.pd.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),      // 16: miruvor.pd.v1.SetAccessResponse
+	(*UnconfirmedRouter)(nil),      // 17: miruvor.pd.v1.UnconfirmedRouter
+	(*WhoAmIRequest)(nil),          // 18: miruvor.pd.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),         // 19: miruvor.pd.v1.WhoAmIResponse
+	(*SetPasswordRequest)(nil),     // 20: miruvor.pd.v1.SetPasswordRequest
+	(*SetPasswordResponse)(nil),    // 21: miruvor.pd.v1.SetPasswordResponse
+	(*ListNamespacesRequest)(nil),  // 22: miruvor.pd.v1.ListNamespacesRequest
+	(*ListNamespacesResponse)(nil), // 23: miruvor.pd.v1.ListNamespacesResponse
+	(*NamespaceStatus)(nil),        // 24: miruvor.pd.v1.NamespaceStatus
+	(*NamespaceUsage)(nil),         // 25: miruvor.pd.v1.NamespaceUsage
+	(*metapb.Durability)(nil),      // 26: miruvor.meta.v1.Durability
+	(*metapb.HashRange)(nil),       // 27: miruvor.meta.v1.HashRange
 }
 var file_pdpb_access_proto_depIdxs = []int32{
-	4,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
-	6,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
-	8,  // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
-	3,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
+	6,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
+	8,  // 1: miruvor.pd.v1.AccessPolicy.roles:type_name -> miruvor.pd.v1.AccessRole
+	10, // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
+	4,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
 	0,  // 4: miruvor.pd.v1.AccessPolicy.keyspaces:type_name -> miruvor.pd.v1.KeyspaceState
-	24, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
-	8,  // 6: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
-	5,  // 7: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
-	5,  // 8: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
-	7,  // 9: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
-	8,  // 10: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
-	7,  // 11: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
-	1,  // 12: miruvor.pd.v1.Quota.eviction:type_name -> miruvor.pd.v1.Eviction
-	2,  // 13: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	2,  // 14: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	2,  // 15: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
-	15, // 16: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	4,  // 17: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
-	5,  // 18: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
-	15, // 19: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
-	22, // 20: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
-	3,  // 21: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
-	23, // 22: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
-	25, // 23: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
-	9,  // 24: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	11, // 25: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	13, // 26: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	16, // 27: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	18, // 28: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	20, // 29: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
-	10, // 30: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	12, // 31: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	14, // 32: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	17, // 33: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	19, // 34: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	21, // 35: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
-	30, // [30:36] is the sub-list for method output_type
-	24, // [24:30] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	26, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
+	10, // 6: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
+	5,  // 7: miruvor.pd.v1.Namespace.spreading:type_name -> miruvor.pd.v1.Spreading
+	1,  // 8: miruvor.pd.v1.Spreading.stage:type_name -> miruvor.pd.v1.SpreadStage
+	7,  // 9: miruvor.pd.v1.User.passwords:type_name -> miruvor.pd.v1.Secret
+	7,  // 10: miruvor.pd.v1.User.tokens:type_name -> miruvor.pd.v1.Secret
+	9,  // 11: miruvor.pd.v1.User.grants:type_name -> miruvor.pd.v1.Grant
+	10, // 12: miruvor.pd.v1.User.quota:type_name -> miruvor.pd.v1.Quota
+	9,  // 13: miruvor.pd.v1.AccessRole.grants:type_name -> miruvor.pd.v1.Grant
+	2,  // 14: miruvor.pd.v1.Quota.eviction:type_name -> miruvor.pd.v1.Eviction
+	3,  // 15: miruvor.pd.v1.GetAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	3,  // 16: miruvor.pd.v1.ExportAccessResponse.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	3,  // 17: miruvor.pd.v1.SetAccessRequest.policy:type_name -> miruvor.pd.v1.AccessPolicy
+	17, // 18: miruvor.pd.v1.SetAccessResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	6,  // 19: miruvor.pd.v1.WhoAmIResponse.user:type_name -> miruvor.pd.v1.User
+	7,  // 20: miruvor.pd.v1.SetPasswordRequest.password:type_name -> miruvor.pd.v1.Secret
+	17, // 21: miruvor.pd.v1.SetPasswordResponse.unconfirmed:type_name -> miruvor.pd.v1.UnconfirmedRouter
+	24, // 22: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
+	4,  // 23: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
+	25, // 24: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
+	27, // 25: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
+	11, // 26: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	13, // 27: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	15, // 28: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	18, // 29: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	20, // 30: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	22, // 31: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	12, // 32: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	14, // 33: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	16, // 34: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	19, // 35: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	21, // 36: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	23, // 37: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	32, // [32:38] is the sub-list for method output_type
+	26, // [26:32] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }
@@ -2007,14 +2180,14 @@ func file_pdpb_access_proto_init() {
 	}
 	file_pdpb_access_proto_msgTypes[0].OneofWrappers = []any{}
 	file_pdpb_access_proto_msgTypes[1].OneofWrappers = []any{}
-	file_pdpb_access_proto_msgTypes[19].OneofWrappers = []any{}
+	file_pdpb_access_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_access_proto_rawDesc), len(file_pdpb_access_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   22,
+			NumEnums:      3,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -52,6 +52,9 @@ const (
 	NoticeNamespaceLarge    = "namespace_large"
 	NoticeNamespaceShared   = "namespace_shared"
 
+	NoticeSpreading        = "namespace_spreading"
+	FindingSpreadAbandoned = "spread_abandoned"
+
 	NoticeLimitRefusals = "limit_refusals"
 
 	NoticeIsolationUnused      = "isolation_unused"

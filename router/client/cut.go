@@ -29,6 +29,8 @@ type Cut struct {
 	// Positions marks how far each shard's history of changes had got when this snapshot was taken. Pass a position
 	// to [Client.CutChanges] to get that shard's later changes. Only [Client.CreateHeldCut] sets this field.
 	Positions []*kvpb.CutPosition
+	// Gates lists the prefixes that were closed at this moment, because their namespaces are or were being spread.
+	Gates []*kvpb.Gate
 }
 
 // CreateCut takes a cut: a consistent snapshot of all keys, from which scans and dumps can read. It pauses all writes
@@ -50,7 +52,7 @@ func (c *Client) createCut(ctx context.Context, request *kvpb.CreateCutRequest) 
 		return Cut{}, err
 	}
 	pause := time.Duration(made.PauseMs) * time.Millisecond
-	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: pause, Positions: made.Positions}, nil
+	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: pause, Positions: made.Positions, Gates: made.Gates}, nil
 }
 
 // ReleaseCut frees a snapshot that [Client.CreateCut] has taken. It needs the admin permission on all keys, and

@@ -122,6 +122,7 @@ type Command struct {
 	// StandbyEpoch is set only in writes that are copied from a primary cluster to its standby. It keeps a delayed
 	// write from overwriting newer data (B13). The copying process repeatedly raises a counter in the shard,
 	// Mode.Epoch. The shard refuses the write unless StandbyEpoch equals that counter.
+	// A write passes a [Gate] in the same way.
 	StandbyEpoch uint64
 	Writes       []Command
 	// Step holds the operands of a step of a transaction over shards. It is nil for all other kinds of commands.

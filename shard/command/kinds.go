@@ -120,6 +120,8 @@ const (
 	ResetTime
 	// TxnPiece carries a [Piece]. Command.Key is any key of the transaction (X34).
 	TxnPiece
+	// SetGate sets the [Gate] in Command.Value. All later writes get versions above Command.Number (G3). It has no key.
+	SetGate
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -169,6 +171,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	Evict:          {level: level.Eviction},
 	ResetTime:      {level: level.Clocks, operands: signedNumber},
 	TxnPiece:       {level: level.Large, operands: numberAndValue, rewrites: true},
+	SetGate:        {level: level.Spread, operands: numberAndValue},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.

@@ -57,6 +57,8 @@ func (c *Command) checkKey() error {
 		return c.checkRaiseLevel()
 	case SetMode:
 		return c.checkSetMode()
+	case SetGate:
+		return c.checkSetGate()
 	case Verify:
 		return c.checkVerify()
 	case Count:

@@ -203,4 +203,8 @@ const (
 	// StaleStandby: a write that was copied from a primary cluster has arrived too late. Either the shard is not a
 	// standby, or the write carries the wrong version number of the shard's mode (Mode.Epoch, B13).
 	StaleStandby
+	// Gated: the command has met the gate in Outcome.Reply (G1).
+	Gated
+	// NotRecalled: the write has command.RecallEpoch, and the shard has applied no attempt of it (G9).
+	NotRecalled
 )

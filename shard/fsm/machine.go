@@ -345,8 +345,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
 	}
-	if why := m.refusalByMode(c); why != 0 {
-		return effect.Outcome{Refusal: why}, nil
+	if why, reply := m.admit(c); why != 0 {
+		return effect.Outcome{Refusal: why, Reply: reply}, nil
 	}
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
@@ -360,6 +360,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out.Applied = true
 	case command.SetMode:
 		out, err = m.setMode(c)
+	case command.SetGate:
+		out = m.setGate(c)
 	case command.ResetTime:
 		out.Applied, err = m.resetTime(uint64(c.Number))
 	case command.FeedSet:

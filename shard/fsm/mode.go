@@ -7,9 +7,6 @@ import (
 
 // refusalByMode checks a command against the shard's mode (B12, B13). It returns zero if the command is allowed, and
 // otherwise the reason for refusing it.
-//
-// The check runs when the command is applied, so no outdated router or delayed request can bypass it. The caller
-// checks for retries first, so the retry of an applied write still gets its stored outcome.
 func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 	switch mode := &m.state.Mode; {
 	case c.StandbyEpoch != 0 && (mode.Kind != command.Standby || mode.Epoch != c.StandbyEpoch):
@@ -41,6 +38,9 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 			// already applied. The shard cannot recognize such retries, because sessions are not copied to a standby.
 			// To keep them from running twice, refuse all writes that were first sent before now.
 			m.sessions.forgetBefore(m.state.Time)
+		}
+		if next.Kind == command.Standby {
+			m.state.Gates = "" // The primary decides the layouts from now on.
 		}
 		m.state.Mode = next
 		m.raiseVersion(floor)

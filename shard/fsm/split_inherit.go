@@ -31,6 +31,8 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 		VersionBase: m.state.Version() - m.state.Sequence,
 		Mode:        m.state.Mode,
 		LastReset:   m.state.LastReset,
+		Gates:       m.state.Gates,
+		GateEpoch:   m.state.GateEpoch,
 	}
 	if end := m.conf.End; end != nil {
 		state.Applied = end.At

@@ -23,11 +23,13 @@ const (
 	//   - 2: LastLeader.Term and LastLeader.Leader (each u64). This format is written at the first feature level.
 	//   - 3: VersionBase (u64) and Level (u16). This format is written if Mode has never been set.
 	//   - 4: Mode. This format is written if the time has never been reset.
-	//   - 5: the fields of LastReset (each u64), which come before Mode.
-	StateFormat = 5
+	//   - 5: the fields of LastReset (each u64), which come before Mode. This format is written if there has never been a gate.
+	//   - 6: GateEpoch and the length of Gates (each u64), and Gates, which also come before Mode.
+	StateFormat = 6
 	// confFormat is the first byte of an encoded Configuration. These uvarints follow: Index, Fence.Term,
 	// Fence.Number, len(Departed), and each replica ID in Departed. The raftpb.ConfState comes last.
 	confFormat  = 1
+	stateBytes6 = stateBytes5 + 2*8
 	stateBytes5 = stateBytes + 3*8
 	stateBytes  = stateBytes2 + 8 + 2
 	stateBytes2 = 1 + 4 + 6*8
@@ -50,6 +52,9 @@ type State struct {
 	// Mode says whether the shard is read-write, read-only or a standby (B12).
 	Mode      command.Mode
 	LastReset TimeReset
+	Gates     command.Gates
+	// GateEpoch is the highest epoch that any gate has had, also one that is gone (G3).
+	GateEpoch uint64
 }
 
 // LastLeader names the leader that proposed the most recently applied entry, and that leader's term. The ID comes
@@ -76,7 +81,13 @@ func (s State) encode() []byte {
 	b = binary.LittleEndian.AppendUint64(b, s.VersionBase)
 	b = binary.LittleEndian.AppendUint16(b, uint16(s.Level))
 	switch r := s.LastReset; {
+	case s.GateEpoch != 0:
+		for _, v := range []uint64{r.FromMs, r.ToMs, r.Version, s.GateEpoch, uint64(len(s.Gates))} {
+			b = binary.LittleEndian.AppendUint64(b, v)
+		}
+		b = append(b, s.Gates...)
 	case r != TimeReset{}:
+		b[0] = 5
 		for _, v := range []uint64{r.FromMs, r.ToMs, r.Version} {
 			b = binary.LittleEndian.AppendUint64(b, v)
 		}
@@ -93,7 +104,7 @@ func parseState(b []byte) (State, error) {
 	if err := keys.CheckFormat(b, StateFormat); err != nil {
 		return State{}, fmt.Errorf("state: %w", err)
 	}
-	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes, 5: stateBytes5}[b[0]]
+	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes, 5: stateBytes5, 6: stateBytes6}[b[0]]
 	if len(b) < want || len(b) > want && b[0] < 4 {
 		return State{}, fmt.Errorf("state: %d bytes instead of %d", len(b), want)
 	}
@@ -118,6 +129,12 @@ func parseState(b []byte) (State, error) {
 		r := parser{rest: b[stateBytes:]}
 		s.LastReset = TimeReset{FromMs: r.uint64(), ToMs: r.uint64(), Version: r.uint64()}
 	}
+	if b[0] > 5 {
+		if err := s.parseGates(b[stateBytes5:]); err != nil {
+			return State{}, fmt.Errorf("state: %w", err)
+		}
+		want += len(s.Gates)
+	}
 	if b[0] > 3 {
 		var err error
 		if s.Mode, err = command.ParseMode(b[want:]); err != nil {
@@ -125,6 +142,17 @@ func parseState(b []byte) (State, error) {
 		}
 	}
 	return s, level.Check("this store", level.Newest, s.Level)
+}
+
+func (s *State) parseGates(b []byte) (err error) {
+	r := parser{rest: b}
+	s.GateEpoch = r.uint64()
+	size := r.uint64()
+	if s.GateEpoch == 0 || size > uint64(len(r.rest)) {
+		return errors.New("the gates are incomplete")
+	}
+	s.Gates, err = command.ParseGates(r.rest[:size])
+	return err
 }
 
 func (c *Configuration) encode() ([]byte, error) {

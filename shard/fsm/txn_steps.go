@@ -106,8 +106,8 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if stored, known := m.lookupRetry(c); known {
 		return effect.Outcome{Refusal: cmp.Or(stored.Refusal, effect.PartGone)}, nil
 	}
-	if why := m.refusalByMode(c); why != 0 {
-		return effect.Outcome{Refusal: why}, nil
+	if why, reply := m.admit(c); why != 0 {
+		return effect.Outcome{Refusal: why, Reply: reply}, nil
 	}
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
@@ -156,8 +156,8 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	if known || c.Step.Limit <= m.state.Time || m.predatesReset(c.Step.Limit) {
 		return m.abortUnlessCommitted(c, decided), nil
 	}
-	if why := m.refusalByMode(c); why != 0 {
-		return effect.Outcome{Refusal: why}, nil
+	if why, reply := m.admit(c); why != 0 {
+		return effect.Outcome{Refusal: why, Reply: reply}, nil
 	}
 	if len(m.txns.table.commits) >= m.txns.limits.commits {
 		return effect.Outcome{Refusal: effect.TxnsFull}, nil

@@ -74,6 +74,8 @@ const (
 	Wait
 	// SetMode sets or reads whether one shard is writable, read-only or part of a standby cluster (B12).
 	SetMode
+	// SetGate sets or reads the gate of one prefix in one shard (G1).
+	SetGate
 	// Counters returns how many keys and bytes the given namespaces have in one shard (R54).
 	Counters
 	// Evict removes keys from a namespace that is used as a cache, and reports the namespace's size. It acts on one
@@ -118,6 +120,8 @@ func KindOf(r *kvpb.Request) Kind {
 		return Wait
 	case *kvpb.Request_Evict:
 		return Evict
+	case *kvpb.Request_SetGate:
+		return SetGate
 	case *kvpb.Request_SetMode:
 		return SetMode
 	case *kvpb.Request_LargeTxn:
@@ -172,6 +176,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return Wait
 	case *kvpb.Response_Evict:
 		return Evict
+	case *kvpb.Response_SetGate:
+		return SetGate
 	case *kvpb.Response_SetMode:
 		return SetMode
 	case *kvpb.Response_LargeTxn:
@@ -323,10 +329,15 @@ var kinds = [NumKinds]row{
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
-	// SetMode changes the shard, but its "writes" is false. The request is safe to apply twice, so it needs no
+	// SetMode and SetGate change the shard, but their "writes" is false. Each is safe to apply twice, so it needs no
 	// protection against retries.
 	SetMode: {
 		name:  "set_mode",
+		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	SetGate: {
+		name:  "set_gate",
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},

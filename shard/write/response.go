@@ -15,10 +15,14 @@ func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvp
 	switch {
 	case out.Refusal == effect.Locked:
 		return kvpb.ErrorResponse(LockedError(out.Step.Lock, out.Time, shard))
+	case out.Refusal == effect.Gated:
+		return kvpb.ErrorResponse(GateError(command.Gates(out.Reply).First(), shard))
 	case out.Refusal != 0:
 		return kvpb.ErrorResponse(refused(out.Refusal, shard))
 	case c.Kind == command.SetMode:
 		return modeResponse(out)
+	case c.Kind == command.SetGate:
+		return gateResponse(out)
 	case c.Step != nil:
 		return stepResponse(c, out)
 	case len(out.Writes) != len(out.Operations(c)):
@@ -155,6 +159,10 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	case effect.StaleStandby:
 		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY,
 			"shard %v accepts no writes of this epoch: the standby was promoted, or another process has taken it over", shard)
+	case effect.Gated:
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the key's namespace is being spread over all shards: retry")
+	case effect.NotRecalled:
+		return invalid("the write asks for the outcome of an earlier attempt, and there was none")
 	case effect.Unsupported:
 		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the operation or its condition is not supported here, and had no effect")
 	}

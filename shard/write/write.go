@@ -78,6 +78,8 @@ func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
 
 func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	switch call := r.Call.(type) {
+	case *kvpb.Request_SetGate:
+		return gateCommand(call.SetGate), true
 	case *kvpb.Request_SetMode:
 		return modeCommand(call.SetMode), true
 	case *kvpb.Request_DeletePage:

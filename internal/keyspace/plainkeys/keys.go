@@ -33,6 +33,11 @@ func New(k keyspace.Keyspace, prefixesReserved bool) *Keyspace {
 // PrefixHeader. The prefix is quoted, so that the header has a value even if the prefix is empty.
 func (k *Keyspace) Confirmation() string { return strconv.Quote(string(k.prefix)) }
 
+// OtherLayout returns the same database in the other layout of its namespace.
+func (k *Keyspace) OtherLayout() *Keyspace {
+	return &Keyspace{prefix: keyspace.InOtherLayout(k.prefix), hidesReserved: k.hidesReserved}
+}
+
 // FullKey adds the database's prefix to a key. An empty key stays empty, so that request validation still refuses it.
 func (k *Keyspace) FullKey(plain []byte) ([]byte, *kvpb.ErrorDetail) {
 	switch {

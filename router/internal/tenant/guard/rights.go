@@ -144,6 +144,7 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 		return k.key(access.Read, r.GetPinGet().GetGet().GetKey())
 	},
 	request.Evict:      administersAllKeys,
+	request.SetGate:    administersAllKeys,
 	request.SetMode:    administersAllKeys,
 	request.Counters:   administersAllKeys,
 	request.FetchNodes: readsItsKey,

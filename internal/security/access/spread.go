@@ -1,0 +1,73 @@
+package access
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// MaxSwitch is how long the clients of a namespace wait for its switch to the spread layout (G7). It is half of
+// their default timeout.
+const MaxSwitch = 5 * time.Second
+
+// The stages of spreading a namespace (docs/internals/spreading.md).
+const (
+	Copying   = pdpb.SpreadStage_SPREAD_STAGE_COPYING
+	Switching = pdpb.SpreadStage_SPREAD_STAGE_SWITCHING
+	Cleaning  = pdpb.SpreadStage_SPREAD_STAGE_CLEANING
+)
+
+// IsSwitching reports whether the namespace's clients must wait. The namespace may be nil.
+func IsSwitching(n *pdpb.Namespace) bool { return n.GetSpreading().GetStage() == Switching }
+
+// HasSpreading reports whether any namespace is being spread, or was spread while it served.
+func HasSpreading(record *pdpb.AccessPolicy) bool {
+	return slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return n.Spreading != nil || n.SpreadAtMs != 0 })
+}
+
+// commitsSpread reports whether a change is the compare-and-swap that makes a namespace spread (G7).
+func commitsSpread(n, old *pdpb.Namespace) bool {
+	return n.Spread && n.SpreadAtMs != 0 && IsSwitching(old) &&
+		proto.Equal(n.Spreading, &pdpb.Spreading{Stage: Cleaning, Attempt: old.Spreading.Attempt, Revision: old.Spreading.Revision})
+}
+
+// validateSpreading checks the namespaces whose stage a change sets, or whose restore it begins.
+func validateSpreading(next, stored *pdpb.AccessPolicy) error {
+	for _, n := range next.Namespaces {
+		s := n.Spreading
+		if s == nil || n.Removing {
+			continue
+		}
+		old := Find(stored.Namespaces, n.Name)
+		other := slices.IndexFunc(next.Namespaces, func(o *pdpb.Namespace) bool { return o != n && o.Spreading != nil && !o.Removing })
+		switch {
+		case proto.Equal(s, old.GetSpreading()) && n.Restoring == old.GetRestoring():
+		case n.Restoring != 0:
+			return fmt.Errorf("namespace %q cannot be restored and spread at once: finish the command that has begun", n.Name)
+		case other >= 0:
+			return fmt.Errorf("one namespace is spread at a time: first finish miructl namespace spread %s, or add --cancel to it", next.Namespaces[other].Name)
+		case s.Stage < Copying || s.Stage > Cleaning || n.Spread && s.Stage != Cleaning:
+			return fmt.Errorf("namespace %q cannot enter this stage: use miructl namespace spread", n.Name)
+		// Routers may already have opened the gate of an earlier revision (G8).
+		case s.Stage == Switching && s.Revision != next.Revision:
+			return fmt.Errorf("the switch of namespace %q must have the revision of its change: use miructl namespace spread", n.Name)
+		}
+	}
+	return nil
+}
+
+// StageName returns the word for a stage in messages.
+func StageName(stage pdpb.SpreadStage) string {
+	return map[pdpb.SpreadStage]string{Copying: "copying", Switching: "switching", Cleaning: "cleaning"}[stage]
+}
+
+func describeSpreading(n *pdpb.Namespace) string {
+	if n.Spreading == nil {
+		return ""
+	}
+	return fmt.Sprintf(" spreading=%s attempt=%x", StageName(n.Spreading.Stage), n.Spreading.Attempt)
+}
