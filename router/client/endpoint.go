@@ -35,12 +35,12 @@ type endpoint struct {
 	watches watchStreams
 }
 
-func newEndpoint(addr string, o Options, tokens *tokens, selection *selection) (*endpoint, error) {
+func newEndpoint(addr string, network dial.Func, o Options, tokens *tokens, selection *selection) (*endpoint, error) {
 	authorization := dial.Authorization(o.User, o.Password, o.Token)
 	if o.TokenSource != nil {
 		authorization = grpc.WithPerRPCCredentials(tokens)
 	}
-	options := append(callstream.DialOptions(o.Credentials), authorization)
+	options := append(callstream.DialOptions(o.Credentials), authorization, network.Option())
 	options = append(options, selection.dialOptions()...)
 	newConn := func() (*hedge.Conn, error) { return hedge.New("dns:///"+addr, options...) }
 	conn, err := newConn()

@@ -29,6 +29,19 @@ func (f Func) Option() grpc.DialOption {
 	return grpc.WithContextDialer(f)
 }
 
+type funcKey struct{}
+
+// NewContext passes f to the public Go client, whose options have no place for a simulated network.
+func NewContext(ctx context.Context, f Func) context.Context {
+	return context.WithValue(ctx, funcKey{}, f)
+}
+
+// FromContext returns the function of [NewContext], or nil.
+func FromContext(ctx context.Context) Func {
+	f, _ := ctx.Value(funcKey{}).(Func)
+	return f
+}
+
 // GRPC is like grpc.NewClient, but does not look up a gRPC service config in DNS. That lookup would need a name
 // server even for a host that is listed in /etc/hosts. A service config could also make gRPC retry writes.
 func GRPC(target string, options ...grpc.DialOption) (*grpc.ClientConn, error) {

@@ -29,7 +29,7 @@ type Cluster struct {
 	// Timeout bounds one request.
 	Timeout time.Duration
 	TLS     tlsconfig.Files
-	// Dial, if set, replaces the network to the placement drivers. The simulator uses it.
+	// Dial, if set, replaces the network to the placement drivers and routers. The simulator uses it.
 	Dial dial.Func
 	// Credentials returns the caller's login. It is called before each connection, and may prompt at the first call.
 	Credentials func() (access.Credentials, error)
@@ -141,7 +141,7 @@ func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.C
 	if c.Warnings != nil {
 		options.Log = slog.New(slog.NewTextHandler(c.Warnings, nil))
 	}
-	kv, err := client.Open(ctx, strings.Join(routers, ","), options)
+	kv, err := client.Open(dial.NewContext(ctx, c.Dial), strings.Join(routers, ","), options)
 	if errors.Is(err, client.ErrRefused) && !errors.Is(err, client.ErrTemporary) {
 		return err
 	}

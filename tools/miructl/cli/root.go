@@ -28,7 +28,7 @@ func Run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer
 	return RunOver(ctx, nil, args, in, out, errOut)
 }
 
-// RunOver is like Run, but handles no signals, and dials the placement drivers through the given function. The
+// RunOver is like Run, but handles no signals, and dials the cluster through the given function. The
 // simulator uses it.
 func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader, out, errOut io.Writer) int {
 	out, errOut = escaping{out}, escaping{errOut}
