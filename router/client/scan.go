@@ -141,7 +141,7 @@ func (s *scan) skipPast(key []byte) (done bool) {
 	if s.request.Reverse {
 		s.request.End = bytes.Clone(key) // copied because the caller may change the record
 	} else {
-		s.request.Start = append(bytes.Clone(key), 0)
+		s.request.Start = append(key[:len(key):len(key)], 0) // append copies a full slice
 	}
 	// End a reverse scan at the empty key, because no key sorts before it. The client sees an empty key if the stored
 	// key consists only of the database's prefix.
