@@ -8732,7 +8732,9 @@ type SetGateResponse struct {
 	// The lowest time of the shards.
 	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
 	// Changes whenever one of the shards is recovered with a possible loss, and not when one splits.
-	Losses        uint64 `protobuf:"varint,4,opt,name=losses,proto3" json:"losses,omitempty"`
+	Losses uint64 `protobuf:"varint,4,opt,name=losses,proto3" json:"losses,omitempty"`
+	// The highest version of the shards.
+	Version       uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8791,6 +8793,13 @@ func (x *SetGateResponse) GetTimeMs() uint64 {
 func (x *SetGateResponse) GetLosses() uint64 {
 	if x != nil {
 		return x.Losses
+	}
+	return 0
+}
+
+func (x *SetGateResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -12348,12 +12357,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0eSetGateRequest\x12'\n" +
 	"\x04gate\x18\x01 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12#\n" +
 	"\rversion_floor\x18\x02 \x01(\x04R\fversionFloor\x12\x18\n" +
-	"\adurable\x18\x03 \x01(\bR\adurable\"\x87\x01\n" +
+	"\adurable\x18\x03 \x01(\bR\adurable\"\xa1\x01\n" +
 	"\x0fSetGateResponse\x12\x1a\n" +
 	"\baccepted\x18\x01 \x01(\bR\baccepted\x12'\n" +
 	"\x04gate\x18\x02 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x04R\x06timeMs\x12\x16\n" +
-	"\x06losses\x18\x04 \x01(\x04R\x06losses\"\xa5\x02\n" +
+	"\x06losses\x18\x04 \x01(\x04R\x06losses\x12\x18\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\"\xa5\x02\n" +
 	"\x13StandbyWriteRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12C\n" +
 	"\vbatch_write\x18\x02 \x01(\v2 .miruvor.kv.v1.BatchWriteRequestH\x00R\n" +

@@ -358,8 +358,8 @@ type Namespace struct {
 	Quota *Quota `protobuf:"bytes,4,opt,name=quota,proto3" json:"quota,omitempty"`
 	// Its keys are being deleted, and it serves no client. This cannot be undone.
 	Removing bool `protobuf:"varint,5,opt,name=removing,proto3" json:"removing,omitempty"`
-	// Not zero while a restore replaces its keys, and it serves no client. Each run of the restore
-	// stores a higher number. From feature level 13.
+	// Not zero while a restore replaces its keys, and it serves no client. It is the revision of
+	// the policy at which the last run of the restore began. From feature level 13.
 	Restoring uint64 `protobuf:"varint,12,opt,name=restoring,proto3" json:"restoring,omitempty"`
 	// Random. It tells a namespace from an earlier one with its name.
 	Id uint64 `protobuf:"fixed64,6,opt,name=id,proto3" json:"id,omitempty"`

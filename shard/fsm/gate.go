@@ -64,5 +64,5 @@ func (m *Machine) setGate(c *command.Command) effect.Outcome {
 		s.Gates, s.GateEpoch = s.Gates.With(next), max(s.GateEpoch, next.Epoch)
 		m.raiseVersion(uint64(c.Number))
 	}
-	return effect.Outcome{Applied: accepted, Time: s.Time, Reply: string(s.Gates.Of([]byte(next.Prefix)).Encode())}
+	return effect.Outcome{Applied: accepted, Time: s.Time, Version: s.Version(), Reply: string(s.Gates.Of([]byte(next.Prefix)).Encode())}
 }

@@ -24,7 +24,7 @@ func gateCommand(r *kvpb.SetGateRequest) command.Command {
 }
 
 func gateResponse(out *effect.Outcome) *kvpb.Response {
-	set := &kvpb.SetGateResponse{Accepted: out.Applied, Gate: GateMessage(command.Gates(out.Reply).First()), TimeMs: out.Time}
+	set := &kvpb.SetGateResponse{Accepted: out.Applied, Gate: GateMessage(command.Gates(out.Reply).First()), TimeMs: out.Time, Version: out.Version}
 	return &kvpb.Response{Answer: &kvpb.Response_SetGate{SetGate: set}}
 }
 

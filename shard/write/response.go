@@ -160,7 +160,7 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_READ_ONLY,
 			"shard %v accepts no writes of this epoch: the standby was promoted, or another process has taken it over", shard)
 	case effect.Gated:
-		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the key's namespace is being spread over all shards: retry")
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the key's namespace is being spread or restored: retry")
 	case effect.NotRecalled:
 		return invalid("the write asks for the outcome of an earlier attempt, and there was none")
 	case effect.Unsupported:

@@ -69,8 +69,8 @@ func ValidateChange(next, stored *pdpb.AccessPolicy) error {
 		case n == nil && old.Removing:
 		case n == nil, n.Id != old.Id:
 			return fmt.Errorf("namespace %q would be lost, and its keys would stay: remove it with miructl namespace rm", old.Name)
-		case n.Spread != old.Spread && !commitsSpread(n, old):
-			return fmt.Errorf("the layout of namespace %q cannot change in this way: use miructl namespace spread, or restore a backup of it into a new namespace", old.Name)
+		case n.Spread != old.Spread && !commitsSpread(n, old) && !BeginsRestore(n, old):
+			return fmt.Errorf("the layout of namespace %q cannot change in this way: use miructl namespace spread, or backup restore --replace", old.Name)
 		case old.Removing && !n.Removing:
 			return fmt.Errorf("namespace %q has lost keys already: finish with miructl namespace rm %[1]s", old.Name)
 		}
