@@ -38,6 +38,7 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	return &pdpb.GetAccessResponse{
 		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true,
 		KnowsEviction: at >= level.Eviction, KnowsKeyspaceEvents: at >= level.Settings, KnowsRedisCluster: at >= level.Repair,
+		KnowsSpreading: at >= level.Spread,
 	}, nil
 }
 

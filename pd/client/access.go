@@ -98,6 +98,12 @@ func (c *Client) StoresRedisCluster(ctx context.Context) (bool, error) {
 	return read.GetKnowsRedisCluster(), err
 }
 
+// StoresSpreading reports whether the cluster's release and feature level allow a namespace to be spread.
+func (c *Client) StoresSpreading(ctx context.Context) (bool, error) {
+	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
+	return read.GetKnowsSpreading(), err
+}
+
 func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
 		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})

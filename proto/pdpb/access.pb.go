@@ -1795,9 +1795,12 @@ type NamespaceUsage struct {
 	// A cache is over its quota, and has no key that it may evict.
 	EvictionExhausted bool `protobuf:"varint,46,opt,name=eviction_exhausted,json=evictionExhausted,proto3" json:"eviction_exhausted,omitempty"`
 	// A router has heard from miructl namespace spread in the last minute.
-	SpreadRuns    bool `protobuf:"varint,60,opt,name=spread_runs,json=spreadRuns,proto3" json:"spread_runs,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SpreadRuns bool `protobuf:"varint,60,opt,name=spread_runs,json=spreadRuns,proto3" json:"spread_runs,omitempty"`
+	// Some clients that have sent full keys of a namespace of one shard in the last hour. Only for a
+	// caller that may view the cluster.
+	FullKeyClients []string `protobuf:"bytes,61,rep,name=full_key_clients,json=fullKeyClients,proto3" json:"full_key_clients,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *NamespaceUsage) Reset() {
@@ -1912,6 +1915,13 @@ func (x *NamespaceUsage) GetSpreadRuns() bool {
 		return x.SpreadRuns
 	}
 	return false
+}
+
+func (x *NamespaceUsage) GetFullKeyClients() []string {
+	if x != nil {
+		return x.FullKeyClients
+	}
+	return nil
 }
 
 var File_pdpb_access_proto protoreflect.FileDescriptor
@@ -2047,7 +2057,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x05users\x18\x04 \x01(\rR\x05users\x12\x16\n" +
 	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
 	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
-	"isolatedIn\"\xaa\x03\n" +
+	"isolatedIn\"\xd4\x03\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
@@ -2061,7 +2071,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\fevicted_keys\x18- \x01(\x04R\vevictedKeys\x12-\n" +
 	"\x12eviction_exhausted\x18. \x01(\bR\x11evictionExhausted\x12\x1f\n" +
 	"\vspread_runs\x18< \x01(\bR\n" +
-	"spreadRuns*i\n" +
+	"spreadRuns\x12(\n" +
+	"\x10full_key_clients\x18= \x03(\tR\x0efullKeyClients*i\n" +
 	"\rKeyspaceState\x12\x1e\n" +
 	"\x1aKEYSPACE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17KEYSPACE_STATE_CHECKING\x10\x01\x12\x1b\n" +

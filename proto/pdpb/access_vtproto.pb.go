@@ -1610,6 +1610,17 @@ func (m *NamespaceUsage) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.FullKeyClients) > 0 {
+		for iNdEx := len(m.FullKeyClients) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.FullKeyClients[iNdEx])
+			copy(dAtA[i:], m.FullKeyClients[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.FullKeyClients[iNdEx])))
+			i--
+			dAtA[i] = 0x3
+			i--
+			dAtA[i] = 0xea
+		}
+	}
 	if m.SpreadRuns {
 		i--
 		if m.SpreadRuns {
@@ -2318,6 +2329,12 @@ func (m *NamespaceUsage) SizeVT() (n int) {
 	}
 	if m.SpreadRuns {
 		n += 3
+	}
+	if len(m.FullKeyClients) > 0 {
+		for _, s := range m.FullKeyClients {
+			l = len(s)
+			n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -6100,6 +6117,38 @@ func (m *NamespaceUsage) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.SpreadRuns = bool(v != 0)
+		case 61:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FullKeyClients", wireType)
+			}
+			var stringLen uint64
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				stringLen |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			intStringLen := int(stringLen)
+			if intStringLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + intStringLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.FullKeyClients = append(m.FullKeyClients, string(dAtA[iNdEx:postIndex]))
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -317,6 +317,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			run.Verify = c.Value
 			continue
 		}
+		run.SetsGate = run.SetsGate || c.Kind == command.SetGate
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
 		workBefore := m.beginCost()
 		outcome, err := m.applyOnce(&c, e.Index)
