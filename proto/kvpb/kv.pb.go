@@ -7982,7 +7982,7 @@ type CreateCutResponse struct {
 	PauseMs uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
 	// With hold_history. They ascend, and together have every hash.
 	Positions []*CutPosition `protobuf:"bytes,4,rep,name=positions,proto3" json:"positions,omitempty"`
-	// The gates that are closed or moved at the cut.
+	// The gates at the cut, without duplicates.
 	Gates         []*Gate `protobuf:"bytes,10,rep,name=gates,proto3" json:"gates,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

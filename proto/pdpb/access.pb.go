@@ -490,9 +490,11 @@ type Spreading struct {
 	// Random. It names the run of the command that may go on.
 	Attempt uint64 `protobuf:"fixed64,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	// The revision of the policy from which that run derives the epochs of its gates.
-	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// How many switches of that run have failed. Each allows the next one more time.
+	FailedSwitches uint32 `protobuf:"varint,4,opt,name=failed_switches,json=failedSwitches,proto3" json:"failed_switches,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Spreading) Reset() {
@@ -542,6 +544,13 @@ func (x *Spreading) GetAttempt() uint64 {
 func (x *Spreading) GetRevision() uint64 {
 	if x != nil {
 		return x.Revision
+	}
+	return 0
+}
+
+func (x *Spreading) GetFailedSwitches() uint32 {
+	if x != nil {
+		return x.FailedSwitches
 	}
 	return 0
 }
@@ -1963,11 +1972,12 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\tspreading\x18\x14 \x01(\v2\x18.miruvor.pd.v1.SpreadingR\tspreading\x12 \n" +
 	"\fspread_at_ms\x18\x15 \x01(\x04R\n" +
 	"spreadAtMsB\x12\n" +
-	"\x10_keyspace_events\"s\n" +
+	"\x10_keyspace_events\"\x9c\x01\n" +
 	"\tSpreading\x120\n" +
 	"\x05stage\x18\x01 \x01(\x0e2\x1a.miruvor.pd.v1.SpreadStageR\x05stage\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\x06R\aattempt\x12\x1a\n" +
-	"\brevision\x18\x03 \x01(\x04R\brevision\"\xea\x02\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12'\n" +
+	"\x0ffailed_switches\x18\x04 \x01(\rR\x0efailedSwitches\"\xea\x02\n" +
 	"\x04User\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\bdisabled\x18\x02 \x01(\bR\bdisabled\x123\n" +

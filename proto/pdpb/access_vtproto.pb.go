@@ -367,6 +367,11 @@ func (m *Spreading) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.FailedSwitches != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FailedSwitches))
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.Revision != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Revision))
 		i--
@@ -1851,6 +1856,9 @@ func (m *Spreading) SizeVT() (n int) {
 	if m.Revision != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Revision))
 	}
+	if m.FailedSwitches != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FailedSwitches))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -3222,6 +3230,25 @@ func (m *Spreading) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.Revision |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field FailedSwitches", wireType)
+			}
+			m.FailedSwitches = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.FailedSwitches |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

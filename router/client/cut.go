@@ -29,7 +29,7 @@ type Cut struct {
 	// Positions marks how far each shard's history of changes had got when this snapshot was taken. Pass a position
 	// to [Client.CutChanges] to get that shard's later changes. Only [Client.CreateHeldCut] sets this field.
 	Positions []*kvpb.CutPosition
-	// Gates lists the prefixes that were closed at this moment, because their namespaces are or were being spread.
+	// Gates lists the prefixes that did not serve at this moment, for example because their namespace was being spread.
 	Gates []*kvpb.Gate
 }
 

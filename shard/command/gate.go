@@ -40,6 +40,13 @@ type Gate struct {
 // GateEpoch returns the nth epoch that belongs to a revision of the access policy (G3).
 func GateEpoch(revision uint64, n uint32) uint64 { return revision<<32 | uint64(n) }
 
+// These are the last two values of n. Both miructl and the routers mark a gate as moved, and so need the same epoch
+// for it (G10). A router opens a gate with the very last, which fences the job that has set it (G8).
+const (
+	MovedEpoch  = math.MaxUint32 - 1
+	OpenedEpoch = math.MaxUint32
+)
+
 // GateRevision is the inverse of GateEpoch.
 func GateRevision(epoch uint64) uint64 { return epoch >> 32 }
 

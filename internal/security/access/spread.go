@@ -10,9 +10,11 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// MaxSwitch is how long the clients of a namespace wait for its switch to the spread layout (G7). It is half of
-// their default timeout.
-const MaxSwitch = 5 * time.Second
+// MaxSwitch returns how long the clients of a namespace may wait for its switch to the spread layout (G7). That is at
+// first half of their default timeout. It doubles twice, so that a slow cluster gets through too.
+func MaxSwitch(s *pdpb.Spreading) time.Duration {
+	return 5 * time.Second << min(s.GetFailedSwitches(), 2)
+}
 
 // The stages of spreading a namespace (docs/internals/spreading.md).
 const (
