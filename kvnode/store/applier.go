@@ -212,6 +212,7 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		return false
 	}
 	a.store.commits.observe(a.committing.end())
+	defer a.store.syncGates(runs) // after the increment below
 	// Increment Store.runs, the count of applied batches, only after the new applied indexes are published below. The
 	// periodic sync rereads the indexes only when the count has changed. After an early increment, it could miss the
 	// new indexes.

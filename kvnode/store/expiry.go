@@ -39,6 +39,9 @@ func (h *replicaHandle) readTime(before readTime) readTime {
 
 // publishApplied makes the applied position and time visible to other goroutines.
 func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
+	if s.Gates != h.appliedGates() {
+		h.gates.Store(new(s.Gates))
+	}
 	h.appliedIndex.Store(s.Applied.Index)
 	h.time.Store(s.Time)
 	h.version.Store(s.Version())

@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -73,6 +74,7 @@ type replicaHandle struct {
 	nextDue      atomic.Uint64 // no record expires before this time
 	level        risingLevel
 	reset        atomic.Pointer[fsm.TimeReset] // nil if the time was never reset
+	gates        atomic.Pointer[command.Gates] // nil if there has never been one
 	end          atomic.Pointer[shardEnd]      // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64

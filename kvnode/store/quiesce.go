@@ -200,7 +200,7 @@ func (w *worker) quiesceLeader(h *replicaHandle) bool {
 	if after < 0 || h.rejoinReason != "" || len(h.unapplied) > 0 || h.upkeep.NeedsTicks() || h.hasOpenTxns() || w.eligibility.keepsLeadersAwake() {
 		return false
 	}
-	if w.awaitsFollowerSyncs(h) {
+	if w.awaitsFollowerSyncs(h) || w.gates.keepsAwake(h) {
 		return false
 	}
 	rest, tell, ok := h.raft.TryQuiesce(after, w.isLive)

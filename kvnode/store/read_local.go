@@ -194,6 +194,9 @@ func (l *LocalRead) Finish() *kvpb.Response {
 	case s.Durability.syncsAlways() && !r.syncPoint().reached():
 		return nil
 	}
+	if _, closed := r.closedGate(); closed {
+		return nil
+	}
 	l.account()
 	return r.found
 }

@@ -76,6 +76,10 @@ func (r *Request) respond(response *kvpb.Response) {
 		r.refuse(r.deposed())
 		return
 	}
+	if g, closed := r.closedGate(); closed {
+		r.refuse(write.GateError(g, r.shard()))
+		return
+	}
 	if r.store.Durability.syncsAlways() {
 		r.store.responseSyncer.sendWhenSynced(r, response)
 		return
@@ -216,7 +220,12 @@ func writeDone(p *fsm.Proposal) {
 		r.store.workerOf(r.shard()).inbox.post(writeLocked{r})
 		return
 	}
-	r.respond(responseOf(r, &p.Command, &p.Outcome))
+	response := responseOf(r, &p.Command, &p.Outcome)
+	if response.GetSetGate() != nil {
+		r.respondToGate(response)
+		return
+	}
+	r.respond(response)
 }
 
 // readFailed answers a read that the Raft replica has refused. It is not called for accepted reads, which continue in

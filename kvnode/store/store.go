@@ -386,6 +386,7 @@ func (w *worker) close() {
 	w.feed.Close()
 	w.waits.Close()
 	w.termChecks.close()
+	w.gates.close()
 	// w.cuts.Close asks the applier to release the backup snapshots, so it must run before the applier is closed.
 	w.cuts.Close()
 	w.submitReads() // Move the pending reads to the readers' queue, where Store.release refuses them.

@@ -70,6 +70,7 @@ type worker struct {
 	eviction   workerEviction
 	journal    workerJournal
 	acks       workerAcknowledgements
+	gates      workerGates
 
 	// leaderships counts the leaderships that the worker has yet to transfer before the store stops.
 	leaderships atomic.Int64
@@ -103,6 +104,7 @@ func newWorker(s *Store, index int) *worker {
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.journal = workerSplits{f}, workerJournal{feature: f}
 	w.acks = workerAcknowledgements{feature: f}
+	w.gates = workerGates{feature: f}
 	w.eligibility = workerEligibility{feature: f}
 	return w
 }
@@ -176,6 +178,7 @@ func (w *worker) tick() {
 	w.upkeep.Tick(w.ticks)
 	w.eviction.tick()
 	w.acks.tick()
+	w.gates.tick()
 	w.txns.announceAbandoned()
 	w.store.responseSyncer.tick()
 }

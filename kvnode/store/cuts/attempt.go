@@ -128,7 +128,7 @@ func (r *Replica) admit(ask *kvpb.CutStepRequest, now uint64) *kvpb.ErrorDetail 
 		return s.Lost(r.shard, "store %v holds %d cuts already: wait for other backups to end", s.config.Store, held)
 	case s.config.DiskLow():
 		return s.Lost(r.shard, "the disk of store %v is almost full, and a cut keeps old values on it", s.config.Store)
-	case now < r.notBeforeMs:
+	case now < r.notBeforeMs && !ask.Urgent:
 		d := s.Lost(r.shard, "shard %v has just paused its writes for a cut", r.shard)
 		d.RetryAfterMs = uint32(r.notBeforeMs - now)
 		return d
@@ -207,7 +207,7 @@ func (a *attempt) completePin(p *Pin, err error) {
 	default:
 		a.stage, a.pin = pinned, p
 		p.cut, p.shard, p.row = a.cut, r.shard, r.row
-		step := &kvpb.CutStepResponse{Index: p.index}
+		step := &kvpb.CutStepResponse{Index: p.index, Gates: p.ownGates()}
 		if a.holdsHistory {
 			step.Position = &kvpb.FeedPosition{Generation: r.row.Generation, Version: p.history.Version}
 		}

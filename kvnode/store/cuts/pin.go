@@ -4,11 +4,14 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // Pin is an engine snapshot of one shard, from which a backup reads. The goroutines that serve reads may call the
@@ -25,6 +28,7 @@ type Pin struct {
 	// These are the shard's applied index, time and history of changes in the snapshot.
 	index, timeMs uint64
 	history       fsm.History
+	gates         command.Gates
 	// untilMs is when this snapshot expires, on the store's monotonic clock. Each use extends it. Only the worker
 	// accesses the field.
 	untilMs uint64
@@ -50,7 +54,18 @@ func Take(e engine.Engine, m *fsm.Machine, needsHistory bool) (*Pin, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Pin{space: m.Space(), snapshot: snapshot, index: state.Applied.Index, timeMs: state.Time, history: history}, nil
+	return &Pin{space: m.Space(), snapshot: snapshot, index: state.Applied.Index, timeMs: state.Time, history: history, gates: state.Gates}, nil
+}
+
+// ownGates leaves out a gate that the shard has inherited in a split, if the keys went to the other child.
+func (p *Pin) ownGates() (own []*kvpb.Gate) {
+	for g := range p.gates.All() {
+		m, hashes := write.GateMessage(g), p.row.GetRange()
+		if hash := uint32(partition.Of(m.Prefix)); hashes == nil || !keyspace.InOneShard(m.Prefix) || hashes.First <= hash && hash <= hashes.Last {
+			own = append(own, m)
+		}
+	}
+	return own
 }
 
 // Snapshot is the shard's data. It holds no prepared transaction, so reads need not check for locks.
