@@ -64,6 +64,7 @@ func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpd
 // onPolicy puts an access policy into effect, and logs when authentication is turned on or off.
 func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
 	old, silence := r.guard.Policy(), r.guard.Age()
+	r.markMoved(record)
 	r.guard.Enforce(record)
 	if r.redis != nil && record != nil {
 		r.redis.protocol.NoticePolicy(old, silence)

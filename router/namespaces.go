@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/internal/tenant/keycount"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -46,8 +47,22 @@ func (r *Router) reportNamespaces(state *pdpb.RouterState, policy *access.Policy
 			usage.Counted, usage.CountedMsAgo = true, uint64(time.Since(size.CountedAt).Milliseconds())
 			usage.Keys, usage.StorageBytes = total.Keys, total.Bytes
 		}
+		usage.SpreadRuns, usage.FullKeyClients = r.guard.SpreadReport(n.Id)
 		evictions := r.evictor.Status(n.Id)
 		usage.EvictedKeys, usage.EvictionExhausted = evictions.Evicted, evictions.Exhausted
 		state.Namespaces = append(state.Namespaces, usage)
+	}
+}
+
+// markMoved tells the former shard of a namespace that a policy has committed its spreading (G10).
+func (r *Router) markMoved(record *pdpb.AccessPolicy) {
+	for _, n := range record.GetNamespaces() {
+		// A standby has no attempt, and no gates.
+		if n.Spread && n.Spreading.GetAttempt() != 0 && !n.Removing {
+			r.dispatcher.MarkMoved(&kvpb.Gate{
+				Prefix: access.NamespaceOf(n).OtherLayout().Prefix(), Kind: kvpb.GateKind_GATE_KIND_MOVED,
+				Epoch: command.GateEpoch(n.Spreading.Revision, command.MovedEpoch), NamespaceId: n.Id,
+			})
+		}
 	}
 }

@@ -258,6 +258,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 		Stores:           r.pool,
 		Local:            r.config.LocalStore,
 		Claims:           &r.claims,
+		Guard:            r.guard,
 		MaxInflight:      r.config.MaxInflight,
 		MaxInflightBytes: r.config.MaxInflightBytes,
 		Memory:           r.accounts,

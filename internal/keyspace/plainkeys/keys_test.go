@@ -111,7 +111,7 @@ func TestNoOtherCallHasAKeyThatIsForgotten(t *testing.T) {
 		for j := range oneofs.Len() {
 			isRequest = isRequest || oneofs.Get(j).Message() == method.Input()
 		}
-		if isRequest || method.Name() == "CutChanges" || method.Name() == "StandbyWrite" { // these two refuse a selection
+		if isRequest || method.Name() == "CutChanges" || method.Name() == "StandbyWrite" || method.Name() == "SetGate" { // these refuse a selection
 			continue
 		}
 		var names []string

@@ -1,7 +1,9 @@
 package cut
 
 import (
+	"bytes"
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -9,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/parts"
 	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // Config configures how a Maker takes a consistent snapshot of all shards. Only the field Random is required.
@@ -25,6 +28,9 @@ type Config struct {
 	// HoldHistory makes each shard keep a history of the changes made after the cut. A continuous backup needs that
 	// history (B8).
 	HoldHistory bool
+	// OnlyShardOf and Urgent are as in kvpb.CreateCutRequest (G4).
+	OnlyShardOf []byte
+	Urgent      bool
 	// Random is the source of cut IDs and of the jitter in backoffs.
 	Random func() uint64
 }
@@ -70,6 +76,7 @@ type attempt struct {
 	failure *kvpb.ErrorDetail
 	moment  time.Time
 	pause   time.Duration
+	gates   []*kvpb.Gate
 }
 
 // Work is the result of Maker.Next. It tells the caller which requests to send, when to call again, and whether the
@@ -104,6 +111,7 @@ type Result struct {
 	// Pause is the longest time for which any shard held writes back.
 	Pause    time.Duration
 	Attempts int
+	Gates    []*kvpb.Gate
 }
 
 // NewMaker returns a Maker, which tries to take a consistent snapshot of all shards. It does not retry after the
@@ -130,7 +138,10 @@ func (m *Maker) Next(now time.Time, table *routes.Table) Work {
 
 // begin starts an attempt to make a cut. It returns a Drain request for every shard.
 func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
-	all := table.Routes()
+	all, single := table.Routes(), len(m.config.OnlyShardOf) > 0
+	if single {
+		all = []*routes.Route{table.Find(m.config.OnlyShardOf)}
+	}
 	a := &attempt{
 		cut:      Cut{Cluster: table.Cluster, ID: m.config.Random()},
 		released: make([]bool, len(all)),
@@ -144,6 +155,10 @@ func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 		step := a.ask(i, now.Add(m.config.DrainTimeout))
 		step.Pin = parts.PinOf(route)
 		step.Request.GetCutStep().HoldHistory = m.config.HoldHistory
+		if single {
+			a.cut.Pins[i].Hashes = partition.Whole
+			step.Request.GetCutStep().Urgent = m.config.Urgent
+		}
 		work.Steps = append(work.Steps, step)
 	}
 	return work
@@ -171,7 +186,7 @@ func (m *Maker) advance(now time.Time) (work Work) {
 		a.step = kvpb.CutStep_CUT_STEP_CONFIRM
 		a.moment = now
 	default:
-		return Work{Result: &Result{Cut: &a.cut, Time: a.moment, Pause: a.pause, Attempts: m.attempts}}
+		return Work{Result: &Result{Cut: &a.cut, Time: a.moment, Pause: a.pause, Attempts: m.attempts, Gates: a.gates}}
 	}
 	a.open = len(a.cut.Pins)
 	for i := range a.cut.Pins {
@@ -255,6 +270,11 @@ func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 		pin.Store = ident.StoreID(got.GetStore())
 	case kvpb.CutStep_CUT_STEP_PIN:
 		pin.Index, pin.Position = got.GetIndex(), got.GetPosition()
+		for _, g := range got.GetGates() {
+			if !slices.ContainsFunc(a.gates, func(known *kvpb.Gate) bool { return known.Epoch == g.Epoch && bytes.Equal(known.Prefix, g.Prefix) }) {
+				a.gates = append(a.gates, g)
+			}
+		}
 		if m.config.HoldHistory && pin.Position == nil {
 			a.failure = kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "store %v is too old: upgrade all stores", pin.Store)
 		}

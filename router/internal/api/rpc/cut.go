@@ -75,12 +75,16 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 	default:
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "this router is making another cut: try again later")
 	}
-	made := s.makeCut(ctx, r.HoldHistory)
+	made := s.makeCut(ctx, r)
 	if made.Err != nil {
 		s.cuts.failed.Inc()
 		return nil, kvpb.Error(made.Err)
 	}
 	s.cuts.succeeded.Inc()
+	// A backup waits for gates that no client may ever meet (G11).
+	for _, g := range made.Gates {
+		s.calls.Dispatcher.OpenIfObsolete(g)
+	}
 	if ctx.Err() != nil {
 		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
 		return nil, status.FromContextError(ctx.Err()).Err()
@@ -92,6 +96,7 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 	}
 	return &kvpb.CreateCutResponse{
 		Token: made.Cut.Token(), TimeMs: uint64(made.Time.UnixMilli()), PauseMs: uint32(made.Pause.Milliseconds()), Positions: made.Cut.Positions(),
+		Gates: made.Gates,
 	}, nil
 }
 
@@ -109,12 +114,12 @@ func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *k
 //
 // Taking a cut may need several attempts, each of which briefly pauses the shards' writes. makeCut always finishes a
 // running attempt, even if ctx ends, so that no shard is left paused.
-func (s *service) makeCut(ctx context.Context, holdHistory bool) *cut.Result {
+func (s *service) makeCut(ctx context.Context, r *kvpb.CreateCutRequest) *cut.Result {
 	deadline := time.Now().Add(maxCutTime)
 	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
 		deadline = s.calls.Deadline(ctx)
 	}
-	maker := cut.NewMaker(cut.Config{HoldHistory: holdHistory, Random: rand.Uint64}, deadline)
+	maker := cut.NewMaker(cut.Config{HoldHistory: r.HoldHistory, OnlyShardOf: r.OnlyShardOf, Urgent: r.Urgent, Random: rand.Uint64}, deadline)
 	var mu sync.Mutex // guards the variable maker
 	answered := make(chan struct{}, 1)
 	for {

@@ -78,6 +78,9 @@ func (s *service) DeleteRange(r *kvpb.DeleteRangeRequest, stream grpc.ServerStre
 	if d = cmp.Or(d, calls.ChargeMany(ctx, "delete_range", 1, r.SizeVT())); d != nil {
 		return kvpb.Error(d)
 	}
+	if r.GateEpoch != 0 {
+		return s.deleteGated(r, stream)
+	}
 	return keys.DeleteRange(r, stream.Send, func(r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
 		return s.config.Scanner.DeleteRange(ctx, r, report)
 	})

@@ -36,11 +36,16 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 
 func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 	received := time.Now()
-	keys, refused := guard.From(ctx).Keyspace("stream")
+	caller := guard.From(ctx)
+	keys, refused := caller.Keyspace("stream")
 	refused = cmp.Or(refused, claimSlot(ctx))
 	for _, r := range requests {
 		if refused != nil {
 			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})
+			continue
+		}
+		if caller.PredatesSpread(r.Session) && r.Id > 0 {
+			go s.answerAfterRecall(ctx, r, s.deadlineOf(r, received), answers)
 			continue
 		}
 		s.start(ctx, r, keys, received, answers)
@@ -62,11 +67,11 @@ func (s *service) start(ctx context.Context, req *kvpb.Request, keys *plainkeys.
 		respond(kvpb.ErrorResponse(d))
 		return
 	}
-	timeout := s.calls.DefaultTimeout
-	if req.TimeoutMs > 0 {
-		timeout = time.Duration(req.TimeoutMs) * time.Millisecond
-	}
-	s.calls.Dispatcher.Start(tracing.With(ctx, span), req, received.Add(timeout), respond)
+	s.calls.Dispatcher.Start(tracing.With(ctx, span), req, s.deadlineOf(req, received), respond)
+}
+
+func (s *service) deadlineOf(req *kvpb.Request, received time.Time) time.Time {
+	return received.Add(cmp.Or(time.Duration(req.TimeoutMs)*time.Millisecond, s.calls.DefaultTimeout))
 }
 
 func checkID(id uint64) *kvpb.ErrorDetail {

@@ -32,10 +32,11 @@ func (b *blockedCall) awaitWakeup() (wakeups []int) {
 		stopPushing := c.pushWhileBlocked()
 		goesOn := b.await()
 		stalled := stopPushing(func() { queues.leave(&b.waiter) })
+		moved := goesOn && b.followSwitch()
 		if !goesOn || !b.mayTry() {
 			return nil
 		}
-		if stalled {
+		if stalled || moved {
 			queues.join(&b.waiter, b.awaited, b.Queue)
 			return b.allKeys()
 		}

@@ -16,7 +16,11 @@ const (
 // followNamespace moves the connection to its user's current namespace, and returns the error reply or "". It is
 // called before each command, because a login or a new policy can change the namespace.
 func (c *conn) followNamespace(cmd *command) string {
+	c.awaitSwitch()
 	n, known := c.caller.Namespace()
+	if known && c.changesLayout(n) && !c.followLayout(n) {
+		return errNamespaceChanged
+	}
 	mustNotMove := n.ID != c.namespace.ID && (c.namespace.settled || c.holdsNames())
 	switch {
 	case !known && (cmd.needs.metered || cmd.Group == "pubsub"):

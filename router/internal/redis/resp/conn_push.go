@@ -69,6 +69,7 @@ func (c *conn) pushUntil(stop <-chan struct{}) {
 		}
 		c.writePushes()
 		c.flush()
+		c.checkLayout()
 		if c.err != nil {
 			_ = c.net.Close() // ends the read in which the connection's goroutine waits
 			return

@@ -5,6 +5,7 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -34,6 +35,8 @@ type Config struct {
 	// Claims reports the keys that are claimed by Redis scripts. The dispatcher delays writes to those keys, so that
 	// the scripts can commit without a conflict. It may be nil.
 	Claims Claims
+	// Guard judges the gates that requests meet. Without it they are only retried.
+	Guard *guard.Guard
 	// MaxInflight and MaxInflightBytes bound the admitted requests.
 	MaxInflight      int
 	MaxInflightBytes int64
@@ -89,6 +92,9 @@ type Dispatcher struct {
 	claims  Claims           // may be nil
 	session *session.Session // deduplicates the writes of clients that have no session
 
+	guard   *guard.Guard // may be nil
+	opening sync.Map     // the IDs of the shards in which a gate is being opened
+
 	retries     *retry.Config
 	coordinator *transact.Coordinator
 	groups      *txnGroups
@@ -120,6 +126,7 @@ func New(c Config) *Dispatcher {
 		pool:        c.Stores,
 		local:       c.Local,
 		claims:      c.Claims,
+		guard:       c.Guard,
 		session:     session.New(rand.Uint64()),
 		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64}.WithDefaults(),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
@@ -215,6 +222,7 @@ func (d *Dispatcher) launch(f *flight) {
 	if latest := f.began.Add(maxRetryTime); f.deadline.After(latest) {
 		f.deadline = latest
 	}
+	f.req = d.freshAfterSpread(f.req)
 	f.begin()
 	f.bytes = int64(f.req.SizeVT())
 	ops, keys := request.Parts(f.req)
@@ -232,6 +240,7 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
+	f.caller.NoteFullKeys(f.req)
 	if mustWait {
 		f.beginQuotaWait()
 		return
@@ -242,7 +251,8 @@ func (d *Dispatcher) launch(f *flight) {
 // admit counts a request towards the limits on requests in flight, or refuses it. A write that is resent after a
 // split is always admitted if an earlier attempt may have taken effect. Refusing it would leave its outcome unknown.
 func (d *Dispatcher) admit(f *flight) *kvpb.ErrorDetail {
-	if f.attempts.Doubt != nil {
+	// The requests that wait at a gate may have used up the limits.
+	if f.attempts.Doubt != nil || f.req.GetSetGate() != nil {
 		d.admission.force(f.memory)
 		return nil
 	}

@@ -256,6 +256,13 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 }
 
 func (f *flight) handleError(d *kvpb.ErrorDetail) {
+	if g := d.Gate; g != nil {
+		d.Gate = nil
+		if refusal := f.meetGate(g); refusal != nil {
+			f.fail(refusal)
+			return
+		}
+	}
 	f.follow(f.attempts.AfterError(f.dispatcher.retries, d, time.Since(f.began)))
 }
 

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -60,6 +61,16 @@ func checksum(call byte, reverse bool, parts ...[]byte) uint32 {
 	return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli))
 }
 
+func checksumInOtherLayout(call byte, reverse bool, start, end, prefix []byte) uint32 {
+	return checksum(call, reverse, keyspace.InOtherLayout(start), keyspace.InOtherLayout(end), keyspace.InOtherLayout(prefix))
+}
+
+// predatesLayout reports whether a range deletion began before its namespace was spread.
+func predatesLayout(r *kvpb.DeleteRangeRequest) bool {
+	former := checksumInOtherLayout('d', false, r.Start, r.End, r.Prefix)
+	return len(r.PageToken) > tokenHead && former != deleteChecksum(r) && binary.BigEndian.Uint32(r.PageToken[1:]) == former
+}
+
 func scanChecksum(r *kvpb.ScanRequest) uint32 {
 	return checksum('s', r.Reverse, r.Start, r.End, r.Prefix)
 }
@@ -69,6 +80,12 @@ func scanToken(r *kvpb.ScanRequest, last []byte) []byte { return token(scanCheck
 // lastKey returns the key in a scan's page token, which is the last key of the previous page.
 func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
 	last, d := position(r.PageToken, scanChecksum(r))
+	if d != nil {
+		// The order of keys is the same in both layouts of a namespace, so a scan goes on after it was spread.
+		if former, foreign := position(r.PageToken, checksumInOtherLayout('s', r.Reverse, r.Start, r.End, r.Prefix)); foreign == nil {
+			last, d = keyspace.InOtherLayout(former), nil
+		}
+	}
 	start, end := bounds(r.Prefix, r.Start, r.End)
 	if d == nil && (bytes.Compare(last, start) < 0 || len(end) > 0 && bytes.Compare(last, end) >= 0) {
 		return nil, damagedToken()

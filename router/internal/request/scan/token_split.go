@@ -42,10 +42,10 @@ func ResumeToken(r *kvpb.DeleteRangeRequest, cluster ident.ClusterID, route *rou
 }
 
 // parseResumeToken returns the position at which a range deletion resumes. It returns nil if the deletion must start
-// over. That happens if there is no token, if the token is from another cluster, or if it names one of the cluster's
+// over. That happens if there is no token, if the token is from another cluster or layout, or if it names one of the cluster's
 // original shards and that shard has since split.
 func parseResumeToken(r *kvpb.DeleteRangeRequest, table *routes.Table) (*parts.Checkpoint, *kvpb.ErrorDetail) {
-	if len(r.PageToken) == 0 {
+	if len(r.PageToken) == 0 || predatesLayout(r) {
 		return nil, nil
 	}
 	if r.PageToken[0] == splitTokenFormat {

@@ -85,3 +85,8 @@ func (s *selection) checksum() uint32 {
 	b = append(append(b, s.span.Start...), s.span.End...)
 	return crc32.ChecksumIEEE(b)
 }
+
+func (s *selection) checksumInOtherLayout() uint32 {
+	other := selection{span: guard.Span{Start: keyspace.InOtherLayout(s.span.Start), End: keyspace.InOtherLayout(s.span.End)}}
+	return other.checksum()
+}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -75,6 +76,8 @@ func parseToken(token []byte, by *issuer, s *selection) ([]mark, *kvpb.ErrorDeta
 	case body[0] != tokenFormat:
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT,
 			"the resume token has format %d, and this router knows %d: upgrade the router", body[0], tokenFormat)
+	case keyspace.InNamespace(s.span.Start) && binary.BigEndian.Uint32(body[9:]) == s.checksumInOtherLayout():
+		return nil, kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the namespace has changed its layout: watch again without the token, with the state first")
 	case binary.BigEndian.Uint32(body[9:]) != s.checksum():
 		return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the resume token belongs to a watch of other keys: give the same key, prefix or range")
 	}

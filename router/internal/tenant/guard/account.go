@@ -42,6 +42,7 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 		}
 		a.requests = old.requests.withRate(q.RequestsPerSecond)
 		a.bytes = old.bytes.withRate(q.BytesPerSecond)
+		spans = withoutCopies(p, spans)
 		cache := cacheOf(p, name)
 		a.watches = old.watches.withLimit(q.Watches)
 		switch limit := (amount{q.Keys, q.StorageBytes}); {

@@ -42,7 +42,8 @@ type Caller struct {
 	// the counter's value from when the cluster became a standby. It is unrelated to a shard's epoch.
 	standbyEpoch uint64
 
-	selection *selection // the namespace and database that were passed to Select; may be nil
+	selection *selection   // the namespace and database that were passed to Select; may be nil
+	fullKeyAt atomic.Int64 // the Unix time at which NoteFullKeys last recorded the caller
 
 	mu          sync.Mutex // held while the caller's cached permissions (view) are recomputed
 	credentials *access.Credentials

@@ -61,6 +61,7 @@ type state struct {
 
 	// occupancies counts the requests in flight in each namespace, by ID. It omits namespaces that are being removed.
 	occupancies map[uint64]*occupancy
+	pause       *switchPause // nil unless a namespace is switching its layout
 }
 
 // Causes of refusals, used as metric labels.
@@ -121,6 +122,7 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	old, policy := g.state.Load(), access.Compile(record)
 	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), replaced: make(chan struct{})}
 	s.occupancies = occupanciesOf(policy, old.occupancies)
+	s.pause = pauseOf(policy, old.pause)
 	s.open = &view{state: s, accounts: s.accountsFor(clusterAccount)}
 	for _, a := range s.accounts {
 		if a.data != nil {

@@ -146,3 +146,21 @@ const (
 	// frees nothing if the shards are busy evicting for another router.
 	evictionPause = 2 * time.Millisecond
 )
+
+// These concern a namespace that is spread while it serves.
+const (
+	// maxSwitchDrain is below the second for which the placement driver waits for a router's confirmation.
+	maxSwitchDrain  = 500 * time.Millisecond
+	switchDrainPoll = 2 * time.Millisecond
+	// recallLeadMs is twice the lead that a store allows the clock of a client.
+	recallLeadMs = 2_000
+	// recallAgeMs is twice the age at which every shard refuses a write. Without it, all writes would be recalled after
+	// the shards' time was set back (R86).
+	recallAgeMs = 600_000
+	// sealedWithinMs is the longest switch, and an allowance for this router's clock.
+	sealedWithinMs = 60_000
+
+	spreadJobMemory   = time.Minute
+	fullKeyMemory     = time.Hour
+	maxFullKeyClients = 4
+)

@@ -20,6 +20,7 @@ type occupancy struct {
 	// lastRevision is the revision of the last access policy that contained the namespace. The mutex Guard.replacing
 	// protects this field.
 	lastRevision uint64
+	notes        spreadNotes
 }
 
 // Hold delays the removal of a namespace until Release is called. Otherwise a running request could reach a new

@@ -253,6 +253,9 @@ func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
 	if k.allows(func(u *access.User) bool { return s.coveredBy(spansOf(u, need)) }) {
 		return nil
 	}
+	if hasLeft(k.namespace, s.Start) {
+		return otherLayout(k.namespace)
+	}
 	if k.forgotSelection(s.Start) {
 		return k.refuseWithoutSelection(s.String())
 	}
@@ -275,6 +278,9 @@ func (k check) session(s *kvpb.Session) *kvpb.ErrorDetail {
 // denyKey returns the permission error for a key. The error shows the key as the client sent it. The audit log gets
 // the full key, including any prefix of its namespace and database.
 func (k check) denyKey(need access.Right, full []byte) *kvpb.ErrorDetail {
+	if hasLeft(k.namespace, full) {
+		return otherLayout(k.namespace)
+	}
 	_, sent, ok := access.NamespaceOf(k.namespace).Split(full)
 	if !ok || k.caller.listener != "redis" {
 		sent = k.keys.PlainKey(full)

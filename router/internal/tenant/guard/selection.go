@@ -1,6 +1,8 @@
 package guard
 
 import (
+	"context"
+
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/level"
@@ -39,12 +41,16 @@ func (c *Caller) Select(namespace, database, confirmed []string) {
 }
 
 // Keyspace returns the translation between the client's keys and the stored keys. The result is nil if the client has
-// selected no namespace or database.
+// selected no namespace or database. It waits while the namespace switches its layout.
 func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
 	if c.selection == nil {
 		return nil, nil
 	}
 	v := c.current()
+	if v.isPaused() {
+		c.AwaitSwitch(context.Background())
+		v = c.current()
+	}
 	if v.err != nil {
 		return nil, c.refuseCaller(v, action, "")
 	}
@@ -92,7 +98,12 @@ func (s *selection) find(v *view) (*pdpb.Namespace, error) {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
 			"this cluster has only database 0: the others need feature level %d, and miructl namespace ls names any further obstacle", level.Namespaces)
 	}
-	if now := s.keysIn(namespace, policy).Confirmation(); s.Confirmed != "" && s.Confirmed != now {
+	keys := s.keysIn(namespace, policy)
+	// A namespace that was spread has the same data under its new prefix.
+	if namespace.GetSpreadAtMs() != 0 && s.Confirmed == keys.OtherLayout().Confirmation() {
+		return namespace, nil
+	}
+	if now := keys.Confirmation(); s.Confirmed != "" && s.Confirmed != now {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED,
 			"the client's namespace was created again with another layout, or its user was moved or removed, "+
 				"so the prefix of its keys has changed from %.100s to %s: open the client again", s.Confirmed, now)

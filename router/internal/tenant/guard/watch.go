@@ -34,6 +34,9 @@ func (r *Reading) Authorize() *kvpb.ErrorDetail {
 	if k.view == r.allowed {
 		return nil
 	}
+	if d := k.endOfWatch(r.span); d != nil {
+		return d
+	}
 	if d := k.span(access.Read, r.span); d != nil {
 		return d
 	}

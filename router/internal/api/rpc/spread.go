@@ -1,0 +1,128 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// SetGate sends a gate to the shards of its prefix (G3). The call is not atomic, and may be repeated.
+func (s *service) SetGate(ctx context.Context, r *kvpb.SetGateRequest) (_ *kvpb.SetGateResponse, err error) {
+	caller := guard.From(ctx)
+	if d := cmp.Or(s.calls.CheckServing(), refuseSelection(ctx, "set_gate"), caller.AuthorizeAdmin("set_gate"), write.CheckSetGate(r)); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	// Each round of a copy sets a loading gate, which would flood the audit log.
+	if g := r.Gate; g.Epoch != 0 && g.Kind != kvpb.GateKind_GATE_KIND_LOADING {
+		defer func() { caller.Audit("set_gate", g.Kind.String()+" "+string(g.Prefix), err) }()
+	}
+	s.config.Guard.NoteSpreadJob(r.Gate.NamespaceId)
+	for deadline := s.calls.Deadline(ctx); ; {
+		if set, err := s.setGateOnce(ctx, r, deadline); set != nil || err != nil {
+			return set, err
+		}
+	}
+}
+
+// setGateOnce returns (nil, nil) if a shard splits meanwhile.
+func (s *service) setGateOnce(ctx context.Context, r *kvpb.SetGateRequest, deadline time.Time) (*kvpb.SetGateResponse, error) {
+	table, d := s.calls.Dispatcher.Routes()
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	shards := dispatch.RoutesOfGate(table, r.Gate)
+	responses := make(chan *kvpb.Response, len(shards))
+	for _, route := range shards {
+		s.calls.Dispatcher.StartGate(ctx, route, r, deadline, func(r *kvpb.Response) { responses <- r })
+	}
+	all := &kvpb.SetGateResponse{Accepted: true, TimeMs: math.MaxUint64}
+	for range shards {
+		response, err := calls.AwaitResponse(ctx, responses)
+		if response == nil || err != nil {
+			return nil, err
+		}
+		one := response.GetSetGate()
+		all.Accepted, all.Losses = all.Accepted && one.Accepted, all.Losses+one.Losses
+		all.TimeMs, all.Version = min(all.TimeMs, one.TimeMs), max(all.Version, one.Version)
+		if one.Gate.GetEpoch() >= all.Gate.GetEpoch() {
+			all.Gate = one.Gate
+		}
+	}
+	return all, nil
+}
+
+// deleteGated deletes keys behind a gate.
+func (s *service) deleteGated(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
+	ctx := stream.Context()
+	caller := guard.From(ctx)
+	if d := cmp.Or(refuseSelection(ctx, "delete_range"), caller.AuthorizeAdmin("delete_range")); d != nil {
+		return kvpb.Error(d)
+	}
+	keys := guard.Span{Start: r.Start, End: r.End}
+	if len(r.Prefix) > 0 {
+		keys = guard.Span{Start: r.Prefix, End: kvpb.PrefixEnd(r.Prefix)}
+	}
+	err := s.config.Scanner.DeleteRange(guard.ForStandby(ctx, r.GateEpoch), r, stream.Send)
+	caller.Audit("delete_range", keys.String(), err)
+	return err
+}
+
+// answerAfterRecall serves a request of a stream that needs [service.recall].
+func (s *service) answerAfterRecall(ctx context.Context, r *kvpb.Request, deadline time.Time, answers *callstream.Answers) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	id, size := r.Id, r.SizeVT()
+	response, err := s.Do(ctx, r)
+	if err != nil {
+		response = kvpb.ErrorResponse(cmp.Or(kvpb.DetailOf(err), kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "the stream has ended")))
+	}
+	response.Id = id
+	answers.Respond(size, s.responses.admit(response))
+}
+
+// recall asks a namespace's former shard for the outcome of a write with plain keys (G9). It returns nil if the write
+// has not taken effect there. It then never will, because the gate is closed.
+func (s *service) recall(ctx context.Context, keys *plainkeys.Keyspace, plain *kvpb.Request) *kvpb.Response {
+	r, former := proto.CloneOf(plain), keys.OtherLayout()
+	anyKey, _ := former.FullKey([]byte{0})
+	// The caller may have got its prefix just before the commit. The write then goes to the former shard anyway.
+	if !keyspace.InOneShard(anyKey) || cmp.Or(keys.AddToRequest(r), request.Check(r)) != nil || !request.Writes(r) {
+		return nil
+	}
+	table, d := s.calls.Dispatcher.Routes()
+	d = cmp.Or(d, guard.From(ctx).Authorize(request.Name(r), r))
+	r = proto.CloneOf(plain)
+	if d = cmp.Or(d, former.AddToRequest(r)); d != nil {
+		return kvpb.ErrorResponse(d)
+	}
+	responses := make(chan *kvpb.Response, 1)
+	s.calls.Dispatcher.StartPinned(guard.ForStandby(ctx, command.RecallEpoch), dispatch.Pinned{
+		Pin: parts.PinOf(table.Find(anyKey)), Request: r, Deadline: s.calls.Deadline(ctx), Respond: func(r *kvpb.Response) { responses <- r },
+		Moved: func(*parts.Doubt) {
+			responses <- kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "the namespace's former shard has split: retry"))
+		},
+	})
+	stored := <-responses
+	// The shard also answers so if it has stored only its part of a batch, which it has then applied in the new layout.
+	if d := stored.GetError(); d.GetReason() == kvpb.Reason_REASON_INVALID_ARGUMENT && !d.IsOutcome() {
+		return nil
+	}
+	former.RemoveFromResponse(stored)
+	return stored
+}
