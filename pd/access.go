@@ -187,7 +187,7 @@ func (s *Server) storeAccess(t *term, change accessChange) error {
 	if err := change.checkMode(t.modeName()); err != nil {
 		return err
 	}
-	if err := s.checkAccess(t, change.to); err != nil {
+	if err := s.checkAccess(t, change); err != nil {
 		return meta.Refuse("%v", err)
 	}
 	return t.writeAccess(change.to)
@@ -212,6 +212,7 @@ func (t *term) writeAccess(next *pdpb.AccessPolicy) error {
 }
 
 func (t *term) setPolicy(record *pdpb.AccessPolicy) {
+	t.noteSwitch(record)
 	t.policy.Store(access.Compile(record))
 	t.withView(func(v *cluster.View) {
 		v.SetStorageQuotas(len(access.StorageQuotas(record)) > 0)
@@ -219,7 +220,8 @@ func (t *term) setPolicy(record *pdpb.AccessPolicy) {
 	})
 }
 
-func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
+func (s *Server) checkAccess(t *term, change accessChange) error {
+	next := change.to
 	var at level.Level
 	var routers []*pdpb.RouterReport
 	var tooOld []string
@@ -232,6 +234,9 @@ func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 	}
 	if at < level.Repair && access.HasRedisCluster(next) {
 		return fmt.Errorf("the Redis mode cluster needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Repair, at)
+	}
+	if at < level.Spread && access.HasSpreading(next) {
+		return fmt.Errorf("spreading a namespace needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Spread, at)
 	}
 	if next.Enabled && !t.policy.Load().Enabled() {
 		if err := s.checkProtectable(); err != nil {
@@ -247,7 +252,7 @@ func (s *Server) checkAccess(t *term, next *pdpb.AccessPolicy) error {
 	if at < level.Eviction && access.HasCache(next) {
 		return fmt.Errorf("eviction needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Eviction, at)
 	}
-	if err := t.checkNamespaces(next); err != nil {
+	if err := t.checkNamespaces(next, change.basis(t.modeName())); err != nil {
 		return err
 	}
 	return access.Validate(next)

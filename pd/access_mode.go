@@ -33,6 +33,10 @@ var modeRules = []struct {
 		"this cluster is read-only, so the keys of a namespace cannot be removed: first run miructl cluster mode read-write",
 	},
 	{
+		pdpb.ModeReadOnly, accessChange.beginsSpreading,
+		"this cluster is read-only, so the keys of a namespace cannot be copied: first run miructl cluster mode read-write",
+	},
+	{
 		pdpb.ModeStandby, accessChange.altersCopiedNamespacesOrQuota,
 		"this cluster is a read-only standby, which copies namespaces and quotas from its primary" + changeThePrimary,
 	},

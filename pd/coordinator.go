@@ -22,7 +22,7 @@ import (
 // A timer or an urgent report triggers runOnce, which takes these steps:
 //
 //  1. Reload the records if an etcd write has failed, because that write may have taken effect (loadRecords).
-//  2. Create and start the initial shards (bootstrap, form).
+//  2. End a late switch of a namespace (abortLateSwitch). Create and start the initial shards (bootstrap, form).
 //  3. Advance splits and recoveries (advanceSplits, resolve).
 //  4. Advance changes of the feature level, the reserved key prefixes and the durability settings (raiseLevel,
 //     reserveDueKeyspaces, advanceDurability).
@@ -114,6 +114,9 @@ func (c *coordinator) runOnce(ctx context.Context) error {
 		if err := c.loadRecords(ctx); err != nil {
 			return err
 		}
+	}
+	if err := c.abortLateSwitch(ctx); err != nil {
+		return err
 	}
 	if err := c.bootstrap(ctx); err != nil {
 		return err

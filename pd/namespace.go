@@ -37,6 +37,9 @@ func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespac
 		resp.RootKeyspaceEvents = policy.Record().KeyspaceEvents
 	}
 	for _, n := range all {
+		if !unlimited && !p.user.Monitors() {
+			n.Usage.FullKeyClients = nil
+		}
 		if unlimited || p.user.Monitors() || p.user.Namespace().GetId() == n.Namespace.Id {
 			users, tokens := access.Members(policy.Record(), n.Namespace.Name)
 			n.Users, n.Tokens = uint32(len(users)), uint32(len(tokens))
@@ -47,13 +50,13 @@ func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespac
 }
 
 // checkNamespaces returns an error if a new access policy changes the namespaces in a way that is not allowed.
-func (t *term) checkNamespaces(next *pdpb.AccessPolicy) error {
+func (t *term) checkNamespaces(next, stored *pdpb.AccessPolicy) error {
 	var obstacle string
 	t.withView(func(v *cluster.View) { obstacle = v.KeyspaceObstacle(func([]byte) bool { return true }) })
 	if obstacle != "" && len(next.Namespaces) > 0 {
 		return errors.New(obstacle)
 	}
-	return access.ValidateChange(next, t.policy.Load().Record())
+	return access.ValidateChange(next, stored)
 }
 
 // watchKeyFor returns the WatchKey to put into a new version of the access policy. A client in a namespace gets

@@ -39,6 +39,8 @@ type term struct {
 	registry chan struct{}
 	// policy is the access policy that etcd stores. It changes only while the lock term.registry is held.
 	policy atomic.Pointer[access.Policy]
+	// switchBegan is when a namespace last began to switch its layout. The lock "registry" guards it.
+	switchBegan time.Time
 	// A newly elected driver waits for a first report from every store. "informed" becomes true once the schedulers
 	// can see all those reports, or the driver gives up waiting.
 	informed atomic.Bool

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -115,6 +116,8 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 				sum.WritesPerSecond += u.WritesPerSecond
 				sum.BytesPerSecond += u.BytesPerSecond
 				sum.Throttled = sum.Throttled || u.Throttled
+				sum.SpreadRuns = sum.SpreadRuns || u.SpreadRuns
+				sum.FullKeyClients = withClients(sum.FullKeyClients, u.FullKeyClients)
 				// Take the maximum and not the sum, because each router's count already covers the evictions of the
 				// whole cluster.
 				sum.EvictedKeys = max(sum.EvictedKeys, u.EvictedKeys)
@@ -136,4 +139,13 @@ func (v *View) shardWith(hash uint32) uint64 {
 		}
 	}
 	return 0
+}
+
+// withClients merges two lists of clients, and keeps as many as a message can name.
+func withClients(known, more []string) []string {
+	const most = 8
+	all := append(known, more...)
+	slices.Sort(all)
+	all = slices.Compact(all)
+	return all[:min(len(all), most)]
 }

@@ -24,6 +24,9 @@ func (c *check) noticeNamespaces() []Issue {
 	var removing, full []*pdpb.Namespace
 	usage := namespaces.Usage
 	for _, n := range namespaces.Records {
+		if n.Spreading != nil && !n.Removing {
+			all = append(all, spreadingIssue(n, usage[n.Id].GetSpreadRuns()))
+		}
 		if n.Removing {
 			removing = append(removing, n)
 		} else if reachedLimit(n.Quota, usage[n.Id]) != "" {
