@@ -61,6 +61,7 @@ func FindNamespace(listed *pdpb.ListNamespacesResponse, name string) *pdpb.Names
 // AddNamespace gives a namespace a random ID, and returns a function that adds the namespace to an access policy.
 func AddNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
 	n.Id = max(1, rand.Uint64())
+	n.Spreading, n.SpreadAtMs = nil, 0 // They describe the namespace from which this one is copied.
 	return func(p *pdpb.AccessPolicy) error {
 		if old := access.Find(p.Namespaces, n.Name); old != nil {
 			return NamespaceExists(old)

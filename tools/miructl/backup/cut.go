@@ -88,7 +88,7 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 	}
 	cut, err := o.From.CreateCut(ctx)
 	if err != nil {
-		if o.Required || ctx.Err() != nil || hasReason(err, kvpb.Reason_REASON_UNAUTHENTICATED) {
+		if o.Required || ctx.Err() != nil || errors.Is(err, ErrLayoutUnknown) || hasReason(err, kvpb.Reason_REASON_UNAUTHENTICATED) {
 			return errors.Join(fmt.Errorf("make a cut: %w", err), ctx.Err())
 		}
 		o.warnOfScan(err)

@@ -45,6 +45,7 @@
 //	how settings and users are merged          settings.go, users.go
 //	what is encrypted                          encryption.go
 //	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go
+//	cuts while a namespace is spread           spread.go
 //	how it notices lost files                  follow_inventory.go
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
 //	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go

@@ -162,7 +162,7 @@ func (p *backupProcess) step(ctx context.Context) error {
 	}
 	p.began = time.Now()
 	attached := p.readAttachments(ctx)
-	cut, err := p.makeCut(ctx)
+	cut, err := MatchingCut(ctx, p.from, p.makeCut, attached, func() { p.readAttachments(ctx) })
 	if err != nil {
 		return err
 	}

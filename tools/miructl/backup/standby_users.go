@@ -44,7 +44,13 @@ func MirrorPolicy(into, saved *pdpb.AccessPolicy, hasUsers bool, caller Caller) 
 // needed.
 func mirrorNamespaces(into, saved *pdpb.AccessPolicy) (complete bool) {
 	complete = true
-	next := slices.Clone(saved.Namespaces)
+	next := proto.CloneOf(saved).Namespaces
+	for _, n := range next {
+		// No job runs here, but a promotion may leave a second copy of the keys (G11).
+		if n.Spreading != nil {
+			n.Spreading = &pdpb.Spreading{Stage: access.Cleaning}
+		}
+	}
 	for _, old := range into.Namespaces {
 		if n := access.Find(saved.Namespaces, old.Name); n != nil && n.Id == old.Id {
 			continue

@@ -29,7 +29,7 @@ const (
 
 func newNamespace(e *env) *cobra.Command {
 	return group("namespace", "Manage namespaces, each of which replaces one Redis server",
-		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceIsolate(e), newNamespaceRemove(e))
+		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceIsolate(e), newNamespaceSpread(e), newNamespaceRemove(e))
 }
 
 func newNamespaceCreate(e *env) *cobra.Command {
@@ -40,7 +40,7 @@ func newNamespaceCreate(e *env) *cobra.Command {
 		Long: `Create a namespace with 16 databases and its own channels. By default it lives in
 one shard, where commands keep Redis's order and cost least. Its name decides
 which, and with --own-shard no other namespace is there. With --spread it can
-outgrow a shard. The layout cannot be changed later.`,
+outgrow a shard. miructl namespace spread does that later, while it serves.`,
 		Example: "  miructl namespace create shop\n  miructl user add shop --namespace shop --role readwrite",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := keyspace.CheckName(args[0]); err != nil {

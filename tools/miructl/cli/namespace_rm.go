@@ -124,7 +124,7 @@ func (r *namespaceRemoval) mark(ctx context.Context) (unconfirmed []*pdpb.Unconf
 			if n.GetId() != r.namespace.Id {
 				return exit.Negative(fmt.Errorf("another administrator has removed namespace %s meanwhile", name))
 			}
-			n.Removing = true
+			n.Removing, r.namespace = true, n
 			remove(&p.Users, func(u *pdpb.User) bool { return u.Namespace == name })
 			for _, u := range p.Users {
 				remove(&u.Tokens, func(s *pdpb.Secret) bool { return s.Namespace == name })
@@ -140,9 +140,16 @@ func (r *namespaceRemoval) mark(ctx context.Context) (unconfirmed []*pdpb.Unconf
 }
 
 func (r *namespaceRemoval) deleteKeys(ctx context.Context) error {
-	prefix := access.NamespaceOf(r.namespace).Prefix()
+	layout := access.NamespaceOf(r.namespace)
+	prefix := layout.Prefix()
 	return r.env.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		defer draw(r.cmd.ErrOrStderr(), -1, r.keys.Load, inKeys...)()
+		// This deletes a second copy, and makes the router open its gates (G8).
+		if r.namespace.Spreading != nil || r.namespace.SpreadAtMs != 0 {
+			if _, err := kv.DeletePrefix(ctx, layout.OtherLayout().Prefix(), nil); err != nil {
+				return err
+			}
+		}
 		for range maxSweeps {
 			before := r.keys.Load()
 			deleted, err := kv.DeletePrefix(ctx, prefix, func(n uint64) { r.keys.Store(before + int64(n)) })

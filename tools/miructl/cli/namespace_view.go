@@ -131,6 +131,9 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 	if n.RedisCluster {
 		v.RedisMode = redisCluster
 	}
+	if n.Spreading != nil {
+		v.State = "spreading"
+	}
 	if n.Removing {
 		v.State = "removing"
 	}

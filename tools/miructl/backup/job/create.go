@@ -79,7 +79,7 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 		}
 	})
 	if c.Cut != CutOff {
-		o.Cut = backup.CutOptions{From: kv, Required: c.Cut == CutRequire, Warn: o.Warn}
+		o.Cut = backup.CutOptions{From: matchingCutter{kv, c, o.Attachments}, Required: c.Cut == CutRequire, Warn: o.Warn}
 	}
 	var p bulk.Progress
 	begin := time.Now()
@@ -89,6 +89,7 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 	if err != nil {
 		return Created{}, noBackupMade(&p, err)
 	}
+	c.checkLayouts(ctx, o.Attachments)
 	if len(lacking) > 0 {
 		c.Shortfalls.Addf("the backup lacks the %s", strings.Join(lacking, " and the "))
 	}

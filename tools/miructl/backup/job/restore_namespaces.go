@@ -62,6 +62,10 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 	}
 	var wanted []*pdpb.Namespace
 	for _, n := range saved {
+		// The other prefix may hold a second copy, with keys that were deleted since (G11).
+		if n.Spreading != nil || s.ToNamespace != "" {
+			selection.Except = append(selection.Except, access.NamespaceOf(n).OtherLayout())
+		}
 		switch {
 		case n.Removing:
 			selection.Except = append(selection.Except, access.NamespaceOf(n))

@@ -25,6 +25,7 @@ func dropUnstorable(ctx context.Context, c *admin.Cluster, policies ...*pdpb.Acc
 		{access.HasKeyspaceEvents, (*pdclient.Client).StoresKeyspaceEvents, dropKeyspaceEvents},
 		{access.HasCache, (*pdclient.Client).StoresEviction, dropEviction},
 		{access.HasRedisCluster, (*pdclient.Client).StoresRedisCluster, dropRedisCluster},
+		{access.HasSpreading, (*pdclient.Client).StoresSpreading, dropSpreading},
 	} {
 		if !slices.ContainsFunc(policies, option.isUsed) {
 			continue

@@ -1,0 +1,99 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/accessfile"
+	"github.com/miruvor/miruvor/tools/miructl/backup/replay"
+)
+
+const (
+	// layoutPatience is above the longest switch of a namespace.
+	layoutPatience = 30 * time.Second
+	layoutPause    = time.Second
+)
+
+// ErrLayoutUnknown says that a cut may need another layout of a namespace than the backup has recorded.
+var ErrLayoutUnknown = errors.New("a namespace changes its layout, and no placement driver has told the result: see miructl cluster health")
+
+// MatchingCut returns a cut at which each namespace served in the layout that the attachments record (G11). Before each
+// further try it calls "reread", which must update them.
+func MatchingCut(ctx context.Context, from Cutter, create func(context.Context) (client.Cut, error), attached Attachments, reread func()) (client.Cut, error) {
+	for began := time.Now(); ; {
+		cut, err := create(ctx)
+		if err != nil || !attached.contradict(cut.Gates) {
+			return cut, err
+		}
+		releaseCut(ctx, from, cut.Token)
+		if time.Since(began) > layoutPatience {
+			return client.Cut{}, ErrLayoutUnknown
+		}
+		sleep(ctx, layoutPause)
+		reread()
+	}
+}
+
+// contradict reports whether a prefix that serves by the attachments has a gate, or a copy has begun that they lack.
+func (a Attachments) contradict(gates []*kvpb.Gate) bool {
+	if len(gates) == 0 {
+		return false
+	}
+	for _, name := range []string{NamespacesAttachment, UsersAttachment} {
+		policy, _ := accessfile.Decode(a[name], func(string) {}) // A file that is missing records no layout.
+		for _, n := range policy.GetNamespaces() {
+			covers := func(g *kvpb.Gate) bool {
+				unknownCopy := g.Kind == kvpb.GateKind_GATE_KIND_LOADING && n.Spreading == nil
+				return g.NamespaceId == n.Id && (unknownCopy || bytes.Equal(g.Prefix, access.NamespaceOf(n).Prefix()))
+			}
+			if !n.Removing && n.Restoring == 0 && slices.ContainsFunc(gates, covers) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// EditFromCut applies the edit of a changed collection to its copy under another key of the same cluster (B16, G4). It
+// repeats no write. If it returns false, the copy must be written whole.
+func EditFromCut(ctx context.Context, kv *client.Client, cut client.Cut, changed *kvpb.Record, to client.StandbyWriter, key []byte) (bool, error) {
+	once := func(ctx context.Context, call func(context.Context) error) error { return call(ctx) }
+	e := &inPlaceEdit{to: gatedEditor{kv, to}, retry: once}
+	inserted := &pieceReader{creation: &deltaCreation{from: kv, cut: cut}, record: changed}
+	for inserted.begin(ctx); ; inserted.read(ctx) {
+		if inserted.err != nil {
+			return false, inserted.err
+		}
+		record := recordOfPiece(key, inserted.piece)
+		record.ExpiryMs, record.Edit = changed.ExpiryMs, changed.Edit
+		if err := e.add(record); err != nil {
+			return false, err
+		}
+		if inserted.piece.Last || e.bytes > inPlaceBytes {
+			break
+		}
+	}
+	switch err := e.apply(ctx); {
+	case errors.Is(err, replay.ErrRewrite), errors.Is(err, errEditLost):
+		return false, nil
+	case err != nil:
+		return false, fmt.Errorf("edit key %.80q: %w", key, err)
+	}
+	return true, nil
+}
+
+type gatedEditor struct {
+	*client.Client
+	writer client.StandbyWriter
+}
+
+func (e gatedEditor) Edit(ctx context.Context, r *kvpb.StandbyEditRequest) (bool, error) {
+	return e.writer.Edit(ctx, r)
+}

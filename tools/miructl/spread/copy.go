@@ -1,0 +1,158 @@
+package spread
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/delta"
+	"github.com/miruvor/miruvor/shard/partition"
+)
+
+var errStartOver = errors.New("the copy must start over")
+
+// copier copies the old prefix to the new one, in rounds (G4).
+//
+// Between two rounds, each key below "next" is in the copy as it was at the cut of "position", and the copy has no other
+// keys. A round that fails leaves both fields as they are, and may have written the states of its own cut:
+//
+//   - A key below "next" has then changed since "position", so the next round writes it again. An edit no longer fits it.
+//   - The other keys are deleted before the next round goes on.
+type copier struct {
+	*attempt
+	roundTime time.Duration
+
+	// losses is kvpb.SetGateResponse.Losses from before the first write.
+	losses   uint64
+	position []*kvpb.CutPosition
+	next     []byte
+	// complete says that "next" is above all keys, present and future.
+	complete bool
+	failed   bool
+
+	// took is the time that the last round needed for the changes.
+	took time.Duration
+	keys atomic.Int64
+}
+
+// reset deletes what earlier runs have copied.
+func (c *copier) reset(ctx context.Context) error {
+	r := c.nextGate(c.newPrefix, loading)
+	set, err := c.setGate(ctx, r)
+	if err != nil {
+		return err
+	}
+	c.losses, c.next = set.Losses, c.oldPrefix
+	_, err = c.kv.DeleteGated(ctx, r.Gate, nil, nil)
+	return err
+}
+
+// setIntactGate sets a gate of the new prefix, and fails if a shard may have lost a part of the copy (G6).
+func (c *copier) setIntactGate(ctx context.Context, r *kvpb.SetGateRequest) (*kvpb.SetGateResponse, error) {
+	set, err := c.setGate(ctx, r)
+	if err == nil && set.Losses != c.losses {
+		return nil, fmt.Errorf("%w, because a shard was recovered and may have lost writes", errStartOver)
+	}
+	return set, err
+}
+
+// round brings the copy to the state of a new cut, and extends it.
+func (c *copier) round(ctx context.Context, urgent bool) error {
+	cut, err := c.kv.CreateShardCut(ctx, c.oldPrefix, urgent)
+	if err != nil {
+		return fmt.Errorf("make a cut: %w", err)
+	}
+	defer c.release(ctx, cut)
+	if len(cut.Positions) != 1 {
+		return errors.New("a router is too old for the cut of one shard: upgrade it")
+	}
+	r := c.nextGate(c.newPrefix, loading)
+	r.VersionFloor = cut.Positions[0].Position.GetVersion()
+	if _, err := c.setIntactGate(ctx, r); err != nil {
+		return err
+	}
+	if c.failed && !c.complete {
+		if _, err := c.kv.DeleteGated(ctx, r.Gate, keyspace.InOtherLayout(c.next), nil); err != nil {
+			return err
+		}
+	}
+	w := newWriter(ctx, c.kv, cut, r.Gate.Epoch)
+	w.mayEdit = !c.failed
+	c.failed = true
+	began := time.Now()
+	next, keys, err := c.read(w, cut)
+	if err = w.finish(err); errors.Is(err, client.ErrHistoryGone) {
+		return fmt.Errorf("%w, because %w", errStartOver, err)
+	}
+	if err != nil {
+		return err
+	}
+	c.position, c.next, c.complete, c.failed = cut.Positions, next, next == nil, false
+	c.took = time.Since(began)
+	c.keys.Add(keys)
+	return nil
+}
+
+// release works in the background, because clients may be waiting. A cut that stays expires by itself.
+func (c *copier) release(ctx context.Context, cut client.Cut) {
+	go func() { _ = c.kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }()
+}
+
+// read passes the changes and further keys to the writer. The two never share a key, so their writes need no order. The
+// result is the new value of c.next, or nil at the end, and the number of further keys.
+func (c *copier) read(w *writer, cut client.Cut) (next []byte, keys int64, err error) {
+	if err := c.readChanges(w, cut); err != nil || c.complete {
+		return nil, 0, err
+	}
+	until := time.Now().Add(c.roundTime)
+	rest := client.Range{Start: c.next, End: kvpb.PrefixEnd(c.oldPrefix), Cut: cut.Token, WithTypes: true, WithPieces: true}
+	for record, err := range c.kv.Scan(w.ctx, rest) {
+		if err = cmp.Or(err, w.ctx.Err()); err != nil {
+			return nil, 0, err
+		}
+		if keys > 0 && !time.Now().Before(until) {
+			return bytes.Clone(record.Key), keys, nil
+		}
+		w.add(record)
+		keys++
+	}
+	return nil, keys, nil
+}
+
+func (c *copier) readChanges(w *writer, cut client.Cut) error {
+	if c.position == nil {
+		return nil
+	}
+	spans, err := delta.Spans(c.position, cut.Positions)
+	if err != nil || len(spans) == 0 {
+		return err
+	}
+	span, hash := spans[0], uint32(partition.Of(c.oldPrefix))
+	span.Next.Range = &metapb.HashRange{First: hash, Last: hash}
+	for span.Next != nil {
+		page, err := c.kv.CutChanges(w.ctx, cut.Token, span.Next)
+		if err == nil {
+			err = span.Accept(page)
+		}
+		if err != nil {
+			return err
+		}
+		for _, r := range page.Records {
+			if !bytes.HasPrefix(r.Key, c.oldPrefix) || !c.complete && bytes.Compare(r.Key, c.next) >= 0 {
+				continue
+			}
+			if err := w.addChanged(r); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

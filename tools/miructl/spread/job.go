@@ -1,0 +1,358 @@
+package spread
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/miruvor/miruvor/internal/security/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Step names a point that a job has reached.
+type Step string
+
+// The steps, in their order. A job repeats some of them after a failure.
+const (
+	Begun     Step = "begun"
+	Cleared   Step = "cleared"
+	Copied    Step = "copied"
+	Paused    Step = "paused"
+	Closed    Step = "closed"
+	CaughtUp  Step = "caught up"
+	Sealed    Step = "sealed"
+	Committed Step = "committed"
+	Moved     Step = "moved"
+	Deleted   Step = "deleted"
+	Done      Step = "done"
+)
+
+// Job is one run of `miructl namespace spread`.
+type Job struct {
+	Cluster  *admin.Cluster
+	Terminal admin.Terminal
+	// Namespace is the namespace as the placement driver has listed it.
+	Namespace *pdpb.NamespaceStatus
+	// Cancel deletes the copy that an earlier run has begun, and keeps the namespace in one shard.
+	Cancel bool
+	// Reached is called after each step. The job waits for it.
+	Reached func(Step)
+	// RoundTime is how long a round copies further keys. Only tests set it.
+	RoundTime time.Duration
+
+	*attempt
+	result Result
+}
+
+// Result says what a job has done.
+type Result struct {
+	Namespace string `json:"namespace"`
+	Spread    bool   `json:"spread"`
+	// Deleted counts the keys of the prefix that does not serve.
+	Deleted int64 `json:"deleted_keys"`
+	// PauseMs is an upper bound of the time for which clients waited in the switch, or zero if this run made none.
+	PauseMs int64 `json:"pause_ms"`
+}
+
+// Run spreads the namespace, or finishes the work of an earlier run. When ctx ends, it stops as if it were killed.
+func (j *Job) Run(ctx context.Context) (Result, error) {
+	n := j.Namespace.Namespace
+	j.result = Result{Namespace: n.Name, Spread: n.Spread}
+	switch {
+	case n.Removing:
+		return j.result, exit.Negative(admin.BeingRemoved(n))
+	case n.Spread && j.Cancel:
+		return j.result, tooLateToCancel(n.Name)
+	case n.Spreading == nil && (n.Spread || j.Cancel):
+		return j.result, nil
+	}
+	err := j.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
+		j.attempt = newAttempt(j.Cluster, kv, n)
+		defer j.stayAlive(ctx)()
+		return j.explain(j.run(ctx))
+	})
+	return j.result, err
+}
+
+func tooLateToCancel(name string) error {
+	return exit.Negative(fmt.Errorf("namespace %s is spread already, and only a restore takes it back to one shard: run the command without --cancel", name))
+}
+
+// stayAlive lets the routers hear from the job, so that health does not report it as stopped.
+func (j *Job) stayAlive(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	running.Go(func() {
+		for wait(ctx, aliveEvery) {
+			_, _ = j.readGate(ctx, j.oldPrefix)
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
+}
+
+func (j *Job) explain(err error) error {
+	switch {
+	case err == nil || j.record == nil || errors.Is(err, errSuperseded):
+		return exit.AfterEffect(err, j.record != nil)
+	case j.record.Spread:
+		return exit.Incomplete(fmt.Errorf("namespace %s is spread, but its old keys still take disk space: %w\nRun the command again.", j.name, err))
+	}
+	return exit.PartlyDone(fmt.Errorf("%w\nNamespace %s keeps serving. Run the command again, or delete the copy with --cancel.", err, j.name))
+}
+
+func (j *Job) run(ctx context.Context) error {
+	found, err := j.readGate(ctx, j.oldPrefix)
+	if err != nil {
+		return err
+	}
+	// If the policy disagrees, it was restored from before the commit, and only the new prefix has the data (G10).
+	hasMoved := found.Gate.GetKind() == moved && found.Gate.NamespaceId == j.namespaceID
+	if err := j.begin(ctx, hasMoved); err != nil {
+		return err
+	}
+	switch {
+	case j.record.Spread, j.Cancel:
+	case hasMoved:
+		err = j.commitAgain(ctx, found.TimeMs)
+	default:
+		err = j.move(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return j.clean(ctx)
+}
+
+func (j *Job) begin(ctx context.Context, hasMoved bool) error {
+	stage := access.Copying
+	switch {
+	case j.Cancel && hasMoved:
+		return tooLateToCancel(j.name)
+	case j.Cancel:
+		stage = access.Cleaning
+	case j.Namespace.Namespace.Spreading == nil && !hasMoved:
+		if err := j.mustBeUnused(ctx); err != nil {
+			return err
+		}
+	}
+	if err := j.enter(ctx, stage, 0); err != nil {
+		return err
+	}
+	j.Reached(Begun)
+	return nil
+}
+
+// mustBeUnused keeps the job from clearing keys that no earlier run has written. Clients cannot have written behind a gate.
+func (j *Job) mustBeUnused(ctx context.Context) error {
+	if found, err := j.readGate(ctx, j.newPrefix); err != nil || found.Gate.GetKind() != open {
+		return err
+	}
+	for record, err := range j.kv.Scan(ctx, client.Range{Prefix: j.newPrefix, Limit: 1, KeysOnly: true}) {
+		if err != nil {
+			return err
+		}
+		return exit.Negative(fmt.Errorf("the key %.80q has the prefix that the namespace needs: save and delete all keys that begin with %s",
+			record.Key, j.newPrefix))
+	}
+	return nil
+}
+
+// move returns nil once the namespace is spread.
+func (j *Job) move(ctx context.Context) error {
+	for starts := 1; ; starts++ {
+		err := j.copyAndSwitch(ctx, &copier{attempt: j.attempt, roundTime: cmp.Or(j.RoundTime, defaultRoundTime)})
+		if !errors.Is(err, errStartOver) || starts == maxStarts {
+			return err
+		}
+		j.Terminal.Warnf("%v", err)
+	}
+}
+
+func (j *Job) copyAndSwitch(ctx context.Context, c *copier) error {
+	if err := j.retry(ctx, c.reset); err != nil {
+		return err
+	}
+	j.Reached(Cleared)
+	for failed := uint32(0); ; failed++ {
+		if err := j.catchUp(ctx, c); err != nil {
+			return err
+		}
+		j.Reached(Copied)
+		cause := j.trySwitch(ctx, c, failed)
+		if cause != nil {
+			// This ends the pause, and settles a commit whose outcome is unknown.
+			if err := j.retry(ctx, func(ctx context.Context) error { return j.enter(ctx, access.Copying, 0) }); err != nil {
+				return err
+			}
+		}
+		switch {
+		case j.record.Spread:
+			j.Reached(Committed)
+			return nil
+		case isFinal(cause) || failed+1 == maxSwitches:
+			return cause
+		}
+		j.Terminal.Warnf("the namespace serves from its one shard until the next switch: %v", cause)
+	}
+}
+
+// catchUp runs rounds until all keys are copied, and a round is short (G4).
+func (j *Job) catchUp(ctx context.Context, c *copier) error {
+	defer j.Terminal.ShowKeys("copying", j.expectedKeys(), c.keys.Load)()
+	round := func(ctx context.Context) error { return c.round(ctx, false) }
+	for !c.complete {
+		if err := j.retry(ctx, round); err != nil {
+			return err
+		}
+	}
+	for n := range maxCatchUps {
+		if err := j.retry(ctx, round); err != nil || c.took <= shortRound+time.Duration(n)*catchUpAllowance {
+			return err
+		}
+	}
+	return fmt.Errorf("the namespace changes faster than it is copied, so clients would wait for %v: choose a time with fewer writes, "+
+		"above all to large hashes whose fields expire", c.took.Round(time.Second))
+}
+
+func (j *Job) expectedKeys() int64 {
+	if keys := j.Namespace.Usage.GetKeys(); keys > 0 {
+		return int64(keys)
+	}
+	return -1
+}
+
+// clean deletes the keys of the prefix that does not serve (G10).
+func (j *Job) clean(ctx context.Context) error {
+	j.result.Spread = j.record.Spread
+	if j.record.Spread {
+		if err := j.retry(ctx, j.markMoved); err != nil {
+			return err
+		}
+		j.Reached(Moved)
+		if err := j.awaitRouters(ctx); err != nil {
+			return err
+		}
+	}
+	if err := j.retry(ctx, j.deleteUnused); err != nil {
+		return err
+	}
+	j.Reached(Deleted)
+	err := j.retry(ctx, func(ctx context.Context) error {
+		_, err := j.change(ctx, func(n *pdpb.Namespace, _ uint64) error {
+			n.Spreading = nil
+			return nil
+		})
+		return err
+	})
+	// An earlier try may have removed the attempt.
+	if err != nil && !errors.Is(err, errSuperseded) {
+		return err
+	}
+	j.Reached(Done)
+	return nil
+}
+
+func (j *Job) markMoved(ctx context.Context) error {
+	r := j.nextGate(j.oldPrefix, moved)
+	r.Durable = true
+	_, err := j.setGate(ctx, r)
+	return err
+}
+
+func (j *Job) awaitRouters(ctx context.Context) error {
+	var unconfirmed []*pdpb.UnconfirmedRouter
+	for range maxConfirmations {
+		err := j.retry(ctx, func(ctx context.Context) (err error) {
+			unconfirmed, err = j.change(ctx, func(*pdpb.Namespace, uint64) error { return nil })
+			return err
+		})
+		if err != nil || len(unconfirmed) == 0 {
+			return err
+		}
+		wait(ctx, retryPause)
+	}
+	var routers []string
+	for _, u := range unconfirmed {
+		routers = append(routers, fmt.Sprintf("router %s may still watch them (%s)", u.Addr, u.Why))
+	}
+	return fmt.Errorf("%s: wait until miructl cluster health names no such router", strings.Join(routers, ", and "))
+}
+
+// deleteUnused ends with a sync, because nothing would delete keys that return after the job.
+func (j *Job) deleteUnused(ctx context.Context) error {
+	prefix, during, after := j.newPrefix, loading, open
+	if j.record.Spread {
+		prefix, during, after = j.oldPrefix, moved, moved
+	}
+	r := j.nextGate(prefix, during)
+	before, err := j.setGate(ctx, r)
+	if err != nil {
+		return err
+	}
+	var keys atomic.Int64
+	defer j.Terminal.ShowKeys("deleting", j.expectedKeys(), keys.Load)()
+	deleted, err := j.kv.DeleteGated(ctx, r.Gate, nil, func(n uint64) { keys.Store(int64(n)) })
+	j.result.Deleted += int64(deleted)
+	if err != nil {
+		return err
+	}
+	r = j.nextGate(prefix, after)
+	r.Durable = true
+	synced, err := j.setGate(ctx, r)
+	if err == nil && synced.Losses != before.Losses {
+		return errors.New("a shard was recovered, and may have lost deletions")
+	}
+	return err
+}
+
+// retry repeats a step, which must take a new epoch if it writes.
+func (j *Job) retry(ctx context.Context, step func(context.Context) error) error {
+	var failingSince time.Time
+	for {
+		err := step(ctx)
+		// The gate of another namespace can have a later epoch too. A new revision overtakes it, unless this run is superseded.
+		if errors.Is(err, errNotAccepted) {
+			err = errors.Join(err, j.enter(ctx, j.record.Spreading.Stage, 0))
+		}
+		if err == nil || isFinal(err) || ctx.Err() != nil {
+			return err
+		}
+		if failingSince.IsZero() {
+			failingSince = time.Now()
+			j.Terminal.Warnf("trying again for up to %v: %v", patience, err)
+		}
+		if time.Since(failingSince) > patience || !wait(ctx, retryPause) {
+			return err
+		}
+	}
+}
+
+func isFinal(err error) bool {
+	if failed, ok := errors.AsType[*client.Error](err); ok {
+		return failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED || failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errStartOver)
+	}
+	return errors.Is(err, errSuperseded) || errors.Is(err, errStartOver) || pdclient.Refused(err)
+}
+
+// wait returns false if ctx ends first.
+func wait(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,33 @@
+package spread
+
+import "time"
+
+const (
+	// defaultRoundTime is how long a round copies further keys. The source's history must hold the changes of one round, and
+	// its store reclaims no space during one.
+	defaultRoundTime = 5 * time.Second
+
+	// The last round takes about as long as the one before, and clients wait for it. So a switch begins after a round of
+	// at most shortRound. Each of the maxCatchUps rounds that misses this adds catchUpAllowance.
+	shortRound       = 300 * time.Millisecond
+	catchUpAllowance = 100 * time.Millisecond
+	maxCatchUps      = 30
+
+	maxSwitches = 5
+	// maxStarts bounds how often the copy begins with an empty prefix.
+	maxStarts = 3
+
+	// patience is how long a step is repeated. It covers the recovery after a power failure.
+	patience   = 3 * time.Minute
+	retryPause = 500 * time.Millisecond
+	// aliveEvery is a quarter of the time after which health takes the job for dead.
+	aliveEvery = 15 * time.Second
+	// maxConfirmations is how often the job asks whether all routers know of the commit.
+	maxConfirmations = 5
+
+	// These bound the memory of a round to about 100 MiB, unless it edits large collections.
+	batchRecords   = 1024
+	batchBytes     = 1 << 20
+	elementBytes   = 64
+	writesInFlight = 8
+)

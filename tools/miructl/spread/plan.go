@@ -1,0 +1,99 @@
+package spread
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/security/access"
+	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// Plan says what spreading a namespace would change.
+type Plan struct {
+	Namespace string `json:"namespace"`
+	Keys      uint64 `json:"keys"`
+	Bytes     uint64 `json:"bytes"`
+	OldPrefix string `json:"old_prefix"`
+	NewPrefix string `json:"new_prefix"`
+	// AtSwitch is what clients notice once, and Afterwards what gets slower or smaller for good.
+	AtSwitch   []string `json:"at_switch"`
+	Afterwards []string `json:"afterwards"`
+	// FullKeyGrants and FullKeyClients use the old prefix, and so stop working.
+	FullKeyGrants  []string `json:"full_key_grants"`
+	FullKeyClients []string `json:"full_key_clients"`
+}
+
+// MakePlan changes nothing. It fails if the namespace cannot be spread now.
+func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatus) (Plan, error) {
+	var policy *pdpb.AccessPolicy
+	var stored bool
+	err := c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
+		if policy, err = pd.GetAccess(ctx); err == nil {
+			stored, err = pd.StoresSpreading(ctx)
+		}
+		if err != nil {
+			return c.Explain(err)
+		}
+		return nil
+	})
+	n := status.Namespace
+	other := slices.IndexFunc(policy.GetNamespaces(), func(o *pdpb.Namespace) bool { return o.Id != n.Id && o.Spreading != nil && !o.Removing })
+	switch {
+	case err != nil:
+		return Plan{}, err
+	case n.Removing:
+		return Plan{}, exit.Negative(admin.BeingRemoved(n))
+	case !stored:
+		return Plan{}, exit.Refusal(fmt.Errorf("spreading a namespace needs feature level %d: see miructl cluster level", level.Spread))
+	case other >= 0:
+		return Plan{}, exit.Refusal(fmt.Errorf("one namespace is spread at a time: first finish miructl namespace spread %s", policy.Namespaces[other].Name))
+	}
+	return planOf(status, policy), nil
+}
+
+func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy) Plan {
+	old := keyspace.Namespace{Name: status.Namespace.Name}
+	p := Plan{
+		Namespace: old.Name, Keys: status.Usage.GetKeys(), Bytes: status.Usage.GetStorageBytes(),
+		OldPrefix: string(old.Prefix()), NewPrefix: string(old.OtherLayout().Prefix()),
+		AtSwitch: []string{
+			"requests wait, usually for less than a second; if the placement drivers fail just then, until one leads again",
+			"versions and ETags rise, so a WATCH or a write that compares an earlier one fails",
+			"Redis connections with subscriptions or tracking are closed, and watches start again with the state",
+		},
+		Afterwards: []string{
+			"scripts, MULTI and commands with several keys are slower unless the keys share a {tag}; BullMQ loses up to half its speed",
+			"such a call takes 16,384 keys instead of 131,072, and writes 7.75 MiB instead of 64 MiB",
+			"RENAME to a name with another {tag} moves at most 7.75 MiB",
+			"pipelines keep their order, which makes those over many keys slower; SCAN and KEYS ask every shard",
+		},
+		FullKeyGrants: []string{}, FullKeyClients: append([]string{}, status.Usage.GetFullKeyClients()...),
+	}
+	if status.IsolatedIn != nil {
+		p.Afterwards = append(p.Afterwards, "the namespace shares all shards with others, and its own shard stays")
+	}
+	for _, u := range policy.Users {
+		p.addGrants("user "+u.Name, u.Grants)
+	}
+	for _, r := range policy.Roles {
+		p.addGrants("role "+r.Name, r.Grants)
+	}
+	return p
+}
+
+func (p *Plan) addGrants(owner string, grants []*pdpb.Grant) {
+	old := []byte(p.OldPrefix)
+	for i, text := range access.DescribeGrants(grants) {
+		g := grants[i]
+		if access.RightsOf(g) != 0 && (bytes.HasPrefix(g.Prefix, old) || keyspace.InOneShard(g.Prefix) && bytes.HasPrefix(old, g.Prefix)) {
+			p.FullKeyGrants = append(p.FullKeyGrants, owner+": "+text)
+		}
+	}
+}
