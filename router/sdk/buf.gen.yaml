@@ -28,6 +28,9 @@ inputs:
       - miruvor.kv.v1.Successor
       - miruvor.kv.v1.LeaderHint
       - miruvor.kv.v1.TxnLock
+      - miruvor.kv.v1.Gate
+      - miruvor.kv.v1.SetGateRequest
+      - miruvor.kv.v1.SetGateResponse
       - miruvor.kv.v1.GenericWrite
       - miruvor.kv.v1.GenericResult
       - miruvor.kv.v1.ScanPageRequest

@@ -20,10 +20,11 @@ var shop = plainkeys.New(keyspace.Namespace{Name: "shop"}.Database(3), true)
 // dataFields are the names of the fields of bytes that hold no key.
 var dataFields = []protoreflect.Name{"value", "text", "op", "words", "runs", "note", "token", "cut_token", "page_token", "next_page_token", "resume_token"}
 
-// betweenServers lists the fields that only routers and stores exchange.
+// betweenServers lists the fields that only routers, stores and miructl exchange.
 var betweenServers = []protoreflect.Name{
 	"scan_page", "delete_page", "feed_page", "large_txn", "txn_prepare", "txn_decide", "txn_finish", "txn_abort", "txn_forget",
 	"fetch", "open_txns", "fetch_nodes", "wait", "cut_step", "pin_page", "pin_get", "counters", "evict", "lock", "successors", "edit",
+	"set_gate", "gate", "gates", "only_shard_of",
 }
 
 type path []protoreflect.FieldDescriptor
