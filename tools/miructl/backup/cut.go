@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -42,6 +43,8 @@ type Cut struct {
 	Time time.Time `json:"time"`
 	// PauseMs is the longest time for which any shard paused its writes while the snapshot was taken.
 	PauseMs int64 `json:"pause_ms"`
+	// Hidden lists the layouts that did not serve, for a backup without the list of namespaces (G11).
+	Hidden []keyspace.Namespace `json:"hidden,omitempty"`
 }
 
 // Cut describes the consistent snapshot from which the backup was read. It returns nil if the backup used no
@@ -96,7 +99,7 @@ func (c *creation) scanCut(ctx context.Context, from Source) error {
 	}
 	defer releaseCut(ctx, o.From, cut.Token)
 	defer holdCut(ctx, from, cut.Token, o.renewEvery)()
-	c.options.Attachments[CutAttachment], err = json.Marshal(Cut{Time: cut.Time.UTC(), PauseMs: cut.Pause.Milliseconds()})
+	c.options.Attachments[CutAttachment], err = json.Marshal(Cut{Time: cut.Time.UTC(), PauseMs: cut.Pause.Milliseconds(), Hidden: hiddenLayouts(cut.Gates)})
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -59,6 +60,20 @@ func (a Attachments) contradict(gates []*kvpb.Gate) bool {
 		}
 	}
 	return false
+}
+
+// hiddenLayouts returns the layouts that have a gate. A closed one is not hidden until its copy is sealed.
+func hiddenLayouts(gates []*kvpb.Gate) (hidden []keyspace.Namespace) {
+	for _, g := range gates {
+		isCopy := func(o *kvpb.Gate) bool {
+			return o.NamespaceId == g.NamespaceId && o.Kind == kvpb.GateKind_GATE_KIND_LOADING
+		}
+		if g.Kind != kvpb.GateKind_GATE_KIND_CLOSED || !slices.ContainsFunc(gates, isCopy) {
+			n, _, _ := keyspace.NamespaceOf(g.Prefix)
+			hidden = append(hidden, n)
+		}
+	}
+	return hidden
 }
 
 // EditFromCut applies the edit of a changed collection to its copy under another key of the same cluster (B16, G4). It

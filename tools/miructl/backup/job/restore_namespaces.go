@@ -60,6 +60,9 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 		s.unrecorded = map[keyspace.Namespace]bool{}
 		r.Options.Selected = s.noteKey
 	}
+	if cut := r.attached.Cut(); cut != nil && len(saved) == 0 {
+		selection.Except = cut.Hidden
+	}
 	var wanted []*pdpb.Namespace
 	for _, n := range saved {
 		// The other prefix may hold a second copy, with keys that were deleted since (G11).
