@@ -11,8 +11,8 @@ import (
 // recovery.md, S in split.md, L in levels.md, T and X in transactions.md, F in watch.md, B in backup.md and C in
 // collections.md.
 var (
-	reference  = regexp.MustCompile(`\b([BCFRLSTX][1-9]\d?a?|P-[1-9]\d?)\b`)
-	definition = regexp.MustCompile(`(?m)^(?:#+|-) ([BCFRLSTX]\d+a?|P-\d+):`)
+	reference  = regexp.MustCompile(`\b([BCFGRLSTX][1-9]\d?a?|P-[1-9]\d?)\b`)
+	definition = regexp.MustCompile(`(?m)^(?:#+|-) ([BCFGRLSTX]\d+a?|P-\d+):`)
 )
 
 // Numbers returns the rule numbers, such as R1 or P-4, that a documentation page defines. A definition is a heading
