@@ -62,3 +62,15 @@ func TestOnlyALeaderHasASyncLagAndAnElectionDoesNotResetIt(t *testing.T) {
 		t.Error("the writes of its earlier term are forgotten")
 	}
 }
+
+func TestAnIndexIsSyncedOnlyOnTheLeaderAndAMajority(t *testing.T) {
+	lag := leaderOfFive()
+	lag.receive(reportOf(2, 20))
+	lag.receive(reportOf(3, 15))
+	for own, want := range map[uint64]uint64{10: 10, 20: 15} {
+		lag.replica.durable = own
+		if got := lag.Synced(); got != want {
+			t.Errorf("the leader has synced %d: got %d, want %d", own, got, want)
+		}
+	}
+}

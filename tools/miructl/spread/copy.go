@@ -28,7 +28,7 @@ var errStartOver = errors.New("the copy must start over")
 //   - The other keys are deleted before the next round goes on.
 type copier struct {
 	*attempt
-	roundTime time.Duration
+	roundTime func() time.Duration
 
 	// losses is kvpb.SetGateResponse.Losses from before the first write.
 	losses   uint64
@@ -112,7 +112,7 @@ func (c *copier) read(w *writer, cut client.Cut) (next []byte, keys int64, err e
 	if err := c.readChanges(w, cut); err != nil || c.complete {
 		return nil, 0, err
 	}
-	until := time.Now().Add(c.roundTime)
+	until := time.Now().Add(c.roundTime())
 	rest := client.Range{Start: c.next, End: kvpb.PrefixEnd(c.oldPrefix), Cut: cut.Token, WithTypes: true, WithPieces: true}
 	for record, err := range c.kv.Scan(w.ctx, rest) {
 		if err = cmp.Or(err, w.ctx.Err()); err != nil {

@@ -1,7 +1,6 @@
 package spread
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,8 +46,8 @@ type Job struct {
 	Cancel bool
 	// Reached is called after each step. The job waits for it.
 	Reached func(Step)
-	// RoundTime is how long a round copies further keys. Only tests set it.
-	RoundTime time.Duration
+	// RoundTime returns how long the current round copies further keys. Only tests set it.
+	RoundTime func() time.Duration
 
 	*attempt
 	result Result
@@ -172,8 +171,11 @@ func (j *Job) mustBeUnused(ctx context.Context) error {
 
 // move returns nil once the namespace is spread.
 func (j *Job) move(ctx context.Context) error {
+	if j.RoundTime == nil {
+		j.RoundTime = func() time.Duration { return defaultRoundTime }
+	}
 	for starts := 1; ; starts++ {
-		err := j.copyAndSwitch(ctx, &copier{attempt: j.attempt, roundTime: cmp.Or(j.RoundTime, defaultRoundTime)})
+		err := j.copyAndSwitch(ctx, &copier{attempt: j.attempt, roundTime: j.RoundTime})
 		if !errors.Is(err, errStartOver) || starts == maxStarts {
 			return err
 		}

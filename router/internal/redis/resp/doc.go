@@ -31,6 +31,7 @@
 //	the order of all commands of a pipeline     conn_batch_ordered.go
 //	how scripts commit with other commands      conn_batch_chain.go; execute/chain.go
 //	a connection's namespace; its channels      conn_namespace.go; namespace.go
+//	a connection whose namespace is spread      conn_spread.go
 //	how a reply is sent without a timer         wire/socket.go
 //	how pipelined reads of a collection run     conn_batch_reads.go
 //	what counts towards the memory limit        conn_memory.go
