@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -52,6 +53,9 @@ type Claim struct {
 	owner   []byte
 	version uint64
 	stopped chan struct{}
+	// value and expiry are what a claim from Register has last written. They are guarded like c.version.
+	value  []byte
+	expiry time.Time
 }
 
 // begin makes the claim valid, and starts the goroutine that renews its TTL. Call it once the claim's key has been
@@ -128,7 +132,11 @@ func (c *Claim) Release(ctx context.Context) error {
 	case <-ctx.Done():
 		return fmt.Errorf("coord: release %q: %w", c.key, context.Cause(ctx))
 	}
-	if _, err := c.kv.Delete(ctx, c.key, c.ifOwn()); err != nil {
+	w, err := c.kv.Delete(ctx, c.key, c.ifOwn())
+	if err == nil && c.adoptCopy(w) {
+		_, err = c.kv.Delete(ctx, c.key, c.ifOwn())
+	}
+	if err != nil {
 		return fmt.Errorf("coord: release %q: %w", c.key, errors.Join(err, context.Cause(ctx)))
 	}
 	return nil
@@ -197,6 +205,9 @@ func (c *Claim) renew() error {
 	ctx, cancel := context.WithTimeout(ctx, c.remaining())
 	defer cancel()
 	w, err := c.kv.Expire(ctx, c.key, client.TTL(c.options.TTL), c.ifOwn())
+	if err == nil && c.adoptCopy(w) {
+		w, err = c.kv.Expire(ctx, c.key, client.TTL(c.options.TTL), c.ifOwn())
+	}
 	switch {
 	case c.owner == nil && errors.Is(err, client.ErrUnknown):
 		return fmt.Errorf("%w: the version of its key is unknown: %w", ErrLost, err)
@@ -207,6 +218,17 @@ func (c *Claim) renew() error {
 	case !w.Applied:
 		return errReplaced
 	}
-	c.version = w.Version
+	c.version, c.expiry = w.Version, w.Expiry
 	return nil
+}
+
+// adoptCopy takes over the key's version if a write has failed only because that has changed, as it does when a
+// namespace is spread. Another process would also have changed the expiry.
+func (c *Claim) adoptCopy(w client.Write) bool {
+	found := w.Previous
+	if c.owner != nil || w.Applied || found == nil || !found.Expiry.Equal(c.expiry) || !bytes.Equal(found.Value, c.value) {
+		return false
+	}
+	c.version = found.Version
+	return true
 }

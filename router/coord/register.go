@@ -1,6 +1,7 @@
 package coord
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ func Register(ctx context.Context, kv *client.Client, key string, value []byte, 
 	if err != nil {
 		return nil, fmt.Errorf("coord: register %q: %w", key, err)
 	}
+	claim.value, claim.expiry = bytes.Clone(value), w.Expiry
 	claim.begin(ctx, sent, w.Version)
 	return claim, nil
 }
