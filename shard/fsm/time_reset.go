@@ -117,6 +117,10 @@ func (m *Machine) PlanRedating(cursor []byte) (c *command.Command, next []byte, 
 			return nil, nil, err
 		}
 		size += len(r.Value)
+		// A gate would refuse the whole batch. A copy gets its new expiry from its original (G4).
+		if kind := m.state.Gates.Of(key).Kind; kind == command.GateLoading || kind == command.GateMoved {
+			continue
+		}
 		if reset.awaitsRedating(&r) {
 			writes = append(writes, command.Command{
 				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.Until, Ms: r.Expiry - reset.stepMs()},

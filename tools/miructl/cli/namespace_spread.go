@@ -95,7 +95,7 @@ func describeFullKeys(p spread.Plan) string {
 	if len(users) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("These grants and clients use full keys, and stop working until %s is changed to %s in them:%s",
+	return fmt.Sprintf("These grants and clients use full keys, and will stop working. After this command, not before, change %s to %s in them:%s",
 		p.OldPrefix, p.NewPrefix, indentedLines(users))
 }
 

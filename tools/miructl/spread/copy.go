@@ -37,6 +37,9 @@ type copier struct {
 	// complete says that "next" is above all keys, present and future.
 	complete bool
 	failed   bool
+	// touched holds the changed collections of the rounds since "position".
+	touched map[string]bool
+	slow    slowKeys
 
 	// took is the time that the last round needed for the changes.
 	took time.Duration
@@ -50,7 +53,7 @@ func (c *copier) reset(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.losses, c.next = set.Losses, c.oldPrefix
+	c.losses, c.next, c.touched = set.Losses, c.oldPrefix, map[string]bool{}
 	_, err = c.kv.DeleteGated(ctx, r.Gate, nil, nil)
 	return err
 }
@@ -85,17 +88,18 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 		}
 	}
 	w := newWriter(ctx, c.kv, cut, r.Gate.Epoch)
-	w.mayEdit = !c.failed
+	w.slow, w.urgent = &c.slow, urgent
 	c.failed = true
 	began := time.Now()
 	next, keys, err := c.read(w, cut)
 	if err = w.finish(err); errors.Is(err, client.ErrHistoryGone) {
-		return fmt.Errorf("%w, because %w", errStartOver, err)
+		return fmt.Errorf("%w, because %w%s; choose a time with fewer writes to that shard", errStartOver, err, c.slow.describe())
 	}
 	if err != nil {
 		return err
 	}
 	c.position, c.next, c.complete, c.failed = cut.Positions, next, next == nil, false
+	clear(c.touched)
 	c.took = time.Since(began)
 	c.keys.Add(keys)
 	return nil
@@ -148,6 +152,12 @@ func (c *copier) readChanges(w *writer, cut client.Cut) error {
 		for _, r := range page.Records {
 			if !bytes.HasPrefix(r.Key, c.oldPrefix) || !c.complete && bytes.Compare(r.Key, c.next) >= 0 {
 				continue
+			}
+			if c.touched[string(r.Key)] {
+				r.Edit = nil
+			}
+			if r.Type != kvpb.ValueType_VALUE_TYPE_STRING {
+				c.touched[string(r.Key)] = true
 			}
 			if err := w.addChanged(r); err != nil {
 				return err

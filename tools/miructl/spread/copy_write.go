@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -26,7 +28,9 @@ type writer struct {
 	kv      *client.Client
 	to      client.StandbyWriter
 	cut     client.Cut
-	mayEdit bool
+	slow    *slowKeys
+	// urgent says that clients wait for this round.
+	urgent bool
 
 	ops   []client.Op
 	loads []client.LoadOp
@@ -51,7 +55,7 @@ func (w *writer) addChanged(r *kvpb.Record) error {
 		w.ops = append(w.ops, client.DeleteOp(keyspace.InOtherLayout(r.Key)))
 		w.grow(len(r.Key))
 		return nil
-	case r.Edit != nil && w.mayEdit:
+	case r.Edit != nil:
 		w.running.Go(func() error { return w.edit(r) })
 		return nil
 	case record.Type == client.TypeString:
@@ -135,6 +139,10 @@ func (w *writer) edit(r *kvpb.Record) error {
 
 // copyCollection sets the expiry with the last piece, so that the key cannot vanish between two pieces.
 func (w *writer) copyCollection(key []byte) error {
+	if took, isSlow := w.slow.took.Load(string(key)); isSlow && w.urgent {
+		return fmt.Errorf("key %.80q must be copied whole, so clients would wait for %v: choose a time at which it does not change", key, took)
+	}
+	defer w.slow.note(key, time.Now())
 	for piece, err := range w.kv.Dump(w.ctx, key, client.Source{Cut: w.cut.Token}) {
 		var options []client.WriteOption
 		if piece.Last {
@@ -157,3 +165,21 @@ func (w *writer) finish(readErr error) error {
 	}
 	return cmp.Or(w.running.Wait(), readErr)
 }
+
+// slowKeys remembers the collections whose copy has taken longer than slowCopy. It is safe for concurrent use.
+type slowKeys struct {
+	took sync.Map
+	last atomic.Pointer[string]
+}
+
+func (s *slowKeys) note(key []byte, began time.Time) {
+	took := time.Since(began).Round(time.Second)
+	if took <= slowCopy {
+		s.took.Delete(string(key))
+		return
+	}
+	s.took.Store(string(key), took)
+	s.last.Store(new(fmt.Sprintf("; key %.80q alone took %v", key, took)))
+}
+
+func (s *slowKeys) describe() string { return *cmp.Or(s.last.Load(), new("")) }

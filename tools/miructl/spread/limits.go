@@ -13,6 +13,8 @@ const (
 	catchUpAllowance = 100 * time.Millisecond
 	maxCatchUps      = 30
 
+	// A switch fails at once if it needs a collection whose copy takes longer than slowCopy.
+	slowCopy    = 3 * time.Second
 	maxSwitches = 5
 	// maxStarts bounds how often the copy begins with an empty prefix.
 	maxStarts = 3

@@ -66,6 +66,8 @@ func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy) Plan {
 		AtSwitch: []string{
 			"requests wait, usually for less than a second; if the placement drivers fail just then, until one leads again",
 			"versions and ETags rise, so a WATCH or a write that compares an earlier one fails",
+			"a lock that is released by its version stays until its TTL, and older Go clients lose their registrations for a moment",
+			"if the switch is interrupted, requests wait for 6 s or more, which can end locks and elections",
 			"Redis connections with subscriptions or tracking are closed, and watches start again with the state",
 		},
 		Afterwards: []string{

@@ -36,7 +36,7 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 
 func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
 	caller := guard.From(ctx)
-	keys, d := caller.Keyspace("batch_get")
+	keys, d := caller.Keyspace(ctx, "batch_get")
 	if d == nil {
 		d = b.authorizeReads(caller, keys) // check the rights for the reads before any write runs
 	}

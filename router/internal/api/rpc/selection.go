@@ -59,7 +59,7 @@ func confirmSelection(ctx context.Context, keys *plainkeys.Keyspace) {
 // fullKey adds the prefix of the selected namespace and database to a key. Use it only for calls whose responses
 // contain no keys, because nothing removes the prefix again.
 func fullKey(ctx context.Context, action string, key []byte) ([]byte, *kvpb.ErrorDetail) {
-	keys, d := guard.From(ctx).Keyspace(action)
+	keys, d := guard.From(ctx).Keyspace(ctx, action)
 	if d != nil {
 		return nil, d
 	}
@@ -69,7 +69,7 @@ func fullKey(ctx context.Context, action string, key []byte) ([]byte, *kvpb.Erro
 // refuseSelection refuses a caller that has selected a namespace or database. It is for calls that work on the
 // keys of all namespaces.
 func refuseSelection(ctx context.Context, action string) *kvpb.ErrorDetail {
-	keys, d := guard.From(ctx).Keyspace(action)
+	keys, d := guard.From(ctx).Keyspace(ctx, action)
 	if keys != nil {
 		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%s concerns the whole cluster: use a client without a namespace and a database", action)
 	}

@@ -37,7 +37,7 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 	received := time.Now()
 	caller := guard.From(ctx)
-	keys, refused := caller.Keyspace("stream")
+	keys, refused := caller.Keyspace(ctx, "stream")
 	refused = cmp.Or(refused, claimSlot(ctx))
 	for _, r := range requests {
 		if refused != nil {

@@ -120,7 +120,7 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 // open validates and admits a new watch, without waiting. The caller must close the watch. "stream" is nil unless the
 // watch shares a stream with others, in which case sink.Send may be nil.
 func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
-	keys, d := guard.From(ctx).Keyspace("watch")
+	keys, d := guard.From(ctx).Keyspace(ctx, "watch")
 	if d == nil {
 		r, d = keys.FullWatch(r)
 	}

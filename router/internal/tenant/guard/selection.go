@@ -42,13 +42,13 @@ func (c *Caller) Select(namespace, database, confirmed []string) {
 
 // Keyspace returns the translation between the client's keys and the stored keys. The result is nil if the client has
 // selected no namespace or database. It waits while the namespace switches its layout.
-func (c *Caller) Keyspace(action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
+func (c *Caller) Keyspace(ctx context.Context, action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
 	if c.selection == nil {
 		return nil, nil
 	}
 	v := c.current()
 	if v.isPaused() {
-		c.AwaitSwitch(context.Background())
+		c.AwaitSwitch(ctx)
 		v = c.current()
 	}
 	if v.err != nil {

@@ -94,6 +94,9 @@ func (g *Guard) JudgeGate(gate *kvpb.Gate) (obsolete bool, refusal *kvpb.ErrorDe
 		return !access.IsSwitching(n) || n.Spreading.Revision != revision, nil
 	case gate.Kind == kvpb.GateKind_GATE_KIND_LOADING && n.Spreading == nil:
 		return true, nil
+	case gate.Kind == kvpb.GateKind_GATE_KIND_LOADING:
+		return false, kvpb.Detail(kvpb.Reason_REASON_NOT_READY,
+			"the keys that begin with %s are a copy: first finish miructl namespace spread %s, or add --cancel to it", gate.Prefix, n.Name)
 	}
 	return false, otherLayout(n)
 }

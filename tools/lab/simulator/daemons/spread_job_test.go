@@ -23,6 +23,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/router/coord"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -177,9 +178,11 @@ func TestKeysChangeAndPowerFailsWhileANamespaceIsCopied(t *testing.T) {
 		for i := range keys {
 			s.say(fmt.Sprintf("set k%02d old", i), "OK")
 		}
+		s.say("rpush a-list"+strings.Repeat(" element-of-a-list-that-has-nodes", 1500), ":")
 		rounds := 0
 		s.inRound = func() {
 			rounds++
+			s.say("lpop a-list", "element")
 			s.say(fmt.Sprintf("append k%02d +", rounds/2), ":")
 			s.say(fmt.Sprintf("del k%02d", keys-rounds), ":")
 			if rounds == 5 {
@@ -247,6 +250,22 @@ func TestClientsGoOnAfterTheirNamespaceIsSpread(t *testing.T) {
 				s.t.Errorf("a watch got %v, %v", got, err)
 			}
 		}
+	})
+}
+
+func TestARegistrationOutlastsTheSpreadingOfItsNamespace(t *testing.T) {
+	withGrowingShop(t, func(s *growingShop) {
+		ctx := s.t.Context()
+		kv, err := client.Open(dial.NewContext(ctx, s.site.Dial()), s.router.Addr(), client.Options{Namespace: "shop"})
+		s.must(err)
+		defer kv.Close()
+		claim, err := coord.Register(ctx, kv, "member", []byte("here"), coord.Options{})
+		s.must(err)
+		s.must(s.spread(nil))
+		time.Sleep(15 * time.Second) // in virtual time, beyond the TTL
+		s.must(claim.Err())
+		s.must(claim.Release(ctx))
+		s.wantKeys("", 0)
 	})
 }
 
