@@ -1,14 +1,14 @@
 package kvnode
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -20,8 +20,9 @@ type reporter struct {
 	links   *linkWatcher
 	records *driverRecords
 	kept    keptCalls
-	// reported is the last report sent for each replica.
-	reported map[uint64]*pdpb.ReplicaReport
+	// reported is the last report sent for each replica. It is encoded, because encoding a report costs far less
+	// than comparing it by reflection.
+	reported map[uint64][]byte
 	// verified is the last VerifyReport sent to the placement driver. Such a report answers a request for a digest of
 	// a shard's data.
 	verified *pdpb.VerifyReport
@@ -82,7 +83,7 @@ func signal(c chan<- struct{}) {
 // has changed since the previous heartbeat.
 func (r *reporter) report(full bool) *pdpb.StoreReport {
 	if full {
-		r.reported, r.stores = map[uint64]*pdpb.ReplicaReport{}, 0
+		r.reported, r.stores = map[uint64][]byte{}, 0
 	}
 	report := &pdpb.StoreReport{Stats: r.node.stats(), StoresVersion: r.stores, Copy: r.records.Saved()}
 	report.Stats.BrokenLinks = r.links.broken()
@@ -96,8 +97,10 @@ func (r *reporter) report(full bool) *pdpb.StoreReport {
 	gone := maps.Clone(r.reported)
 	for _, replica := range replicas {
 		delete(gone, replica.Shard)
-		if !proto.Equal(r.reported[replica.Shard], replica) {
-			r.reported[replica.Shard] = replica
+		encoded, err := replica.MarshalVT()
+		invariant.NoError(err, "encode the report of a replica")
+		if !bytes.Equal(r.reported[replica.Shard], encoded) {
+			r.reported[replica.Shard] = encoded
 			report.Replicas = append(report.Replicas, replica)
 		}
 	}

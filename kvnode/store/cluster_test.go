@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -39,6 +40,9 @@ type cluster struct {
 	fault func(ident.StoreID, error)
 	// refuse is how many snapshots are not taken.
 	refuse atomic.Int64
+	// losesTermChecks makes the network drop them. groupMessages counts what it carries for single Raft groups.
+	losesTermChecks atomic.Bool
+	groupMessages   atomic.Int64
 
 	mu     sync.Mutex
 	stores map[ident.StoreID]*Store
@@ -107,7 +111,13 @@ func (c *cluster) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 		return len(envelopes)
 	}
 	copies := append([]transport.Envelope(nil), envelopes...)
+	if c.losesTermChecks.Load() {
+		copies = slices.DeleteFunc(copies, func(e transport.Envelope) bool { return e.TermCheck != nil })
+	}
 	for i := range copies {
+		if copies[i].Shard != 0 && copies[i].TermCheck == nil {
+			c.groupMessages.Add(1)
+		}
 		b, err := copies[i].Message.Marshal()
 		if err != nil {
 			panic(err)

@@ -30,6 +30,7 @@ type replicaHandle struct {
 	machine *fsm.Machine  // owned by the applier
 	// sending holds the outgoing snapshots by receiver. Store.mu guards it.
 	sending map[ident.PeerID]*snapshot.Job
+	size    sizeEstimate // guarded by Store.mu
 
 	// Owned by the worker.
 	raft   *shard.Replica

@@ -53,16 +53,40 @@ func (s cutStep) Admit() *kvpb.ErrorDetail {
 	return s.replica.raft.CheckLeading()
 }
 
-// RespondIfLeader sends the response once a ReadIndex round has shown that the replica still leads. Setting Lapsed
-// forces that round even if the leader has a read lease. Relying on the lease would be unsafe, because nothing on
-// this path checks whether the lease has expired.
+// RespondIfLeader uses [termChecks], so that a cut wakes no quiesced group (B24).
 func (s cutStep) RespondIfLeader(response *kvpb.Response) {
-	r := s.request
-	r.found = response
-	r.read = shard.Read{Done: readFailed, Owner: r, Lapsed: true}
-	s.replica.raft.Read(&r.read)
-	s.worker.touch(s.replica)
+	s.request.found = response
+	checks := &s.worker.termChecks
+	checks.queued = append(checks.queued, unconfirmedPin{s.request, s.replica, s.replica.raft.Term()})
 }
+
+// unconfirmedPin is the [termWaiter] of the last step of a cut.
+type unconfirmedPin struct {
+	request *Request
+	replica *replicaHandle
+	// term is the one in which the leader found its log unchanged. Leading a later term proves nothing, because
+	// another leader may have accepted writes in between.
+	term uint64
+}
+
+func (p unconfirmedPin) eachReplica(_ *worker, visit func(*replicaHandle)) { visit(p.replica) }
+
+func (p unconfirmedPin) resume(w *worker) {
+	switch r, h := p.request, p.replica; {
+	case w.replicas[h.shard] != h || h.raft.Term() != p.term:
+		r.refuse(r.deposed())
+	case h.confirmation.holds:
+		r.respond(r.found)
+	default:
+		// Fall back on a ReadIndex round, which also works while the members change. Lapsed forces the round even
+		// under a read lease, because nothing on this path checks whether the lease has expired.
+		r.read = shard.Read{Done: readFailed, Owner: r, Lapsed: true}
+		h.raft.Read(&r.read)
+		w.touch(h)
+	}
+}
+
+func (p unconfirmedPin) abandon() { p.request.refuse(p.request.store.shuttingDown(p.replica.shard)) }
 
 func (rh *replicaHost) HoldHistory() { rh.replica.feed.Hold() }
 
@@ -76,7 +100,7 @@ func (rh *replicaHost) PauseWrites() { rh.replica.raft.PauseWrites() }
 func (rh *replicaHost) ResumeWrites() {
 	rh.replica.raft.ResumeWrites()
 	if rh.runs() {
-		rh.worker.touch(rh.replica)
+		rh.worker.touchUnlessIdle(rh.replica)
 	}
 }
 

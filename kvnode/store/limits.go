@@ -168,6 +168,8 @@ const (
 	// enough, because the store reports to the placement driver only once a second. A change of leader or
 	// configuration is published sooner, at the next tick.
 	statusTicks = 4
+	// idleSizeAgeMs is how long reports reuse the [sizeEstimate] of a quiesced replica.
+	idleSizeAgeMs = 10_000
 	// A leader tells its followers up to which log index it has synced (R64). acknowledgedEveryTicks is the interval
 	// at which followers save that index. A shorter interval would gain little: under load, only every fifth
 	// heartbeat brings a new index.

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"go.etcd.io/raft/v3/raftpb"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
@@ -207,6 +209,52 @@ func TestALeaderWithoutAMajorityDoesNotConfirm(t *testing.T) {
 	c.isolate(leader)
 	if got := c.call(leader, 1, cutCall(cut, stepConfirm)); got.GetError() == nil {
 		t.Errorf("got %v", got)
+	}
+}
+
+// cutAndRelease takes all steps of a cut of shard 1, and reports whether it was confirmed.
+func (c *cluster) cutAndRelease() bool {
+	leader, cut, _ := c.pinAtLeader()
+	defer c.call(leader, 1, cutCall(cut, stepRelease))
+	return c.call(leader, 1, cutCall(cut, stepConfirm)).GetError() == nil
+}
+
+func TestACutWakesNoQuiescedGroup(t *testing.T) {
+	c := newCluster(t, 1)
+	c.write(1)
+	// On a busy machine a late heartbeat can wake the group too.
+	c.eventually("a cut without a message in the group", func() bool {
+		before := c.groupMessages.Load()
+		return c.quiescedCount() == 3 && c.cutAndRelease() && c.quiescedCount() == 3 && c.groupMessages.Load() == before
+	})
+}
+
+func TestACutIsConfirmedWithoutTermChecksToo(t *testing.T) {
+	c := newPatientCluster(t)
+	c.losesTermChecks.Store(true)
+	c.eventually("a cut", c.cutAndRelease)
+}
+
+func TestALaterTermConfirmsNoPin(t *testing.T) {
+	x := newTxnRig(t)
+	x.pause(7)
+	confirm, w := x.submit(cutCall(7, stepConfirm)), x.workers[0]
+	w.inbox.drain(&w.lanes)
+	w.handleRequests(w.lanes.requests)
+	waiting := w.termChecks.queued // as behind a slow round
+	w.termChecks.queued = nil
+
+	replica := x.handle().raft
+	id, term := replica.Identity(), replica.Term()
+	replica.Step(id.Generation, raftpb.Message{Type: raftpb.MsgHeartbeat, From: uint64(ident.NewPeerID(2, 1, 1)), To: uint64(id.Peer), Term: term + 1})
+	w.touch(x.handle())
+	x.pass(2 * time.Second)
+	x.must(putCall("a", "1")) // it leads again
+
+	w.termChecks.queued = waiting
+	x.pass(x.config.TickEvery)
+	if confirm.GetError().GetReason() != kvpb.Reason_REASON_NOT_LEADER {
+		t.Errorf("in term %d, the pin of term %d got %v", replica.Term(), term, confirm.Response)
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // A quiesced group sends no Raft heartbeats (R32). Instead, each pair of stores exchanges one heartbeat for all the
 // groups that they share. A quiesced replica wakes, and gets ticks again, in these cases:
 //
-//   - A request or a message arrives.
+//   - A request or a message arrives, except for those that only need [termChecks].
 //   - The replica leads, and has expired keys to remove.
 //   - The leader's store times out or restarts.
 //   - A member's store was down when the group quiesced, and is now back.
@@ -76,6 +76,13 @@ func (w *worker) wake(h *replicaHandle) {
 	if !h.quiescence.ticking {
 		h.quiescence.ticking = true
 		w.liveness.ticking = append(w.liveness.ticking, h)
+	}
+}
+
+// touchUnlessIdle is like touch, but does not wake a quiesced replica that has nothing to do.
+func (w *worker) touchUnlessIdle(h *replicaHandle) {
+	if !h.quiescence.quiesced || h.raft.HasWork() {
+		w.touch(h)
 	}
 }
 

@@ -2,8 +2,10 @@ package store
 
 import (
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // quiescedCount counts the quiesced replicas of all stores.
@@ -45,4 +47,31 @@ func TestQuiescedGroupReplacesADeadLeader(t *testing.T) {
 	c.stop(former)
 	c.eventually("another leader", func() bool { l := c.leaderOf(1); return l != 0 && l != former })
 	c.eventually("the two that are left quiesce without the third", func() bool { return c.quiescedCount() == 2 })
+}
+
+type resizedView struct {
+	engine.View
+	bytes uint64
+}
+
+func (v *resizedView) Size() engine.Size { return engine.Size{Bytes: v.bytes} }
+
+func TestReportsShowAWriteAtOnceAndACompactionOfAQuiescedReplicaLater(t *testing.T) {
+	x := newTxnRig(t)
+	view := &resizedView{View: x.handle().view}
+	x.handle().view = view
+	expect := func(when string, stored, want uint64) {
+		t.Helper()
+		view.bytes = stored
+		if got := x.Report()[0].Bytes; got != want {
+			t.Errorf("%s: %d bytes are reported, want %d", when, got, want)
+		}
+	}
+	x.pass(3 * time.Second)
+	expect("at first", 2, 2)
+	expect("after a compaction", 1, 2)
+	x.pass(idleSizeAgeMs * time.Millisecond)
+	expect("later", 1, 1)
+	x.must(putCall("a", "1"))
+	expect("after a write", 3, 3)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
@@ -28,16 +29,17 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 		return nil
 	}
 	reports := make([]*pdpb.ReplicaReport, 0, len(s.replicas))
+	now := s.config.Raft.Elapsed()
 	for _, l := range s.replicas {
 		switch {
 		case l.running != nil:
-			report := l.running.report()
+			report := l.running.report(now)
 			if report.Leader == report.Peer {
 				report.TimeAheadS = uint64(s.timeAhead(l.running).Seconds())
 			}
 			l.reportSnapshots(report)
 			s.reportSplit(l, report)
-			report.RoomNeeded = l.roomNeeded(s.config.Raft.Elapsed())
+			report.RoomNeeded = l.roomNeeded(now)
 			reports = append(reports, report)
 		case l.reserved != nil:
 			report := &pdpb.ReplicaReport{Shard: uint64(l.shard), Peer: l.reserved.Peer, State: pdpb.ReplicaState_REPLICA_STATE_RESERVED}
@@ -48,7 +50,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 		case l.sealed != nil:
 			report := l.sealed.report()
 			s.reportSplit(l, report)
-			report.RoomNeeded = l.roomNeeded(s.config.Raft.Elapsed())
+			report.RoomNeeded = l.roomNeeded(now)
 			reports = append(reports, report)
 		}
 	}
@@ -77,8 +79,8 @@ func (s *Store) Generations() map[uint64]uint32 {
 	return generations
 }
 
-func (h *replicaHandle) report() *pdpb.ReplicaReport {
-	st, size := h.status.Load(), h.view.Size()
+func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
+	st, size := h.status.Load(), h.estimateSize(nowMs)
 	h.reportedBytes.Store(size.Bytes)
 	r := &pdpb.ReplicaReport{
 		Shard: uint64(st.Shard), Peer: uint64(st.Peer), State: pdpb.ReplicaState_REPLICA_STATE_RUNNING,
@@ -117,6 +119,22 @@ func (h *replicaHandle) report() *pdpb.ReplicaReport {
 		r.NeedsSnapshot = append(r.NeedsSnapshot, uint64(p))
 	}
 	return r
+}
+
+// sizeEstimate is the engine's last answer about a replica's size. Asking takes about half the CPU of a report.
+// While a replica applies nothing and publishes no status, only flushes and compactions change the answer.
+type sizeEstimate struct {
+	engine.Size
+	status        *replicaStatus
+	applied, atMs uint64
+}
+
+func (h *replicaHandle) estimateSize(nowMs uint64) engine.Size {
+	status, applied := h.status.Load(), h.appliedIndex.Load()
+	if last := &h.size; last.status != status || last.applied != applied || nowMs-last.atMs >= idleSizeAgeMs {
+		*last = sizeEstimate{h.view.Size(), status, applied, nowMs}
+	}
+	return h.size.Size
 }
 
 func (d *sealedReplica) report() *pdpb.ReplicaReport {

@@ -133,8 +133,24 @@ func (ws *workerScans) admitShards(r *Request) {
 		r.workerDone()
 		return
 	}
-	ws.worker.termChecks.queued = append(ws.worker.termChecks.queued, r)
+	ws.worker.termChecks.queued = append(ws.worker.termChecks.queued, unconfirmedPage{r})
 }
+
+// unconfirmedPage is the [termWaiter] of a [mergedPage].
+type unconfirmedPage struct{ request *Request }
+
+func (p unconfirmedPage) eachReplica(w *worker, visit func(*replicaHandle)) {
+	for one := range p.request.merged.shardsOf(w) {
+		if one.needsRound {
+			visit(one.replica)
+		}
+	}
+}
+
+func (p unconfirmedPage) resume(w *worker) { w.scans.confirmShards(p.request) }
+
+// abandon moves the page to the readers' queue, where Store.release refuses it.
+func (p unconfirmedPage) abandon() { p.request.workerDone() }
 
 // isFresh reports whether a replica can serve a stale read at once.
 func (ws *workerScans) isFresh(h *replicaHandle, stale *kvpb.Stale) bool {

@@ -11,33 +11,43 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// termChecks confirms that this store still leads the shards that one scan page covers. It needs only one message for
-// each peer store (R12a). A ReadIndex round would cost four messages for each shard, and keep all groups awake.
+// termChecks confirms that this store still leads some shards, for the pages of scans and for cuts. It needs only one
+// message for each peer store (R12a). A ReadIndex round would cost four messages for each shard, and keep all groups
+// awake.
 //
 // A round of checks has these steps:
 //
-//  1. The worker takes all queued pages. For each of their shards it notes a shard.ReadPoint, which has the leader's
+//  1. The worker takes all queued requests. For each of their shards it notes a shard.ReadPoint, which has the leader's
 //     term and the index to read at.
 //  2. The worker asks each store whether that store's voters are still in these terms.
 //  3. A shard may be read once a majority has confirmed the term, and the index is applied.
-//  4. When every check has succeeded or failed, or the round times out, the pages are read. They leave out the shards
-//     whose checks did not succeed, and a router sends separate requests to these shards. So nothing is retried here.
+//  4. When every check has succeeded or failed, or the round times out, the requests go on. Each has its own fallback
+//     for a shard whose check did not succeed, so nothing is retried here.
 //
-// One round is in flight at a time. A page that arrives meanwhile never joins that round, because the round's indexes
-// and answers may be older than the request for the page.
+// One round is in flight at a time. A request that arrives meanwhile never joins that round, because the round's
+// indexes and answers may be older than the request.
 //
 // The worker owns this state.
 type termChecks struct {
 	feature
-	queued   []*Request
-	inFlight []*Request
+	queued   []termWaiter
+	inFlight []termWaiter
 	round    uint64           // the number of the newest round of leadership checks
 	open     []*replicaHandle // the replicas whose leadership is not confirmed yet
 	endTick  uint64           // the tick at which the current round of leadership checks times out
 }
 
-// A scan of several shards must check that each replica still leads (see termChecks). confirmation holds the progress
-// of one replica's latest check.
+// termWaiter is a request that waits for a round of [termChecks].
+type termWaiter interface {
+	// eachReplica visits the worker's replicas whose leadership must be confirmed.
+	eachReplica(w *worker, visit func(*replicaHandle))
+	// resume is called when the round has ended. The [confirmation] of each replica has the result.
+	resume(w *worker)
+	// abandon is called instead if the store stops.
+	abandon()
+}
+
+// confirmation holds the progress of one replica's latest check in [termChecks].
 type confirmation struct {
 	shard.ReadPoint
 	round   uint64
@@ -49,7 +59,7 @@ type confirmation struct {
 }
 
 // advance ends the current round if all results are known or the round has timed out. It then starts the next round if
-// more scans are waiting. The worker calls it once in each turn.
+// more requests are waiting. The worker calls it once in each turn.
 func (tc *termChecks) advance() {
 	for {
 		if len(tc.inFlight) > 0 && !tc.endRound() {
@@ -67,12 +77,13 @@ func (tc *termChecks) startRound() {
 	tc.round = max(tc.round, tc.store.firstNumber()) + 1
 	tc.endTick = tc.worker.ticks + uint64(tc.store.config.Raft.ElectionTicks)/2
 	var questions []termQuestion
-	for _, r := range tc.inFlight {
-		for one := range r.merged.shardsOf(tc.worker) {
-			if h := one.replica; one.needsRound && h.confirmation.round != tc.round {
-				questions = tc.addReplica(h, questions)
-			}
+	add := func(h *replicaHandle) {
+		if h.confirmation.round != tc.round {
+			questions = tc.addReplica(h, questions)
 		}
+	}
+	for _, r := range tc.inFlight {
+		r.eachReplica(tc.worker, add)
 	}
 	for _, q := range questions {
 		tc.send(q.store, ident.ShardID(q.check.Shards[0]), q.check)
@@ -183,14 +194,14 @@ func (tc *termChecks) countAnswers(from ident.StoreID, shards []uint64, confirma
 }
 
 // endRound tries to end the current round. The round ends once every leader has a result, or at a timeout. endRound
-// then resumes the waiting scans, and returns true.
+// then resumes the waiting requests, and returns true.
 func (tc *termChecks) endRound() (ended bool) {
 	tc.open = slices.DeleteFunc(tc.open, (*replicaHandle).decideReadPoint)
 	if len(tc.open) > 0 && tc.worker.ticks < tc.endTick {
 		return false
 	}
 	for _, r := range tc.inFlight {
-		tc.worker.scans.confirmShards(r)
+		r.resume(tc.worker)
 	}
 	tc.open = slices.Delete(tc.open, 0, len(tc.open))
 	tc.inFlight = slices.Delete(tc.inFlight, 0, len(tc.inFlight))
@@ -209,10 +220,8 @@ func (h *replicaHandle) decideReadPoint() (decided bool) {
 	return c.holds || c.missing > len(c.awaited) || !h.raft.Upholds(&c.ReadPoint)
 }
 
-// close is called when the store stops. Some scan requests may still be waiting for leadership checks. close moves
-// them to the reader goroutines' queue, where Store.release refuses them.
 func (tc *termChecks) close() {
 	for _, r := range slices.Concat(tc.inFlight, tc.queued) {
-		r.workerDone()
+		r.abandon()
 	}
 }

@@ -54,7 +54,7 @@ func (wd *workerDrains) begin(h *replicaHandle, done func(*kvpb.ErrorDetail)) *d
 	}
 	all.open = append(all.open, d)
 	wd.review(h)
-	wd.worker.touch(h)
+	wd.worker.touchUnlessIdle(h)
 	return d
 }
 

@@ -57,7 +57,7 @@ func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *
 //	request  method   what the leader does
 //	drain    begin    refuses to prepare transactions, and answers when none is prepared (B1)
 //	pin      pause    stops proposing; when its log is applied, the applier takes the snapshot (B2)
-//	confirm  confirm  checks that its log has not grown, resumes, and answers after a ReadIndex round (B3)
+//	confirm  confirm  checks that its log has not grown, resumes, and answers if it still leads (B3)
 //
 // Two checks alone make the snapshot correct. It must hold no prepared transaction, and the leader's log must still
 // end at the snapshot when the confirm request arrives. So the leader may safely resume transactions and writes
@@ -219,7 +219,7 @@ func (a *attempt) completePin(p *Pin, err error) {
 // the snapshot:
 //
 //  1. This replica's log must still end at the snapshot's index. The shard's paused writes resume after this check.
-//  2. A ReadIndex round must show that this replica still leads. Otherwise another leader might have accepted writes.
+//  2. A majority must confirm that this replica still leads. Otherwise another leader might have accepted writes.
 func (a *attempt) confirm(request Request, now uint64) {
 	r := a.replica
 	if index, all := r.host.AppliedAll(); !all || index != a.pin.index {

@@ -16,7 +16,7 @@ type Request interface {
 	// store leads the shard.
 	Admit() *kvpb.ErrorDetail
 	Respond(response *kvpb.Response)
-	// RespondIfLeader responds once a ReadIndex round has shown that the replica still leads, and refuses otherwise.
+	// RespondIfLeader responds once a majority has confirmed that the replica still leads, and refuses otherwise.
 	RespondIfLeader(response *kvpb.Response)
 	Refuse(why *kvpb.ErrorDetail)
 }
