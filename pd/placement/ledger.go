@@ -11,8 +11,8 @@ import (
 type Account struct {
 	Replicas, Leaders int
 	Bytes             float64
-	// Narrow counts the store's replicas of shards whose hash range is too narrow to split.
-	Narrow int
+	// FromIsolations counts the replicas for which [Ledger.FromIsolation] holds.
+	FromIsolations int
 	// Heat is the traffic of the shards that the store leads, in requests per second.
 	Heat float64
 	// Incoming and Outgoing count the snapshots to and from the store. The field IncomingBytes is the data that the
@@ -39,6 +39,8 @@ type Ledger struct {
 	// A store's load is its data size plus one unit per replica. If size and replica count were balanced separately,
 	// replicas could move back and forth for ever.
 	unit float64
+	// afterNarrow has the hash that follows each shard that is too narrow to split.
+	afterNarrow map[uint64]bool
 }
 
 // emptyBytes is roughly the space that RocksDB needs for an almost empty replica. Sizes below this are too imprecise
@@ -46,7 +48,12 @@ type Ledger struct {
 const emptyBytes = 8 << 20
 
 func newLedger(snap *cluster.Snapshot) *Ledger {
-	l := &Ledger{Accounts: make([]Account, len(snap.Stores))}
+	l := &Ledger{Accounts: make([]Account, len(snap.Stores)), afterNarrow: map[uint64]bool{}}
+	for i := range snap.Shards {
+		if r := snap.Shards[i].Split.Range; cluster.TooNarrow(r) {
+			l.afterNarrow[uint64(r.Last)+1] = true
+		}
+	}
 	total, replicas := 0.0, 0
 	for i := range snap.Shards {
 		sh := &snap.Shards[i]
@@ -94,10 +101,17 @@ func (l *Ledger) PutReplica(snap *cluster.Snapshot, on ident.StoreID, sh *cluste
 	if at := snap.Place(on); at >= 0 {
 		l.Accounts[at].Replicas += n
 		l.Accounts[at].Bytes += float64(n) * float64(sh.Bytes)
-		if cluster.TooNarrow(sh.Split.Range) {
-			l.Accounts[at].Narrow += n
+		if l.FromIsolation(sh) {
+			l.Accounts[at].FromIsolations += n
 		}
 	}
+}
+
+// FromIsolation reports whether the shard is one that an isolation has added (R94). An isolation turns one shard into
+// three: the hashes below the namespace, a range too narrow to split, and the hashes above. The first stands for the
+// former shard. Automatic splits do not count the other two, so tenants cannot use up their limits.
+func (l *Ledger) FromIsolation(sh *cluster.ShardInfo) bool {
+	return cluster.TooNarrow(sh.Split.Range) || l.afterNarrow[uint64(sh.Split.Range.First)]
 }
 
 // PutLeader adds a leader to a store's load if n is 1, and subtracts it if n is -1. Either way it counts one leader

@@ -77,7 +77,7 @@ type Rules struct {
 	SplitSpreadBytes uint64
 	SplitSpreadRate  float64
 	// SplitMaxReplicas stops automatic splits on a store that has this many replicas. Default 32. More shards cost
-	// more CPU per write, because each shard gets fewer writes to batch together.
+	// more CPU per write, because each shard gets fewer writes to batch together. Shards from isolations do not count.
 	SplitMaxReplicas int
 	// SplitWindow, by default 10 min, sets three delays of automatic splits:
 	//   - how long a shard must stay busy before it splits because of its traffic;

@@ -29,10 +29,23 @@ func (pc *PlanContext) SplitRoomVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal(splitRoom, sh)
 }
 
-// SplitReplicasVerdict returns true if one of the shard's stores has too many replicas to allow an automatic split.
-// The Verdict names that store and the reason.
-func (pc *PlanContext) SplitReplicasVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
-	return pc.firstRefusal([]check{splitReplicasFilter}, sh)
+// IsolationLimit returns the number of replicas up to which isolations may fill a store (R94). It leaves room for the
+// automatic splits that split.max-replicas still allows. That room is capped, or a high setting would forbid all
+// isolations.
+func (pc *PlanContext) IsolationLimit(at int) int {
+	most := pc.replicasBeforeReserve(at)
+	allowed := max(0, pc.Rules.SplitMaxReplicas-pc.Accounts[at].counted())
+	return most - min(allowed, most/4)
+}
+
+// FilledByIsolations reports whether only the shards from isolations keep a store from splitting automatically. That
+// can happen despite IsolationLimit, for example after other stores were removed.
+func (pc *PlanContext) FilledByIsolations(at int) (Verdict, bool) {
+	a, most := &pc.Accounts[at], pc.replicasBeforeReserve(at)
+	if a.Replicas < most || a.counted() >= min(most, pc.Rules.SplitMaxReplicas) {
+		return Verdict{}, false
+	}
+	return pc.verdict([]check{splitReplicasFilter}, &Question{}, at), true
 }
 
 // SeparationVerdict checks a split whose only purpose is to put namespaces into different shards. The result is true
@@ -61,14 +74,14 @@ var splitReplicasFilter = filter{
 	"replicas",
 	func(pc *PlanContext, _ *Question, at int) bool {
 		a := &pc.Accounts[at]
-		return a.splittable() >= pc.Rules.SplitMaxReplicas || a.Replicas >= pc.replicasBeforeReserve(at)
+		return a.counted() >= pc.Rules.SplitMaxReplicas || a.Replicas >= pc.replicasBeforeReserve(at)
 	},
 	func(pc *PlanContext, _ *Question, at int) string {
 		a := &pc.Accounts[at]
 		if most := pc.replicasBeforeReserve(at); a.Replicas >= most {
 			return fmt.Sprintf("it has %s, and splits stop at %d to keep a quarter of its limit for repairs", plural.Of(a.Replicas, "replica"), most)
 		}
-		return fmt.Sprintf("it has %s, and split.max-replicas is %d", a.DescribeSplittable(), pc.Rules.SplitMaxReplicas)
+		return fmt.Sprintf("it has %s, and split.max-replicas is %d", a.DescribeCounted(), pc.Rules.SplitMaxReplicas)
 	},
 }
 
@@ -78,11 +91,11 @@ var splitReplicasFilter = filter{
 var separationFilter = filter{
 	"replicas",
 	func(pc *PlanContext, _ *Question, at int) bool {
-		return pc.Accounts[at].splittable() >= pc.separationLimit()
+		return pc.Accounts[at].counted() >= pc.separationLimit()
 	},
 	func(pc *PlanContext, _ *Question, at int) string {
 		return fmt.Sprintf("it has %s, and separations stop at %d to keep a quarter of split.max-replicas for splits by size",
-			pc.Accounts[at].DescribeSplittable(), pc.separationLimit())
+			pc.Accounts[at].DescribeCounted(), pc.separationLimit())
 	},
 }
 
@@ -90,18 +103,16 @@ func (pc *PlanContext) separationLimit() int {
 	return pc.Rules.SplitMaxReplicas - pc.Rules.SplitMaxReplicas/4
 }
 
-// splittable returns how many of the store's replicas count towards the limit split.max-replicas. It leaves out
-// shards whose hash range is too narrow to split. Such a shard is typically dedicated to one namespace, and gets
-// hardly any other keys.
-func (a *Account) splittable() int { return a.Replicas - a.Narrow }
+// counted returns how many of the store's replicas count towards the limit split.max-replicas.
+func (a *Account) counted() int { return a.Replicas - a.FromIsolations }
 
-// DescribeSplittable returns a phrase such as "12 replicas". It says how many of the store's replicas count towards
+// DescribeCounted returns a phrase such as "12 replicas". It says how many of the store's replicas count towards
 // the limit split.max-replicas.
-func (a *Account) DescribeSplittable() string {
-	if a.Narrow == 0 {
+func (a *Account) DescribeCounted() string {
+	if a.FromIsolations == 0 {
 		return plural.Of(a.Replicas, "replica")
 	}
-	return fmt.Sprintf("%s besides %d too narrow to split", plural.Of(a.splittable(), "replica"), a.Narrow)
+	return fmt.Sprintf("%s besides %d from isolations", plural.Of(a.counted(), "replica"), a.FromIsolations)
 }
 
 // replicasBeforeReserve returns three quarters of a store's replica limit. Automatic splits stop at this number, so

@@ -74,8 +74,10 @@ func DueSplits(in Input) []Split {
 		if _, full := sp.roomVerdict(sh, reason); !due || full {
 			continue
 		}
+		var added cluster.ShardInfo
+		added.Split.Range = partition.Range{First: cluster.Middle(sh.Split.Range) + 1, Last: sh.Split.Range.Last}
 		for i := range sh.Peers {
-			sp.PutReplica(sp.Snapshot, sh.Peers[i].Store(), &cluster.ShardInfo{Split: sh.Split}, 1)
+			sp.PutReplica(sp.Snapshot, sh.Peers[i].Store(), &added, 1)
 		}
 		sp.shards++
 		splits = append(splits, Split{sh.ID, reason.text, reason.cut})
@@ -98,8 +100,8 @@ func DueSplits(in Input) []Split {
 // cannot undo the work of another scheduler, because the children stay on the stores of their parent.
 type splitter struct {
 	*pass
-	// The field "shards" is how many shards the cluster will have after the running splits. It leaves out shards with
-	// tiny hash ranges, which do not help to spread keys. The field "target" is how many shards are needed to balance
+	// The field "shards" is how many shards the cluster will have after the running splits. It leaves out those from
+	// isolations, whose cuts do not divide the keys evenly. The field "target" is how many shards are needed to balance
 	// the stores.
 	shards, target int
 	// widest is the size of the largest hash range that any shard has.
@@ -116,7 +118,9 @@ func newSplitter(ps *pass) *splitter {
 		if cluster.TooNarrow(split.Range) {
 			continue
 		}
-		sp.shards++
+		if !ps.FromIsolation(&ps.Shards[i]) {
+			sp.shards++
+		}
 		if split.Running {
 			sp.shards++
 		}

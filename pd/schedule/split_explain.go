@@ -104,7 +104,7 @@ func explainSplitOf(ps *pass, at int) {
 		ps.say("its shards do not split now: %s", v.Why)
 		return
 	}
-	ps.say("its shards may split: it has %s, and split.max-replicas is %d", ps.Accounts[at].DescribeSplittable(), ps.Rules.SplitMaxReplicas)
+	ps.say("its shards may split: it has %s, and split.max-replicas is %d", ps.Accounts[at].DescribeCounted(), ps.Rules.SplitMaxReplicas)
 }
 
 // findUnsplit reports shards that should split, but are blocked until an administrator acts. Such shards still serve

@@ -22,13 +22,11 @@ type Isolation struct {
 	// shard.
 	Shard      *cluster.ShardInfo
 	Neighbours []string
-	// Warning tells the administrator if this plan would put an end to automatic splits on some store. Each split
-	// adds replicas, and automatic splits stop once a store has too many.
+	// Warning is set if the plan takes the room of automatic splits, which it may only while those are off.
 	Warning string
 }
 
-// Isolate plans the splits that give a namespace its own shard. The namespace need not exist yet. Isolate ignores the
-// settings for automatic splits (split.*), because an administrator has asked for these splits. Its errors are not
+// Isolate plans the splits that give a namespace its own shard. The namespace need not exist yet. Its errors are not
 // temporary, so the caller should not retry.
 func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	ps := open(in)
@@ -54,22 +52,29 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	if err := ps.checkIsolationRoom(sh, len(plan.Cuts)); err != nil {
 		return isolation, err
 	}
-	ps.putIsolation(sh, plan)
-	if v, full := ps.SplitReplicasVerdict(sh); full && ps.Rules.SplitAuto {
-		isolation.Warning = fmt.Sprintf("after this isolation, no shard of store %v splits automatically: %s; add stores, or raise that limit", v.Store, v.Why)
+	switch shortage := ps.splitRoomShortage(sh, len(plan.Cuts)); {
+	case shortage == "":
+	case ps.Rules.SplitAuto:
+		return isolation, fmt.Errorf("%s; use a shared shard, add a store, or raise placement.store-replicas and the stores' --max-replicas", shortage)
+	default:
+		isolation.Warning = "this isolation is allowed only because split.auto is off: " + shortage
 	}
 	return isolation, nil
 }
 
-// putIsolation updates the stores' replica counts as if the plan had been carried out. Each split adds one replica to
-// every store of sh.
-func (ps *pass) putIsolation(sh *cluster.ShardInfo, plan IsolationPlan) {
-	var own, remainder cluster.ShardInfo
-	own.Split.Range, remainder.Split.Range = plan.Range, sh.Split.Range
+// splitRoomShortage names a store on which an isolation would take the room of automatic splits (R94), or returns "".
+func (ps *pass) splitRoomShortage(sh *cluster.ShardInfo, splits int) string {
 	for i := range sh.Peers {
-		ps.PutReplica(ps.Snapshot, sh.Peers[i].Store(), &own, 1)
-		ps.PutReplica(ps.Snapshot, sh.Peers[i].Store(), &remainder, len(plan.Cuts)-1)
+		at := ps.Place(sh.Peers[i].Store())
+		if at < 0 {
+			continue
+		}
+		if after, most := ps.Accounts[at].Replicas+splits, ps.IsolationLimit(at); after > most {
+			return fmt.Sprintf("store %v would have %d replicas, and isolations stop at %d to keep room for automatic splits and repairs",
+				ps.Stores[at].ID, after, most)
+		}
 	}
+	return ""
 }
 
 func neighboursOf(sh *cluster.ShardInfo, n cluster.NamespaceInfo) []cluster.NamespaceInfo {
@@ -131,16 +136,17 @@ func (ps *pass) checkIsolationRoom(sh *cluster.ShardInfo, splits int) error {
 // The driver does not record which shards were made for a namespace. It recognizes them by their very narrow hash
 // range, provided that the cluster also has wider shards.
 func (ps *pass) findIsolationCosts() (all []health.Issue) {
-	var wide, unused []*cluster.ShardInfo
+	var wide int
+	var unused []*cluster.ShardInfo
 	for i := range ps.Shards {
 		switch sh := &ps.Shards[i]; {
 		case !cluster.TooNarrow(sh.Split.Range):
-			wide = append(wide, sh)
+			wide++
 		case len(sh.Split.Namespaces) == 0:
 			unused = append(unused, sh)
 		}
 	}
-	if len(wide) == 0 || len(wide) == len(ps.Shards) {
+	if wide == 0 || wide == len(ps.Shards) {
 		return nil
 	}
 	if len(unused) > 0 {
@@ -150,11 +156,11 @@ func (ps *pass) findIsolationCosts() (all []health.Issue) {
 		}
 		all = append(all, health.Issue{
 			Kind: pdpb.NoticeIsolationUnused, Notice: true, What: what,
-			Todo: "shards never merge, so isolate only namespaces that last; a namespace with the former name uses its shard again",
+			Todo: "an idle shard costs little, but keeps a replica on each of its stores; a namespace with the former name uses its shard again",
 		})
 	}
-	for _, sh := range wide {
-		if v, full := ps.SplitReplicasVerdict(sh); full && ps.Rules.SplitAuto {
+	for at := range ps.Stores {
+		if v, full := ps.FilledByIsolations(at); full && ps.Rules.SplitAuto {
 			return append(all, health.Issue{
 				Kind: pdpb.NoticeIsolationEndedSplits, Notice: true,
 				What: fmt.Sprintf("no shard of store %v splits automatically: %s", v.Store, v.Why), Todo: "add stores, or raise that limit",

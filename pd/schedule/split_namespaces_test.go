@@ -1,12 +1,14 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -130,6 +132,7 @@ func TestAnIsolationThatCannotEndIsRefusedBeforeItsFirstSplit(t *testing.T) {
 		},
 	} {
 		m := withNamespaces(shop)
+		m.rules.SplitAuto = false
 		arrange(m)
 		plan, err := Isolate(m.input(m.paint()), shop)
 		if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(plan.Cuts) != 2 {
@@ -178,14 +181,69 @@ func TestSeparationsLeaveRoomForSplitsBySizeAndSaySo(t *testing.T) {
 	}
 }
 
-func TestAnIsolationWarnsIfItEndsAutomaticSplits(t *testing.T) {
+// afterTenants returns 16 empty shards on three stores, after tenants were isolated and removed.
+func afterTenants(tenants int) (m *model, refusal error) {
+	m = splitModel(make([]uint64, 16)...)
+	for i, sh := range m.shards {
+		sh.Split.Range = partition.Range{First: partition.Hash(i << 28), Last: partition.Hash((i+1)<<28 - 1)}
+	}
+	for i := 0; i < tenants; {
+		name := fmt.Sprint("tenant", i)
+		plan, err := Isolate(m.input(m.paint()), cluster.NamespaceInfo{Name: name, Hash: partition.Of([]byte(name))})
+		if err != nil {
+			return m, err
+		}
+		if len(plan.Cuts) == 0 {
+			i++
+			continue
+		}
+		m.cuts = map[ident.ShardID]partition.Hash{plan.Shard.ID: plan.Cuts[0]}
+		m.replaceByChildren(m.shard(plan.Shard.ID))
+	}
+	return m, nil
+}
+
+func (m *model) widest() *mShard {
+	return slices.MaxFunc(m.shards, func(a, b *mShard) int { return cmp.Compare(cluster.Width(a.Split.Range), cluster.Width(b.Split.Range)) })
+}
+
+func TestLargeShardsSplitAfterAnyNumberOfTenants(t *testing.T) {
+	for _, tenants := range []int{0, 16, 50, 1000} {
+		m, refusal := afterTenants(tenants)
+		if strings.Contains(fmt.Sprint(refusal), "keep room for automatic splits") != (tenants == 1000) {
+			t.Errorf("%d tenants have left %d shards: %v", tenants, len(m.shards), refusal)
+		}
+		m.widest().Bytes, m.bytesPerTick = 1000*gib, 1000*gib
+		m.runFor(10 * testWindow)
+		// An isolation at the end of a range adds one shard, and is credited with two.
+		if n := len(m.attempts); n < 16 || n > 24 {
+			t.Errorf("after %d tenants, split.max-replicas allowed %d splits", tenants, n)
+		}
+	}
+}
+
+func TestABusyShardSplitsAfterManyTenants(t *testing.T) {
+	m, _ := afterTenants(50)
+	for range 3 {
+		m.join(nil)
+	}
+	m.widest().Writes = 6000
+	settle(t, m)
+	if len(m.attempts) != 1 {
+		t.Errorf("%d attempts", len(m.attempts))
+	}
+}
+
+func TestAnIsolationTakesTheRoomOfAutomaticSplitsOnlyIfTheyAreOff(t *testing.T) {
 	shop := namespaceAt("shop", 50, 0, 0)
-	for most, warns := range map[int]bool{13: true, 14: false} {
-		m := withNamespaces(shop)
-		m.rules.SplitMaxReplicas = most
-		plan, err := Isolate(m.input(m.paint()), shop)
-		if err != nil || strings.Contains(plan.Warning, "split.max-replicas") != warns {
-			t.Errorf("with at most %d replicas: the warning %q, %v", most, plan.Warning, err)
+	for most, short := range map[int]bool{23: true, 24: false} {
+		for _, auto := range []bool{false, true} {
+			m := withNamespaces(shop)
+			m.rules.SplitAuto, m.rules.SplitMaxReplicas, m.store(2).MaxReplicas = auto, 4096, most
+			plan, err := Isolate(m.input(m.paint()), shop)
+			if (err != nil) != (short && auto) || (plan.Warning != "") != (short && !auto) {
+				t.Errorf("with at most %d replicas and split.auto %v: the warning %q, %v", most, auto, plan.Warning, err)
+			}
 		}
 	}
 }
@@ -198,11 +256,12 @@ func TestHealthNotesWhatIsolationsLeaveBehind(t *testing.T) {
 			t.Errorf("%s: the notices are %q, want %q", when, got, want)
 		}
 	}
-	m.rules.SplitMaxReplicas = 12
+	m.rules.StoreReplicas = 16
 	expect("without an isolation", "")
+	m.rules.StoreReplicas = 18
 	m.shards[0].Split.Range.Last = cluster.MinShardHashes - 1
 	expect("with an isolation and room", "")
-	m.rules.SplitMaxReplicas = 11
+	m.rules.StoreReplicas = 16
 	expect("at the limit", pdpb.NoticeIsolationEndedSplits)
 	m.shards[0].Split.Namespaces = nil
 	expect("after the removal", pdpb.NoticeIsolationUnused+pdpb.NoticeIsolationEndedSplits)
