@@ -20,7 +20,7 @@
 //	drains; moves that an administrator asked for  drain.go; admin.go
 //	when a shard splits; on which stores           split.go; pd/placement/split.go
 //	the split point; the steps of a split          split_cut.go, split_namespaces.go; pd/cluster/split.go
-//	the forecast of a rebalance; a health issue    forecast.go; issues.go
+//	the forecast of a rebalance; a health issue    forecast.go; issues.go, issues_namespaces.go
 //	thresholds (disk, hot), moves at once          pd/placement/rules.go
 //	the delay for a dead replica; a down store     pd/placement/rules.go; pd/cluster/limits.go
 //	how long an administrator's request lasts      pd/limits.go

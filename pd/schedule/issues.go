@@ -18,7 +18,7 @@ func Issues(in Input) []health.Issue {
 	}
 	ps := open(in)
 	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached(), ps.findUnsplit(),
-		ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
+		ps.findLargeNamespaces(), ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
 }
 
 // findUnplaceable reports the shards that need another replica, but have no suitable store for it.

@@ -29,6 +29,18 @@ const (
 	coldShare = 0.05
 )
 
+// Thresholds for suggesting that a namespace be spread (issues_namespaces.go).
+const (
+	// largeShare is the fraction of split.bytes from which a namespace is large.
+	largeShare = 0.75
+	// hotFactor is the multiple of split.spread-rate from which a namespace is hot without an overload. By default that
+	// is 15,000 requests per second. One shard serves about 19,000 SETs of 64 clients on two shared cores.
+	hotFactor = 3
+	// hotShare is the minimum fraction of a shard's requests that a namespace must get to count as the cause of an
+	// overload.
+	hotShare = 0.8
+)
+
 // Limits on the traffic that a store may gain when leaders move nearer to routers (locality_headroom.go).
 const (
 	// negligibleShare applies to a shard that alone exceeds a store's traffic limit. A store may still take its

@@ -157,7 +157,7 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ health.Issue, found bool) 
 	case onlyBySize && sp.heldByNamespace(sh):
 		name := largestNamespace(sh).Name
 		return notice(pdpb.NoticeSplitOneNamespace, "namespace "+name+" holds most of it",
-			"large shards are slow to move and repair: "+respread(name)+", or raise split.bytes")
+			"large shards are slow to move and repair: "+spreadAdvice(name)+", or raise split.bytes")
 	case onlyBySize && !sp.splitHelps(sh):
 		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags, or a collection over more keys")
 	case !sp.Rules.SplitAuto:

@@ -27,6 +27,8 @@ type History struct {
 	// request rate is at least Rules.SplitSpreadRate / busyPart. Namespaces that are spread over several shards are
 	// not tracked.
 	namespaceBusySince map[string]time.Time
+	// namespaceHotSince is the same for the rate hotFactor * Rules.SplitSpreadRate.
+	namespaceHotSince map[string]time.Time
 }
 
 // window holds the cluster's request counts for one period. "requests" is the total. firstPages counts the requests
@@ -53,7 +55,8 @@ func (h *History) Observe(snap *cluster.Snapshot, rules placement.Rules) {
 	current := h.currentWindow(snap.At, rules.SplitWindow)
 	current.firstPages += float64(h.observeStores(snap))
 	current.requests += h.observeShards(snap, rules) * snap.At.Sub(h.last).Seconds()
-	h.observeNamespaces(snap, rules)
+	h.namespaceBusySince = namespacesAbove(snap, busyNamespaceRate(rules), h.namespaceBusySince)
+	h.namespaceHotSince = namespacesAbove(snap, hotFactor*rules.SplitSpreadRate, h.namespaceHotSince)
 	h.last = snap.At
 }
 
@@ -114,24 +117,25 @@ func (h *History) observeShards(snap *cluster.Snapshot, rules placement.Rules) (
 	return rate
 }
 
-func (h *History) observeNamespaces(snap *cluster.Snapshot, rules placement.Rules) {
-	busy := map[string]time.Time{}
+// namespacesAbove returns since when each namespace has had at least the given rate. "before" is the previous result.
+func namespacesAbove(snap *cluster.Snapshot, rate float64, before map[string]time.Time) map[string]time.Time {
+	since := map[string]time.Time{}
 	for i := range snap.Shards {
 		for _, n := range snap.Shards[i].Split.Namespaces {
-			if n.Heat >= busyNamespaceRate(rules) {
-				busy[n.Name] = cmp.Or(h.namespaceBusySince[n.Name], snap.At)
+			if n.Heat >= rate {
+				since[n.Name] = cmp.Or(before[n.Name], snap.At)
 			}
 		}
 	}
-	h.namespaceBusySince = busy
+	return since
 }
 
-// namespaceBusyFor returns how long a namespace's request rate has stayed high enough for it to count as busy.
 func (h *History) namespaceBusyFor(name string) time.Duration {
-	if since, busy := h.namespaceBusySince[name]; busy {
-		return h.last.Sub(since)
-	}
-	return 0
+	return h.last.Sub(cmp.Or(h.namespaceBusySince[name], h.last))
+}
+
+func (h *History) namespaceHotFor(name string) time.Duration {
+	return h.last.Sub(cmp.Or(h.namespaceHotSince[name], h.last))
 }
 
 // observedFor is how far back the history reaches.

@@ -30,9 +30,6 @@ const (
 	// The fraction is low because the two sizes are measured differently. Only the shard's size includes the storage
 	// overhead of each key and element.
 	countPart = 4
-	// hotShare is the minimum fraction of a shard's requests that a namespace must get to count as the cause of the
-	// shard's load.
-	hotShare = 0.8
 	// Automatic splits separate busy namespaces from each other. A namespace is busy if its request rate reaches
 	// 1/busyPart of the setting split.spread-rate. The threshold is low, because a namespace slows down its
 	// neighbours long before their shard is overloaded.
@@ -133,34 +130,6 @@ func (sp *splitter) heldByNamespace(sh *cluster.ShardInfo) bool {
 	spread := sp.leastDensity * float64(cluster.Width(sh.Split.Range))
 	return len(sh.Split.Namespaces) > 0 && largestNamespace(sh).Bytes >= sh.Bytes/countPart && !sp.crowded(sh) &&
 		spread < (1-lopsidedShare)*float64(sh.Bytes)
-}
-
-func respread(namespace string) string {
-	return fmt.Sprintf("move it into a spread namespace with `miructl backup restore --namespace %s --to-namespace NEW --spread`", namespace)
-}
-
-// findHotNamespaces reports the namespaces that overload the leader of their shard.
-func (ps *pass) findHotNamespaces() (all []health.Issue) {
-	for i := range ps.Shards {
-		sh := &ps.Shards[i]
-		for _, n := range sh.Split.Namespaces {
-			if n.Heat < max(ps.Rules.SplitSpreadRate, hotShare*sh.Heat()) || !ps.history.overloadedWithin(sh.Leader.Store(), ps.Rules.SplitWindow) {
-				continue
-			}
-			todo := fmt.Sprintf("limit it with `miructl quota set --namespace %s --requests N`, or %s", n.Name, respread(n.Name))
-			if len(sh.Split.Namespaces) > 1 {
-				todo = fmt.Sprintf("protect the other namespaces of its shard with `miructl namespace isolate %s`; %s", n.Name, todo)
-			}
-			all = append(all, health.Issue{
-				Kind: pdpb.NoticeNamespaceHot, Notice: true, Shard: sh.ID, Store: sh.Leader.Store(),
-				What: fmt.Sprintf("namespace %s sends %.0f requests/s to shard %v, whose store %v was overloaded, and no split can divide it",
-					n.Name, n.Heat, sh.ID, sh.Leader.Store()),
-				Todo: todo,
-			})
-			break
-		}
-	}
-	return all
 }
 
 // findSharedNamespaces looks for shards in which a large or busy namespace lives beside another namespace that is in

@@ -94,6 +94,7 @@ type shard struct {
 	RangeFirst  string    `json:"range_first"`
 	RangeLast   string    `json:"range_last"`
 	Generation  uint32    `json:"generation"`
+	Bytes       uint64    `json:"bytes"`
 	Outage      string    `json:"outage"`
 	LeaderStore uint64    `json:"leader_store"`
 	Replicas    []replica `json:"replicas"`
