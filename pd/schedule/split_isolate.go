@@ -55,7 +55,8 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	switch shortage := ps.splitRoomShortage(sh, len(plan.Cuts)); {
 	case shortage == "":
 	case ps.Rules.SplitAuto:
-		return isolation, fmt.Errorf("%s; use a shared shard, add a store, or raise placement.store-replicas and the stores' --max-replicas", shortage)
+		return isolation, fmt.Errorf("%s; add a store and wait until replicas have moved to it, "+
+			"or raise placement.store-replicas and the stores' --max-replicas", shortage)
 	default:
 		isolation.Warning = "this isolation is allowed only because split.auto is off: " + shortage
 	}
