@@ -74,7 +74,7 @@ func (c *cluster) compareIdleCPU(fresh *cluster) {
 		backup.awaitDelta()
 	}
 	wornBefore, freshBefore := c.cpuOfStores(), fresh.cpuOfStores()
-	time.Sleep(time.Minute)
+	time.Sleep(time.Minute) // the period that is measured
 	worn, base := c.cpuOfStores()-wornBefore, fresh.cpuOfStores()-freshBefore
 	c.t.Logf("in a minute, idle stores used %v with %d shards and %v with %d", worn, len(c.shardList()), base, len(fresh.shardList()))
 	if worn > base*3/2 {
