@@ -14,7 +14,7 @@ import (
 )
 
 // Stream is the sending end of one snapshot. Finish waits for the receiver's response. Close must be called whether
-// or not the snapshot has succeeded.
+// or not the snapshot has succeeded. Send must not retain the chunk.
 type Stream interface {
 	Send(*peerpb.SnapshotChunk) error
 	Finish() (*peerpb.SnapshotReceived, error)

@@ -75,7 +75,7 @@ func chunksOf(t *testing.T, s *Source) (chunks []*peerpb.SnapshotChunk) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		chunks = append(chunks, c)
+		chunks = append(chunks, proto.CloneOf(c))
 	}
 }
 

@@ -25,6 +25,7 @@ type Source struct {
 	ended  bool
 	total  peerpb.SnapshotEnd
 	limit  int
+	pairs  []byte // the buffer of every chunk
 }
 
 // Open starts to read a replica's current data as a snapshot. It fills the header with the applied index and
@@ -74,11 +75,12 @@ func (s *Source) describe() error {
 func (s *Source) Header() Header { return s.header }
 
 // Next returns the next chunk. The last chunk marks the end of the snapshot, and after it Next returns io.EOF.
+// A chunk is valid until the next call.
 func (s *Source) Next() (*peerpb.SnapshotChunk, error) {
 	if s.ended {
 		return nil, io.EOF
 	}
-	c := &peerpb.SnapshotChunk{}
+	c := &peerpb.SnapshotChunk{Pairs: s.pairs[:0]}
 	for s.more && len(c.Pairs) < s.limit {
 		c.Pairs = appendPair(c.Pairs, s.it.Key(), s.it.Value())
 		s.total.Pairs++
@@ -92,6 +94,7 @@ func (s *Source) Next() (*peerpb.SnapshotChunk, error) {
 		c.End = &s.total
 		return c, nil
 	}
+	s.pairs = c.Pairs
 	c.Sum = crc32.Checksum(c.Pairs, castagnoli)
 	s.total.Bytes += uint64(len(c.Pairs))
 	s.total.Sum = crc32.Update(s.total.Sum, castagnoli, c.Pairs)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -62,7 +63,7 @@ func (p *pipe) next() (*peerpb.SnapshotChunk, error) {
 
 func (p *pipe) Send(c *peerpb.SnapshotChunk) error {
 	select {
-	case p.chunks <- c:
+	case p.chunks <- &peerpb.SnapshotChunk{Pairs: slices.Clone(c.Pairs), Sum: c.Sum, End: c.End}:
 		return nil
 	case <-p.ended:
 		return io.EOF

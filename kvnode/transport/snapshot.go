@@ -121,8 +121,11 @@ func (r receiver) Snapshot(stream snapshotServerStream) error {
 
 // receiveSnapshot handles one stream, from the hello to the response.
 func (t *Transport) receiveSnapshot(stream snapshotServerStream, chunks *atomic.Uint64) error {
+	var pairs []byte // the buffer of every chunk
 	next := func() (*peerpb.SnapshotChunk, error) {
-		c, err := stream.Recv()
+		c := &peerpb.SnapshotChunk{Pairs: pairs[:0]}
+		err := stream.RecvMsg(c)
+		pairs = c.Pairs
 		chunks.Add(1)
 		return c, err
 	}

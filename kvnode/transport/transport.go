@@ -80,7 +80,7 @@ type Host interface {
 	// every refused connection.
 	Suspect(store ident.StoreID)
 	// Snapshot receives a snapshot. It gets the chunks by calling "next" until the result is io.EOF. Snapshot returns
-	// when the snapshot is installed or refused, or when the context ends.
+	// when the snapshot is installed or refused, or when the context ends. A chunk is valid until the next is read.
 	Snapshot(ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error)) (*peerpb.SnapshotReceived, error)
 }
 
