@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"unsafe"
 
 	"github.com/linxGnu/grocksdb"
 
@@ -25,6 +26,7 @@ type importer struct {
 	dir    string
 	env    *grocksdb.EnvOptions
 	table  *grocksdb.SSTFileWriter // the table file that is being written; nil between two files
+	native unsafe.Pointer          // the C object behind it
 	tables []string
 	keys   keySample
 	last   []byte
@@ -67,13 +69,14 @@ func (i *importer) Add(key, value []byte) error {
 			return err
 		}
 	}
-	if err := i.table.Put(key, value); err != nil {
+	fileBytes, err := putInTable(i.native, key, value)
+	if err != nil {
 		return faultOf("stage an import", err)
 	}
 	if i.engine.config.isData(key) {
 		i.keys.add(keyHash(key))
 	}
-	if i.table.FileSize() >= i.engine.config.tableBytes {
+	if fileBytes >= i.engine.config.tableBytes {
 		return i.end()
 	}
 	return nil
@@ -85,6 +88,7 @@ func (i *importer) begin() error {
 	}
 	name := filepath.Join(i.dir, fmt.Sprintf("%06d.sst", len(i.tables)+1))
 	i.table = grocksdb.NewSSTFileWriter(i.env, i.engine.options.db)
+	i.native = *wrapped(i.table)
 	if err := i.table.Open(name); err != nil {
 		return faultOf("stage an import", err)
 	}
