@@ -62,7 +62,7 @@ func largestRequests() map[string]proto.Message {
 			Key: key, Piece: &kvpb.Piece{Type: kvpb.ValueType_VALUE_TYPE_HASH, Elements: []*kvpb.Element{{Words: [][]byte{key, value}}}},
 		},
 		"BatchLoad":    &kvpb.BatchLoadRequest{Loads: slices.Repeat([]*kvpb.LoadRequest{load}, command.MaxBatch)},
-		"SetGate":      &kvpb.SetGateRequest{Gate: &kvpb.Gate{Epoch: 1, Prefix: value[:80]}},
+		"SetGate":      &kvpb.SetGateRequest{Gate: &kvpb.Gate{Epoch: 1, Prefix: []byte("__ns:shop__:")}},
 		"SetMode":      &kvpb.SetModeRequest{Mode: &kvpb.Mode{Epoch: 1, Note: value[:command.MaxModeNote]}},
 		"StandbyWrite": &kvpb.StandbyWriteRequest{Epoch: 1, Call: &kvpb.StandbyWriteRequest_BatchWrite{BatchWrite: batch}},
 		"Scan":         &kvpb.ScanRequest{Prefix: key},
