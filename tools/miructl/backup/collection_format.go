@@ -27,7 +27,7 @@ func recordOfPiece(key []byte, p client.Piece) *kvpb.Record {
 }
 
 // checkPiece verifies that a backup record holds a well-formed piece, and that the piece's type matches the record's.
-// Reader calls it for each record of a collection.
+// A [partReader] calls it for each record of a collection.
 func checkPiece(r *kvpb.Record) error {
 	p, err := collection.ParsePiece(r.Value)
 	if err == nil && kvpb.ValueType(p.Type) != r.Type {

@@ -58,38 +58,46 @@ func (r *restoration) writeSmall(ctx context.Context, records []*kvpb.Record) er
 	return r.compareKept(ctx, kept)
 }
 
-// writeLarge restores one record of a collection that spans several records. It runs on the goroutine that reads the
-// backup, so the records stay in order, and only one is in memory.
-func (r *restoration) writeLarge(ctx context.Context, record *kvpb.Record) error {
+// largeCollection is the progress within a collection of several pieces. The goroutine that reads them owns it.
+type largeCollection struct {
+	load *bulk.CollectionLoad
+	// exists is what a survey has found at the first piece.
+	exists bool
+	// digest covers the pieces so far, if they are to be compared with an existing key.
+	digest bulk.Digest
+}
+
+// writeLarge restores the next piece of a large collection.
+func (r *restoration) writeLarge(ctx context.Context, large *largeCollection, record *kvpb.Record) error {
 	if keysIn(record) > 0 {
-		r.large = r.newLoad(record)
+		large.load = r.newLoad(record)
 	}
-	if err := r.addPiece(ctx, r.large, record); err != nil || r.large.Outcome != bulk.Kept {
+	if err := r.addPiece(ctx, large.load, record); err != nil || large.load.Outcome != bulk.Kept {
 		return err
 	}
-	return r.compareKeptPiece(ctx, record)
+	return r.compareKeptPiece(ctx, large, record)
 }
 
 // surveyLarge checks whether a large collection from the backup already exists in the cluster. It writes nothing. It
 // is called for each of the collection's records, but looks up the key only for the first record.
-func (r *restoration) surveyLarge(ctx context.Context, record *kvpb.Record) error {
+func (r *restoration) surveyLarge(ctx context.Context, large *largeCollection, record *kvpb.Record) error {
 	switch {
 	case keysIn(record) == 0:
 	case hasExpired(record):
 		r.expired.Add(1)
-		r.largeExists = false
+		large.exists = false
 	default:
 		existing, err := r.countExisting(ctx, []*kvpb.Record{record})
 		if err != nil {
 			return err
 		}
-		r.largeExists = len(existing) > 0
+		large.exists = len(existing) > 0
 	}
 	r.progress(record)
-	if !r.largeExists {
+	if !large.exists {
 		return nil
 	}
-	return r.compareKeptPiece(ctx, record)
+	return r.compareKeptPiece(ctx, large, record)
 }
 
 func (r *restoration) newLoad(record *kvpb.Record) *bulk.CollectionLoad {

@@ -30,6 +30,8 @@ type Options struct {
 	Shards  int
 	// Rate limits the bytes of keys and values that are read per second. Zero means no limit.
 	Rate uint64
+	// Clients, if set, makes a backup without a Rate slow down while it delays the cluster's clients.
+	Clients OpenClients
 	// Patience is how long a scan is retried without progress. The default is one minute.
 	Patience time.Duration
 	// PartBytes is the size at which the backup closes a data file and begins the next. The default is
@@ -81,7 +83,15 @@ func (o Options) withDefaults(to Location) Options {
 // Without a cut, each key is read at some moment between Manifest.Started and Manifest.Ended. A key that exists
 // throughout this period appears exactly once. All elements of one collection are still from the same moment.
 func Create(ctx context.Context, from Source, to Location, o Options, done *bulk.Progress) (Manifest, error) {
-	return createWith(ctx, to, o, done, func(c *creation) error { return c.scanCut(ctx, from) })
+	return createWith(ctx, to, o, done, func(c *creation) error {
+		if o.Rate > 0 {
+			return c.scanCut(ctx, from)
+		}
+		pace := newScanPacer()
+		defer pace.yieldTo(ctx, o.Clients, func(t Traffic) float64 { return t.Writes })()
+		c.rateLimiter.pace, c.rateLimiter.rested = pace, time.Now()
+		return c.scanCut(ctx, from)
+	})
 }
 
 // createWith writes a backup. The callback supplies the records by calling creation.writeRecord.
@@ -228,7 +238,7 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 		if !slices.Contains(c.written, name) {
 			c.written = append(c.written, name)
 		}
-		if c.part, err = newPart(file, name, c.options.Recipients); err != nil {
+		if c.part, err = newPart(file, name, c.options.Recipients, c.options.PartBytes); err != nil {
 			return err
 		}
 	}

@@ -84,14 +84,23 @@ func (c *creation) warnOfWait(cause error, left time.Duration, hasCut bool) {
 // keys are written.
 func (c *creation) scanOnce(ctx context.Context, from Source, r *client.Range) error {
 	var w window
-	for record, err := range from.Scan(ctx, *r) {
+	records := from.Scan(ctx, *r)
+	r.Start = bytes.Clone(r.Start) // advance overwrites it
+	for record, err := range records {
 		if err != nil {
 			return cmp.Or(c.writeWindow(ctx, from, &w, r), err)
 		}
 		if c.options.StringsOnly && record.Type != client.TypeString {
 			// Leave the collection out, and make a retried scan resume after it. All earlier records are already in
-			// the backup, because with StringsOnly the buffer w is flushed after every record.
+			// the backup, because with StringsOnly the buffer w stays empty.
 			c.leaveOut(record.Key, r)
+			continue
+		}
+		if record.Type == client.TypeString && len(w.records) == 0 {
+			if err := c.writeRecord(ctx, recordOfString(record)); err != nil {
+				return err
+			}
+			c.advance(record.Key, r)
 			continue
 		}
 		if !w.add(record) {
@@ -115,7 +124,7 @@ func (c *creation) leaveOut(key []byte, r *client.Range) {
 
 // advance moves r.Start past a key that is completely processed, so that a retried scan resumes after that key.
 func (c *creation) advance(key []byte, r *client.Range) {
-	r.Start = append(bytes.Clone(key), 0)
+	r.Start = append(append(r.Start[:0], key...), 0)
 	c.advanced = time.Now()
 }
 
@@ -123,18 +132,36 @@ func (c *creation) advance(key []byte, r *client.Range) {
 // the rate even in its first second.
 const rateBurstBytes = 64 << 10
 
-// rateLimiter limits the bytes per second that a backup reads. With a nil limit it never waits.
-type rateLimiter struct{ limit *rate.Limiter }
+// scanSpell is how long a backup reads before it rests for the clients' sake. Shorter rests would only let the router
+// fill its buffers, and not relieve the stores.
+const scanSpell = 100 * time.Millisecond
+
+// rateLimiter holds a backup's reading to the user's limit and to its [pacer]. Either may be nil.
+type rateLimiter struct {
+	limit *rate.Limiter
+	pace  *pacer
+	// rested is when the last rest ended, and unpaced counts the bytes since the last look at the clock.
+	rested  time.Time
+	unpaced int64
+}
 
 func newRateLimiter(bytesPerSecond uint64) *rateLimiter {
 	if bytesPerSecond == 0 {
 		return &rateLimiter{}
 	}
-	return &rateLimiter{rate.NewLimiter(rate.Limit(bytesPerSecond), rateBurstBytes)}
+	return &rateLimiter{limit: rate.NewLimiter(rate.Limit(bytesPerSecond), rateBurstBytes)}
 }
 
 // wait blocks until n more bytes fit the rate.
 func (p *rateLimiter) wait(ctx context.Context, n int64) error {
+	p.unpaced += n
+	if p.pace != nil && p.unpaced >= rateBurstBytes {
+		p.unpaced = 0
+		if worked := time.Since(p.rested); worked >= scanSpell {
+			p.pace.rest(ctx, worked)
+			p.rested = time.Now()
+		}
+	}
 	for ; p.limit != nil && n > 0; n -= rateBurstBytes {
 		if err := p.limit.WaitN(ctx, int(min(n, rateBurstBytes))); err != nil {
 			return err

@@ -40,7 +40,8 @@ func Directory(path string) Location { return &directory{path: path, space: disk
 
 func (d *directory) String() string { return d.path }
 
-func (d *directory) PartBytes() int64 { return 256 << 20 }
+// PartBytes is small enough that a backup of 512 MiB has a file for each [section].
+func (d *directory) PartBytes() int64 { return 64 << 20 }
 
 func (d *directory) List(_ context.Context, match func(string) bool) (map[string]int64, error) {
 	entries, err := os.ReadDir(d.path)

@@ -39,7 +39,9 @@
 //	when it starts over or does without a cut  cut.go
 //	how collections are read; written          collection_create.go; collection_restore.go
 //	the check of free space                    directory.go
-//	the batches of a restore                   restore_write.go
+//	the batches of a restore                   restore_pass.go
+//	what is read at once; compressed at once   section.go; part_block.go
+//	the load on stores; yielding to clients    pace.go; pace_clients.go
 //	its retries, and keys that exist already   restore_write.go, restore_compare.go
 //	the feature level that it needs            restore_level.go
 //	how settings and users are merged          settings.go, users.go

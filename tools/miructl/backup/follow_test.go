@@ -408,13 +408,13 @@ func TestTheSorterKeepsTheOrderOfAKeyOverItsRuns(t *testing.T) {
 		}
 	}
 	got := ""
-	for r, err := range s.records() {
+	for r, err := range s.records(keyRange{}) {
 		if err != nil {
 			t.Fatal(err)
 		}
 		got += fmt.Sprintf("%s%d ", r.Key, r.Version)
 	}
-	if want := "a2 a5 a8 a11 a14 a17 b1 b4 b7 b10 b13 b16 b19 c0 c3 c6 c9 c12 c15 c18 "; got != want || len(s.ends) < 5 {
-		t.Errorf("%d runs give %s", len(s.ends), got)
+	if want := "a2 a5 a8 a11 a14 a17 b1 b4 b7 b10 b13 b16 b19 c0 c3 c6 c9 c12 c15 c18 "; got != want || len(s.batches) < 5 {
+		t.Errorf("%d runs give %s", len(s.batches), got)
 	}
 }

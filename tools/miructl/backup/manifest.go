@@ -25,7 +25,7 @@ const (
 const (
 	manifestName = "manifest.json"
 	// maxManifestBytes limits the size of a manifest. It is enough to list about 300,000 data files, which hold 9 TiB
-	// in S3.
+	// in S3, and 18 TiB in a directory.
 	maxManifestBytes = 64 << 20
 )
 

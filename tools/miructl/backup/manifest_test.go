@@ -124,7 +124,7 @@ func FuzzReader(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	p, err := newPart(file, partName(0), nil)
+	p, err := newPart(file, partName(0), nil, 0)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -144,10 +144,10 @@ func FuzzReader(f *testing.F) {
 	f.Add(whole[:len(magic)])
 	f.Add(whole[:len(whole)-1])
 	f.Fuzz(func(t *testing.T, text []byte) {
-		r := NewReader(bytes.NewReader(text))
+		r := &partReader{from: bytes.NewReader(text), readMode: readMode{ahead: 2}}
 		var last []byte
 		for {
-			record, err := r.Next()
+			record, err := r.next()
 			if err != nil {
 				return
 			}

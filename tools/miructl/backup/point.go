@@ -237,7 +237,7 @@ func (p *Point) verify(ctx context.Context, done *bulk.Progress, visit func(*kvp
 	if err := p.sortDeltas(ctx, done); err != nil {
 		return p.chain.explainPruned(ctx, p.Base, err)
 	}
-	damaged := p.verifyMerged(ctx, done, visit)
+	damaged := visitAll(ctx, p.sections(ctx, true), done, visit)
 	base, found := p.olderBase()
 	if !found || !errors.Is(damaged, ErrDamaged) {
 		return damaged
@@ -267,20 +267,6 @@ func (p *Point) olderBase() (_ Base, found bool) {
 	return Base{}, false
 }
 
-// verifyMerged checks that the incremental backups can be applied to the full backup, by reading all resulting
-// records. It passes each to visit.
-func (p *Point) verifyMerged(ctx context.Context, done *bulk.Progress, visit func(*kvpb.Record)) error {
-	for r, err := range p.records(ctx) {
-		if err != nil {
-			return err
-		}
-		done.Bytes.Add(sizeOf(r))
-		done.Records.Add(keysIn(r))
-		visit(r)
-	}
-	return nil
-}
-
 // sortDeltas sorts the records of the incremental backups into the temporary file, unless that is already done.
 func (p *Point) sortDeltas(ctx context.Context, done *bulk.Progress) error {
 	if p.sorted != nil {
@@ -299,15 +285,40 @@ func (p *Point) sortDeltas(ctx context.Context, done *bulk.Progress) error {
 			done.Bytes.Add(sizeOf(r))
 		}
 	}
+	if err := sorted.spill(); err != nil {
+		sorted.close()
+		return tempError(err)
+	}
 	p.sorted = sorted
 	return nil
 }
 
 func (p *Point) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
+	return pointSection{p, p.baseFiles().whole()}.records(ctx)
+}
+
+func (p *Point) baseFiles() fullBackup { return fullBackup{p.Base.Manifest, p.Base.At} }
+
+// sections divides the point as its base is divided. The deltas must be sorted already, as they are after verify.
+func (p *Point) sections(ctx context.Context, borrowed bool) (all []recordSource) {
+	for _, base := range p.baseFiles().divide(ctx, min(maxSections, p.sorted.maxReaders()), borrowed) {
+		all = append(all, pointSection{p, base})
+	}
+	return all
+}
+
+// pointSection is a [section] of a base with the changes in its range.
+type pointSection struct {
+	point *Point
+	base  section
+}
+
+func (s pointSection) records(ctx context.Context) iter.Seq2[*kvpb.Record, error] {
+	p := s.point
 	return func(yield func(*kvpb.Record, error) bool) {
 		err := p.sortDeltas(ctx, new(bulk.Progress))
 		if err == nil {
-			err = mergeChanges(p.Base.Manifest.records(ctx, p.Base.At), p.sorted.records(), func(r *kvpb.Record) error {
+			err = mergeChanges(s.base.records(ctx), p.sorted.records(s.base.keys), func(r *kvpb.Record) error {
 				if err := ctx.Err(); err != nil {
 					return err
 				}

@@ -22,6 +22,11 @@ const (
 	sortBytes = 32 << 20
 	// recordBytes estimates the memory of a record without its key and value.
 	recordBytes = 160
+	// marksPerBatch is how many places of a sorted batch are remembered, so that a reader can begin near its range.
+	marksPerBatch  = 32
+	runBufferBytes = 8 << 10
+	// mergeBytes bounds the memory of concurrent readers. One reader may need more.
+	mergeBytes = 128 << 20
 )
 
 // sorter is an external merge sort for the records of incremental backups. It sorts by key, and records with the same
@@ -35,8 +40,20 @@ type sorter struct {
 	bytes   int64
 	// spool is the temporary file. It is nil until the first sorted records are written.
 	spool *bulk.Spool
-	// ends has the end offset of each sorted batch of records in the temporary file.
-	ends []int64
+	// readerBytes bounds the memory of one reader, which holds a buffer and a record of each batch.
+	readerBytes int64
+	batches     []sortedBatch
+}
+
+// sortedBatch locates a batch in the temporary file. Its first record has a mark.
+type sortedBatch struct {
+	marks []mark
+	end   int64
+}
+
+type mark struct {
+	key    []byte
+	offset int64
 }
 
 func (s *sorter) add(r *kvpb.Record) error {
@@ -68,9 +85,13 @@ func (s *sorter) spill() (err error) {
 			replacedKey = r.Key
 		}
 	}
-	for _, r := range s.pending {
-		if r == nil {
-			continue
+	kept := slices.DeleteFunc(s.pending, func(r *kvpb.Record) bool { return r == nil })
+	var marks []mark
+	var largest int64
+	for i, r := range kept {
+		largest = max(largest, sizeOf(r))
+		if i%(len(kept)/marksPerBatch+1) == 0 {
+			marks = append(marks, mark{r.Key, s.spool.End})
 		}
 		body, err := r.MarshalVT()
 		if err != nil {
@@ -81,35 +102,43 @@ func (s *sorter) spill() (err error) {
 		}
 	}
 	s.pending, s.bytes = nil, 0
-	s.ends = append(s.ends, s.spool.End)
+	s.batches = append(s.batches, sortedBatch{marks, s.spool.End})
+	s.readerBytes += runBufferBytes + largest
 	return s.spool.Flush()
 }
 
-// records yields the added records in sorted order, and stops at the first error. The caller owns the records.
-func (s *sorter) records() iter.Seq2[*kvpb.Record, error] {
+// maxReaders returns how many goroutines should read at once.
+func (s *sorter) maxReaders() int { return int(max(1, mergeBytes/max(1, s.readerBytes))) }
+
+// records yields the added records of a range in sorted order, and stops at the first error. The caller owns the
+// records. After a spill, several goroutines may read at once.
+func (s *sorter) records(keys keyRange) iter.Seq2[*kvpb.Record, error] {
 	return func(yield func(*kvpb.Record, error) bool) {
-		if err := s.merge(yield); err != nil {
+		if err := s.merge(keys, yield); err != nil {
 			yield(nil, tempError(err))
 		}
 	}
 }
 
-func (s *sorter) merge(yield func(*kvpb.Record, error) bool) error {
+func (s *sorter) merge(keys keyRange, yield func(*kvpb.Record, error) bool) error {
 	if err := s.spill(); err != nil {
 		return err
 	}
 	var runs runHeap
-	start := int64(0)
-	for i, end := range s.ends {
-		run := &sortedRun{order: i, from: bufio.NewReaderSize(io.NewSectionReader(s.spool, start, end-start), 32<<10)}
+	for i, batch := range s.batches {
+		below, _ := slices.BinarySearchFunc(batch.marks, keys.after, func(m mark, key []byte) int { return bytes.Compare(m.key, key) })
+		start := batch.marks[max(0, below-1)].offset
+		run := &sortedRun{order: i, from: bufio.NewReaderSize(io.NewSectionReader(s.spool, start, batch.end-start), runBufferBytes)}
 		if err := run.advance(); err != nil {
 			return err
 		}
 		runs = append(runs, run)
-		start = end
 	}
 	heap.Init(&runs)
-	for len(runs) > 0 && yield(runs[0].record, nil) {
+	for len(runs) > 0 && !keys.endsBefore(runs[0].record.Key) {
+		if r := runs[0].record; bytes.Compare(r.Key, keys.after) > 0 && !yield(r, nil) {
+			break
+		}
 		switch err := runs[0].advance(); {
 		case errors.Is(err, io.EOF):
 			heap.Pop(&runs)

@@ -5,10 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -47,6 +46,10 @@ type RestoreOptions struct {
 	Selection Selection
 	// DryRun makes Restore run all checks and count the outcomes, but write nothing.
 	DryRun bool
+	// Stores is the number of the cluster's stores, if it is known. More stores get more batches at once.
+	Stores int
+	// Clients, if set, makes the restore slow down while it delays the cluster's clients.
+	Clients OpenClients
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
 	// LacksLevel, if set, is asked before large members are written.
@@ -58,8 +61,8 @@ type RestoreOptions struct {
 	// key whose value differs from the backup. The calls may be concurrent.
 	Differs func(key []byte)
 	// Selected, if set, is called for each record that matches Selection. It gets the key after any renaming. A
-	// restore may read the backup several times, so the same key may be passed repeatedly. All calls come from one
-	// goroutine.
+	// restore may read the backup several times, so the same key may be passed repeatedly. The calls come one at a
+	// time, in no order.
 	Selected func(key []byte)
 }
 
@@ -135,6 +138,8 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 			return Restored{}, err
 		}
 	}
+	r.pace = newPacer(o.Stores)
+	defer r.pace.yieldTo(ctx, o.Clients, r.othersIn)()
 	if o.surveys() {
 		if err := r.batches(ctx, from, r.survey, r.surveyLarge); err != nil {
 			return Restored{}, err
@@ -155,7 +160,6 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 		return Restored{}, err
 	}
 	err := r.batches(ctx, from, r.writeBatch, r.writeLarge)
-	r.countUnfinished(r.large)
 	return r.counted(), err
 }
 
@@ -165,26 +169,17 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 //  2. In a dry run, or if existing keys are an error, it checks which keys the cluster already holds.
 //  3. It writes the keys.
 //
-// In the last two passes one goroutine reads the backup. It groups strings and small collections into batches, which
-// other goroutines process concurrently. A large collection spans several records, which must stay in order, so the
-// reading goroutine processes them directly. Only this goroutine uses the fields whose names begin with "large".
+// Each of the last two is a [pass].
 //
 // The types Applier and Standby also use a restoration, for its batches and retries.
 type restoration struct {
 	to      Sink
 	options RestoreOptions
 	done    *bulk.Progress
-	// A large collection spans several records of the backup. The field "large" holds the progress of the one that is
-	// currently being written.
-	large *bulk.CollectionLoad
-	// largeExists is used while the restore checks which keys of the backup already exist in the cluster. A large
-	// collection spans several records, but is looked up only for the first. largeExists keeps the answer for the
-	// remaining records.
-	largeExists bool
-	// largeDigest is a running hash of the large collection that is being read from the backup. The restore may skip
-	// the collection because the cluster already has its key. It then uses the hash to tell whether the two values
-	// differ.
-	largeDigest bulk.Digest
+	// pace is nil if nothing but the default limits the batches.
+	pace *pacer
+	// selecting serializes the calls of RestoreOptions.Selected.
+	selecting sync.Mutex
 
 	written, existing, expired, leftOut, notSelected, unknown atomic.Int64
 	// conflict is the first key that was found to exist in both the backup and the cluster.
@@ -226,62 +221,12 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 	})
 }
 
-// batches reads all records once, groups them into batches, and calls "do" for the batches concurrently. If a
-// collection spans several records, they go to doLarge instead, one by one and in order. Records that are not
-// selected or have expired are only counted.
-//
-// An error stops the reading. It does not cancel the running calls, because their outcomes would then be unknown.
-func (r *restoration) batches(ctx context.Context, from recordSource,
-	do func(context.Context, []*kvpb.Record) error, doLarge func(context.Context, *kvpb.Record) error,
-) error {
-	group, reading := errgroup.WithContext(ctx)
-	group.SetLimit(batchesInflight)
-	open := batcher{send: func(batch []*kvpb.Record) {
-		group.Go(func() error {
-			if err := reading.Err(); err != nil {
-				return err
-			}
-			return do(ctx, batch)
-		})
-	}}
-	var stopped error
-	for record, err := range from.records(reading) {
-		if stopped = err; stopped != nil {
-			break
-		}
-		if record, stopped = r.selected(record); stopped != nil {
-			break
-		}
-		if record == nil {
-			continue
-		}
-		if r.options.StringsOnly && isPiece(record) {
-			r.leftOut.Add(keysIn(record))
-			r.progress(record)
-			continue
-		}
-		if p := extentOf(record); p.Offset > 0 || !p.Last {
-			if stopped = doLarge(ctx, record); stopped != nil {
-				break
-			}
-			continue
-		}
-		if hasExpired(record) {
-			r.expired.Add(1)
-			r.progress(record)
-			continue
-		}
-		open.add(record)
+// othersIn returns the requests per second that cannot be the restore's own. It reads only to survey or compare keys.
+func (r *restoration) othersIn(t Traffic) float64 {
+	if r.options.surveys() || r.existing.Load() > 0 {
+		return 0
 	}
-	if stopped == nil {
-		open.finish()
-	}
-	// Prefer the error of a failed batch to the error that has stopped the loop above. A failed batch cancels the
-	// reading, so the loop's error may only say "canceled".
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	return stopped
+	return t.Reads
 }
 
 // selected applies the restore's key filter and renaming to a record. If the filter rejects the record, it counts the
@@ -294,7 +239,9 @@ func (r *restoration) selected(record *kvpb.Record) (*kvpb.Record, error) {
 		return nil, err
 	}
 	if r.options.Selected != nil {
+		r.selecting.Lock()
 		r.options.Selected(renamed.Key)
+		r.selecting.Unlock()
 	}
 	// Progress is measured in bytes of the backup's original records. Later code adds the size of the renamed record,
 	// so add the difference here.
@@ -366,7 +313,8 @@ func keysOf(records []*kvpb.Record) [][]byte {
 // Contents is the data that a restore writes. Manifest.In provides it for a single full backup, and Point provides it
 // for one moment of a continuous backup.
 type Contents interface {
-	// verify reads and checks all files, and passes each record to visit.
+	// verify reads and checks all files, and passes each record to visit, one at a time and in no order. visit must
+	// copy what it keeps of a string's record.
 	verify(ctx context.Context, done *bulk.Progress, visit func(*kvpb.Record)) error
 	recordSource
 }

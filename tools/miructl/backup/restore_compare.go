@@ -60,19 +60,19 @@ func (r *restoration) compareKept(ctx context.Context, kept []*kvpb.Record) erro
 //
 // The backup stores such a collection in several pieces, which one goroutine must pass in order. Each piece is added
 // to a checksum. At the last piece, that checksum is compared with the collection in the cluster.
-func (r *restoration) compareKeptPiece(ctx context.Context, record *kvpb.Record) error {
+func (r *restoration) compareKeptPiece(ctx context.Context, large *largeCollection, record *kvpb.Record) error {
 	if !r.options.compares() {
 		return nil
 	}
 	piece := pieceOf(record)
 	if piece.Offset == 0 {
-		r.largeDigest = bulk.Digest{}
+		large.digest = bulk.Digest{}
 	}
-	r.largeDigest.Add(piece)
+	large.digest.Add(piece)
 	if !piece.Last {
 		return nil
 	}
-	return r.compareCollection(ctx, record.Key, r.largeDigest)
+	return r.compareCollection(ctx, record.Key, large.digest)
 }
 
 // compareCollection checks whether a collection in the cluster matches the backup, by comparing digests. If they

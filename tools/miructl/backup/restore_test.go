@@ -276,18 +276,21 @@ func TestAStoppedRestoreCanBeResumed(t *testing.T) {
 func TestMostBatchesGoToOneOfSixteenShards(t *testing.T) {
 	const batches = 64
 	records, entries := 0, 0
-	b := batcher{send: func(batch []*kvpb.Record) {
+	var b batcher
+	send := func(batch []*kvpb.Record) {
 		shards := map[partition.Hash]bool{}
 		for _, r := range batch {
 			shards[partition.Of(r.Key)>>28] = true
 		}
 		records += len(batch)
 		entries += len(shards)
-	}}
-	for i := range batches * batchRecords {
-		b.add(&kvpb.Record{Key: []byte{byte(i >> 8), byte(i)}})
 	}
-	b.finish()
+	for i := range batches * batchRecords {
+		send(b.add(&kvpb.Record{Key: []byte{byte(i >> 8), byte(i)}}).records)
+	}
+	for _, batch := range b.rest() {
+		send(batch.records)
+	}
 	if records != batches*batchRecords || entries > 2*batches {
 		t.Errorf("%d records became %d log entries", records, entries)
 	}

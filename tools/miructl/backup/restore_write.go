@@ -9,7 +9,6 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
-	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
@@ -150,13 +149,14 @@ func (c cluster) Put(ctx context.Context, records []*kvpb.Record, ifAbsent bool)
 
 func putOps(records []*kvpb.Record, ifAbsent bool) []client.Op {
 	ops := make([]client.Op, len(records))
+	common := make([]client.WriteOption, 0, 2)
+	if ifAbsent {
+		common = append(common, client.IfAbsent())
+	}
 	for i, r := range records {
-		var options []client.WriteOption
+		options := common
 		if r.ExpiryMs != 0 {
 			options = append(options, client.ExpireAt(expiryOf(r)))
-		}
-		if ifAbsent {
-			options = append(options, client.IfAbsent())
 		}
 		ops[i] = client.PutOp(r.Key, r.Value, options...)
 	}
@@ -166,56 +166,3 @@ func putOps(records []*kvpb.Record, ifAbsent bool) []client.Op {
 func hasExpired(r *kvpb.Record) bool { return r.ExpiryMs != 0 && !expiryOf(r).After(time.Now()) }
 
 func expiryOf(r *kvpb.Record) time.Time { return time.UnixMilli(int64(r.ExpiryMs)) }
-
-const (
-	// batchRecords and batchBytes limit each batch of records that a restore writes in one call. A single record may
-	// exceed batchBytes.
-	batchRecords = 1024
-	batchBytes   = 1 << 20
-	// batchesInflight bounds the batches that run concurrently.
-	batchesInflight = 8
-	// hashGroups is the number of ranges into which the key hashes are divided. Records are collected in one batch
-	// per range, so that a batch touches few shards.
-	hashGroups = 16
-)
-
-// batcher collects records into batches, and puts keys with nearby hashes into the same batch. A batch then touches
-// few shards. That saves work, because a batch costs one Raft log entry in each shard that it touches.
-//
-// With 256 shards, a restored key cost 124 us of CPU in ungrouped batches of 256 records, 48 us in grouped ones, and
-// 38 us in grouped batches of 1,024.
-type batcher struct {
-	send   func([]*kvpb.Record)
-	groups [hashGroups]openBatch
-}
-
-type openBatch struct {
-	records []*kvpb.Record
-	bytes   int64
-}
-
-func (b *batcher) add(r *kvpb.Record) {
-	b.addTo(&b.groups[uint64(partition.Of(r.Key))*hashGroups>>32], r)
-}
-
-func (b *batcher) addTo(open *openBatch, r *kvpb.Record) {
-	if n := len(open.records); n == batchRecords || n > 0 && open.bytes+sizeOf(r) > batchBytes {
-		b.send(open.records)
-		*open = openBatch{}
-	}
-	open.records = append(open.records, r)
-	open.bytes += sizeOf(r)
-}
-
-// finish sends the records of all partly filled batches. It combines them into as few batches as possible.
-func (b *batcher) finish() {
-	var rest openBatch
-	for _, group := range b.groups {
-		for _, r := range group.records {
-			b.addTo(&rest, r)
-		}
-	}
-	if len(rest.records) > 0 {
-		b.send(rest.records)
-	}
-}

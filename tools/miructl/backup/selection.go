@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -41,9 +39,7 @@ func (s Selection) apply(r *kvpb.Record) (*kvpb.Record, error) {
 	case len(key) == 0 || len(key) > command.MaxKey:
 		return nil, fmt.Errorf("the new name of key %.80q would have %d bytes, and a key has 1 to %d: choose another prefix or name", r.Key, len(key), command.MaxKey)
 	}
-	renamed := proto.CloneOf(r)
-	renamed.Key = key
-	return renamed, nil
+	return &kvpb.Record{Key: key, Value: r.Value, Version: r.Version, ExpiryMs: r.ExpiryMs, Type: r.Type, Deleted: r.Deleted, Edit: r.Edit}, nil
 }
 
 // rename maps a key of the backup to the key that the restore writes, and reports whether the key is selected at all.

@@ -121,22 +121,17 @@ func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, 
 		return err
 	}
 	var expiring, collections int64
-	for r, err := range m.records(ctx, at) {
-		if err != nil {
-			return err
-		}
+	err := visitAll(ctx, fullBackup{m, at}.sections(ctx, true), done, func(r *kvpb.Record) {
 		visit(r)
-		done.Bytes.Add(sizeOf(r))
-		if keysIn(r) == 0 {
-			continue
-		}
-		done.Records.Add(1)
 		if r.ExpiryMs != 0 {
-			expiring++
+			expiring += keysIn(r)
 		}
 		if isPiece(r) {
-			collections++
+			collections += keysIn(r)
 		}
+	})
+	if err != nil {
+		return err
 	}
 	if expiring != m.Expiring {
 		return fmt.Errorf("%w: %s an expiry, the manifest says %d", ErrDamaged, plural.Choose(expiring, "key has", "keys have"), m.Expiring)
@@ -150,35 +145,7 @@ func (m Manifest) verify(ctx context.Context, at Location, done *bulk.Progress, 
 // records yields all records of the backup in key order, and stops at the first error. Each data file is checked
 // against the manifest only after its records were yielded.
 func (m Manifest) records(ctx context.Context, at Location) iter.Seq2[*kvpb.Record, error] {
-	return func(yield func(*kvpb.Record, error) bool) {
-		var order orderChecker
-		for _, entry := range m.Files {
-			stopped := false
-			err := m.readPart(ctx, at, entry, func(r *kvpb.Record) error {
-				if err := ctx.Err(); err != nil {
-					return err
-				}
-				if err := order.accept(r); err != nil {
-					return err
-				}
-				if !yield(r, nil) {
-					stopped = true
-					return errStopped
-				}
-				return nil
-			})
-			if stopped {
-				return
-			}
-			if err != nil {
-				yield(nil, m.explain(ctx, at, entry, err))
-				return
-			}
-		}
-		if err := order.end(); err != nil {
-			yield(nil, err)
-		}
-	}
+	return fullBackup{m, at}.whole().records(ctx)
 }
 
 // errStopped ends the reading of records when the consumer of an iterator has stopped.
@@ -198,7 +165,7 @@ func (m Manifest) explain(ctx context.Context, at Location, f File, err error) e
 
 // readPart passes each record of one data file to the callback. It then compares the file's key count, sizes and
 // checksum with the manifest.
-func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(*kvpb.Record) error) error {
+func (m Manifest) readPart(ctx context.Context, at Location, f File, mode readMode, visit func(*kvpb.Record) error) error {
 	file, err := at.Open(ctx, f.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: the file is missing", ErrDamaged)
@@ -209,16 +176,16 @@ func (m Manifest) readPart(ctx context.Context, at Location, f File, visit func(
 	defer file.Close()
 	sum := sha256.New()
 	read := &countingReader{from: io.TeeReader(file, sum)}
-	var blocks io.Reader = bufio.NewReaderSize(read, int(min(f.Stored, 1<<20)))
+	var blocks io.Reader = bufio.NewReaderSize(read, int(min(f.Stored, 64<<10)))
 	if m.EncryptedFor != "" {
 		if blocks, err = m.Identities.reader(blocks); err != nil {
 			return err
 		}
 	}
-	records := NewReader(blocks)
+	records := partReader{from: blocks, readMode: mode}
 	var keys, size int64
 	for {
-		r, err := records.Next()
+		r, err := records.next()
 		if errors.Is(err, io.EOF) {
 			break
 		}

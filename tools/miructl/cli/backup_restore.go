@@ -58,6 +58,7 @@ Exit code 7: something was not applied, or the backup has a gap at --at.` + loca
 	cmd.Flags().BoolVar(&r.Confirmed, "yes", false, "do not ask before existing keys or users are overwritten")
 	cmd.Flags().BoolVar(&r.Options.DryRun, "dry-run", false, "check everything, and write nothing")
 	cmd.Flags().DurationVar(&r.Options.Patience, "patience", time.Minute, "how long to retry one batch")
+	cmd.Flags().BoolVar(&r.FullSpeed, "full-speed", false, "do not slow down when the cluster's clients are delayed")
 	addScopeFlags(cmd, &r.Scope)
 	r.Shortfalls = addShortfallFlag(cmd, "something is not applied, or only a state from before a gap can be restored")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {

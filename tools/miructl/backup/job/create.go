@@ -62,7 +62,7 @@ func (c *Create) Run(ctx context.Context) (created Created, err error) {
 }
 
 func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error) {
-	cluster, _, err := c.Cluster.FindRouters(ctx)
+	cluster, routers, err := c.Cluster.FindRouters(ctx)
 	if err != nil {
 		return Created{}, err
 	}
@@ -70,6 +70,7 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 	o := c.Options
 	o.Cluster, o.Shards = cluster.String(), shards
 	o.Warn = func(message string) { c.Terminal.Warnf("%s", message) }
+	o.Clients = observeClients(c.Cluster, routers, func(note string) { c.Terminal.Notef("%s", note) })
 	warnOfUnknownExcluded(ctx, c.Cluster, o.Excluded, o.Warn)
 	var lacking []string
 	o.Attachments = readAttachments(ctx, c.Cluster, c.Users, func(name string, err error) {

@@ -38,6 +38,8 @@ type Restore struct {
 	// ShiftExpiries postpones the expiries, so that each key has as much time left as it had at the moment that is
 	// restored.
 	ShiftExpiries bool
+	// FullSpeed keeps the restore from slowing down for the cluster's clients.
+	FullSpeed bool
 
 	// Options has the user's choices. Run fills in the callbacks, and the selection of keys to restore.
 	Options backup.RestoreOptions
@@ -181,6 +183,7 @@ func (r *Restore) restoreKeys(ctx context.Context, kv *client.Client) error {
 	var differing differingKeys
 	r.Options.Differs = differing.add
 	r.Options.LacksLevel = newLevelCheck(r.Cluster, func(warning string) { r.Terminal.Warnf("%s", warning) })
+	r.fitToCluster(ctx)
 	finish := r.Terminal.ShowBytes(r.source.bytes*r.Options.Passes(), p.Bytes.Load)
 	restored, err := backup.Restore(ctx, backup.To(kv), r.source.contents, r.Options, &p)
 	finish()
