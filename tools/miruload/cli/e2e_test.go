@@ -121,7 +121,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 			"durability", "--only=loopback", "--callers=2", "--keys=20", "--rounds=1", "--window=1ms",
 		}, "get, 1 caller beside 16 writers"},
 		"capacity": {[]string{
-			"capacity", "--stores=3", "--shards-per-store=1", "--callers-per-store=2", "--keys-per-store=20", "--rounds=1", "--window=20ms",
+			"capacity", "--stores=3", "--shards-per-store=1", "--callers-per-store=2", "--keys-per-store=20", "--restore-keys=50", "--rounds=1", "--window=20ms",
 		}, "Capacity for transfers"},
 		"targets": {[]string{
 			"targets", "--only=oxia,deletions,disk", "--oxia=/nowhere", "--rounds=1", "--window=200ms",

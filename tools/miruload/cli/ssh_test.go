@@ -147,7 +147,7 @@ func (n *network) start(args ...string) *proc.Child {
 		Args: append([]string{
 			"capacity", "--hosts=" + strings.Join(n.hosts, ","), "--ssh-config=" + filepath.Join(n.dir, "ssh_config"), "--insecure",
 			"--remote-bin-dir=" + bin, "--remote-dir=" + n.remoteDir, "--dir=" + n.dir,
-			"--rounds=1", "--shards-per-store=1", "--callers-per-store=2", "--keys-per-store=20",
+			"--rounds=1", "--shards-per-store=1", "--callers-per-store=2", "--keys-per-store=20", "--only=gets,puts,transfers",
 		}, args...),
 	})
 	if err != nil {

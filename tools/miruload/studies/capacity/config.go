@@ -16,7 +16,7 @@ func Study(r *runner.Runner) runner.Study {
 	s := &study{Runner: r}
 	return runner.Study{
 		Name:  "capacity",
-		Short: "Show how puts, gets and transfers per second grow with the stores",
+		Short: "Show how the rates of puts, gets, transfers and a restore grow with the stores",
 		Long: `Starts clusters of several sizes, with routers, shards and callers in proportion.
 
 On one machine, cgroups hold each process to the same share of a core. Where none
@@ -33,6 +33,8 @@ connection closes. The load comes from this machine.`,
 			runner.Number(f, &s.ShardsPerStore, "shards-per-store", 4, "shards for each store")
 			runner.Number(f, &s.CallersPerStore, "callers-per-store", 256, "concurrent callers for each store")
 			runner.Number(f, &s.KeysPerStore, "keys-per-store", 10_000, "keys for each store")
+			runner.Number(f, &s.RestoreKeys, "restore-keys", 300_000, "keys that each cluster restores")
+			runner.Number(f, &s.RestoreValueBytes, "restore-value-bytes", valueBytes, "size of their values").AtMost(1 << 20)
 			f.Only("measure only these `loads`", loadNames)
 			runner.Number(f, &s.Window, "window", 10*time.Second, "time of each measurement")
 			runner.Number(f, &s.Rounds, "rounds", 3, "clusters of each size")
@@ -59,12 +61,16 @@ type study struct {
 	Stores                                           []int
 	StoresPerRouter, ShardsPerStore, CallersPerStore int
 	KeysPerStore                                     uint64
+	RestoreKeys                                      uint64
+	RestoreValueBytes                                int
 	NoCgroups                                        bool
 	// Layout has the daemons' flags and machines. The study fills in the numbers of stores, routers and shards for
 	// each cluster size.
 	Layout cluster.Layout
 
 	sizes []*size
+	// backup is the directory of the backup to restore.
+	backup string
 	// On a single machine, the benchmark normally limits each process's CPU with a cgroup. The field "unlimited" is
 	// non-nil if those limits are turned off or unavailable, and gives the reason.
 	unlimited error
@@ -73,7 +79,7 @@ type study struct {
 
 // loadNames lists the loads in the order of measurement. Gets come first, so that compactions caused by the other
 // loads do not disturb them.
-var loadNames = []string{"gets", "puts", "transfers"}
+var loadNames = []string{"gets", "puts", "transfers", restoreLoad}
 
 const (
 	minStores = 3

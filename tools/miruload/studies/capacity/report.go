@@ -47,6 +47,9 @@ func (s *study) report() *result.Study {
 			chart.Add(name, float64(z.stores), runner.Rate.Median(z.samples[name].Samples))
 		}
 	}
+	if s.Only.Has(restoreLoad) {
+		all.Tables = append(all.Tables, s.terabyteTable())
+	}
 	if s.unlimited == nil {
 		all.Charts = append(all.Charts, chart)
 	}
@@ -67,8 +70,12 @@ func (s *study) table(name string) result.Table {
 			gain.Text += " *"
 			table.Title = title + " (*: no process used up its share, so the machine was busy or the callers too few)"
 		}
+		p99 := l.Cell(runner.P99)
+		if name == restoreLoad {
+			p99.Text = "-"
+		}
 		runner.AddRow(&table, runner.Text("stores", fmt.Sprint(z.stores)), runner.Text("routers", fmt.Sprint(s.routers(z.stores))),
-			l.Cell(runner.Rate), l.Cell(runner.P99), l.Cell(runner.CPU.As("CPU of all")), gain,
+			l.Cell(runner.Rate), p99, l.Cell(runner.CPU.As("CPU of all")), gain,
 			l.Cell(busiestCPU("kvnode").As("busiest store")), l.Cell(busiestCPU("router").As("busiest router")), first.Ratio("bound", busiestCPU(""), l),
 			l.Cell(busiestCores), runner.Text("cores: load", report.Figure(z.clientCores[name])))
 	}

@@ -1,5 +1,5 @@
-// Package capacity measures how the rates of puts, gets and transfers (two-key transactions) grow with the number of
-// stores. It can work in three ways:
+// Package capacity measures how the rates of puts, gets, transfers (two-key transactions) and a restore grow with the
+// number of stores. It can work in three ways:
 //   - The processes run on separate machines, which are reached through ssh.
 //   - The processes share one machine. A cgroup limits each to a small share of a core, to imitate a slow machine of
 //     its own.
@@ -50,6 +50,11 @@ func (s *study) run(ctx context.Context) (*result.Study, error) {
 		s.unlimited = s.checkCgroups()
 	}
 	s.Say("%s", s.method())
+	if s.Only.Has(restoreLoad) {
+		if err := s.makeBackup(ctx); err != nil {
+			return nil, err
+		}
+	}
 	if err := runner.Rounds(s.Runner, s.sizes, func(z *size) error { return s.measure(ctx, z) }); err != nil {
 		return nil, err
 	}
@@ -103,6 +108,9 @@ func (s *study) measure(ctx context.Context, z *size) (err error) {
 		if err := s.record(ctx, z, l); err != nil {
 			return fmt.Errorf("%s: %w", l.Name, err)
 		}
+	}
+	if s.Only.Has(restoreLoad) {
+		return s.restore(ctx, z, running)
 	}
 	return nil
 }
