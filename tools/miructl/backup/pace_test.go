@@ -34,7 +34,7 @@ type strained struct {
 
 func (s *strained) work(d time.Duration) {
 	s.calls.Add(1)
-	time.Sleep(d)
+	time.Sleep(d) // in virtual time
 	s.calls.Add(-1)
 }
 
@@ -64,7 +64,7 @@ func (s *strained) Traffic(context.Context) (Traffic, error) {
 
 func (s *strained) Probe(context.Context) error {
 	if s.calls.Load() > s.bears {
-		time.Sleep(2 * probeSlack)
+		time.Sleep(2 * probeSlack) // in virtual time
 	}
 	return nil
 }
