@@ -1,4 +1,4 @@
-// Package model holds Promela specifications of three protocols: recovery, shard splits, and the commit of
+// Package model holds Promela specifications of recovery, shard splits, the spreading of a namespace, and the commit of
 // cross-shard transactions. Its tests check them with the model checker Spin; run `make model`.
 // docs/internals/model.md says what they cover.
 package model

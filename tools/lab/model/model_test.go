@@ -16,6 +16,7 @@ var defaultBounds = map[string]string{
 	"directories": "BOOTS=4 WRITES=2",
 	"durability":  "CHANGES=2",
 	"kept":        "WRITES=3 ELECTIONS=2 RECOVERIES=2",
+	"spread":      "WRITES=2 JOBS=1 RETRIES=1 DELAYS=1 POWER=0",
 }
 
 // Moves, as sets of stores.
@@ -48,6 +49,10 @@ var smallSearches = []search{
 	{spec: "clones"},
 	{spec: "durability"},
 	{spec: "kept"},
+	{spec: "spread", bounds: "DELAYS=2"},
+	{spec: "spread", bounds: "JOBS=2 RETRIES=0"},
+	{spec: "spread", bounds: "DELAYS=0 POWER=1"},
+	{spec: "spread", bounds: "WRITES=1 RETRIES=0 POWER=1", progress: true},
 }
 
 var largeSearches = []search{
@@ -61,6 +66,7 @@ var largeSearches = []search{
 	{spec: "split", bounds: "WRITES=0 POWER=1 COPIES=1", progress: true},
 	{spec: "commit", bounds: "ATTEMPTS=2 RESTARTS=0"},
 	{spec: "durability", bounds: "CHANGES=4"},
+	{spec: "spread", bounds: "POWER=1"},
 }
 
 // counterexampleBounds has the bounds within which the lack of a rule shows, if the default ones are too small.
@@ -98,6 +104,12 @@ var counterexampleBounds = map[string]search{
 
 	"X9_ABANDONED_RESOLVED": {progress: true},
 	"X10_OWN_ID":            {bounds: "ATTEMPTS=2 FAILURES=0 RESTARTS=0"},
+
+	"G6_SYNC_NEW":      {bounds: "RETRIES=0 DELAYS=0 POWER=1"},
+	"G6_SYNC_OLD":      {bounds: "RETRIES=0 DELAYS=0 POWER=1"},
+	"G6_NO_LOSS":       {bounds: "RETRIES=0 DELAYS=0 POWER=1"},
+	"G7_DRIVER_ABORTS": {progress: true},
+	"G8_ROUTER_OPENS":  {progress: true},
 }
 
 // redundantRules are covered by another rule within the model. docs/internals/model.md says why they stay.
@@ -129,7 +141,7 @@ func TestPromisesHold(t *testing.T) {
 	}
 }
 
-var ruleName = regexp.MustCompile(`(?m)^#define ([RSX][0-9]+[A-Z]?_\w+) +\d+`)
+var ruleName = regexp.MustCompile(`(?m)^#define ([GRSX][0-9]+[A-Z]?_\w+) +\d+`)
 
 func TestEachRuleIsNeeded(t *testing.T) {
 	size(t)
