@@ -32,7 +32,7 @@ func (c Case) StepsClocks() bool { return c.first.stepsClocks || c.second.stepsC
 type Campaign struct {
 	// Only is a regular expression that selects the pairs of faults to test. It must match a pair's whole name, such
 	// as "kill,split". The default in the simulator is all pairs. With real processes, the default is the pairs in
-	// which both faults involve RocksDB's files.
+	// which both faults involve RocksDB's files. It can also select [directedCases].
 	Only        string
 	Real        bool
 	From, Seeds uint64
@@ -47,6 +47,11 @@ func (c Campaign) Cases() (all []Case, err error) {
 		return nil, err
 	}
 	for i := range c.Seeds {
+		for _, next := range directedCases(c.From + i) {
+			if !c.Real && only.MatchString(next.Pair()) {
+				all = append(all, next)
+			}
+		}
 		for _, first := range kinds() {
 			for _, second := range kinds() {
 				next := Case{first, second, c.From + i}

@@ -6,8 +6,8 @@
 // says so. A Site provides the machines, which are simulated (tools/lab/simulator/daemons) or real processes
 // (tools/miruchaos).
 //
-// The test of one pair is called a trial. One goroutine owns a trial and its machines. Only the workload and `miructl
-// cluster verify` run concurrently with it.
+// The test of one pair is called a trial. One goroutine owns a trial and its machines. Only the workload, `miructl
+// cluster verify` and `miructl namespace spread` run concurrently with it.
 //
 //	to change                               edit
 //	a fault, a mistake or an operation      kinds.go, clocks.go, drivers.go
@@ -15,6 +15,7 @@
 //	which pairs need one, or may lose data  expected.go
 //	the steps of a trial                    trial.go, start.go, settle.go
 //	the workload                            load.go, application.go
+//	how a namespace is spread and checked   spread*.go
 //	what "healthy" must mean                probe.go
 //	the check of the disks                  ledger.go
 package pairs

@@ -37,6 +37,10 @@ func expectations() []expectation {
 			why: "`pd recover` needs every store, or bans it. Old records may not prove that a copy is covered.",
 		},
 		{
+			one: []string{"spread"}, remedies: []string{spreadAgain},
+			why: "The command may end early, and then leaves a second copy of the keys.",
+		},
+		{
 			one: []string{"clocks-ahead"}, remedies: []string{resetTime},
 			why: "The shards' time has followed the clocks, and never goes back by itself. **TTLs end early.**",
 		},

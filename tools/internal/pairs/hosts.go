@@ -54,6 +54,14 @@ func (t *trial) newStore(role string, drivers []*host) (*host, error) {
 	return h, err
 }
 
+func (t *trial) newRouter() (*host, error) {
+	h, err := t.newHost("router")
+	if err == nil {
+		h.Machine, err = t.site.NewRouter(h.dir, addrsOf(t.drivers))
+	}
+	return h, err
+}
+
 func (t *trial) addStoresUpTo(n int) (err error) {
 	for err == nil && len(t.stores) < n {
 		err = t.addStore()

@@ -30,6 +30,10 @@ type kind struct {
 	stepsClocks   bool
 	// replicasBefore, if set, is the number of replicas and stores with which the cluster must start.
 	replicasBefore int
+	// spreads is set if the cluster needs a [tenant].
+	spreads bool
+	// countsAs names the kinds whose expectations apply to one of [directedCases].
+	countsAs []string
 }
 
 func kinds() []kind {
@@ -69,6 +73,7 @@ func kinds() []kind {
 		{name: "restart", strike: restart},
 		{name: "move", strike: move, underWay: hasLearner},
 		{name: "split", strike: split, underWay: isSplitting},
+		{name: "spread", strike: spread, spreads: true},
 		{name: "replacement", strike: damageDatabase, underWay: hasLearner},
 		{name: "rebuild", strike: rebuild, underWay: isRebuilding},
 		{name: "recovery", strike: func(t *trial, _ *host) error { return t.reboot(t.stores...) }, underWay: isRecovering},

@@ -46,5 +46,9 @@ const (
 	// expiryTolerance exceeds the default of --max-clock-skew.
 	expiryTolerance = 600 * time.Millisecond
 
+	// servesWithoutJob is above the 5 s after which the placement driver ends a switch (G7).
+	servesWithoutJob         = 8 * time.Second
+	tenantInterval, hurryFor = 20 * time.Millisecond, 300 * time.Millisecond
+
 	coldKeys = 32
 )

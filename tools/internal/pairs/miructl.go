@@ -24,12 +24,15 @@ func (t *trial) miructlWith(input string, args []string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.ctx, remedyTakes)
 	defer cancel()
 	var out strings.Builder
-	login := []string{"--endpoints", strings.Join(addrsOf(t.drivers), ","), "--token-file", t.tokenFile()}
-	err := t.site.Miructl(ctx, slices.Concat(args, login), strings.NewReader(input), &out)
+	err := t.site.Miructl(ctx, t.withLogin(args, t.drivers), strings.NewReader(input), &out)
 	said := fmt.Sprintf("miructl %s: %s", strings.Join(args, " "), strings.TrimSpace(out.String()))
 	t.logf("%s", said)
 	if err != nil {
 		err = fmt.Errorf("%s: %w", said, err)
 	}
 	return out.String(), err
+}
+
+func (t *trial) withLogin(args []string, endpoints []*host) []string {
+	return slices.Concat(args, []string{"--endpoints", strings.Join(addrsOf(endpoints), ","), "--token-file", t.tokenFile()})
 }

@@ -81,7 +81,9 @@ type expectation struct {
 }
 
 func (e expectation) covers(c Case) bool {
-	has := func(names []string, k kind) bool { return len(names) == 0 || slices.Contains(names, k.name) }
+	has := func(names []string, k kind) bool {
+		return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return name == k.name || slices.Contains(k.countsAs, name) })
+	}
 	return has(e.one, c.first) && has(e.other, c.second) || has(e.one, c.second) && has(e.other, c.first)
 }
 

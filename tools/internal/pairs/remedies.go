@@ -25,6 +25,7 @@ const (
 	newStore       = "add a store"
 	discardCopy    = "kept discard"
 	resetTime      = "cluster reset-time"
+	spreadAgain    = "namespace spread"
 	checkWrites    = "check the last writes"
 )
 
@@ -53,6 +54,7 @@ func remedies() []remedy {
 		{forceRecovery, `=> .*miructl (shard recover \d+)`, commit},
 		{removeStore, "=> .*`miructl (store remove \\d+)`", command},
 		{discardCopy, "=> .*`miructl (kept backup .*`miructl kept discard [^`]+)`", saveAndDiscard},
+		{spreadAgain, "=> .*`miructl (namespace spread \\w+)`", command},
 		// This remedy is harmless, but comes last so that trials also try to recover with the wrong volume in place.
 		{mountVolume, `^store (\d+) .*=> if it has a wrong or old volume`, undoRemount},
 	}

@@ -91,7 +91,7 @@ func (t *trial) countLosses() error {
 	if expired > 0 && t.clocksAhead() <= 1 {
 		return Violation(fmt.Sprintf("at most one clock was ahead, and TTLs have ended early: %d", expired))
 	}
-	return nil
+	return t.auditTenant()
 }
 
 // The method "serves" checks that the cluster reports itself healthy, has all its drivers and replicas, and accepts a

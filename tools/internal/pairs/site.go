@@ -24,7 +24,7 @@ type Site interface {
 	NewRouter(dir string, driverAddrs []string) (Machine, error)
 	// Dial returns the function with which clients connect to the machines.
 	Dial() dial.Func
-	// Miructl runs a command, and fails unless it exits with 0.
+	// Miructl runs a command, and fails unless it exits with 0. The end of ctx kills it.
 	Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error
 	// Search calls "visit" with all data stored under a directory, even data that no replica uses any more. The test
 	// uses it to find out whether a write still exists on some disk.
@@ -63,8 +63,9 @@ type Trouble int
 const (
 	HungDisk Trouble = iota
 	FullDisk
-	CutOff   // CutOff separates the machine from all others, but not from clients.
-	Troubles // the number of kinds
+	CutOff    // CutOff separates the machine from all others, but not from clients.
+	NoDrivers // NoDrivers separates it only from the placement drivers.
+	Troubles  // the number of kinds
 )
 
 // Simulated is a Machine into which a Trouble can be injected.

@@ -31,6 +31,12 @@ func (t *trial) start() error {
 			return err
 		}
 	}
+	if t.spreading != nil {
+		if err := t.addTenant(); err != nil {
+			return err
+		}
+		t.pass(shortFault) // until the followers have synced its keys
+	}
 	for _, h := range t.hosts() {
 		h.snapshot = h.dir + "-snapshot"
 		if err := h.Snapshot(h.snapshot); err != nil {
@@ -57,10 +63,7 @@ func (t *trial) createHosts(token string) (err error) {
 	if err := t.addStoresUpTo(t.size); err != nil {
 		return err
 	}
-	if t.router, err = t.newHost("router"); err != nil {
-		return err
-	}
-	if t.router.Machine, err = t.site.NewRouter(t.router.dir, addrsOf(t.drivers)); err != nil {
+	if t.router, err = t.newRouter(); err != nil {
 		return err
 	}
 	for i, driver := range t.drivers {

@@ -41,9 +41,11 @@ type trial struct {
 
 	load        *load
 	application *application
+	spreading   *spreading // nil unless a kind spreads a namespace
 	ledger      ledger
 	background  sync.WaitGroup
 
+	strikes     int
 	ends        []func()       // each function ends one temporary fault
 	requests    []func() error // miructl commands, such as a split, to retry until the cluster accepts them
 	lastRequest time.Time
@@ -64,6 +66,9 @@ func (c Case) Run(ctx context.Context, site Site, dir string, log io.Writer) (Ou
 	ctx, cancel := context.WithCancel(ctx)
 	t := &trial{ctx: ctx, site: site, dir: dir, log: log, random: rand.New(rand.NewChaCha8(sha256.Sum256([]byte(c.String()))))}
 	t.size = cmp.Or(c.first.replicasBefore, c.second.replicasBefore, Stores)
+	if c.first.spreads || c.second.spreads {
+		t.spreading = &spreading{tenant: tenant{ctx: ctx}}
+	}
 	defer t.background.Wait()
 	defer cancel()
 	if err := t.start(); err != nil {
@@ -71,10 +76,7 @@ func (c Case) Run(ctx context.Context, site Site, dir string, log io.Writer) (Ou
 	}
 	err := t.strikeBoth(c)
 	if err == nil {
-		err = t.settle()
-	}
-	if err == nil {
-		err = t.survivesFailover()
+		err = inOrder(t.settle, t.finishSpreading, t.survivesFailover)
 	}
 	return t.outcome, cmp.Or(t.siteErr, t.ledger.check(), err, c.judge(t.outcome))
 }
@@ -88,7 +90,7 @@ func (t *trial) strikeBoth(c Case) error {
 		return fmt.Errorf("%s does not begin: %w", c.first.name, err)
 	}
 	switch {
-	case c.first.underWay != nil:
+	case c.first.underWay != nil, c.first.spreads:
 	case len(t.ends) == 0:
 		t.pass(pick(t, 0, 300*time.Millisecond, 2*time.Second))
 	default:
@@ -135,6 +137,10 @@ func (t *trial) strike(k kind, victim *host) error {
 	case <-time.After(launch.PollInterval):
 	}
 	t.logf("%s strikes; the victim is store %d on %s", k.name, storeOn(victim.dir), victim.name)
+	t.strikes++
+	if t.spreading != nil {
+		t.spreading.resumeJobs()
+	}
 	return k.strike(t, victim)
 }
 

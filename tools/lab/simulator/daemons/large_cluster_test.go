@@ -10,27 +10,11 @@ import (
 	"strings"
 	"testing"
 	"time"
-	_ "unsafe" // for go:linkname
-
-	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 )
-
-//go:linkname addGlobalDialOptions google.golang.org/grpc/internal.AddGlobalDialOptions
-var addGlobalDialOptions any
-
-//go:linkname clearGlobalDialOptions google.golang.org/grpc/internal.ClearGlobalDialOptions
-var clearGlobalDialOptions func()
-
-// dialAllOver makes the simulated network gRPC's default. miructl moves keys with the public Go client, which has no
-// option for a dialer.
-func dialAllOver(t *testing.T, site *Site) {
-	addGlobalDialOptions.(func(...grpc.DialOption))(grpc.WithContextDialer(site.Dial()))
-	t.Cleanup(clearGlobalDialOptions)
-}
 
 // cluster is a placement driver, stores, and a router with a Redis client. It runs until its test ends.
 type cluster struct {

@@ -25,7 +25,6 @@ func TestLargeDataMeetsASplitPowerFailuresBackupsAndAStandby(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour)         // a bubble begins in 2000, before the epoch of versions
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // in virtual time, until the last timeouts have ended
 		site, chain, full := NewSite(io.Discard), t.TempDir(), t.TempDir()
-		dialAllOver(t, site)
 		primary := &rounds{cluster: startCluster(t, site, layout{stores: 3, shards: 1})}
 		primary.redis.Do("set", "{t}text", string(make([]byte, textBytes)))
 		primary.write(func() {})

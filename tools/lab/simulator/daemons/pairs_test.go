@@ -39,6 +39,7 @@ const (
 	oneWrongClock   = "kill,clock-ahead"
 	allWrongClocks  = "clocks-ahead,power-loss"
 	noFault         = "leases,split"
+	twoJobs         = "spread,spread"
 )
 
 // TestPairs runs the pairs of -pairs. Without it, every kind that the other tests leave out strikes once.
@@ -48,7 +49,7 @@ func TestPairs(t *testing.T) {
 		runHere(t, c)
 	}
 	if c.Only == "" {
-		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, noFault)
+		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, noFault, twoJobs)
 	}
 	run(t, c)
 }
@@ -85,6 +86,19 @@ func TestHealthLeadsOutOfTheFuture(t *testing.T) {
 
 func TestAHealthyClusterWorksAlsoUnderTheNextDriver(t *testing.T) {
 	run(t, pairs.Campaign{Only: noFault, From: 1, Seeds: 1})
+}
+
+func TestASecondJobTakesOverASpreading(t *testing.T) {
+	run(t, pairs.Campaign{Only: twoJobs, From: 1, Seeds: 1})
+}
+
+// make pairs interrupts every step in each of these ways.
+func TestANamespaceServesAgainIfItsSpreadingIsKilled(t *testing.T) {
+	run(t, pairs.Campaign{Only: "spread-(sealed|committed),job-killed", From: 1, Seeds: 1})
+}
+
+func TestSpreadingOutlastsAPowerFailure(t *testing.T) {
+	run(t, pairs.Campaign{Only: "(unsynced-spread-copied|spread-committed),power-loss-all", From: 1, Seeds: 1})
 }
 
 func run(t *testing.T, c pairs.Campaign) {

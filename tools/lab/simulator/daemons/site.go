@@ -78,9 +78,10 @@ func (s *Site) newMachine(dir string) *machine {
 // Dial returns the function with which clients connect over the simulated network.
 func (s *Site) Dial() dial.Func { return s.clients.dial }
 
-// Miructl runs a miructl command over the simulated network, and fails unless its exit code is 0.
+// Miructl runs a miructl command over the simulated network, and fails unless its exit code is 0. When ctx
+// ends, its connections fail as if it were killed.
 func (s *Site) Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
-	if code := cli.RunOver(ctx, s.Dial(), args, in, out, out); code != 0 {
+	if code := cli.RunOver(ctx, s.network.attach(ctx, nil).dial, args, in, out, out); code != 0 {
 		return fmt.Errorf("exit code %d", code)
 	}
 	return nil
