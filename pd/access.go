@@ -249,6 +249,9 @@ func (s *Server) checkAccess(t *term, change accessChange) error {
 	if len(tooOld) > 0 && access.AddsStorageQuota(next, t.policy.Load().Record()) {
 		return fmt.Errorf("%s is too old for a quota of storage: upgrade or stop it", tooOld[0])
 	}
+	if at < level.Spread && access.HasRestoring(next) {
+		return fmt.Errorf("restoring a namespace in place needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Spread, at)
+	}
 	if at < level.Eviction && access.HasCache(next) {
 		return fmt.Errorf("eviction needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Eviction, at)
 	}

@@ -57,7 +57,8 @@ func (c accessChange) checkMode(mode string) error {
 
 func (c accessChange) closesNamespace() bool {
 	return slices.ContainsFunc(c.to.Namespaces, func(n *pdpb.Namespace) bool {
-		return n.Removing && !access.Find(c.from.Namespaces, n.Name).GetRemoving()
+		old := access.Find(c.from.Namespaces, n.Name)
+		return n.Removing && !old.GetRemoving() || access.BeginsRestore(n, old)
 	})
 }
 

@@ -59,6 +59,7 @@ func (c *check) findAll() []Issue {
 		findLostRouters(c.in),
 		c.findConflicts(),
 		c.findIgnoredQuotas(),
+		c.findRestoring(),
 		findRouterLinks(c.in),
 		findStoreLinks(c.in),
 	)

@@ -66,6 +66,19 @@ func andMore(namespaces []*pdpb.Namespace) string {
 	return " (and " + plural.Of(len(namespaces)-1, "more namespace") + ")"
 }
 
+// findRestoring reports more than a notice, because nothing but another run ends the outage of an interrupted restore.
+func (c *check) findRestoring() (all []Issue) {
+	for _, n := range c.in.Namespaces().Records {
+		if n.Restoring != 0 && !n.Removing {
+			issue := issuef("namespace %s refuses its clients, because a restore replaces its keys", n.Name).
+				do("if that command has ended, run `miructl backup restore LOCATION --namespace %s --replace` again", n.Name)
+			issue.Kind = pdpb.FindingNamespaceRestoring
+			all = append(all, issue)
+		}
+	}
+	return all
+}
+
 // findIgnoredQuotas reports routers and drivers whose release is too old to enforce the cluster's storage quotas.
 // This happens if an old release is started after such a quota was set.
 func (c *check) findIgnoredQuotas() (all []Issue) {

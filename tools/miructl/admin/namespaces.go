@@ -45,6 +45,9 @@ func (c *Cluster) CopiedNamespace(ctx context.Context, name string) (*pdpb.Names
 	if err == nil && status.Namespace.Removing {
 		return nil, exit.Negative(BeingRemoved(status.Namespace))
 	}
+	if err == nil && status.Namespace.Restoring != 0 {
+		return nil, exit.Negative(BeingRestored(status.Namespace))
+	}
 	return status, err
 }
 
@@ -61,7 +64,7 @@ func FindNamespace(listed *pdpb.ListNamespacesResponse, name string) *pdpb.Names
 // AddNamespace gives a namespace a random ID, and returns a function that adds the namespace to an access policy.
 func AddNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
 	n.Id = max(1, rand.Uint64())
-	n.Spreading, n.SpreadAtMs = nil, 0 // They describe the namespace from which this one is copied.
+	n.Spreading, n.SpreadAtMs, n.Restoring = nil, 0, 0 // They describe the namespace from which this one is copied.
 	return func(p *pdpb.AccessPolicy) error {
 		if old := access.Find(p.Namespaces, n.Name); old != nil {
 			return NamespaceExists(old)
@@ -78,6 +81,11 @@ func NamespaceExists(n *pdpb.Namespace) error {
 		return exit.Negative(BeingRemoved(n))
 	}
 	return exit.Negative(fmt.Errorf("namespace %q exists already", n.Name))
+}
+
+// BeingRestored returns the error for a use of a namespace whose keys a restore has begun to replace.
+func BeingRestored(n *pdpb.Namespace) error {
+	return fmt.Errorf("namespace %q is being restored: finish with miructl backup restore --namespace %[1]s --replace", n.Name)
 }
 
 // BeingRemoved returns the error for a use of a namespace whose removal has begun.

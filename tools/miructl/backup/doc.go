@@ -44,6 +44,8 @@
 //	the load on stores; yielding to clients    pace.go; pace_clients.go
 //	its retries, and keys that exist already   restore_write.go, restore_compare.go
 //	the feature level that it needs            restore_level.go
+//	what it knows before it changes anything   restore_census.go
+//	its writes to a namespace that it replaces restore_gated.go
 //	how settings and users are merged          settings.go, users.go
 //	what is encrypted                          encryption.go
 //	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go

@@ -44,6 +44,8 @@ type RestoreOptions struct {
 	// Selection says which keys are restored, and under which names. Unless Merge is set, the cluster must have no
 	// keys under the prefixes that the restore writes to. Keys under other prefixes do not matter.
 	Selection Selection
+	// Census, if set, is that of the backup and the Selection. The backup is then not verified again.
+	Census *Census
 	// DryRun makes Restore run all checks and count the outcomes, but write nothing.
 	DryRun bool
 	// Stores is the number of the cluster's stores, if it is known. More stores get more batches at once.
@@ -93,7 +95,10 @@ func (o RestoreOptions) compares() bool { return o.Differs != nil && o.Existing 
 // Passes returns how many times Restore reads the whole backup: once to verify it, once to look for existing keys if
 // the options require that, and once to write unless DryRun is set.
 func (o RestoreOptions) Passes() int64 {
-	passes := int64(1)
+	var passes int64
+	if o.Census == nil {
+		passes++
+	}
 	if o.surveys() {
 		passes++
 	}
@@ -125,8 +130,8 @@ type Restored struct {
 // write. After a later failure, the writes are not rolled back. To resume, call Restore again with the option Merge.
 func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done *bulk.Progress) (Restored, error) {
 	o = o.withDefaults()
-	needs := levelNeeds{selection: o.Selection}
-	if err := from.verify(ctx, done, needs.note); err != nil {
+	needs, err := verifyOnce(ctx, from, o, done)
+	if err != nil {
 		return Restored{}, err
 	}
 	r := &restoration{to: to, options: o, done: done}
@@ -159,7 +164,7 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 	if err := o.Checked(ctx); err != nil {
 		return Restored{}, err
 	}
-	err := r.batches(ctx, from, r.writeBatch, r.writeLarge)
+	err = r.batches(ctx, from, r.writeBatch, r.writeLarge)
 	return r.counted(), err
 }
 

@@ -34,6 +34,10 @@ The output lists what was applied and what was not.
 --prefix and --namespace restore a part, and --to-prefix and --to-namespace rename it.
 Only the place that it goes to must then be empty.
 
+--namespace with --replace puts a namespace back in place, and also deletes its newer
+keys. It keeps users, tokens and quotas, and --spread changes the layout. Clients are
+refused until it has finished: if it is interrupted, run it again.
+
 Use --merge if the cluster is not empty, or to resume an interrupted restore. It keeps
 the keys that exist, and lists those that differ from the backup.
 --existing overwrite replaces values and users, so it asks for confirmation.
@@ -60,6 +64,7 @@ Exit code 7: something was not applied, or the backup has a gap at --at.` + loca
 	cmd.Flags().DurationVar(&r.Options.Patience, "patience", time.Minute, "how long to retry one batch")
 	cmd.Flags().BoolVar(&r.FullSpeed, "full-speed", false, "do not slow down when the cluster's clients are delayed")
 	addScopeFlags(cmd, &r.Scope)
+	addReplaceFlag(cmd, &r.Replace)
 	r.Shortfalls = addShortfallFlag(cmd, "something is not applied, or only a state from before a gap can be restored")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := completeRestoreFlags(cmd, r); err != nil {
@@ -89,7 +94,14 @@ func addScopeFlags(cmd *cobra.Command, s *job.Scope) {
 		s.ToNamespace = name
 		return keyspace.CheckName(name)
 	})
-	s.Spread = flags.Bool("spread", false, "the layout of a namespace that is created (default as in the backup)")
+	s.Spread = flags.Bool("spread", false, "the layout of a namespace that is created (default as in the backup) or replaced (default as it is)")
+}
+
+func addReplaceFlag(cmd *cobra.Command, replace *bool) {
+	cmd.Flags().BoolVar(replace, "replace", false, "delete all keys of the namespace first, after a confirmation; needs the role admin")
+	for _, other := range []string{"merge", "existing", "prefix", "to-prefix", "no-keys", "strings-only"} {
+		cmd.MarkFlagsMutuallyExclusive("replace", other)
+	}
 }
 
 // completeRestoreFlags sets the defaults for the flags that were not given, and validates the given flags.

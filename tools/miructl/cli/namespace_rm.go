@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -145,7 +146,7 @@ func (r *namespaceRemoval) deleteKeys(ctx context.Context) error {
 	return r.env.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		defer draw(r.cmd.ErrOrStderr(), -1, r.keys.Load, inKeys...)()
 		// This deletes a second copy, and makes the router open its gates (G8).
-		if r.namespace.Spreading != nil || r.namespace.SpreadAtMs != 0 {
+		if r.usesOtherPrefix(ctx, kv) {
 			if _, err := kv.DeletePrefix(ctx, layout.OtherLayout().Prefix(), nil); err != nil {
 				return err
 			}
@@ -159,6 +160,16 @@ func (r *namespaceRemoval) deleteKeys(ctx context.Context) error {
 		}
 		return errors.New("a client keeps writing them: find it with miructl top")
 	})
+}
+
+// usesOtherPrefix ignores a failure to read the gate that a restore may have left (B22), because no key is behind it.
+func (r *namespaceRemoval) usesOtherPrefix(ctx context.Context, kv *client.Client) bool {
+	n := r.namespace
+	if n.Spreading != nil || n.SpreadAtMs != 0 || n.Restoring != 0 {
+		return true
+	}
+	found, _ := kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: access.NamespaceOf(n).OtherLayout().Prefix()}})
+	return found.GetGate().GetKind() != kvpb.GateKind_GATE_KIND_OPEN
 }
 
 func (r *namespaceRemoval) change(ctx context.Context, edit func(*pdpb.AccessPolicy) error) (unconfirmed []*pdpb.UnconfirmedRouter, err error) {

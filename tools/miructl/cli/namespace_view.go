@@ -124,6 +124,9 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 		Users: s.Users, Tokens: s.Tokens, Quota: viewQuotaLimits(n.Quota), Throttled: u.GetThrottled(), Evicted: u.GetEvictedKeys(),
 		Reads: u.GetReadsPerSecond(), Writes: u.GetWritesPerSecond(), Bytes: u.GetBytesPerSecond(),
 	}
+	if n.Restoring != 0 {
+		v.State = "restoring"
+	}
 	v.Isolated = s.IsolatedIn != nil
 	v.Events = n.KeyspaceEvents
 	v.KeyPrefix = string(access.NamespaceOf(n).Database(0).Prefix())

@@ -24,6 +24,7 @@
 //	the namespace that gRPC and HTTP clients select selection.go
 //	what the removal of a namespace waits for       namespace_hold.go
 //	the pause and the gates of a spreading          spread.go; spread_report.go
+//	a namespace whose keys a restore replaces       restoring.go
 //	who may view the cluster in the console         standing.go
 //	how long logins are remembered                  logins.go
 //	the cost of password hashes; how many may wait  internal/security/access/secret.go; authenticator.go there

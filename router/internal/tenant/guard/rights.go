@@ -26,7 +26,7 @@ func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.
 	k := c.begin(action)
 	k.part = part
 	if k.err == nil && k.user == nil && len(k.accounts) == 0 {
-		return nil
+		return k.refuseRestoring()
 	}
 	if d := rightsByKind[request.KindOf(r)](k, r); d != nil {
 		return d
@@ -95,6 +95,9 @@ func (c *Caller) MayReceive(channel []byte) bool {
 // read any key.
 func (c *Caller) Readable(action string) ([]Span, *kvpb.ErrorDetail) {
 	k := c.begin(action)
+	if d := k.refuseRestoring(); d != nil {
+		return nil, d
+	}
 	if k.allows(func(u *access.User) bool { return u.Prefix(access.Read, nil) }) {
 		return []Span{{}}, nil
 	}
@@ -241,7 +244,7 @@ func reveals(w *write.Write) bool {
 
 func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
 	if k.allows(func(u *access.User) bool { return u.Key(need, key) }) {
-		return nil
+		return k.refuseRestoring()
 	}
 	if k.forgotSelection(key) {
 		return k.refuseWithoutSelection(describeKey(key))
@@ -251,7 +254,7 @@ func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
 
 func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
 	if k.allows(func(u *access.User) bool { return s.coveredBy(spansOf(u, need)) }) {
-		return nil
+		return k.refuseRestoring()
 	}
 	if hasLeft(k.namespace, s.Start) {
 		return otherLayout(k.namespace)

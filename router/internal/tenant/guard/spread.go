@@ -84,7 +84,7 @@ func (g *Guard) JudgeGate(gate *kvpb.Gate) (obsolete bool, refusal *kvpb.ErrorDe
 	case known && (n == nil || n.Removing || n.Id != gate.NamespaceId):
 		return true, nil
 	case n.GetRestoring() != 0:
-		return false, kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "namespace %s is being restored: try again later", layout.Name)
+		return false, beingRestored(layout.Name)
 	case gate.Kind == kvpb.GateKind_GATE_KIND_MOVED && n.GetSpread() == layout.Spread:
 		return false, kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "namespace %s has changed its layout, and this router has not been told: use another; "+
 			"if the placement driver's data was restored, run miructl namespace spread %[1]s", layout.Name)

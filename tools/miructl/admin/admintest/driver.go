@@ -133,6 +133,7 @@ func (d *Driver) SetAccess(_ context.Context, r *pdpb.SetAccessRequest) (*pdpb.S
 		return nil, err
 	}
 	d.policy = r.Policy
+	d.policy.Revision++
 	return &pdpb.SetAccessResponse{}, nil
 }
 

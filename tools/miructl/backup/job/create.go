@@ -94,6 +94,7 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 	if len(lacking) > 0 {
 		c.Shortfalls.Addf("the backup lacks the %s", strings.Join(lacking, " and the "))
 	}
+	c.noteHalfRestored(o.Attachments)
 	return Created{summarize(c.To, m, o.Attachments), p.Retries.Load(), p.Restarts.Load(), time.Since(begin).Seconds()}, nil
 }
 

@@ -16,6 +16,8 @@
 //	backup ls                                          list.go, list_chains.go
 //	the steps of a restore; the time that it chooses   restore.go; restore_source.go
 //	its settings; namespaces; users                    restore_settings.go; restore_namespaces.go; restore_users.go
+//	a restore under another name                       restore_rename.go
+//	the checks of --replace; its steps                 replace.go; replace_steps.go
 //	what a cluster at a low feature level goes without unstorable.go
 //	standby follow; its users; running in a pod        standby.go; standby_users.go; standby_keep_running.go
 //	standby promote and reload; cluster mode           standby_switch.go; mode.go

@@ -18,7 +18,7 @@ import (
 //
 //  1. It checks the backup, the namespaces and the users, and asks before it would overwrite anything.
 //  2. It applies the settings. They come before the keys, because they affect where keys are placed.
-//  3. It writes the keys.
+//  3. It writes the keys, or exchanges those of a namespace by a [replacement].
 //  4. It creates the missing namespaces. They come after the keys, so that no client can use a half-restored
 //     namespace.
 //  5. It adds the users. They come last, because their quotas would slow or stop the writing of the keys.
@@ -49,6 +49,8 @@ type Restore struct {
 	Settings *bool
 	// Users makes the restore include the users, roles and quotas. NoKeys makes it leave out the keys.
 	Users, NoKeys bool
+	// Replace makes the backup's keys the only ones of Scope.ToNamespace.
+	Replace bool
 	// Confirmed lets the restore overwrite keys and users without asking.
 	Confirmed bool
 
@@ -65,6 +67,8 @@ type Restored struct {
 	At time.Time `json:"at,omitzero"`
 	backup.Restored
 	Differences
+	// Deleted counts the keys that a replaced namespace had.
+	Deleted int64   `json:"deleted,omitempty"`
 	Retries int64   `json:"retries"`
 	Seconds float64 `json:"seconds"`
 	// Changes lists how the backup's settings, users, roles and quotas differ from the cluster's, and whether each
@@ -79,6 +83,9 @@ func (r Restored) HasApplied() bool { return !r.DryRun && anyApplied(r.Changes) 
 
 // Validate refuses choices that leave nothing to restore.
 func (r *Restore) Validate() error {
+	if r.Replace && r.Scope.Namespace == "" {
+		return errors.New("--replace needs --namespace")
+	}
 	if r.NoKeys && !r.appliesSettings() && !r.Users {
 		return errors.New("--no-keys leaves nothing to restore: add --settings or --users")
 	}
@@ -97,6 +104,9 @@ func (r *Restore) Run(ctx context.Context) (Restored, error) {
 		Dir: r.From.String(), At: r.source.moment(), DryRun: r.Options.DryRun, Changes: []backup.Change{}, Excluded: r.source.excluded,
 	}
 	err := r.restore(ctx)
+	if err == nil {
+		r.reportLeftBehind(ctx)
+	}
 	r.result.Seconds = time.Since(begin).Seconds()
 	return r.result, exit.AfterEffect(err, !r.Options.DryRun && r.result.Written > 0 || r.result.HasApplied())
 }
@@ -151,10 +161,14 @@ func (r *Restore) prepare(ctx context.Context) (err error) {
 }
 
 func (r *Restore) restore(ctx context.Context) (err error) {
-	if r.NoKeys {
+	r.Options.LacksLevel = newLevelCheck(r.Cluster, func(warning string) { r.Terminal.Warnf("%s", warning) })
+	r.report(r.Scope.halfRestored...)
+	switch {
+	case r.NoKeys:
 		err = backupError(r.restoreSettings(ctx))
-	} else {
-		r.Options.Checked = r.restoreSettings
+	case r.Replace:
+		err = r.Cluster.WithKV(ctx, r.replaceKeys)
+	default:
 		err = r.Cluster.WithKV(ctx, r.restoreKeys)
 	}
 	if err != nil {
@@ -179,17 +193,20 @@ func (r *Restore) restore(ctx context.Context) (err error) {
 }
 
 func (r *Restore) restoreKeys(ctx context.Context, kv *client.Client) error {
-	var p bulk.Progress
-	var differing differingKeys
-	r.Options.Differs = differing.add
-	r.Options.LacksLevel = newLevelCheck(r.Cluster, func(warning string) { r.Terminal.Warnf("%s", warning) })
-	r.fitToCluster(ctx)
-	finish := r.Terminal.ShowBytes(r.source.bytes*r.Options.Passes(), p.Bytes.Load)
-	restored, err := backup.Restore(ctx, backup.To(kv), r.source.contents, r.Options, &p)
-	finish()
-	r.result.Restored, r.result.Retries = restored, p.Retries.Load()
-	r.result.Differences = differing.sorted()
-	err = exit.CauseOfStop(ctx, err)
+	r.Options.Checked = r.restoreSettings
+	if r.Scope.movesKeys() {
+		if err := r.takeCensus(ctx); err != nil {
+			return backupError(exit.CauseOfStop(ctx, err))
+		}
+		r.Options.Checked = func(ctx context.Context) error {
+			if err := r.raiseVersions(ctx, kv); err != nil {
+				return fmt.Errorf("raise the versions of all shards: %w", err)
+			}
+			return r.restoreSettings(ctx)
+		}
+	}
+	err := exit.CauseOfStop(ctx, r.writeKeys(ctx, backup.To(kv)))
+	restored := r.result.Restored
 	if selected := restored.Written + restored.Existing + restored.Expired + restored.LeftOut; err == nil && selected == 0 {
 		err = r.checkNothingSelected()
 	}
@@ -198,6 +215,19 @@ func (r *Restore) restoreKeys(ctx context.Context, kv *client.Client) error {
 	}
 	err = fmt.Errorf("stopped after %s written: %w\n%s", plural.Of(restored.Written, "key"), err, r.howToResume(err))
 	return exit.WithUnknown(backupError(err), restored.Unknown)
+}
+
+func (r *Restore) writeKeys(ctx context.Context, to backup.Sink) error {
+	var p bulk.Progress
+	var differing differingKeys
+	r.Options.Differs = differing.add
+	r.fitToCluster(ctx)
+	finish := r.Terminal.ShowBytes(r.source.bytes*r.Options.Passes(), p.Bytes.Load)
+	restored, err := backup.Restore(ctx, to, r.source.contents, r.Options, &p)
+	finish()
+	r.result.Restored, r.result.Retries = restored, p.Retries.Load()
+	r.result.Differences = differing.sorted()
+	return err
 }
 
 func (r *Restore) noteEarlyExpiry(ctx context.Context) {

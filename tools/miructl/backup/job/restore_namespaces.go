@@ -31,6 +31,11 @@ type Scope struct {
 	// either.
 	Spread *bool
 
+	// saved is the backup's record of Namespace, and present is the cluster's status of ToNamespace. Both may be nil.
+	saved   *pdpb.Namespace
+	present *pdpb.NamespaceStatus
+	// halfRestored reports the namespaces whose keys are left out, because a restore was replacing them (B22).
+	halfRestored []backup.Change
 	// missing lists the namespaces that the restored keys or users need, and that the cluster lacks.
 	missing []*pdpb.Namespace
 	// obstacle is the reason why the cluster cannot have namespaces, such as a low feature level. It is empty if the
@@ -75,6 +80,7 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 		case !s.partial() && (r.Users || !r.NoKeys):
 			wanted = append(wanted, n)
 		}
+		r.leaveOutIfHalfRestored(n)
 	}
 	if len(wanted) == 0 && s.ToNamespace == "" {
 		return nil
@@ -91,7 +97,21 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 		}
 		wanted, selection.To = []*pdpb.Namespace{target}, access.NamespaceOf(target)
 	}
+	if r.Replace {
+		return r.checkReplaceable()
+	}
 	return s.findMissing(wanted, listed)
+}
+
+func (r *Restore) leaveOutIfHalfRestored(n *pdpb.Namespace) {
+	if n.Restoring == 0 {
+		return
+	}
+	s, layout := &r.Scope, access.NamespaceOf(n)
+	r.Options.Selection.Except = append(r.Options.Selection.Except, layout, layout.OtherLayout())
+	if !s.partial() && !r.NoKeys && !n.Removing {
+		s.halfRestored = append(s.halfRestored, backup.Change{What: "keys of namespace " + n.Name, Outcome: backup.NotApplied, Note: errHalfRestored(n).Error()})
+	}
 }
 
 func (r *Restore) savedNamespaces() ([]*pdpb.Namespace, error) {
@@ -118,16 +138,22 @@ func (r *Restore) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListName
 		return nil, exit.Refusal(errors.New(s.obstacle))
 	case s.Namespace != "" && len(saved) > 0 && (source == nil || source.Removing):
 		return nil, exit.Negative(fmt.Errorf("the backup has no namespace %q: it has %q", s.Namespace, namesOf(saved)))
+	case source.GetRestoring() != 0 && !r.NoKeys:
+		return nil, exit.Negative(errHalfRestored(source))
 	}
+	s.saved, s.present = source, admin.FindNamespace(listed, s.ToNamespace)
 	target := &pdpb.Namespace{Name: s.ToNamespace, Spread: source.GetSpread(), OrderedPipelines: source.GetOrderedPipelines(), Quota: source.GetQuota()}
 	if source != nil {
 		target.KeyspaceEvents, target.RedisCluster = source.KeyspaceEvents, source.RedisCluster
 	}
-	if existing := admin.FindNamespace(listed, target.Name); existing != nil {
-		target.Spread = existing.Namespace.Spread
+	if s.present != nil {
+		target.Spread = s.present.Namespace.Spread
 	}
 	if s.Spread != nil {
 		target.Spread = *s.Spread
+	}
+	if target.Spread && s.Namespace != "" {
+		target.OrderedPipelines = ordersPipelines(source)
 	}
 	return target, nil
 }
@@ -146,9 +172,11 @@ func (s *Scope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespace
 			s.missing = append(s.missing, n)
 		case existing.Removing:
 			return exit.Negative(admin.BeingRemoved(existing))
+		case existing.Restoring != 0:
+			return exit.Negative(admin.BeingRestored(existing))
 		case existing.Spread != n.Spread:
 			return exit.Negative(fmt.Errorf("nothing was restored: the cluster has a namespace %s with the other layout; "+
-				"restore into it with --namespace and without --spread, or choose another name with --to-namespace", n.Name))
+				"restore into it with --namespace and without --spread, change its layout with --replace, or choose another name with --to-namespace", n.Name))
 		}
 	}
 	return nil

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
@@ -42,8 +43,11 @@ func newRestore(t *testing.T, saved, own *pdpb.AccessPolicy) (*Restore, admintes
 	terminal, shortfalls := &admintest.Terminal{}, &exit.Shortfalls{}
 	c := &Create{Cluster: from.Admin, Terminal: terminal, Shortfalls: shortfalls, To: at, Users: true, Cut: CutOff}
 	_, err = c.Run(t.Context())
-	check(t, errors.Join(err, shortfalls.Err("backup")))
-	return &Restore{Cluster: to.Admin, Terminal: terminal, Shortfalls: shortfalls, From: at, At: backup.Latest}, to
+	check(t, err)
+	if err := shortfalls.Err("backup"); (err != nil) != access.HasRestoring(saved) {
+		t.Fatalf("the backup reports %v", err)
+	}
+	return &Restore{Cluster: to.Admin, Terminal: terminal, Shortfalls: &exit.Shortfalls{}, From: at, At: backup.Latest}, to
 }
 
 func check(t *testing.T, err error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
@@ -35,8 +36,8 @@ func (c *Create) checkLayouts(ctx context.Context, attached backup.Attachments) 
 		return
 	}
 	for _, n := range saved.Namespaces {
-		if now := admin.FindNamespace(listed, n.Name).GetNamespace(); now.GetId() == n.Id && now.GetSpread() != n.Spread {
-			c.Shortfalls.Addf("namespace %s changed its layout during the backup, which may lack its keys: make another", n.Name)
+		if now := admin.FindNamespace(listed, n.Name).GetNamespace(); now.GetId() == n.Id && (now.GetSpread() != n.Spread || access.BeginsRestore(now, n)) {
+			c.Shortfalls.Addf("namespace %s changed its layout or was restored during the backup, which may lack its keys: make another", n.Name)
 		}
 	}
 }

@@ -1,0 +1,185 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// checkReplaceable refuses what can be seen before the backup is read.
+func (r *Restore) checkReplaceable() error {
+	s := &r.Scope
+	switch n := s.present.GetNamespace(); {
+	case n == nil:
+		return exit.Negative(fmt.Errorf("the cluster has no namespace %s: leave out --replace to create it", s.ToNamespace))
+	case n.Removing:
+		return exit.Negative(admin.BeingRemoved(n))
+	case n.Spreading != nil:
+		return exit.Negative(fmt.Errorf("namespace %s is being spread: first finish miructl namespace spread %[1]s, or add --cancel to it", n.Name))
+	case slices.Contains(r.source.excluded, s.Namespace):
+		return exit.Negative(fmt.Errorf("the backup leaves out the keys of namespace %s: choose another", s.Namespace))
+	}
+	return nil
+}
+
+// replaceKeys checks everything, asks the user, and then runs the [replacement].
+func (r *Restore) replaceKeys(ctx context.Context, kv *client.Client) error {
+	if err := r.checkReplacement(ctx, kv); err != nil {
+		return backupError(exit.CauseOfStop(ctx, err))
+	}
+	if err := r.restoreSettings(ctx); err != nil {
+		return backupError(err)
+	}
+	change := backup.Change{What: "replacement of namespace " + r.Scope.ToNamespace, Outcome: backup.Applied}
+	if r.Options.DryRun {
+		r.result.Restored = r.Options.Census.Restored
+		r.report(change)
+		return nil
+	}
+	steps := &replacement{
+		cluster: r.Cluster, terminal: r.Terminal, gates: kv, retries: bulk.Options{Patience: r.Options.Patience},
+		to: r.Options.Selection.To, floor: r.Options.Census.Version, record: r.Scope.present.Namespace,
+	}
+	err := steps.run(ctx, func(ctx context.Context, epoch uint64) error { return r.writeKeys(ctx, backup.ThroughGate(kv, epoch)) })
+	r.result.Deleted = steps.deleted.Load()
+	if err != nil {
+		return r.explainUnfinished(exit.CauseOfStop(ctx, err), steps.marked)
+	}
+	change.Note = plural.Of(r.result.Deleted, "former key") + " deleted; it serves from " + shardsOf(steps.to.Spread)
+	r.report(change)
+	return nil
+}
+
+func (r *Restore) checkReplacement(ctx context.Context, kv *client.Client) error {
+	if r.Options.LacksLevel(ctx, level.Spread) {
+		return fmt.Errorf("%w: --replace needs level %d; see miructl cluster level", backup.ErrLowLevel, level.Spread)
+	}
+	// This fails early if the user is no administrator, or a shard is down.
+	if _, err := kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: r.Options.Selection.To.Prefix()}}); err != nil {
+		return err
+	}
+	if err := r.takeCensus(ctx); err != nil {
+		return err
+	}
+	census := r.Options.Census
+	if census.Written+census.Expired == 0 {
+		if err := r.checkNothingSelected(); err != nil {
+			return err
+		}
+	}
+	if err := compareClock(ctx, r.Cluster); census.Expired > 0 && errors.Is(err, errClockAhead) {
+		return exit.Refusal(fmt.Errorf("nothing was restored, because keys would expire early: %w; correct it", err))
+	}
+	r.describeReplacement(ctx)
+	if !r.Confirmed && !r.Options.DryRun {
+		if err := r.Terminal.Confirm("replace " + r.Scope.ToNamespace); err != nil {
+			return err
+		}
+	}
+	return r.checkUnchanged(ctx, kv)
+}
+
+// takeCensus verifies the backup ahead of the restore.
+func (r *Restore) takeCensus(ctx context.Context) (err error) {
+	var p bulk.Progress
+	defer r.Terminal.ShowBytes(r.source.bytes, p.Bytes.Load)()
+	// This leaves time for the question, and for reading at 1 MB/s, before checkUnchanged has ended.
+	horizon := time.Now().Add(5*time.Minute + time.Duration(r.source.bytes)*time.Microsecond)
+	r.Options.Census, err = backup.TakeCensus(ctx, r.source.contents, r.Options.Selection, horizon, &p)
+	return err
+}
+
+// checkUnchanged finds the client that was not stopped. A user who changes the layout, and names no time, does not
+// mean to undo any write.
+func (r *Restore) checkUnchanged(ctx context.Context, kv *client.Client) error {
+	n, saved := r.Scope.present.Namespace, r.Scope.saved
+	foreign := r.Scope.Namespace != n.Name || saved != nil && saved.Id != n.Id
+	if foreign || n.Spread == r.Options.Selection.To.Spread || r.At != backup.Latest || n.Restoring != 0 {
+		return nil
+	}
+	same, err := r.Options.Census.Matches(ctx, kv, access.NamespaceOf(n).Prefix())
+	if err != nil {
+		return fmt.Errorf("compare namespace %s with the backup: %w", n.Name, err)
+	}
+	if !same {
+		r.Shortfalls.Addf("namespace %s has changed since the backup: to keep those writes, stop all its clients and make a new backup", n.Name)
+	}
+	return r.Shortfalls.Err("nothing was restored")
+}
+
+func (r *Restore) describeReplacement(ctx context.Context) {
+	n, usage, census := r.Scope.present.Namespace, r.Scope.present.Usage, r.Options.Census
+	r.Terminal.Notef("The backup is verified. This deletes all keys of namespace %s, and writes the %s (%s) of %s. Its clients are refused meanwhile.",
+		n.Name, plural.Of(census.Written, "key"), humanize.IBytes(uint64(census.Bytes)), r.source.taken.In(r.Zone).Format(backup.TimeFormat))
+	if saved := r.Scope.saved; saved.GetName() == n.Name && saved.Id != n.Id {
+		r.Terminal.Warnf("the backup's namespace %s is of another cluster, or was removed since", n.Name)
+	}
+	if rate := usage.GetWritesPerSecond(); rate >= 0.1 && n.Restoring == 0 {
+		r.Terminal.Warnf("the namespace was in use just now, with %.1f writes/s", rate)
+	}
+	keys, bytes := n.Quota.GetKeys(), n.Quota.GetStorageBytes()
+	if keys > 0 && uint64(census.Written) > keys || bytes > 0 && uint64(census.Bytes) > bytes {
+		r.Terminal.Warnf("the keys exceed the namespace's quota, so it will refuse writes or evict: see miructl quota set --namespace %s", n.Name)
+	}
+	from, to := access.NamespaceOf(n), r.Options.Selection.To
+	if from == to {
+		return
+	}
+	r.Terminal.Notef("It then serves from %s, and its full keys begin with %s instead of %s: restart its clients.",
+		shardsOf(to.Spread), to.Prefix(), from.Prefix())
+	policy, err := r.readPolicy(ctx)
+	if err != nil {
+		r.Terminal.Warnf("cannot look for grants on the former prefix: %v", err)
+	}
+	for _, grant := range grantsOn(policy, from) {
+		r.Terminal.Warnf("%s has the former prefix: grant it again with the new one", grant)
+	}
+}
+
+func shardsOf(spread bool) string {
+	if spread {
+		return "all shards"
+	}
+	return "one shard"
+}
+
+func (r *Restore) explainUnfinished(err error, marked bool) error {
+	if !marked || errors.Is(err, errSuperseded) {
+		return exit.AfterEffect(err, marked)
+	}
+	again := "Run the command again"
+	// A relative time would select another state.
+	if at := r.source.moment(); !at.IsZero() {
+		again += " with --at " + at.Format(backup.TimeFormat)
+	}
+	return exit.AfterEffect(fmt.Errorf("%w\nNamespace %s may refuse its clients until a restore has finished. %s.", err, r.Scope.ToNamespace, again), true)
+}
+
+// noteHalfRestored keeps a backup from passing for complete, if no restore would use its keys of a namespace.
+func (c *Create) noteHalfRestored(attached backup.Attachments) {
+	saved, _ := decodePolicy(attached[backup.NamespacesAttachment]) // A file that is missing has no mark.
+	for _, n := range saved.GetNamespaces() {
+		if n.Restoring != 0 && !n.Removing && !slices.Contains(c.Options.Excluded, n.Name) {
+			c.Shortfalls.Addf("the backup lacks the keys of namespace %s, which is being restored", n.Name)
+		}
+	}
+}
+
+func errHalfRestored(n *pdpb.Namespace) error {
+	return fmt.Errorf("a restore was replacing the keys of namespace %s at the time of this backup: choose an earlier or a later one", n.Name)
+}

@@ -1,0 +1,103 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"hash/maphash"
+	"time"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
+)
+
+// Census describes the selected keys of a verified backup.
+type Census struct {
+	// Restored is the outcome of a restore into an empty place.
+	Restored
+	// Bytes is the size of the keys and values that it would write.
+	Bytes int64
+	// Version is the highest of any key, also of one that is not selected.
+	Version uint64
+
+	needs   levelNeeds
+	lasting versionSum
+	// selectedVersion is the highest of the selected keys.
+	selectedVersion uint64
+}
+
+// TakeCensus verifies a whole backup, and that each selected key can have its new name. Of the keys that expire before the
+// horizon, [Census.Matches] notices only a version that is too high.
+func TakeCensus(ctx context.Context, from Contents, s Selection, horizon time.Time, done *bulk.Progress) (*Census, error) {
+	c := &Census{needs: levelNeeds{selection: s}, lasting: versionSum{seed: maphash.MakeSeed(), horizonMs: uint64(horizon.UnixMilli())}}
+	p, continuous := from.(*Point)
+	var base uint64
+	if continuous {
+		base = p.Base.Number
+		c.Version = p.Last.highestVersion() // This covers deleted keys, such as released locks.
+	}
+	var misnamed error
+	err := from.verify(ctx, done, func(r *kvpb.Record) { misnamed = cmp.Or(misnamed, c.note(r)) })
+	// A point that falls back to an older base has visited some keys twice.
+	if err == nil && continuous && p.Base.Number != base {
+		return TakeCensus(ctx, from, s, horizon, new(bulk.Progress))
+	}
+	return c, cmp.Or(err, misnamed)
+}
+
+func (c *Census) note(r *kvpb.Record) error {
+	c.needs.note(r)
+	c.Version = max(c.Version, r.Version)
+	switch renamed, err := c.needs.selection.apply(&kvpb.Record{Key: r.Key}); {
+	case err != nil:
+		return err
+	case renamed == nil:
+		c.NotSelected += keysIn(r)
+		return nil
+	case hasExpired(r):
+		c.Expired += keysIn(r)
+	default:
+		c.Written += keysIn(r)
+		c.Bytes += sizeOf(r)
+		if keysIn(r) > 0 {
+			c.lasting.add(r)
+		}
+	}
+	c.selectedVersion = max(c.selectedVersion, r.Version)
+	return nil
+}
+
+// Matches reports whether a prefix of the backup's own cluster has exactly the selected keys, with the same versions.
+func (c *Census) Matches(ctx context.Context, kv *client.Client, prefix []byte) (bool, error) {
+	now := c.lasting
+	now.sum = 0
+	for record, err := range kv.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true}) {
+		if err != nil || record.Version > c.selectedVersion {
+			return false, err
+		}
+		now.add(recordOfString(record))
+	}
+	return now == c.lasting, nil
+}
+
+// versionSum is a hash of keys and their versions that does not depend on their order.
+type versionSum struct {
+	seed           maphash.Seed
+	horizonMs, sum uint64
+}
+
+func (s *versionSum) add(r *kvpb.Record) {
+	if r.ExpiryMs == 0 || r.ExpiryMs > s.horizonMs {
+		s.sum += maphash.Comparable(s.seed, [2]uint64{maphash.Bytes(s.seed, r.Key), r.Version})
+	}
+}
+
+// verifyOnce skips the backup if the options have its census.
+func verifyOnce(ctx context.Context, from Contents, o RestoreOptions, done *bulk.Progress) (levelNeeds, error) {
+	if o.Census != nil {
+		return o.Census.needs, nil
+	}
+	needs := levelNeeds{selection: o.Selection}
+	err := from.verify(ctx, done, needs.note)
+	return needs, err
+}
