@@ -93,6 +93,9 @@ func compareClocks(own int64, others map[ident.StoreID]*clockSamples, last *cloc
 		}
 	}
 	t.median, t.disputed = medianClock(all, earlier, maxSkew)
+	if t.trusted == nil && own-t.median > maxSkew && mayAllBeLate(others) {
+		t.disputed = true
+	}
 	if t.disputed {
 		t.agreed = t.median
 		return t
@@ -137,6 +140,19 @@ func medianClock(all, earlier []int64, maxSkew int64) (median int64, disputed bo
 		return all[0], true
 	}
 	return nearest(earlier[0]), false
+}
+
+// enoughSamples is the number of readings after which a clock that looks behind is believed to be.
+const enoughSamples = 3
+
+// mayAllBeLate reports whether each store has sent so few messages that delays alone could make its clock look behind.
+func mayAllBeLate(others map[ident.StoreID]*clockSamples) bool {
+	for _, other := range others {
+		if other.n >= enoughSamples {
+			return false
+		}
+	}
+	return true
 }
 
 func distance(a, b int64) int64 { return max(a-b, b-a) }

@@ -42,7 +42,9 @@ func samplesOf(clocks map[ident.StoreID]int64) map[ident.StoreID]*clockSamples {
 	all := map[ident.StoreID]*clockSamples{}
 	for id, ahead := range clocks {
 		all[id] = &clockSamples{}
-		all[id].add(ahead, 1)
+		for tick := range uint64(enoughSamples) {
+			all[id].add(ahead, tick)
+		}
 	}
 	return all
 }
@@ -213,5 +215,19 @@ func TestASlightlySkewedClockStaysSkewedWhenAStoreStops(t *testing.T) {
 	last := compareClocks(600, samplesOf(map[ident.StoreID]int64{2: 0, 3: 0}), nil, 500)
 	if got := compareClocks(600, samplesOf(map[ident.StoreID]int64{2: 0}), last, 500); !got.skewed || got.agreed > 500 {
 		t.Errorf("got %+v, want a skewed clock and a time of at most 500", *got)
+	}
+}
+
+func TestALateFirstHeartbeatShortensNoTTL(t *testing.T) {
+	peer := &clockSamples{}
+	others := map[ident.StoreID]*clockSamples{2: peer}
+	peer.note(&transport.Envelope{Clock: 700, AgreedTime: 700}, 2000, 1, 500)
+	first := compareClocks(0, others, nil, 500)
+	if !first.disputed {
+		t.Errorf("TTLs would be accepted by a time that is %d ms behind", -first.agreed)
+	}
+	peer.note(&transport.Envelope{Clock: 2100, AgreedTime: 2100}, 2100, 2, 500)
+	if got := compareClocks(0, others, first, 500); got.disputed || got.agreed != 0 {
+		t.Errorf("got %+v after a timely heartbeat, want the store's own clock", *got)
 	}
 }
