@@ -29,8 +29,8 @@ func (pc *PlanContext) SplitRoomVerdict(sh *cluster.ShardInfo) (Verdict, bool) {
 	return pc.firstRefusal(splitRoom, sh)
 }
 
-// IsolationLimit returns the number of replicas up to which isolations may fill a store (R94). It leaves room for the
-// automatic splits that split.max-replicas still allows. That room is capped, or a high setting would forbid all
+// IsolationLimit returns the number of replicas above which an isolation gets a warning (R94). It leaves room for the
+// automatic splits that split.max-replicas still allows. That room is capped, or a high setting would warn of all
 // isolations.
 func (pc *PlanContext) IsolationLimit(at int) int {
 	most := pc.replicasBeforeReserve(at)
@@ -38,8 +38,7 @@ func (pc *PlanContext) IsolationLimit(at int) int {
 	return most - min(allowed, most/4)
 }
 
-// FilledByIsolations reports whether only the shards from isolations keep a store from splitting automatically. That
-// can happen despite IsolationLimit, for example after other stores were removed.
+// FilledByIsolations reports whether only the shards from isolations keep a store from splitting automatically.
 func (pc *PlanContext) FilledByIsolations(at int) (Verdict, bool) {
 	a, most := &pc.Accounts[at], pc.replicasBeforeReserve(at)
 	if a.Replicas < most || a.counted() >= min(most, pc.Rules.SplitMaxReplicas) {

@@ -22,7 +22,7 @@ type Isolation struct {
 	// shard.
 	Shard      *cluster.ShardInfo
 	Neighbours []string
-	// Warning is set if the plan takes the room of automatic splits, which it may only while those are off.
+	// Warning is set if the plan takes the room of automatic splits.
 	Warning string
 }
 
@@ -52,13 +52,8 @@ func Isolate(in Input, n cluster.NamespaceInfo) (Isolation, error) {
 	if err := ps.checkIsolationRoom(sh, len(plan.Cuts)); err != nil {
 		return isolation, err
 	}
-	switch shortage := ps.splitRoomShortage(sh, len(plan.Cuts)); {
-	case shortage == "":
-	case ps.Rules.SplitAuto:
-		return isolation, fmt.Errorf("%s; add a store and wait until replicas have moved to it, "+
-			"or raise placement.store-replicas and the stores' --max-replicas", shortage)
-	default:
-		isolation.Warning = "this isolation is allowed only because split.auto is off: " + shortage
+	if shortage := ps.splitRoomShortage(sh, len(plan.Cuts)); shortage != "" && ps.Rules.SplitAuto {
+		isolation.Warning = shortage + "; add a store and rebalance, or raise placement.store-replicas and the stores' --max-replicas"
 	}
 	return isolation, nil
 }
@@ -71,7 +66,7 @@ func (ps *pass) splitRoomShortage(sh *cluster.ShardInfo, splits int) string {
 			continue
 		}
 		if after, most := ps.Accounts[at].Replicas+splits, ps.IsolationLimit(at); after > most {
-			return fmt.Sprintf("store %v would have %d replicas, and isolations stop at %d to keep room for automatic splits and repairs",
+			return fmt.Sprintf("store %v would have %d replicas, and more than %d take the room of automatic splits",
 				ps.Stores[at].ID, after, most)
 		}
 	}

@@ -132,7 +132,6 @@ func TestAnIsolationThatCannotEndIsRefusedBeforeItsFirstSplit(t *testing.T) {
 		},
 	} {
 		m := withNamespaces(shop)
-		m.rules.SplitAuto = false
 		arrange(m)
 		plan, err := Isolate(m.input(m.paint()), shop)
 		if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(plan.Cuts) != 2 {
@@ -181,8 +180,9 @@ func TestSeparationsLeaveRoomForSplitsBySizeAndSaySo(t *testing.T) {
 	}
 }
 
-// afterTenants returns 16 empty shards on three stores, after tenants were isolated and removed.
-func afterTenants(tenants int) (m *model, refusal error) {
+// afterTenants returns 16 empty shards on three stores, after tenants were isolated and removed. It heeds the first warning.
+func afterTenants(t *testing.T, tenants int) (m *model, warning string) {
+	t.Helper()
 	m = splitModel(make([]uint64, 16)...)
 	for i, sh := range m.shards {
 		sh.Split.Range = partition.Range{First: partition.Hash(i << 28), Last: partition.Hash((i+1)<<28 - 1)}
@@ -191,7 +191,10 @@ func afterTenants(tenants int) (m *model, refusal error) {
 		name := fmt.Sprint("tenant", i)
 		plan, err := Isolate(m.input(m.paint()), cluster.NamespaceInfo{Name: name, Hash: partition.Of([]byte(name))})
 		if err != nil {
-			return m, err
+			t.Fatal(err)
+		}
+		if plan.Warning != "" {
+			return m, plan.Warning
 		}
 		if len(plan.Cuts) == 0 {
 			i++
@@ -200,18 +203,18 @@ func afterTenants(tenants int) (m *model, refusal error) {
 		m.cuts = map[ident.ShardID]partition.Hash{plan.Shard.ID: plan.Cuts[0]}
 		m.replaceByChildren(m.shard(plan.Shard.ID))
 	}
-	return m, nil
+	return m, ""
 }
 
 func (m *model) widest() *mShard {
 	return slices.MaxFunc(m.shards, func(a, b *mShard) int { return cmp.Compare(cluster.Width(a.Split.Range), cluster.Width(b.Split.Range)) })
 }
 
-func TestLargeShardsSplitAfterAnyNumberOfTenants(t *testing.T) {
+func TestLargeShardsSplitAfterManyTenants(t *testing.T) {
 	for _, tenants := range []int{0, 16, 50, 1000} {
-		m, refusal := afterTenants(tenants)
-		if strings.Contains(fmt.Sprint(refusal), "keep room for automatic splits") != (tenants == 1000) {
-			t.Errorf("%d tenants have left %d shards: %v", tenants, len(m.shards), refusal)
+		m, warning := afterTenants(t, tenants)
+		if strings.Contains(warning, "the room of automatic splits") != (tenants == 1000) {
+			t.Errorf("%d tenants have left %d shards: %v", tenants, len(m.shards), warning)
 		}
 		m.widest().Bytes, m.bytesPerTick = 1000*gib, 1000*gib
 		m.runFor(10 * testWindow)
@@ -223,7 +226,7 @@ func TestLargeShardsSplitAfterAnyNumberOfTenants(t *testing.T) {
 }
 
 func TestABusyShardSplitsAfterManyTenants(t *testing.T) {
-	m, _ := afterTenants(50)
+	m, _ := afterTenants(t, 50)
 	for range 3 {
 		m.join(nil)
 	}
@@ -234,14 +237,14 @@ func TestABusyShardSplitsAfterManyTenants(t *testing.T) {
 	}
 }
 
-func TestAnIsolationTakesTheRoomOfAutomaticSplitsOnlyIfTheyAreOff(t *testing.T) {
+func TestAnIsolationWarnsIfItTakesTheRoomOfAutomaticSplits(t *testing.T) {
 	shop := namespaceAt("shop", 50, 0, 0)
 	for most, short := range map[int]bool{23: true, 24: false} {
 		for _, auto := range []bool{false, true} {
 			m := withNamespaces(shop)
 			m.rules.SplitAuto, m.rules.SplitMaxReplicas, m.store(2).MaxReplicas = auto, 4096, most
 			plan, err := Isolate(m.input(m.paint()), shop)
-			if (err != nil) != (short && auto) || (plan.Warning != "") != (short && !auto) {
+			if err != nil || (plan.Warning != "") != (short && auto) {
 				t.Errorf("with at most %d replicas and split.auto %v: the warning %q, %v", most, auto, plan.Warning, err)
 			}
 		}
