@@ -287,6 +287,9 @@ func (c *creation) complete(ctx context.Context) error {
 		return err
 	}
 	manifest = append(manifest, '\n')
+	if len(manifest) > maxManifestBytes {
+		return fmt.Errorf("a restore could not read the list of %d data files: back up fewer namespaces at a time", len(c.manifest.Files))
+	}
 	c.manifest.sum = sumOf(manifest)
 	for _, name := range attached.Names() {
 		if err := c.writeFile(ctx, attachmentName(name), attached[name]); err != nil {
