@@ -44,6 +44,10 @@ type Load struct {
 	Concurrency int
 	// Wait makes the BullMQ clients send the Redis command WAIT 1 after each Lua script.
 	Wait bool
+	// Pause, if set, makes the producer add one job at a time, and pause after each.
+	Pause time.Duration
+	// Token, if set, makes the clients log in over TLS. They trust the CA in CAFile.
+	Token, CAFile string
 }
 
 // Ledger records which jobs of one BullMQ queue were added and processed, over one or more calls of Programs.Run.
@@ -74,6 +78,7 @@ func (p Programs) Run(ctx context.Context, load Load, ledger *Ledger) (took time
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", args...)
 	cmd.Env = append(cmd.Environ(), "CONCURRENCY="+strconv.Itoa(cmp.Or(load.Concurrency, InFlight)))
+	cmd.Env = append(cmd.Env, fmt.Sprint("PAUSE_MS=", load.Pause.Milliseconds()), "TOKEN="+load.Token, "NODE_EXTRA_CA_CERTS="+load.CAFile)
 	if load.Wait {
 		cmd.Env = append(cmd.Env, "WAIT_FOR_REPLICA=1")
 	}

@@ -3,20 +3,23 @@
 // Adds JOBS jobs through the first port, or with JOBS = 0 until its input ends. Works on each port
 // until the queue is empty. Prints an event per line: "added N", "ran N", "error TEXT", and last "took MS".
 // CONCURRENCY in the environment is that of all workers together.
+// With PAUSE_MS, it adds one job at a time, and pauses after each. With TOKEN, it logs in over TLS.
 // With WAIT_FOR_REPLICA=1, a script returns only after a WAIT 1 that follows its reply.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Queue, Worker } from "bullmq";
 import { type Command, Redis } from "ioredis";
 
-const inFlight = 64;
+const pauseMs = Number(process.env.PAUSE_MS ?? 0);
+const inFlight = pauseMs > 0 ? 1 : 64;
 const concurrency = Number(process.env.CONCURRENCY ?? inFlight);
 // A producer without an end stays this close to the workers, so that they finish soon after it.
 const maxBacklog = 1000;
 
 const [mode, name, jobsText, ...ports] = process.argv.slice(2);
 const jobs = Number(jobsText);
-const at = (port: string) => ({ connection: { host: "127.0.0.1", port: Number(port) } });
+const login = process.env.TOKEN ? { password: process.env.TOKEN, tls: {} } : {};
+const at = (port: string) => ({ connection: { host: "127.0.0.1", port: Number(port), ...login } });
 
 // BullMQ has no option for this. Redis would be slower if each WAIT went with its script, because each
 // would then block the shared connection. After the reply, most find that a replica has caught up.
@@ -60,6 +63,7 @@ async function produce(): Promise<void> {
   while (jobs > 0 ? begun < jobs : !inputEnded) {
     if (jobs === 0 && begun - completed > maxBacklog) await sleep(200);
     else await add(begun++);
+    if (pauseMs > 0) await sleep(pauseMs);
   }
 }
 
