@@ -31,7 +31,7 @@ import (
 //	spiller       spillRead
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired
-//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, writeLocked
+//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, unsyncedGate, writeLocked
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	any loop      callback
 //	reply budget  writeReserved

@@ -84,6 +84,11 @@ var largestRequests = map[request.Kind][]form{
 		x.raiseToModes()
 		return func(i int) *kvpb.Request { return modeCall(kvpb.ModeKind_MODE_KIND_READ_WRITE, uint64(i+1)) }
 	}},
+	request.SetGate: {func(x *replyRig) func(int) *kvpb.Request {
+		x.NoteClusterLevel(level.Spread)
+		x.pass(2 * time.Second)
+		return func(int) *kvpb.Request { return closeCall(false) }
+	}},
 	request.Counters: {func(x *replyRig) func(int) *kvpb.Request {
 		x.raiseToCounters()
 		return func(int) *kvpb.Request {

@@ -62,7 +62,7 @@ var shardExamples = map[command.Kind]command.Command{
 	command.EndShard:    {Value: []byte("a split")},
 	command.FeedSet:     {Number: 1},
 	command.FeedTrim:    {Number: 1},
-	command.SetGate:     {},
+	command.SetGate:     {Value: []byte(command.Gate{Prefix: "__ns:shop__:", Epoch: 1}.Encode())},
 	command.SetMode:     {},
 	command.Verify:      {},
 	command.ResetTime:   {Number: 1},
