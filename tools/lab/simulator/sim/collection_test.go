@@ -9,7 +9,7 @@ func TestEveryScenarioWithCollectionsChangesSomeAndRepeats(t *testing.T) {
 	var sum Result
 	for i := range uint64(len(collectionScenarios())) {
 		r := Run(CollectionSeeds+i, Options{Dir: memoryDir(t)})
-		if r.Failure != "" || r.Ops == 0 {
+		if r.Failure != "" || r.Ops+r.Chunked == 0 {
 			t.Fatalf("seed %d (%s), after %d ops: %s", r.Seed, r.Scenario, r.Ops, r.Failure)
 		}
 		if i%3 == 2 {
