@@ -34,7 +34,7 @@ connection closes. The load comes from this machine.`,
 			runner.Number(f, &s.CallersPerStore, "callers-per-store", 256, "concurrent callers for each store")
 			runner.Number(f, &s.KeysPerStore, "keys-per-store", 10_000, "keys for each store")
 			runner.Number(f, &s.RestoreKeys, "restore-keys", 300_000, "keys that each cluster restores")
-			runner.Number(f, &s.RestoreValueBytes, "restore-value-bytes", valueBytes, "size of their values").AtMost(1 << 20)
+			runner.Number(f, &s.RestoreValueBytes, "restore-value-bytes", valueBytes, "`bytes` of each of their values").AtMost(1 << 20)
 			f.Only("measure only these `loads`", loadNames)
 			runner.Number(f, &s.Window, "window", 10*time.Second, "time of each measurement")
 			runner.Number(f, &s.Rounds, "rounds", 3, "clusters of each size")
