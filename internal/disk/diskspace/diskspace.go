@@ -3,7 +3,6 @@
 package diskspace
 
 import (
-	"cmp"
 	"fmt"
 
 	"golang.org/x/sys/unix"
@@ -26,10 +25,8 @@ func Of(path string) (Space, error) {
 	return fromStatfs(&fs), nil
 }
 
-// fromStatfs converts the block counts of statfs to bytes. The block size is Frsize, not Bsize. Bsize is the
-// preferred I/O size, which on FUSE can be 256 times larger.
 func fromStatfs(fs *unix.Statfs_t) Space {
-	unit := uint64(cmp.Or(fs.Frsize, fs.Bsize))
+	unit := blockBytes(fs)
 	reserved := fs.Bfree - min(fs.Bavail, fs.Bfree)
 	return Space{CapacityBytes: (fs.Blocks - min(reserved, fs.Blocks)) * unit, FreeBytes: fs.Bavail * unit}
 }
