@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -189,7 +190,7 @@ func TestClientsCannotFillTheMemoryOfADriverOrItsRouteUpdates(t *testing.T) {
 	if _, err := openAs(t, leader.Addr(), ca.Anonymous(), "ann", "ann-secret").SetPassword(slowCall(t), secret); err != nil {
 		t.Fatal(err)
 	}
-	if size := leader.leading().policy.Load().Record().SizeVT(); size > 1<<10 {
+	if size := proto.Size(leader.leading().policy.Load().Record()); size > 1<<10 {
 		t.Errorf("routers get a policy of %d bytes", size)
 	}
 

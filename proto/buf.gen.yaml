@@ -11,3 +11,10 @@ plugins:
     opt:
       - paths=source_relative
       - features=marshal+unmarshal+size
+    # The fast codec is large and slow to compile, so only the data path has it.
+    types:
+      - miruvor.kv.v1
+      - miruvor.meta.v1
+      - miruvor.peer.v1
+      - miruvor.relay.v1
+      - miruvor.pd.v1.ReplicaReport # a store encodes one per replica and heartbeat, to find those that changed

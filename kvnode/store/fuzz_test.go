@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"go.etcd.io/raft/v3/raftpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/localspace"
@@ -58,8 +59,8 @@ func FuzzRequests(f *testing.F) {
 // FuzzLocal opens a local space with a damaged record in it: it is refused, or
 // read as something that a store can go on with.
 func FuzzLocal(f *testing.F) {
-	marshal := func(m interface{ MarshalVT() ([]byte, error) }) []byte {
-		b, err := m.MarshalVT()
+	marshal := func(m proto.Message) []byte {
+		b, err := proto.Marshal(m)
 		if err != nil {
 			f.Fatal(err)
 		}

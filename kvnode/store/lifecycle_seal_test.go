@@ -273,7 +273,7 @@ func (c *cluster) vote(e *mem.Engine) *localpb.Vote {
 	if !ok {
 		c.t.Fatal("no vote is recorded")
 	}
-	c.must(v.UnmarshalVT(value))
+	c.must(proto.Unmarshal(value, v))
 	return v
 }
 

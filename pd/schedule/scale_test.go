@@ -69,7 +69,7 @@ func BenchmarkScale(b *testing.B) {
 			for b.Loop() {
 				d := newDriver(b, size.stores, size.shards)
 				b.Logf("whole route table: %d B; list of all shards: %d B",
-					d.view.Routes(nil, d.now).SizeVT(), (&pdpb.ListShardsResponse{Shards: d.view.ShardStatuses(nil, d.now)}).SizeVT())
+					proto.Size(d.view.Routes(nil, d.now)), proto.Size(&pdpb.ListShardsResponse{Shards: d.view.ShardStatuses(nil, d.now)}))
 				b.Logf("idle: %v", d.run(5))
 				d.loaded = true
 				b.Logf("under load: %v", d.run(5))
@@ -185,7 +185,7 @@ func (d *driver) exchange() {
 	reports, responses := make([]*pdpb.StoreReport, len(live)), make([][]*pdpb.Order, len(live))
 	for i, s := range live {
 		reports[i] = d.report(s)
-		d.cost.reportBytes += reports[i].SizeVT()
+		d.cost.reportBytes += proto.Size(reports[i])
 	}
 	d.measure("reports", func() {
 		for i, s := range live {
@@ -199,7 +199,7 @@ func (d *driver) exchange() {
 	for i, s := range live {
 		for _, instr := range responses[i] {
 			d.cost.instructions++
-			d.cost.instructionBytes += instr.SizeVT()
+			d.cost.instructionBytes += proto.Size(instr)
 			d.obey(s, instr)
 		}
 	}
@@ -274,7 +274,7 @@ func (d *driver) answer() {
 	if update := d.view.Routes(d.routes, d.now); update != nil {
 		d.routes = update.Version
 		d.cost.routes += len(update.Routes)
-		d.cost.routeBytes += update.SizeVT()
+		d.cost.routeBytes += proto.Size(update)
 	}
 	d.measure("status", func() {
 		d.status = d.view.Summary(d.now)

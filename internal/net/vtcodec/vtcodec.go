@@ -1,5 +1,5 @@
 // Package vtcodec is the gRPC codec of the data path. It encodes and decodes messages with the code that vtprotobuf
-// has generated, in pooled buffers. Messages without such code (health, reflection) use gRPC's standard codec.
+// has generated, in pooled buffers. Messages without such code (see proto/buf.gen.yaml) use gRPC's standard codec.
 //
 // The codec has the name "proto", so the content type and the bytes on the wire are those that every gRPC client
 // knows. The codec is given to a server or a connection as an option, and is never registered for the whole process.
@@ -48,6 +48,18 @@ type codec struct{ other encoding.CodecV2 }
 type Message interface {
 	SizeVT() int
 	MarshalToSizedBufferVT(to []byte) (int, error)
+}
+
+// Standard adapts a message without those methods, so that it can be [Charged].
+func Standard(m proto.Message) Message { return standard{m} }
+
+type standard struct{ message proto.Message }
+
+func (s standard) SizeVT() int { return proto.Size(s.message) }
+
+func (s standard) MarshalToSizedBufferVT(to []byte) (int, error) {
+	written, err := proto.MarshalOptions{}.MarshalAppend(to[:0], s.message)
+	return len(written), err
 }
 
 // unmarshaler has the method that protoc-gen-go-vtproto generates with its feature "unmarshal". The method copies the

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 
-	"github.com/miruvor/miruvor/internal/net/vtcodec"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	pd "github.com/miruvor/miruvor/pd/client"
@@ -96,7 +96,7 @@ func (p *adminProxy) forward(ctx context.Context, method string, receive func(an
 	if changes {
 		limit = maxChangeBytes
 	}
-	if size := req.(vtcodec.Message).SizeVT(); size > limit {
+	if size := proto.Size(req); size > limit {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the request has %d bytes: send at most %d", size, limit)
 	}
 	slots := p.slotsOf(ctx)
@@ -119,8 +119,7 @@ func (p *adminProxy) forward(ctx context.Context, method string, receive func(an
 	if err != nil {
 		return nil, err
 	}
-	m := resp.(vtcodec.Message)
-	return p.kv.responses.charge(m, m.SizeVT())
+	return p.kv.responses.chargeStandard(resp)
 }
 
 // admit decides from a call's headers and credentials whether the call may be forwarded.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
 	"github.com/miruvor/miruvor/proto/diagpb"
@@ -28,12 +29,8 @@ func (l *responseLimiter) intercept(ctx context.Context, req any, _ *grpc.UnaryS
 		return l.charge(m, m.SizeVT())
 	case *kvpb.CutChangesResponse:
 		return l.charge(m, m.SizeVT())
-	case *loadpb.GetLoadResponse:
-		return l.charge(m, m.SizeVT())
-	case *loadpb.ListClientsResponse:
-		return l.charge(m, m.SizeVT())
-	case *diagpb.GetPageResponse:
-		return l.charge(m, len(m.Content))
+	case *loadpb.GetLoadResponse, *loadpb.ListClientsResponse, *diagpb.GetPageResponse:
+		return l.chargeStandard(m.(proto.Message))
 	case interface {
 		vtcodec.Message
 		GetPrevious() *kvpb.Record
@@ -55,6 +52,10 @@ func (l *responseLimiter) charge(m vtcodec.Message, size int) (any, error) {
 		return nil, kvpb.Error(l.busy())
 	}
 	return vtcodec.Charge(m, l.budget, n), nil
+}
+
+func (l *responseLimiter) chargeStandard(m proto.Message) (any, error) {
+	return l.charge(vtcodec.Standard(m), proto.Size(m))
 }
 
 func (l *responseLimiter) chargeWrite(m vtcodec.Message, previous *kvpb.Record) (any, error) {

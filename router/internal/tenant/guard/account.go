@@ -5,6 +5,8 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -54,16 +56,16 @@ func accountsOf(p *access.Policy, previous map[string]*account) map[string]*acco
 		}
 		accounts[name] = a
 	}
-	if q := p.Record().Quota; q.SizeVT() > 0 {
+	if q := p.Record().Quota; proto.Size(q) > 0 {
 		add(clusterAccount, "the cluster", q, []Span{{}})
 	}
 	for _, u := range p.Record().Users {
-		if p.Enabled() && u.Quota.SizeVT() > 0 {
+		if p.Enabled() && proto.Size(u.Quota) > 0 {
 			add(u.Name, "user "+u.Name, u.Quota, spansOf(p.User(u.Name), access.Write))
 		}
 	}
 	for _, n := range p.Record().Namespaces {
-		if !n.Removing && n.Quota.SizeVT() > 0 {
+		if !n.Removing && proto.Size(n.Quota) > 0 {
 			add(namespaceAccount(n.Name), "namespace "+n.Name, n.Quota, spansOfRanges(access.NamespaceOf(n).Ranges()))
 		}
 	}

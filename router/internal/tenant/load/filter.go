@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 )
@@ -24,7 +26,7 @@ type filter struct {
 
 func parseFilter(given *loadpb.ClientFilter) (filter, error) {
 	f := filter{ClientFilter: given}
-	if given.SizeVT() > maxFilterBytes {
+	if proto.Size(given) > maxFilterBytes {
 		return f, invalid("the filter has more than %d bytes: no connection has such names", maxFilterBytes)
 	}
 	// Refuse unknown conditions, because a filter that ignored them would match too many connections.

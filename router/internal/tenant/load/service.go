@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -146,7 +147,7 @@ func (s *Service) KillClients(ctx context.Context, r *loadpb.KillClientsRequest)
 	if err != nil {
 		return nil, err
 	}
-	if r.Filter.SizeVT() == 0 {
+	if proto.Size(r.Filter) == 0 {
 		return nil, invalid("the filter is empty, which would close every connection: name a user, an address, a name, a protocol or a router")
 	}
 	plan, err := s.plan(ctx, caller, true, r.Local, f.GetRouter())
