@@ -67,7 +67,6 @@ func (s *Store) syncGates(runs []job) {
 	}
 }
 
-// respondToGate answers an applied SetGate.
 func (r *Request) respondToGate(response *kvpb.Response) {
 	h := r.replica
 	// Children inherit the newest loss, so weighting it by the number of hashes keeps the sum over all shards in a split.

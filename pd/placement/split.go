@@ -102,7 +102,6 @@ func (pc *PlanContext) separationLimit() int {
 	return pc.Rules.SplitMaxReplicas - pc.Rules.SplitMaxReplicas/4
 }
 
-// counted returns how many of the store's replicas count towards the limit split.max-replicas.
 func (a *Account) counted() int { return a.Replicas - a.FromIsolations }
 
 // DescribeCounted returns a phrase such as "12 replicas". It says how many of the store's replicas count towards

@@ -17,7 +17,6 @@ func spreadAdvice(namespace string) string {
 	return fmt.Sprintf("spread it over all shards with `miructl namespace spread %s` (--dry-run shows what changes)", namespace)
 }
 
-// findLargeNamespaces reports the namespaces that bring their shard near split.bytes.
 func (ps *pass) findLargeNamespaces() (all []health.Issue) {
 	sp, large := newSplitter(ps), uint64(largeShare*float64(ps.Rules.SplitBytes))
 	for i := range ps.Shards {
@@ -39,7 +38,6 @@ func (ps *pass) findLargeNamespaces() (all []health.Issue) {
 	return all
 }
 
-// findHotNamespaces reports the namespaces that overload the leader of their shard, or may soon.
 func (ps *pass) findHotNamespaces() (all []health.Issue) {
 	for i := range ps.Shards {
 		sh := &ps.Shards[i]

@@ -36,7 +36,6 @@ func (s *spreading) resumeJobs() {
 	}
 }
 
-// addTenant creates the namespace with its keys and load.
 func (t *trial) addTenant() (err error) {
 	s := t.spreading
 	if err := t.await(stepTimeout, func() error { return t.miructl("namespace", "create", tenantName) }); err != nil {

@@ -67,7 +67,6 @@ func (s *service) setGateOnce(ctx context.Context, r *kvpb.SetGateRequest, deadl
 	return all, nil
 }
 
-// deleteGated deletes keys behind a gate.
 func (s *service) deleteGated(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
 	ctx := stream.Context()
 	caller := guard.From(ctx)

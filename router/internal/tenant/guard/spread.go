@@ -20,7 +20,6 @@ type switchPause struct {
 	began, until        time.Time
 }
 
-// pauseOf returns nil unless a namespace is switching.
 func pauseOf(p *access.Policy, previous *switchPause) *switchPause {
 	i := slices.IndexFunc(p.Record().Namespaces, func(n *pdpb.Namespace) bool { return access.IsSwitching(n) && !n.Removing })
 	if i < 0 {
