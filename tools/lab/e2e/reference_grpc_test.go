@@ -15,33 +15,18 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-const grpcIntroduction = `Applications call [KV](#kv) on a router; [Clients](../guides/clients.md) shows how. A failed call carries an
-[ErrorDetail](#errordetail), whose reasons are explained in [Errors](errors.md). The other services administer the cluster, and are what
-` + "`miructl`" + ` calls. Calls between the daemons are left out.
+const grpcIntroduction = `Applications call [miruvor.kv.v1.KV](#kv) on a router; [Clients](../guides/clients.md) shows how.
+A failed call carries an [ErrorDetail](#errordetail), whose reasons are explained in [Errors](errors.md).
+The names are those of [kv.proto](../../proto/kvpb/kv.proto), or with a prefix those of [meta.proto](../../proto/metapb/meta.proto).
 
-| names | package | files |
-|---|---|---|
-| without a prefix | ` + "`miruvor.kv.v1`" + ` | [kv.proto](../../proto/kvpb/kv.proto) |
-| ` + "`pd.` | `miruvor.pd.v1`" + ` | [pd.proto](../../proto/pdpb/pd.proto), ` +
-	`[admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) |
-| ` + "`load.` | `miruvor.load.v1`" + ` | [load.proto](../../proto/loadpb/load.proto) |
-| ` + "`meta.` | `miruvor.meta.v1`" + ` | [meta.proto](../../proto/metapb/meta.proto) |`
-
-var (
-	publicServices = []protoreflect.FullName{
-		"miruvor.kv.v1.KV", "miruvor.pd.v1.Discovery", "miruvor.pd.v1.PD", "miruvor.pd.v1.Placement", "miruvor.pd.v1.Access",
-		"miruvor.load.v1.Load",
-	}
-	internalCalls = []string{"pd.PD.Register", "pd.PD.Heartbeat", "pd.PD.WatchRoutes", "pd.PD.AttachRouter"}
-)
+The services that administer a cluster are described in their files: [pd.proto](../../proto/pdpb/pd.proto),
+[admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) and [load.proto](../../proto/loadpb/load.proto).`
 
 func TestReferenceOfGRPCIsCurrent(t *testing.T) {
 	find := compileProtos(t)
 	page := grpcPage{newReferencePage("gRPC", "the .proto files", grpcIntroduction), map[string]protoreflect.Descriptor{}}
-	page.paragraph("## Services")
-	for _, name := range publicServices {
-		page.service(find(name).(protoreflect.ServiceDescriptor))
-	}
+	page.paragraph("## Service")
+	page.service(find("miruvor.kv.v1.KV").(protoreflect.ServiceDescriptor))
 	page.use(find("miruvor.kv.v1.ErrorDetail"))
 
 	page.paragraph("## Messages and enums")
@@ -81,7 +66,7 @@ func compileProtos(t *testing.T) (find func(protoreflect.FullName) protoreflect.
 
 type grpcPage struct {
 	*referencePage
-	types map[string]protoreflect.Descriptor // the messages and enums that the services use, by protoName
+	types map[string]protoreflect.Descriptor // the messages and enums that the service uses, by protoName
 }
 
 func (p grpcPage) service(s protoreflect.ServiceDescriptor) {
@@ -90,9 +75,6 @@ func (p grpcPage) service(s protoreflect.ServiceDescriptor) {
 	p.table("call", "request", "response", "notes")
 	for i := range s.Methods().Len() {
 		m := s.Methods().Get(i)
-		if slices.Contains(internalCalls, protoName(m)) {
-			continue
-		}
 		p.use(m.Input())
 		p.use(m.Output())
 		p.row(markdownCode(string(m.Name())),
@@ -172,7 +154,7 @@ func namedType(f protoreflect.FieldDescriptor) protoreflect.Descriptor {
 	return nil
 }
 
-// protoName shortens miruvor.kv.v1.Record to Record, and miruvor.pd.v1.User to pd.User.
+// protoName shortens miruvor.kv.v1.Record to Record, and miruvor.meta.v1.Peer to meta.Peer.
 func protoName(d protoreflect.Descriptor) string {
 	return strings.NewReplacer("miruvor.kv.v1.", "", "miruvor.", "", ".v1.", ".").Replace(string(d.FullName()))
 }
