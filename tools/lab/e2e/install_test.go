@@ -121,8 +121,12 @@ func TestEndToEndInstallFollowsThePrefix(t *testing.T) {
 	expect("share/man/man1/miructl.1.gz", ".B miructl kv put KEY VALUE")
 	expect("share/miruvor/needrestart.conf", "qr(^miruvor-)} = 0")
 	expect("share/miruvor/proto/kvpb/kv.proto", "service KV")
+	expect("share/doc/miruvor/docs/README.md", "](https://github.com/miruvor/miruvor/blob/main/docs/internals/README.md)")
 
 	manual, protos := filepath.Join(dest, prefix, "share/doc/miruvor"), filepath.Join(dest, prefix, "share/miruvor/proto")
+	if _, err := os.Stat(manual + "/docs/internals"); err == nil {
+		t.Error("the internals are installed")
+	}
 	expectTargetsExist(t, manual, ".md", `\]\(([^):#\s]+)[)#]`, filepath.Dir)
 	expectTargetsExist(t, protos, ".proto", `import "(.+)";`, func(string) string { return protos })
 }
