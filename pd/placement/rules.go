@@ -56,7 +56,7 @@ type Rules struct {
 	HotShare, HotFloor float64
 
 	// RaiseAfter is how long the driver waits before it raises the feature level, counted from the latest start of
-	// any process. Default 1 h. An upgrade can be rolled back during this time.
+	// any process. An upgrade can be rolled back meanwhile, so the default of 72 h outlasts a weekend.
 	RaiseAfter time.Duration
 	// VerifyInterval is how often the replicas of a shard are compared, to check that they hold the same data.
 	VerifyInterval time.Duration
@@ -104,7 +104,7 @@ func (r Rules) WithDefaults() Rules {
 	r.HotShare = cmp.Or(r.HotShare, 1.5)
 	r.HotFloor = cmp.Or(r.HotFloor, 1000)
 	r.VerifyInterval = cmp.Or(r.VerifyInterval, cluster.DefaultVerifyInterval)
-	r.RaiseAfter = cmp.Or(r.RaiseAfter, time.Hour)
+	r.RaiseAfter = cmp.Or(r.RaiseAfter, 72*time.Hour)
 	r.SplitBytes = cmp.Or(r.SplitBytes, 8<<30)
 	r.SplitSpreadBytes = cmp.Or(r.SplitSpreadBytes, 1<<30)
 	r.SplitSpreadRate = cmp.Or(r.SplitSpreadRate, 5000)
