@@ -32,7 +32,7 @@ router:
   redis-addr: 127.0.0.1:7401
   http-addr: 127.0.0.1:7402
   sentinel-addr: 127.0.0.1:7404
-  # For Sentinel with several routers, and for the clients of Redis Cluster:
-  # sentinel-master-addr: 127.0.0.1:7406
+  sentinel-replica-addr: 127.0.0.1:7405
+  sentinel-master-addr: 127.0.0.1:7406
   memory: 25%
   pd: [127.0.0.1:7510]

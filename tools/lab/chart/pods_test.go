@@ -13,13 +13,13 @@ import (
 )
 
 // Go caches /etc/hosts for 5 s, which stands in for the cache of a cluster's DNS.
-const small = "--set=shards=4,dnsCacheSeconds=5,store.memory=512Mi"
+const small = "--set=shards=4,dnsCacheSeconds=5,store.memory=512Mi,router.replicas=2"
 
 const logLost = "log lost; rejoining"
 
 // install starts a release, and returns a client that has written the key greeting.
 func install(h *host, flags ...string) (*kubelet, client) {
-	k := &kubelet{h, render(h.t, append(flags, small)...), map[string]*pod{}}
+	k := &kubelet{h, render(h.t, append([]string{small}, flags...)...), map[string]*pod{}}
 	k.startMissing()
 	k.pods["miruvor-pd-0"].awaitHealth()
 	check(h.t, k.pods["miruvor-pd-0"].prints("", "miructl", "kv", "put", "greeting", "greeting", "--timeout=1m"))

@@ -16,7 +16,7 @@ const preflightJob = "preflight"
 
 // upgrade renders the next revision of a release that was installed with small.
 func (k *kubelet) upgrade(flags ...string) release {
-	return render(k.t, installed(k.t, k.release, append(flags, small)...)...)
+	return render(k.t, installed(k.t, k.release, append([]string{small}, flags...)...)...)
 }
 
 func (k *kubelet) expectAllowed(flags ...string) release {

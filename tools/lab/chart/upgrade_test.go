@@ -107,6 +107,18 @@ func TestAnUpgradeAnnouncesTheMasterPortOnlyOnRequest(t *testing.T) {
 	}
 }
 
+func TestOnlyANewReleaseGetsThreeRouters(t *testing.T) {
+	t.Parallel()
+	fresh, older := render(t), render(t, "--set=router.replicas=2")
+	var got []int32
+	for _, r := range []release{fresh, render(t, installed(t, fresh)...), render(t, installed(t, older)...), renderTemplate(t)} {
+		got = append(got, *r.sets["miruvor-router"].Spec.Replicas)
+	}
+	if !slices.Equal(got, []int32{3, 3, 2, 2}) {
+		t.Errorf("a new release, its upgrade, that of an older one, and helm template have %v routers", got)
+	}
+}
+
 func TestAnUpgradeRenewsTheCertificateWithTheSameAuthority(t *testing.T) {
 	t.Parallel()
 	before := render(t)

@@ -12,6 +12,18 @@ policies of another one may block that port, and Sentinel would send all its cli
 {{- end }}
 {{- end }}
 
+{{/*
+A release that is known to be new gets three routers, because Redisson needs two Sentinels that answer.
+Another one may have no room for a third. Takes (list $ component).
+*/}}
+{{- define "miruvor.replicas" -}}
+{{- $ := first . }}
+{{- with (get $.Values (last .)).replicas }}{{ . }}{{ else }}
+  {{- $routers := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print (include "miruvor.name" $) "-router") | dig "spec" "replicas" 0 }}
+  {{- if or (gt (int $routers) 2) (and $.Release.IsInstall (include "miruvor.seesCluster" $)) }}3{{ else }}2{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* The files of /etc/miruvor/config. Takes (list $ component). */}}
 {{- define "miruvor.files" -}}
 {{- $ := first . }}

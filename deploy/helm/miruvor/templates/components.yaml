@@ -15,7 +15,7 @@ kind: StatefulSet
   annotations:
     miruvor/created-with: {{ include "miruvor.fixed" $ }}
 spec:
-  replicas: {{ $values.replicas }}
+  replicas: {{ include "miruvor.replicas" $this }}
   serviceName: {{ include "miruvor.name" $ }}-pods
   # A quorum must start together. An update then stops only one pod at a time if all are ready.
   # preflight.yaml checks the other cases.

@@ -10,7 +10,7 @@ running pods and with the record that the running revision left in the ConfigMap
   {{- /* The API server refuses other storage only after this record has changed, so it counts too. */}}
   {{- $spec := print (include "miruvor.pod" (list $ $component) | fromYaml | toJson) (toJson $values.storage) }}
   {{- $_ := set $record (print $component "-checksum") (sha256sum $spec) }}
-  {{- $_ := set $record (print $component "-replicas") (toString $values.replicas) }}
+  {{- $_ := set $record (print $component "-replicas") (include "miruvor.replicas" (list $ $component)) }}
 {{- end }}
 apiVersion: v1
 kind: ConfigMap
