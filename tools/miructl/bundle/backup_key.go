@@ -29,15 +29,17 @@ func InstalledRecipient() string {
 	return r.Recipient
 }
 
-// RotateBackupKey generates a new encryption key for the backup, and rewrites the machines' bundles. A machine uses the
-// new key once it has installed its bundle.
-func (d Dir) RotateBackupKey() (Result, error) {
+// RotateBackupKey adds a key to backup.key, and rewrites the bundles for it. In between it calls distribute. If that
+// fails, the plan keeps its key, so that no later command installs one that a standby lacks.
+func (d Dir) RotateBackupKey(distribute func() error) (Result, error) {
 	return d.update(func(s *State) (err error) {
 		if s.Backup == nil {
 			return errors.New("the plan has no backup: add one with miructl cluster init --backup")
 		}
-		s.Backup.Recipient, err = d.addBackupKey()
-		return err
+		if s.Backup.Recipient, err = d.addBackupKey(); err != nil {
+			return err
+		}
+		return distribute()
 	})
 }
 

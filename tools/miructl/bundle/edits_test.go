@@ -96,13 +96,24 @@ func TestAReplacedBackupKeyIsNoticedAndARotationKeepsIt(t *testing.T) {
 
 	m.asOfRelease05()
 	m.edit(backupEnv, "--users", "--users --keep=720h")
-	must(dir.RotateBackupKey())
+	must(dir.RotateBackupKey(func() error { return nil }))
 	must(m.install(bundleOf(dir, "10.0.0.1")))
 	keys := must(age.ParseIdentities(bytes.NewReader(must(os.ReadFile(dir.BackupKey())))))
 	m.expect(t, backupEnv, keys[0].(*age.X25519Identity).Recipient().String(), "--keep=720h", "!"+former)
 	if len(keys) != 2 || fmt.Sprint(keys[1]) != mine.String() || !slices.Equal(m.restarted, []string{"miruvor-backup"}) {
 		t.Errorf("%d keys remain, and %v restarted", len(keys), m.restarted)
 	}
+}
+
+func TestNoBundleGetsABackupKeyThatWasNotDistributed(t *testing.T) {
+	dir := newCluster(t, threeHosts, bundle.Options{Backup: s3Backup("secret")})
+	former := must(dir.Backup()).Recipient
+	_, err := dir.RotateBackupKey(func() error {
+		return fmt.Errorf("canceled with %d keys", bytes.Count(must(os.ReadFile(dir.BackupKey())), []byte("AGE-SECRET-KEY")))
+	})
+	expectError(t, err, "canceled with 2 keys")
+	must(dir.Bundles())
+	installed(t, dir, "10.0.0.1").expect(t, backupEnv, former)
 }
 
 func TestAnEditedPasswordIsNotReplacedByAnother(t *testing.T) {
@@ -150,7 +161,7 @@ func TestEditedFilesFollowAMove(t *testing.T) {
 func TestNeitherAnOldBundleNorAStaleDirectoryUndoesAChange(t *testing.T) {
 	dir, stale := newCluster(t, threeHosts, bundle.Options{Backup: s3Backup("secret")}), newDir(t)
 	check(os.CopyFS(string(stale), os.DirFS(string(dir))))
-	must(dir.RotateBackupKey())
+	must(dir.RotateBackupKey(func() error { return nil }))
 	m := installed(t, dir, "10.0.0.1")
 
 	m.expectRefusal(t, bundleOf(stale, "10.0.0.1"), "outdated")

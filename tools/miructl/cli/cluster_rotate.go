@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"os"
 
@@ -70,17 +72,11 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 	}
 	task := fmt.Sprintf("The machines trust both CAs. Give %s to all clients now, and issue new certificates to those that have one.", c.dir.CA())
 	task += fmt.Sprintf("\nThe rotation ends the trust in %q.", o.Rotation.FormerNames())
-	if in, ok := c.cmd.InOrStdin().(*os.File); ok && term.IsTerminal(int(in.Fd())) {
-		answer := make(chan error, 1) // Read on another goroutine, because an interrupt does not end a read from the terminal.
-		go func() { answer <- confirmRisk(c.cmd, task+"\nPress Enter to finish later.", "ready") }()
-		select {
-		case <-c.cmd.Context().Done():
-			return c.cmd.Context().Err()
-		case err := <-answer:
-			if err == nil {
-				return c.finishRotation()
-			}
-		}
+	if c.atTerminal() && c.awaitReady(task+"\nPress Enter to finish later.") {
+		return c.finishRotation()
+	}
+	if err := c.cmd.Context().Err(); err != nil {
+		return err
 	}
 	finish := "miructl cluster rotate-ca --clients-ready"
 	if c.ssh {
@@ -90,6 +86,23 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 		finish += fmt.Sprintf(" --dir %q", *c.dir)
 	}
 	return c.show(o, nextUpdateClients, task+"\nThen finish the rotation: "+finish)
+}
+
+func (c *planChange) atTerminal() bool {
+	in, ok := c.cmd.InOrStdin().(*os.File)
+	return ok && term.IsTerminal(int(in.Fd()))
+}
+
+// awaitReady reports whether the user confirms that a task is done.
+func (c *planChange) awaitReady(task string) bool {
+	answer := make(chan error, 1) // Read on another goroutine, because an interrupt does not end a read from the terminal.
+	go func() { answer <- confirmRisk(c.cmd, task, "ready") }()
+	select {
+	case <-c.cmd.Context().Done():
+		return false
+	case err := <-answer:
+		return err == nil
+	}
 }
 
 func (c *planChange) finishRotation() error {
@@ -108,12 +121,19 @@ func newRotateBackupKey(e *env) *cobra.Command {
 		Use:   "rotate-backup-key",
 		Short: "Encrypt the backup for a new key",
 		Long: `Add a new key to backup.key, and restart the backup with it. The backup then writes a
-new base. The former keys stay in that file, so it also restores earlier times.`,
+new base. The former keys stay in that file, so it also restores earlier times.
+
+A standby needs the new key first. At a terminal, --ssh waits for that.`,
 		Args: cobra.NoArgs,
 	}
 	c := newPlanChange(e, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		o, err := c.rollout().RotateBackupKey(cmd.Context())
+		o, err := c.rollout().RotateBackupKey(cmd.Context(), func() error {
+			if !c.ssh || !c.atTerminal() || c.awaitReady("Then restart each standby follow. Press Enter to cancel.") {
+				return nil
+			}
+			return cmp.Or(cmd.Context().Err(), errors.New("canceled: the backup keeps its key. A new run makes another one, so copy the file again then"))
+		})
 		if err != nil {
 			return bundleError(err)
 		}

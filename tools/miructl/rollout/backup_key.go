@@ -7,15 +7,14 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
 
-// RotateBackupKey generates a new encryption key for backups, and puts it into each machine's bundle.
-func (r *Rollout) RotateBackupKey(ctx context.Context) (Outcome, error) {
+// RotateBackupKey generates a new encryption key for backups. The machines get it once awaitCopies has succeeded.
+func (r *Rollout) RotateBackupKey(ctx context.Context, awaitCopies func() error) (Outcome, error) {
 	return r.Change(ctx, func() (bundle.Result, error) {
 		_, missing := os.Stat(r.Dir.BackupKey())
-		result, err := r.Dir.RotateBackupKey()
-		if err == nil {
+		return r.Dir.RotateBackupKey(func() error {
 			r.announceBackupKey(missing == nil)
-		}
-		return result, err
+			return awaitCopies()
+		})
 	})
 }
 

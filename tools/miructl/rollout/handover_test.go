@@ -54,7 +54,7 @@ func TestASuccessorMustFindTheBackupAndGetsItsFlags(t *testing.T) {
 
 		successor.mountBackup()
 		must(retire(w.overSSH()))
-		must(w.overSSH().RotateBackupKey(w.t.Context()))
+		must(w.overSSH().RotateBackupKey(w.t.Context(), func() error { return nil }))
 		if got := successor.text(backupEnv); !strings.HasSuffix(got, " --every=2s\n") {
 			w.t.Errorf("the successor has %q, want --every=2s as its last flag", got)
 		}
