@@ -98,7 +98,7 @@ var sections = []section{
 	{name: "Commandstats", visibleRows: (*conn).infoCommandStats, notDefault: true},
 	{name: "Errorstats", visibleRows: (*conn).infoErrorStats},
 	{name: "Cluster", visibleRows: (*conn).infoCluster},
-	{name: "Miruvor", rows: (*Server).infoMiruvor},
+	{name: "Miruvor", visibleRows: (*conn).infoMiruvor},
 	{name: "Keyspace", visibleRows: (*conn).infoKeyspace},
 }
 
@@ -224,11 +224,15 @@ func (s *Server) infoCPU() []string {
 	return []string{"used_cpu_sys", seconds(u.Stime), "used_cpu_user", seconds(u.Utime)}
 }
 
-func (s *Server) infoMiruvor() []string {
-	st := s.config.Store.Status()
+func (c *conn) infoMiruvor(_ bool) []string {
+	st, pipelines := c.server.config.Store.Status(), PipelinesConcurrent
+	if c.batch.order.on {
+		pipelines = PipelinesOrdered
+	}
 	return []string{
+		"namespace", c.namespace.Name, "pipelines", pipelines,
 		"shards", itoa(int64(st.Shards)), "shards_with_leader", itoa(int64(st.ShardsWithLeader)), "copies", itoa(int64(st.Copies)),
 		"routes_version", itoa(int64(st.RoutesVersion)), "routes_age_ms", itoa(st.RoutesAge.Milliseconds()),
-		"inflight_requests", itoa(st.Inflight), "access_age_ms", itoa(s.config.Guard.Age().Milliseconds()),
+		"inflight_requests", itoa(st.Inflight), "access_age_ms", itoa(c.server.config.Guard.Age().Milliseconds()),
 	}
 }
