@@ -56,7 +56,8 @@ func TestARollingUpdateFailsNoWrite(t *testing.T) {
 		check(t, k.pods["miruvor-pd-0"].prints("", "sh", "-ec", `status=$(miructl cluster status); ! echo "$status" | grep -E '^[^!].{150}'`))
 		router := k.endpoint("miruvor-router-0")
 		app.expectPasswordRequired(t, router)
-		check(t, k.pods["miruvor-pd-0"].prints("shop", "miructl", "user", "add", "shop", "--role", "readwrite", "--generate-password", "--timeout=1m"))
+		offer := fromFile(t, "deploy/helm/miruvor/templates/NOTES.txt", `pd-0 -- (miructl namespace .*)`)
+		check(t, k.pods["miruvor-pd-0"].prints("user app with a token", strings.Fields(offer+" --timeout=1m")...))
 		stopWriting := app.keepWriting(t, router)
 		defer stopWriting()
 

@@ -74,6 +74,18 @@ func AddNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
 	}
 }
 
+// AddNamespaceWithUser is like [AddNamespace], and adds a user of the same name, which reads and writes there with the token.
+func AddNamespaceWithUser(n *pdpb.Namespace, token *pdpb.Secret) func(*pdpb.AccessPolicy) error {
+	add := AddNamespace(n)
+	return func(p *pdpb.AccessPolicy) error {
+		if access.Find(p.Users, n.Name) != nil {
+			return exit.Negative(fmt.Errorf("user %q exists already: choose another name, or create the namespace without a user", n.Name))
+		}
+		p.Users = append(p.Users, &pdpb.User{Name: n.Name, Namespace: n.Name, Roles: []string{access.RoleReadWrite}, Tokens: []*pdpb.Secret{token}})
+		return add(p)
+	}
+}
+
 // NamespaceExists returns the error for an attempt to create a namespace whose name is taken. The argument is the
 // existing namespace.
 func NamespaceExists(n *pdpb.Namespace) error {

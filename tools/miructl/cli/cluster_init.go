@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 
@@ -55,8 +56,10 @@ and AWS_SECRET_ACCESS_KEY.`,
 		if !result.Plan.SurvivesZone() {
 			warnf(cmd, "the machines are in fewer than three zones, so the loss of one zone can stop the cluster")
 		}
-		advice := fmt.Sprintf("Next, run miructl cluster check on one of the machines.\n\n"+
-			"Keep %s secret, and move it off the cluster's machines. All later changes need it.\n", *c.dir)
+		advice := fmt.Sprintf("Next, run miructl cluster check on one of the machines. Give each application a namespace and a token there:\n\n"+
+			"  miructl namespace create app --with-user\n\nIt connects to rediss://app:TOKEN@%s, and must trust %s.\n\n"+
+			"Keep %s secret, and move it off the cluster's machines. All later changes need it.\n",
+			net.JoinHostPort(result.Plan.Machines[0].Host, "7401"), c.dir.CA(), *c.dir)
 		if result.Backup == nil {
 			advice += "The cluster has no backup. To add one, repeat this command with --backup."
 		} else {

@@ -31,6 +31,7 @@ func TestBundlesFromInitToRenewal(t *testing.T) {
 		{"init a=x b=x c=y --dir other", 0, "fewer than three zones"},
 		{"init a b c", 0, "has no backup"},
 		{"init a b c --backup /mnt/backups/", 0, "/mnt/backups cannot be restored without miruvor-cluster/backup.key"},
+		{"init fd00::1 b c --dir six", 0, "rediss://app:TOKEN@[fd00::1]:7401, and must trust six/ca.pem"},
 		{"init a b d", 1, "belongs to the cluster of a b c"},
 		{"add-machine d -o json" + unreachable, 0, `"zone": "z4"`},
 		{"add-machine d" + unreachable, 0, "may lack its peers' settings"},

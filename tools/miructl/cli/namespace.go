@@ -33,7 +33,7 @@ func newNamespace(e *env) *cobra.Command {
 }
 
 func newNamespaceCreate(e *env) *cobra.Command {
-	var spread, ownShard bool
+	var spread, ownShard, withUser bool
 	var pipelines, redisMode string
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a namespace with 16 databases and its own channels", Args: cobra.ExactArgs(1),
@@ -41,7 +41,7 @@ func newNamespaceCreate(e *env) *cobra.Command {
 one shard, where commands keep Redis's order and cost least. Its name decides
 which, and with --own-shard no other namespace is there. With --spread it can
 outgrow a shard. miructl namespace spread does that later, while it serves.`,
-		Example: "  miructl namespace create shop\n  miructl user add shop --namespace shop --role readwrite",
+		Example: "  miructl namespace create shop --with-user",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := keyspace.CheckName(args[0]); err != nil {
 				return exit.Misuse(err)
@@ -60,9 +60,9 @@ outgrow a shard. miructl namespace spread does that later, while it serves.`,
 				return err
 			}
 			if ownShard {
-				return e.createInOwnShard(cmd, n)
+				return e.createInOwnShard(cmd, n, withUser)
 			}
-			if err := e.editAccess(cmd, "created namespace "+n.Name, admin.AddNamespace(n)); err != nil {
+			if err := e.createNamespace(cmd, n, withUser, "created namespace "+n.Name); err != nil {
 				return err
 			}
 			e.sayNeighbours(cmd, n.Name)
@@ -71,10 +71,19 @@ outgrow a shard. miructl namespace spread does that later, while it serves.`,
 	}
 	cmd.Flags().BoolVar(&spread, "spread", false, "spread the keys over all shards")
 	cmd.Flags().BoolVar(&ownShard, "own-shard", false, "first split a shard, so that the namespace shares none with another")
+	cmd.Flags().BoolVar(&withUser, "with-user", false, "add a user of the same name that reads and writes there, and print its token")
 	cmd.MarkFlagsMutuallyExclusive("spread", "own-shard")
 	addPipelinesFlag(cmd, &pipelines)
 	cmd.Flags().StringVar(&redisMode, "redis-mode", redisStandalone, redisModeUsage)
 	return cmd
+}
+
+func (e *env) createNamespace(cmd *cobra.Command, n *pdpb.Namespace, withUser bool, result string) error {
+	if !withUser {
+		return e.editAccess(cmd, result, admin.AddNamespace(n))
+	}
+	token, secret := access.NewToken("first")
+	return e.editWithSecret(cmd, changedView{result + ", and user " + n.Name + " with a token", token}, admin.AddNamespaceWithUser(n, secret))
 }
 
 func newNamespaceSet(e *env) *cobra.Command {

@@ -131,11 +131,11 @@ func (v isolationView) show(out io.Writer) {
 
 // createInOwnShard splits off a shard for a namespace, and only then creates the namespace. The namespace therefore
 // never shares a shard with another namespace, and a refused or interrupted run leaves no namespace behind.
-func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace) error {
+func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace, withUser bool) error {
 	run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: n.Name, BeforeCreation: true}}
 	view, err := run.complete()
 	if err == nil {
-		err = e.editAccess(cmd, fmt.Sprintf("created namespace %s, alone in shard %d", n.Name, view.Shard), admin.AddNamespace(n))
+		err = e.createNamespace(cmd, n, withUser, fmt.Sprintf("created namespace %s, alone in shard %d", n.Name, view.Shard))
 	}
 	return exit.AfterEffect(err, run.splits > 0)
 }

@@ -47,6 +47,9 @@ func (p *Playground) banner(took time.Duration) {
 	if p.config.AdminPassword != "" {
 		p.say("Log in as admin: add --user admin to miructl and curl, and --askpass to redis-cli.")
 	}
+	if p.hasDemo {
+		p.say("Connect an application to redis://%s:TOKEN@%s, with the token in %s", demoName, p.plan.router.redis(), shellPath(p.plan.demoTokenFile()))
+	}
 	p.say("Try, in another terminal:\n")
 	p.say("  %s kv get hello\n      world", ctl)
 	p.say("  %s kv scan --prefix fruit/", ctl)

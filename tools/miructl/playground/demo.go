@@ -3,7 +3,6 @@ package playground
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 )
 
 // demoName is the name of the sample namespace and of its user account. The account has a random token, because a
@@ -25,19 +25,21 @@ const demoPatience = 10 * time.Second
 func (p plan) demoTokenFile() string { return filepath.Join(p.dir, demoName+".token") }
 
 // prepareDemo creates a sample namespace and user, both named "demo", unless that name is taken. Afterwards p.hasDemo
-// says whether the namespace is usable. There is no demo if authentication is enabled, or in an ephemeral playground,
-// which is meant for automated use.
+// says whether the namespace is usable. There is no demo in an ephemeral playground, which is meant for automated use.
 func (p *Playground) prepareDemo(ctx context.Context, pd *pdclient.Client) error {
 	if p.config.Ephemeral {
 		return nil
 	}
 	policy, err := pd.GetAccess(ctx)
-	if err != nil || policy.GetEnabled() {
+	if err != nil {
 		return err
 	}
 	if hasDemoName(policy) {
 		p.hasDemo = p.tokenLeadsToDemo(ctx, pd)
 		return nil
+	}
+	if p.reused && policy.GetEnabled() {
+		return nil // A restart must not add a login to a protected cluster.
 	}
 	if p.reused && policy.GetKeyspaces() == pdpb.KeyspaceState_KEYSPACE_STATE_UNSPECIFIED {
 		return errors.New("the data is from an old release: run miructl cluster level raise, and start the playground again")
@@ -94,12 +96,6 @@ func (p *Playground) createDemo(ctx context.Context, pd *pdclient.Client) error 
 	if err := access.CreateSecretFile(p.plan.demoTokenFile(), token); err != nil {
 		return err
 	}
-	_, err := pd.EditAccess(ctx, func(policy *pdpb.AccessPolicy) error {
-		policy.Namespaces = append(policy.Namespaces, &pdpb.Namespace{Name: demoName, Id: max(1, rand.Uint64())})
-		policy.Users = append(policy.Users, &pdpb.User{
-			Name: demoName, Namespace: demoName, Roles: []string{access.RoleReadWrite}, Tokens: []*pdpb.Secret{secret},
-		})
-		return nil
-	})
+	_, err := pd.EditAccess(ctx, admin.AddNamespaceWithUser(&pdpb.Namespace{Name: demoName}, secret))
 	return err
 }

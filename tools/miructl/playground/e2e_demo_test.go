@@ -81,6 +81,41 @@ func TestEndToEndTheDemoTokenStaysInItsNamespace(t *testing.T) {
 	expectText(t, d.run(t, "kv", "get", "hello"), "world")
 }
 
+func TestEndToEndAProtectedPlaygroundOffersNamespacesWithUsers(t *testing.T) {
+	dir := t.TempDir()
+	t.Cleanup(func() { removeRaftLogs(dir) })
+	password := filepath.Join(dir, "password")
+	os.WriteFile(password, []byte("secret"), 0o600)
+	flags := []string{"--data-dir", dir, "--port-base", freeBase(t), "--stores=1", "--shards=2", "--admin-password-file", password}
+	p := startPlayground(t, flags...)
+	asAdmin := func(line string) string {
+		out, _ := p.ctl(append(strings.Fields(line), "--password-file", password, "--timeout=1m")...).Output()
+		return strings.TrimSpace(string(out))
+	}
+	p.waitSays(t, "redis://demo:TOKEN@"+p.ready.Routers[0].Redis)
+	demoToken, _ := access.ReadSecretFile(filepath.Join(dir, "demo.token"))
+	appToken := asAdmin("namespace create app --with-user")
+	if again := asAdmin("namespace create app --with-user") + asAdmin("namespace create admin --with-user"); again != "" {
+		t.Errorf("a name that is taken gets the token %s", again)
+	}
+	for _, login := range []struct{ user, secret, want string }{
+		{"demo", demoToken, "namespace:demo pipelines:ordered"},
+		{"app", appToken, "namespace:app pipelines:ordered"},
+		{"admin", "secret", "namespace: pipelines:concurrent"},
+	} {
+		redis := redistest.Dial(t, p.ready.Routers[0].Redis)
+		expectText(t, redis.Do("auth", login.user, login.secret)+redis.Do("incr", "n"), "+OK :1")
+		expectText(t, redis.Do("info", "miruvor"), login.want)
+	}
+
+	asAdmin("namespace rm demo --yes")
+	p.interrupt(t)
+	p = startPlayground(t, flags...)
+	if users := asAdmin("user ls"); !strings.Contains(users, "app") || strings.Contains(users, "demo") {
+		t.Errorf("the users after a restart:\n%s", users)
+	}
+}
+
 func TestEndToEndASlowScriptItsTokenAndALargeKeyAreFound(t *testing.T) {
 	d := startDemo(t)
 	d.redis.Do(slices.Concat([]string{"rpush", "l"}, slices.Repeat([]string{"x"}, 400), slices.Repeat([]string{strings.Repeat("x", 32_000)}, 100))...)
