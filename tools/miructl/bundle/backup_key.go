@@ -31,15 +31,20 @@ func InstalledRecipient() string {
 
 // RotateBackupKey adds a key to backup.key, and rewrites the bundles for it. In between it calls distribute. If that
 // fails, the plan keeps its key, so that no later command installs one that a standby lacks.
-func (d Dir) RotateBackupKey(distribute func() error) (Result, error) {
+func (d Dir) RotateBackupKey(distribute func(hasFormerKey bool) error) (Result, error) {
 	return d.update(func(s *State) (err error) {
 		if s.Backup == nil {
 			return errors.New("the plan has no backup: add one with miructl cluster init --backup")
 		}
+		existed := exists(d.BackupKey())
+		hasFormerKey := existed && d.checkBackupKey(s.Backup) == nil
 		if s.Backup.Recipient, err = d.addBackupKey(); err != nil {
 			return err
 		}
-		return distribute()
+		if err = distribute(hasFormerKey); err != nil && !existed {
+			return errors.Join(err, os.Remove(d.BackupKey())) // It opens no backup.
+		}
+		return err
 	})
 }
 

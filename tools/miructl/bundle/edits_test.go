@@ -96,7 +96,7 @@ func TestAReplacedBackupKeyIsNoticedAndARotationKeepsIt(t *testing.T) {
 
 	m.asOfRelease05()
 	m.edit(backupEnv, "--users", "--users --keep=720h")
-	must(dir.RotateBackupKey(func() error { return nil }))
+	must(dir.RotateBackupKey(func(bool) error { return nil }))
 	must(m.install(bundleOf(dir, "10.0.0.1")))
 	keys := must(age.ParseIdentities(bytes.NewReader(must(os.ReadFile(dir.BackupKey())))))
 	m.expect(t, backupEnv, keys[0].(*age.X25519Identity).Recipient().String(), "--keep=720h", "!"+former)
@@ -108,10 +108,13 @@ func TestAReplacedBackupKeyIsNoticedAndARotationKeepsIt(t *testing.T) {
 func TestNoBundleGetsABackupKeyThatWasNotDistributed(t *testing.T) {
 	dir := newCluster(t, threeHosts, bundle.Options{Backup: s3Backup("secret")})
 	former := must(dir.Backup()).Recipient
-	_, err := dir.RotateBackupKey(func() error {
+	_, err := dir.RotateBackupKey(func(bool) error {
 		return fmt.Errorf("canceled with %d keys", bytes.Count(must(os.ReadFile(dir.BackupKey())), []byte("AGE-SECRET-KEY")))
 	})
 	expectError(t, err, "canceled with 2 keys")
+	check(os.Remove(dir.BackupKey()))
+	_, err = dir.RotateBackupKey(func(hasFormerKey bool) error { return fmt.Errorf("former key: %t", hasFormerKey) })
+	expectError(t, err, "former key: false")
 	must(dir.Bundles())
 	installed(t, dir, "10.0.0.1").expect(t, backupEnv, former)
 }
@@ -161,7 +164,7 @@ func TestEditedFilesFollowAMove(t *testing.T) {
 func TestNeitherAnOldBundleNorAStaleDirectoryUndoesAChange(t *testing.T) {
 	dir, stale := newCluster(t, threeHosts, bundle.Options{Backup: s3Backup("secret")}), newDir(t)
 	check(os.CopyFS(string(stale), os.DirFS(string(dir))))
-	must(dir.RotateBackupKey(func() error { return nil }))
+	must(dir.RotateBackupKey(func(bool) error { return nil }))
 	m := installed(t, dir, "10.0.0.1")
 
 	m.expectRefusal(t, bundleOf(stale, "10.0.0.1"), "outdated")

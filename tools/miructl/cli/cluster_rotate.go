@@ -129,7 +129,8 @@ A standby needs the new key first. At a terminal, --ssh waits for that.`,
 	c := newPlanChange(e, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := c.rollout().RotateBackupKey(cmd.Context(), func() error {
-			if !c.ssh || !c.atTerminal() || c.awaitReady("Then restart each standby follow. Press Enter to cancel.") {
+			_, visible := terminalOf(cmd.ErrOrStderr())
+			if !c.ssh || !visible || !c.atTerminal() || c.awaitReady("Then restart each standby follow. Press Enter to cancel.") {
 				return nil
 			}
 			return cmp.Or(cmd.Context().Err(), errors.New("canceled: the backup keeps its key. A new run makes another one, so copy the file again then"))

@@ -2,7 +2,6 @@ package rollout
 
 import (
 	"context"
-	"os"
 
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 )
@@ -10,9 +9,8 @@ import (
 // RotateBackupKey generates a new encryption key for backups. The machines get it once awaitCopies has succeeded.
 func (r *Rollout) RotateBackupKey(ctx context.Context, awaitCopies func() error) (Outcome, error) {
 	return r.Change(ctx, func() (bundle.Result, error) {
-		_, missing := os.Stat(r.Dir.BackupKey())
-		return r.Dir.RotateBackupKey(func() error {
-			r.announceBackupKey(missing == nil)
+		return r.Dir.RotateBackupKey(func(hasFormerKey bool) error {
+			r.announceBackupKey(hasFormerKey)
 			return awaitCopies()
 		})
 	})
