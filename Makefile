@@ -12,6 +12,7 @@ LDFLAGS := -X github.com/miruvor/miruvor/internal/version.commit=$(COMMIT)
 
 # Directories with a main package; bin/ gets one binary for each.
 MAINS := $(patsubst %/main.go,./%,$(wildcard */cmd/*/main.go tools/*/main.go tools/lab/*/main.go))
+PLAYGROUND_MAINS := $(filter-out ./tools/%,$(MAINS)) ./tools/miructl
 # What must build without cgo: all but RocksDB and the one binary that uses it.
 CGO_PACKAGES := /kvnode/rocks|/kvnode/cmd/
 # Packages tested with the race detector: all but some slow ones that run no goroutines.
@@ -30,6 +31,8 @@ NEWEST_IF_AVAILABLE := $(if $(shell command -v micromamba),$(NEWEST_ROCKSDB))
 DIST_ROCKSDB = $(or $(ROCKSDB),$(NEWEST_IF_AVAILABLE))
 # Goes before every command that compiles CGO_PACKAGES.
 WITH_ROCKSDB := scripts/with-rocksdb
+# The compiler collects garbage less often. Unlike a compiler flag, this keeps one build cache for all targets.
+BUILD = GOGC=$${GOGC:-400} GOMEMLIMIT=$${GOMEMLIMIT:-1GiB} $(WITH_ROCKSDB) $(GO) build -o bin/
 
 # Linters and generators are built from the modules in tools/deps into .cache.
 TOOLS := $(CURDIR)/.cache/bin
@@ -121,7 +124,7 @@ help-all:
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' Makefile
 
 ##@ Build and run
-.PHONY: deps deps-newest-rocksdb deps-runner build install dist image rocksdb playground clean
+.PHONY: deps deps-newest-rocksdb deps-runner build install dist image rocksdb playground playground-modules playground-std clean
 
 deps: ## Install g++ and RocksDB if they are missing.
 	@scripts/deps
@@ -136,8 +139,7 @@ deps-runner: deps deps-newest-rocksdb
 	scripts/e2e-tools
 
 build: deps ## Build every binary into bin/.
-	@mkdir -p bin
-	$(WITH_ROCKSDB) $(GO) build -ldflags '$(LDFLAGS)' -o bin/ $(MAINS)
+	$(BUILD) -ldflags '$(LDFLAGS)' $(MAINS)
 
 # sudo often hides go; then the binaries of an earlier `make build` are installed.
 install: $(if $(shell command -v $(GO)),build) ## Install programs, units, man pages and completion below PREFIX (/usr/local).
@@ -154,8 +156,22 @@ image: ## Build the container image IMAGE (miruvor), tagged with the version; ne
 rocksdb: deps ## Build Debian 12's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
 	scripts/rocksdb .cache/rocksdb
 
-playground: build ## Start a cluster on this machine; Ctrl-C stops it.
-	bin/miructl playground
+playground: ## Build the daemons and miructl, and start a cluster on this machine; Ctrl-C stops it.
+	@echo '[1/3] Fetching what is missing of g++, RocksDB and the Go modules.'
+	@$(MAKE) --no-print-directory -j3 deps playground-modules playground-std
+	@echo '[2/3] Building $(notdir $(PLAYGROUND_MAINS)) into bin/. The first build takes a few minutes.'
+	@$(BUILD) -ldflags '-w $(LDFLAGS)' $(PLAYGROUND_MAINS)
+	@echo '[3/3] Running bin/miructl playground.'
+	@bin/miructl playground
+
+# These two only fill Go's caches. They are silent, because sudo may be asking for a password, and the build repeats any error.
+# GOMAXPROCS is also the number of concurrent downloads.
+playground-modules:
+	@GOMAXPROCS=16 CGO_ENABLED=1 $(GO) list -deps $(PLAYGROUND_MAINS) >/dev/null 2>&1 || true
+
+# These packages need neither a download nor a C compiler.
+playground-std:
+	@GOGC=400 $(GO) build crypto/ecdsa crypto/rsa encoding/xml html/template log/slog runtime/pprof 2>/dev/null || true
 
 clean: ## Remove what was built; data/ stays.
 	rm -rf bin dist .cache
