@@ -44,7 +44,10 @@ func TestAServerReadsTheFileThatMiructlCannotDecode(t *testing.T) {
 		got.Close()
 		for _, unfit := range []string{"/absent", "redis-server"} {
 			_, _, err := readWithServer(t, content, unfit)
-			if text := fmt.Sprint(err); !strings.Contains(text, cause) || !strings.Contains(text, "--redis-server") {
+			text := fmt.Sprint(err)
+			// A server that knows format 14 gets as far as the incomplete record.
+			hasRemedy := strings.Contains(text, "--redis-server") || strings.Contains(text, "copy it again")
+			if !strings.Contains(text, cause) || !hasRemedy {
 				t.Errorf("%s, with %s: %v", cause, unfit, err)
 			}
 		}

@@ -149,7 +149,8 @@ func TestWhatHasExpiredInAnRDBFileIsSkipped(t *testing.T) {
 func TestTheKeysThatWouldMeetALimitAreNamed(t *testing.T) {
 	s := startRedis(t)
 	s.do("setrange", "huge", rdb.MaxFileString, "x")
-	s.do("eval", `for i = 1, 9 do redis.call('rpush', 'due\n', string.rep('j', 2^20)) end
+	// The script starts afresh, because the client sends it again after a timeout.
+	s.do("eval", `redis.call('del', 'due\n') for i = 1, 9 do redis.call('rpush', 'due\n', string.rep('j', 2^20)) end
 		redis.call('rpush', 'small', 'j') return redis.call('sadd', 'wide', 'a', redis.call('get', 'huge'))`, 0)
 	into := Database{Chosen: true, Into: keyspace.Namespace{Name: "shop"}.Database(2)}
 	got := take(t, fileOf(t, s.save(), into), "")

@@ -13,8 +13,8 @@ import (
 // The times are absolute or zero, so that no reply depends on a clock.
 func TestExpiryOfFieldsEqualsThatOfRedis(t *testing.T) {
 	redis := redistest.Redis(t)
-	if strings.HasPrefix(redistest.Dial(t, redis).Do("httl", "h", "fields", "1", "f"), "-") {
-		t.Skip("the redis-server in PATH is older than 7.4")
+	if !strings.Contains(redistest.Dial(t, redis).Do("httl", "h", "fields", "2", "f"), "`numfields`") {
+		t.Skip("the redis-server in PATH is not Redis 7.4 or newer") // Valkey words its errors differently
 	}
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	keys := []string{"h1", "h2", "{t}h"}

@@ -51,7 +51,7 @@ func killOutcome(t *testing.T, addr, commands string) (outcome []string) {
 }
 
 func TestClientKillMatchesRedis(t *testing.T) {
-	redis := redistest.Redis(t)
+	redis := redistest.Redis70(t)
 	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.OpenKill = true })
 	cases := []string{"multi; client kill id $id; exec", "multi; client kill id $ownid skipme no; exec", "client kill $ownaddr; ping"}
 	for _, options := range []string{
@@ -101,7 +101,7 @@ func TestWithoutUsersAKillThatClosesNoOtherClientIsNotAudited(t *testing.T) {
 
 func TestClientListShowsOpenTransactionsAsRedisDoes(t *testing.T) {
 	_, ours := resptest.Serve(t, resptest.NewStore(), nil)
-	for _, addr := range []string{redistest.Redis(t), ours} {
+	for _, addr := range []string{redistest.Redis70(t), ours} {
 		c, other := redistest.Dial(t, addr), redistest.Dial(t, addr)
 		id := clientField(c, "id")
 		for _, step := range [][3]string{{"multi", "x", "0"}, {"get a", "x", "1"}, {"exec", "N", "-1"}} {
