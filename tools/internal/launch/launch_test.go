@@ -6,18 +6,19 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 )
 
-func TestEmptyFieldsAddNoFlags(t *testing.T) {
-	for want, args := range map[string][]string{
-		"--data-dir=d --addr=a --shards=4 --more": Driver{DataDir: "d", Addr: "a", Shards: 4}.Args("--more"),
-		"--data-dir=d --pd=p":                     Store{DataDir: "d", PD: "p"}.Args(),
-		"--http-addr=off --pd=p":                  Router{HTTPAddr: "off", PD: "p"}.Args(),
+func TestThePlannerAddsOnlyWhatIsMissing(t *testing.T) {
+	p := Planner{BinDir: "bin", Host: "h", NextPort: 1}
+	for want, d := range map[string]Daemon{
+		"bin/miruvor-kvnode --data-dir=d --addr=h:1 --metrics-addr=127.0.0.1:2":           p.Store(Daemon{DataDir: "d"}),
+		"bin/miruvor-router --addr=h:3 --redis-addr=h:4 --http-addr=off --metrics-addr=m": p.Router(Daemon{HTTPAddr: "off", MetricsAddr: "m"}),
+		"bin/miruvor-pd --data-dir=d/b --addr=h:9 --etcd-client-addr=h:10 --etcd-peer-addr=h:11 --metrics-addr=127.0.0.1:12 --shards=4 " +
+			"--name=b --initial-cluster=a=h:7,b=h:11": p.Drivers(Daemon{Shards: 4}, "d/a", "d/b")[1],
 	} {
-		if got := strings.Join(args, " "); got != want {
+		if got := d.Spec("", "").Command(); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

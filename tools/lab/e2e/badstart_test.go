@@ -55,7 +55,7 @@ func (c *cluster) anotherStore(t *testing.T, dataDir string) *process {
 
 func (c *cluster) anotherPD(t *testing.T, dataDir string) *process {
 	t.Helper()
-	p := newDriver(t, "another placement driver", launch.Driver{DataDir: dataDir, InitialStores: 1, Shards: 1}, freeAddrs(t, 4))
+	p := newDriver(t, "another placement driver", launch.Daemon{DataDir: dataDir, InitialStores: 1, Shards: 1})
 	p.spec.Log = filepath.Join(t.TempDir(), "log")
 	return p
 }
@@ -79,9 +79,7 @@ func expectText(t *testing.T, said string, want ...string) {
 }
 
 func (c *cluster) portsTaken(t *testing.T) {
-	const anyPort = "127.0.0.1:0"
-	router := newRouterAt(t, filepath.Join(t.TempDir(), "router"),
-		launch.Router{Addr: anyPort, RedisAddr: anyPort, HTTPAddr: anyPort, MetricsAddr: anyPort, PD: c.pd.addr})
+	router := newRouter(t, filepath.Join(t.TempDir(), "router"), c.pd.addr)
 	holder := c.stores[0]
 	for _, p := range []*process{c.anotherStore(t, t.TempDir()), c.anotherPD(t, t.TempDir()), router} {
 		for flag, addr := range map[string]string{"--addr": holder.addr, "--metrics-addr": holder.metrics} {

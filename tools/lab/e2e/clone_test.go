@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -104,7 +103,7 @@ func TestEndToEndProcessesMoveToNewAddresses(t *testing.T) {
 	skipIfShort(t)
 	t.Parallel()
 	c, _ := planWithDrivers(t, 1)
-	moved := newDriver(t, "moved driver", launch.Driver{DataDir: c.pd.dataDir, Shards: 2}, freeAddrs(t, 4))
+	moved := newDriver(t, "moved driver", launch.Daemon{DataDir: c.pd.dataDir, Shards: 2})
 	for _, p := range c.all() {
 		p.replaceFlag("--pd", c.pd.addr+","+moved.addr)
 	}
@@ -144,15 +143,10 @@ func planWithDrivers(t *testing.T, n int, storeFlags ...string) (console, []*pro
 	if n == 1 {
 		return c, []*process{c.pd}
 	}
-	var drivers []*process
-	var members, endpoints []string
-	for i := range n {
-		name, addrs := fmt.Sprintf("pd-%d", i+1), freeAddrs(t, 4)
-		drivers = append(drivers, newDriver(t, name, launch.Driver{DataDir: filepath.Join(c.dir, name), Shards: 2}, addrs, "--name="+name))
-		members, endpoints = append(members, name+"="+addrs[2]), append(endpoints, addrs[0])
-	}
+	drivers := newDrivers(t, c.dir, n, 2)
+	var endpoints []string
 	for _, d := range drivers {
-		d.spec.Args = append(d.spec.Args, "--initial-cluster="+strings.Join(members, ","))
+		endpoints = append(endpoints, d.addr)
 	}
 	c.pd = drivers[0]
 	for _, p := range c.all() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -91,7 +92,7 @@ func planCluster(t *testing.T, stores, shards int, storeFlags ...string) *cluste
 	t.Helper()
 	dir, memory := t.TempDir(), tmpfsDir(t)
 	c := &cluster{t: t}
-	c.pd = newDriver(t, "placement driver", launch.Driver{DataDir: filepath.Join(dir, "pd"), InitialStores: stores, Shards: shards}, freeAddrs(t, 4))
+	c.pd = newDriver(t, "placement driver", launch.Daemon{DataDir: filepath.Join(dir, "pd"), InitialStores: stores, Shards: shards})
 	for n := 1; n <= stores; n++ {
 		name := fmt.Sprintf("store-%d", n)
 		s := newStore(t, fmt.Sprintf("store %d", n), filepath.Join(dir, name), filepath.Join(memory, name), c.pd.addr, storeFlags...)
@@ -101,36 +102,41 @@ func planCluster(t *testing.T, stores, shards int, storeFlags ...string) *cluste
 	return c
 }
 
-// newDriver plans a placement driver. Its four addresses are for gRPC, etcd's clients, etcd's peers and metrics.
-func newDriver(t *testing.T, name string, d launch.Driver, addrs []string, flags ...string) *process {
-	d.Addr, d.EtcdClientAddr, d.EtcdPeerAddr, d.MetricsAddr = addrs[0], addrs[1], addrs[2], addrs[3]
+func planner(t *testing.T) *launch.Planner { return &launch.Planner{BinDir: built(t, "")} }
+
+// newDaemon returns the process of a planned daemon. It logs to the file dir.log.
+func newDaemon(t *testing.T, name, dir string, d launch.Daemon, flags ...string) *process {
+	if strings.HasSuffix(d.MetricsAddr, ":") { // the last address that the planner chooses
+		t.Fatalf("no port is free for %s", name)
+	}
 	return &process{
-		t: t, addr: d.Addr, metrics: d.MetricsAddr, dataDir: d.DataDir,
-		spec: proc.Spec{Name: name, Path: built(t, launch.DriverBinary), Log: d.DataDir + ".log", Args: d.Args(flags...)},
+		t: t, spec: d.Spec(name, dir+".log", flags...),
+		addr: d.Addr, redis: d.RedisAddr, http: d.HTTPAddr, metrics: d.MetricsAddr, dataDir: d.DataDir, logDir: d.RaftLogDir,
 	}
 }
 
-// newStore plans a store on free ports.
+func newDriver(t *testing.T, name string, d launch.Daemon, flags ...string) *process {
+	return newDaemon(t, name, d.DataDir, planner(t).Driver(d), flags...)
+}
+
+// newDrivers plans n placement drivers of one cluster, named pd-1 and so on.
+func newDrivers(t *testing.T, dir string, n, shards int) (drivers []*process) {
+	var dirs []string
+	for i := range n {
+		dirs = append(dirs, fmt.Sprint(dir, "/pd-", i+1))
+	}
+	for _, d := range planner(t).Drivers(launch.Daemon{Shards: shards}, dirs...) {
+		drivers = append(drivers, newDaemon(t, filepath.Base(d.DataDir), d.DataDir, d))
+	}
+	return drivers
+}
+
 func newStore(t *testing.T, name, dataDir, logDir, pd string, flags ...string) *process {
-	addrs := freeAddrs(t, 2)
-	s := launch.Store{DataDir: dataDir, RaftLogDir: logDir, Addr: addrs[0], MetricsAddr: addrs[1], PD: pd}
-	return &process{
-		t: t, addr: s.Addr, metrics: s.MetricsAddr, dataDir: dataDir, logDir: logDir,
-		spec: proc.Spec{Name: name, Path: built(t, launch.StoreBinary), Log: dataDir + ".log", Args: s.Args(flags...)},
-	}
+	return newDaemon(t, name, dataDir, planner(t).Store(launch.Daemon{DataDir: dataDir, RaftLogDir: logDir, PD: pd}), flags...)
 }
 
-// newRouter plans a router on free ports. It logs to the file dir.log.
 func newRouter(t *testing.T, dir, pd string) *process {
-	addrs := freeAddrs(t, 4)
-	return newRouterAt(t, dir, launch.Router{Addr: addrs[0], RedisAddr: addrs[1], HTTPAddr: addrs[2], MetricsAddr: addrs[3], PD: pd})
-}
-
-func newRouterAt(t *testing.T, dir string, r launch.Router) *process {
-	return &process{
-		t: t, addr: r.Addr, redis: r.RedisAddr, http: r.HTTPAddr, metrics: r.MetricsAddr,
-		spec: proc.Spec{Name: "router", Path: built(t, launch.RouterBinary), Log: dir + ".log", Args: r.Args("--redis-allow-flush")},
-	}
+	return newDaemon(t, "router", dir, planner(t).Router(launch.Daemon{PD: pd}), "--redis-allow-flush")
 }
 
 // logBesideData makes a store use the default log directory for raft.log=disk.
@@ -251,11 +257,9 @@ func tmpfsDir(t *testing.T) string {
 	return dir
 }
 
-func freeAddrs(t *testing.T, n int) []string {
-	t.Helper()
-	addrs, err := launch.FreeAddrs(n)
-	if err != nil {
-		t.Fatal(err)
+func freeAddrs(t *testing.T, n int) (addrs []string) {
+	for _, port := range freePorts(t, n) {
+		addrs = append(addrs, fmt.Sprint("127.0.0.1:", port))
 	}
 	return addrs
 }

@@ -17,11 +17,9 @@ import (
 
 // embed makes a planned store run a planned router, which must then not be started.
 func (p *process) embed(router *process, flags ...string) {
-	file := p.dataDir + "-router.yaml"
-	if err := launch.WriteRouterConfig(file, slices.Concat(router.spec.Args, flags)); err != nil {
+	if err := launch.Embed(&p.spec.Args, p.dataDir+"-router.yaml", slices.Concat(router.spec.Args, flags)); err != nil {
 		p.t.Fatal(err)
 	}
-	p.spec.Args = append(p.spec.Args, launch.Store{RouterConfig: file}.Args()...)
 }
 
 func TestEndToEndAStoreRunsARouter(t *testing.T) {

@@ -36,13 +36,13 @@ func TestEndToEndDriversJoinAndMoveByThemselves(t *testing.T) {
 
 	members := strings.Split(d.flagValue("--initial-cluster"), ",")
 	for i, former := range drivers {
-		name, addrs, dir := fmt.Sprintf("pd-%d", i+1), freeAddrs(t, 4), former.dataDir
+		name, moved := fmt.Sprintf("pd-%d", i+1), launch.Daemon{DataDir: former.dataDir, EtcdPeerAddr: freeAddrs(t, 1)[0], Shards: 2}
 		if i == 1 {
-			dir = t.TempDir()
+			moved.DataDir = t.TempDir()
 		}
-		members[i] = name + "=" + addrs[2]
+		members[i] = name + "=" + moved.EtcdPeerAddr
 		former.kill()
-		drivers[i] = newDriver(t, "moved "+name, launch.Driver{DataDir: dir, Shards: 2}, addrs, "--name="+name, "--initial-cluster="+strings.Join(members, ","))
+		drivers[i] = newDriver(t, "moved "+name, moved, "--name="+name, "--initial-cluster="+strings.Join(members, ","))
 		drivers[i].start()
 		c.awaitDriver(drivers[i])
 	}

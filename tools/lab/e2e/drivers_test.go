@@ -9,8 +9,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/miruvor/miruvor/tools/internal/launch"
 )
 
 // failoverTimeout bounds the election of a new placement driver. If etcd's leader dies too, it
@@ -84,29 +82,13 @@ func TestEndToEndPlacementDriversFailOver(t *testing.T) {
 func planDrivers(t *testing.T) (*cluster, []*process) {
 	t.Helper()
 	c := planCluster(t, 3, 8)
-	addrs := [][]string{freeAddrs(t, 4), freeAddrs(t, 4), freeAddrs(t, 4)}
-	var members []string
-	for i := range 3 {
-		members = append(members, fmt.Sprintf("pd-%d=%s", i+1, addrs[i][2]))
+	drivers := newDrivers(t, t.TempDir(), 3, 8)
+	for i, d := range drivers {
+		c.stores[i].replaceFlag("--pd", d.addr)
 	}
-	var drivers []*process
-	dir := t.TempDir()
-	for i := range 3 {
-		name := fmt.Sprintf("pd-%d", i+1)
-		d := newDriver(t, "placement driver "+name, launch.Driver{DataDir: filepath.Join(dir, name), Shards: 8}, addrs[i],
-			"--name="+name, "--initial-cluster="+strings.Join(members, ","))
-		drivers = append(drivers, d)
-		useDriver(c.stores[i], d)
-	}
-	useDriver(c.router, drivers[0])
+	c.router.replaceFlag("--pd", drivers[0].addr)
 	c.pd = drivers[0]
 	return c, drivers
-}
-
-// useDriver configures a process with a single placement driver.
-func useDriver(p, driver *process) {
-	i := slices.IndexFunc(p.spec.Args, func(arg string) bool { return strings.HasPrefix(arg, "--pd=") })
-	p.spec.Args[i] = "--pd=" + driver.addr
 }
 
 // leading asks an endpoint for the leading driver.

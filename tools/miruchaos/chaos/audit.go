@@ -84,10 +84,7 @@ func (c *cluster) audit(ctx context.Context, prefix string, keys []string) error
 
 // routes returns the route of every shard, each with its replicas.
 func (c *cluster) routes(ctx context.Context) ([]*pdpb.Route, error) {
-	pd, err := c.placement()
-	if err != nil {
-		return nil, err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	list, err := pd.ListShards(ctx)
 	if err != nil {

@@ -84,9 +84,7 @@ func (c *cluster) copyLogs(dir string) error {
 
 func (t *diskTrial) run(ctx context.Context) (err error) {
 	c := t.cluster
-	if t.pd, err = c.placement(); err != nil {
-		return err
-	}
+	t.pd = c.placement()
 	defer t.pd.Close()
 	if err := t.prepare(ctx); err != nil {
 		// Do not wrap err. It may have the type Found, which would be reported as a violated guarantee. No fault has

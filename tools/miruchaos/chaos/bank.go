@@ -150,10 +150,7 @@ func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 // expectNoLocks waits until no shard has an unfinished transaction. This tests that the routers clean up every
 // abandoned transaction, even if it blocks no other request.
 func (c *cluster) expectNoLocks(ctx context.Context) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	resume := c.promise.pauseTransactions()
 	defer resume()

@@ -123,10 +123,7 @@ func (d *durabilityChange) interrupt(ctx context.Context, _ *cluster, r *rand.Ra
 func (d *durabilityChange) wantsLeases() bool { return d.round%2 == 1 }
 
 func (d *durabilityChange) set(ctx context.Context, request *pdpb.SetConfigRequest) error {
-	pd, err := d.placement()
-	if err != nil {
-		return err
-	}
+	pd := d.placement()
 	defer pd.Close()
 	return launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		_, err := pd.Placement().ChangeSetting(ctx, request)

@@ -18,10 +18,11 @@ import (
 
 // cluster is the processes under test.
 type cluster struct {
-	config Config
-	dir    string // the directory that holds all data and logs
-	pd     *process
-	stores []*process // in the order of their IDs, from 1
+	config  Config
+	planner launch.Planner
+	dir     string // the directory that holds all data and logs
+	pd      *process
+	stores  []*process // in the order of their IDs, from 1
 	// router is routers[0]. The default workload uses only one router.
 	router  *process
 	routers []*process
@@ -58,8 +59,9 @@ func (c *cluster) stateful() []*process { return append([]*process{c.pd}, c.stor
 // all lists all processes, in no particular order.
 func (c *cluster) all() []*process { return slices.Concat([]*process{c.pd}, c.routers, c.stores) }
 
-func (c *cluster) placement() (*pdclient.Client, error) {
-	return pdclient.Open([]string{c.pd.addr}, pdclient.Options{})
+func (c *cluster) placement() *pdclient.Client {
+	pd, _ := pdclient.Open([]string{c.pd.addr}, pdclient.Options{}) // Open checks only the number of addresses.
+	return pd
 }
 
 // expect calls holds() repeatedly until it returns nil. After a timeout, or if a process of the cluster exits, expect

@@ -9,25 +9,12 @@ import (
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/internal/history"
-	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/scrape"
 )
 
 // With Config.Combined, each store process also runs a router, and leases are on. The test still starts separate
 // router processes, for two reasons. Both kinds of router must work together, and the checks need a router that
 // survives a store's crash.
-
-// planRouterIn configures the router that runs inside a store's process. It returns the path of the router's
-// configuration file.
-func (c *cluster) planRouterIn(store *process) (string, error) {
-	router, args, err := c.planRouter(int(store.storeID) - 1)
-	if err != nil {
-		return "", err
-	}
-	store.entry = entryOf(router)
-	path := store.home + "-router.yaml"
-	return path, launch.WriteRouterConfig(path, args)
-}
 
 // entries lists the cluster's entry points, the processes that the workload's clients connect to.
 func (c *cluster) entries() []*process {

@@ -41,10 +41,7 @@ const (
 )
 
 func (c *cluster) createNamespaces(ctx context.Context, namespaces ...keyspace.Namespace) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	c.namespaces = append(c.namespaces, namespaces...)
 	return launch.Await(ctx, startTakes, func(ctx context.Context) error {

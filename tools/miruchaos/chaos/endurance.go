@@ -115,9 +115,7 @@ func (e *endurance) startCluster(ctx context.Context, config Config) (err error)
 	if e.cluster, err = start(ctx, config); err != nil {
 		return err
 	}
-	if e.pd, err = e.cluster.placement(); err != nil {
-		return err
-	}
+	e.pd = e.cluster.placement()
 	return launch.Await(ctx, startTakes, func(ctx context.Context) error {
 		return e.pd.Placement().SetConfig(ctx, "placement.disk-stop", fmt.Sprint(enduranceDiskStop))
 	})

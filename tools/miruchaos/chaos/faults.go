@@ -184,13 +184,10 @@ func router(_ context.Context, c *cluster, r *rand.Rand) (string, error) {
 
 // transfer moves the leadership of one shard after another. Clients must not notice.
 func transfer(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
-	pd, err := c.placement()
-	if err != nil {
-		return "", err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	var routes []*pdpb.Route
-	err = launch.Await(ctx, mendTakes, func(ctx context.Context) (err error) {
+	err := launch.Await(ctx, mendTakes, func(ctx context.Context) (err error) {
 		routes, err = c.routes(ctx)
 		return err
 	})

@@ -83,10 +83,7 @@ func (c *cluster) awaitRecovery(ctx context.Context) error {
 }
 
 func (c *cluster) expectStatus(ctx context.Context, broken string, check func(*pdpb.ClusterStatusResponse) error) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	return c.expect(ctx, broken, func(ctx context.Context) error {
 		s, err := pd.ClusterStatus(ctx)
@@ -100,10 +97,7 @@ func (c *cluster) expectStatus(ctx context.Context, broken string, check func(*p
 // expectStopRefused checks that the placement driver refuses permission to stop the given store. Call it when
 // stopping that store would leave a shard without a majority.
 func (c *cluster) expectStopRefused(ctx context.Context, store *process) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	grant, err := pd.Placement().GrantStop(ctx, store.storeID)
 	if err != nil {

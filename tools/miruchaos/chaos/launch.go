@@ -18,7 +18,6 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 	"github.com/miruvor/miruvor/tools/miruchaos/firewall"
-	"github.com/miruvor/miruvor/tools/miruchaos/protocols"
 )
 
 // start runs a cluster in a temporary directory and waits until it serves.
@@ -27,7 +26,7 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{config: config, dir: dir, localReads: map[int]int{}}
+	c := &cluster{config: config, dir: dir, planner: launch.Planner{BinDir: config.BinDir}, localReads: map[int]int{}}
 	if err := c.plan(); err != nil {
 		return nil, errors.Join(err, os.Remove(dir))
 	}
@@ -40,16 +39,10 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 
 // plan chooses the addresses, directories and flags of all processes.
 func (c *cluster) plan() error {
-	addrs, err := launch.FreeAddrs(4)
-	if err != nil {
-		return err
-	}
-	c.pd = c.process("placement driver", launch.DriverBinary, addrs[0], addrs[1])
-	driver := launch.Driver{
-		DataDir: c.pd.dataDir, Addr: c.pd.addr, MetricsAddr: c.pd.metricsAddr, EtcdClientAddr: addrs[2], EtcdPeerAddr: addrs[3],
-		InitialStores: c.config.Stores, Shards: c.config.Shards, RaftLog: c.config.RaftLog, WALSync: c.config.WALSync,
-	}
-	c.pd.flags(driver.Args()...)
+	const name = "placement driver"
+	c.pd = newProcess(name, c.home(name), c.config.Stores, c.planner.Driver(launch.Daemon{
+		DataDir: c.dataDir(name), InitialStores: c.config.Stores, Shards: c.config.Shards, RaftLog: c.config.RaftLog, WALSync: c.config.WALSync,
+	}))
 	if c.config.Combined {
 		c.pd.flags("--reads-lease")
 	}
@@ -59,54 +52,42 @@ func (c *cluster) plan() error {
 		}
 	}
 	for n := range c.config.routers() {
-		router, args, err := c.planRouter(n)
-		if err != nil {
-			return err
-		}
-		p := c.process(fmt.Sprint("router ", n+1), launch.RouterBinary, router.Addr, router.MetricsAddr)
-		p.entry = entryOf(router)
-		p.flags(args...)
+		name := fmt.Sprint("router ", n+1)
+		p := newProcess(name, c.home(name), c.config.Stores, c.planner.Router(launch.Daemon{PD: c.pd.addr}))
+		p.flags(c.routerFlags(n)...)
 		c.routers = append(c.routers, p)
 	}
 	c.router = c.routers[0]
-	return nil
+	return c.planner.Err
 }
 
-func (c *cluster) planRouter(n int) (router launch.Router, args []string, err error) {
-	addrs, err := launch.FreeAddrs(4)
-	if err != nil {
-		return router, nil, err
-	}
-	router = launch.Router{Addr: addrs[0], MetricsAddr: addrs[1], RedisAddr: addrs[2], HTTPAddr: addrs[3], PD: c.pd.addr}
-	args = router.Args()
+func (c *cluster) routerFlags(n int) (flags []string) {
 	if c.config.Pipelines {
-		args = append(args, pipelineRouterFlags[n%len(pipelineRouterFlags)])
+		flags = append(flags, pipelineRouterFlags[n%len(pipelineRouterFlags)])
 	}
 	if c.config.InNamespace {
-		args = append(args, "--redis-namespace="+queueNamespace)
+		flags = append(flags, "--redis-namespace="+queueNamespace)
 	}
-	return router, args, nil
-}
-
-func entryOf(r launch.Router) protocols.Addrs {
-	return protocols.Addrs{GRPC: r.Addr, Redis: r.RedisAddr, HTTP: r.HTTPAddr}
+	return flags
 }
 
 // planStore adds a store that has yet to be started.
 func (c *cluster) planStore() (*process, error) {
-	addrs, err := launch.FreeAddrs(3)
-	if err != nil {
-		return nil, err
-	}
 	id := uint64(len(c.stores) + 1)
-	p := c.process(fmt.Sprint("store ", id), launch.StoreBinary, addrs[0], addrs[1])
-	p.storeID = id
+	name := fmt.Sprint("store ", id)
+	home := c.home(name)
+	store := launch.Daemon{DataDir: c.dataDir(name), RaftLogDir: filepath.Join(cmp.Or(c.config.logRoot, c.dir), filepath.Base(home)+"-memory"), PD: c.pd.addr}
 	if c.config.plainData {
-		p.dataDir = p.home + "-data"
+		store.DataDir = home + "-data"
+	}
+	if c.config.RaftLog == "disk" {
+		store.RaftLogDir = filepath.Join(home, "log", "raft")
 	}
 	if c.config.has(ofLinks) {
-		p.firewallAddr = addrs[2]
+		store.AdvertiseAddr = c.planner.NewAddr()
 	}
+	p := newProcess(name, home, c.config.Stores, c.planner.Store(store))
+	p.storeID = id
 	if c.config.has(ofClocks) {
 		p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
 		p.flags("--clock-offset-file=" + p.clockFile())
@@ -115,40 +96,29 @@ func (c *cluster) planStore() (*process, error) {
 		p.spec.Path = filepath.Join(c.config.BinDir, skewedStore)
 		p.flags("--boot-id-file=" + p.bootFile())
 	}
-	p.logDir = filepath.Join(cmp.Or(c.config.logRoot, c.dir), filepath.Base(p.home)+"-memory")
-	if c.config.RaftLog == "disk" {
-		p.logDir = filepath.Join(p.home, "log", "raft")
-	}
-	store := launch.Store{
-		DataDir: p.dataDir, RaftLogDir: p.logDir, Addr: p.addr, AdvertiseAddr: p.firewallAddr, MetricsAddr: p.metricsAddr, PD: c.pd.addr,
-	}
 	if c.config.Combined {
-		if store.RouterConfig, err = c.planRouterIn(p); err != nil {
+		router := c.planner.Router(launch.Daemon{PD: c.pd.addr})
+		p.entry = entryOf(router)
+		if err := launch.Embed(&p.spec.Args, home+"-router.yaml", router.Args(c.routerFlags(len(c.stores))...)); err != nil {
 			return nil, err
 		}
 	}
-	p.flags(store.Args(fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))...)
+	p.flags(fmt.Sprint("--max-replicas=", max(256, 2*c.config.Shards)))
 	p.flags(c.config.storeFlags...)
 	if c.config.storeFlags == nil {
 		p.flags(fmt.Sprint("--log-retain-bytes=", 64<<20))
 		p.workers = rand.New(rand.NewPCG(c.config.Seed, id))
 	}
 	c.stores = append(c.stores, p)
-	return p, nil
+	return p, c.planner.Err
 }
 
-func (c *cluster) process(name, binary, addr, metricsAddr string) *process {
-	home := filepath.Join(c.dir, strings.ReplaceAll(name, " ", "-"))
-	return &process{
-		// The data directory is two levels deep, to test that the process creates and syncs missing parent
-		// directories too.
-		name: name, addr: addr, metricsAddr: metricsAddr, home: home, dataDir: filepath.Join(home, "lib", "data"),
-		spec: proc.Spec{
-			Name: name, Path: filepath.Join(c.config.BinDir, binary), Log: home + ".log",
-			Args: []string{launch.CoresFlag(c.config.Stores)},
-		},
-	}
+func (c *cluster) home(name string) string {
+	return filepath.Join(c.dir, strings.ReplaceAll(name, " ", "-"))
 }
+
+// dataDir is two levels deep, to test that a daemon creates and syncs missing parent directories too.
+func (c *cluster) dataDir(name string) string { return filepath.Join(c.home(name), "lib", "data") }
 
 func (c *cluster) startProcesses(ctx context.Context) (err error) {
 	for _, p := range c.stateful() {
@@ -197,10 +167,7 @@ func (c *cluster) startProcesses(ctx context.Context) (err error) {
 // configure sets the cluster's settings for the test. It turns automatic splits off, so that only faults split
 // shards.
 func (c *cluster) configure(ctx context.Context) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	return launch.Await(ctx, startTakes, func(ctx context.Context) error {
 		err := pd.Placement().SetConfig(ctx, "split.auto", "off")
@@ -213,10 +180,7 @@ func (c *cluster) configure(ctx context.Context) error {
 
 // startStores starts one store after the other, so that store n gets the ID n.
 func (c *cluster) startStores(ctx context.Context) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	for _, p := range c.stores {
 		if err := p.start(); err != nil {

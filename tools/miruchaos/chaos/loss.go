@@ -30,10 +30,7 @@ func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, erro
 	if err := errors.Join(err, startAll(others)); err != nil {
 		return "", err
 	}
-	pd, err := c.placement()
-	if err != nil {
-		return "", err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	forced := map[uint64]bool{}
 	err = launch.Await(ctx, mendTakes, func(ctx context.Context) error {
@@ -59,12 +56,9 @@ func forcedRecovery(ctx context.Context, c *cluster, r *rand.Rand) (string, erro
 }
 
 func (c *cluster) shards(ctx context.Context) (all []*metapb.Shard, _ error) {
-	pd, err := c.placement()
-	if err != nil {
-		return nil, err
-	}
+	pd := c.placement()
 	defer pd.Close()
-	err = launch.Await(ctx, mendTakes, func(ctx context.Context) error {
+	err := launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		list, err := pd.ListShards(ctx)
 		for _, s := range list.GetShards() {
 			all = append(all, s.Shard)

@@ -22,13 +22,10 @@ func move(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
 	if err := errors.Join(c.pd.kill(), c.pd.start()); err != nil {
 		return "", err
 	}
-	pd, err := c.placement()
-	if err != nil {
-		return "", err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	var route *pdpb.Route
-	err = c.expect(ctx, "no replica could be moved", func(ctx context.Context) error {
+	err := c.expect(ctx, "no replica could be moved", func(ctx context.Context) (err error) {
 		route, err = c.beginMove(ctx, pd, r)
 		return err
 	})

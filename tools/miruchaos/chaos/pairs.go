@@ -44,7 +44,7 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 		return pairs.Outcome{}, err
 	}
 	defer os.RemoveAll(dir)
-	site := &pairSite{binDir: config.BinDir, logDir: filepath.Join(dir, "logs"), stepsClocks: c.StepsClocks()}
+	site := &pairSite{planner: launch.Planner{BinDir: config.BinDir}, logDir: filepath.Join(dir, "logs"), stepsClocks: c.StepsClocks()}
 	if err := os.Mkdir(site.logDir, 0o700); err != nil {
 		return pairs.Outcome{}, err
 	}
@@ -66,9 +66,10 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 
 // pairSite implements pairs.Site.
 type pairSite struct {
-	binDir, logDir string
-	stepsClocks    bool
-	machines       []*pairMachine
+	planner     launch.Planner
+	logDir      string
+	stepsClocks bool
+	machines    []*pairMachine
 }
 
 // slowSnapshots is the value of --snapshot-bytes-per-second with which this test slows down snapshots. A store
@@ -79,69 +80,37 @@ func (s *pairSite) BallastBytes() int { return 4 * slowSnapshots }
 
 func (s *pairSite) Dial() dial.Func { return nil }
 
-func (s *pairSite) NewDrivers(dirs []string) (drivers []pairs.Machine, err error) {
-	var members []string
-	for _, dir := range dirs {
-		addrs, err := launch.FreeAddrs(4)
-		if err != nil {
-			return nil, err
-		}
-		m := s.newMachine(launch.DriverBinary, addrs[0], dir)
-		driver := launch.Driver{
-			DataDir: dir, Addr: m.addr, MetricsAddr: addrs[1], EtcdClientAddr: addrs[2], EtcdPeerAddr: addrs[3],
-			InitialStores: pairs.Stores, Shards: pairs.Shards,
-		}
-		m.flags(driver.Args("--name=" + m.name)...)
-		drivers, members = append(drivers, m), append(members, m.name+"="+driver.EtcdPeerAddr)
+func (s *pairSite) NewDrivers(dirs []string) (drivers []pairs.Machine, _ error) {
+	for _, d := range s.planner.Drivers(launch.Daemon{InitialStores: pairs.Stores, Shards: pairs.Shards}, dirs...) {
+		drivers = append(drivers, s.newMachine(d.DataDir, d))
 	}
-	membership := "--initial-cluster=" + strings.Join(members, ",")
-	if len(members) == 1 {
-		membership = "--alone"
-	}
-	for _, m := range drivers {
-		m.(*pairMachine).flags(membership)
-	}
-	return drivers, nil
+	return drivers, s.planner.Err
 }
 
 func (s *pairSite) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error) {
-	addrs, err := launch.FreeAddrs(2)
-	if err != nil {
-		return nil, err
-	}
-	m := s.newMachine(launch.RouterBinary, addrs[0], dir)
-	router := launch.Router{Addr: m.addr, MetricsAddr: addrs[1], RedisAddr: "off", HTTPAddr: "off", PD: strings.Join(driverAddrs, ",")}
-	m.flags(router.Args()...)
-	return m, nil
+	m := s.newMachine(dir, s.planner.Router(launch.Daemon{RedisAddr: "off", HTTPAddr: "off", PD: strings.Join(driverAddrs, ",")}))
+	return m, s.planner.Err
 }
 
-func (s *pairSite) NewStore(dataDir string, driverAddrs []string) (pairs.Machine, error) {
-	addrs, err := launch.FreeAddrs(2)
-	if err != nil {
-		return nil, err
-	}
-	m := s.newMachine(launch.StoreBinary, addrs[0], dataDir)
+func (s *pairSite) NewStore(dir string, driverAddrs []string) (pairs.Machine, error) {
+	m := s.newMachine(dir, s.planner.Store(launch.Daemon{DataDir: dir, RaftLogDir: dir + "-memory", PD: strings.Join(driverAddrs, ",")}))
+	m.flags("--memory=1GiB", fmt.Sprint("--log-retain-bytes=", 8<<20), fmt.Sprint("--snapshot-bytes-per-second=", slowSnapshots))
 	if s.stepsClocks {
-		m.spec.Path = filepath.Join(s.binDir, skewedStore)
+		m.spec.Path = filepath.Join(s.planner.BinDir, skewedStore)
 		m.flags("--clock-offset-file=" + m.clockFile())
 	}
-	m.logDir = dataDir + "-memory"
-	store := launch.Store{DataDir: dataDir, RaftLogDir: m.logDir, Addr: m.addr, MetricsAddr: addrs[1], PD: strings.Join(driverAddrs, ",")}
-	m.flags(store.Args("--memory=1GiB", fmt.Sprint("--log-retain-bytes=", 8<<20), fmt.Sprint("--snapshot-bytes-per-second=", slowSnapshots))...)
-	return m, nil
+	return m, s.planner.Err
 }
 
-func (s *pairSite) newMachine(binary, addr, dataDir string) *pairMachine {
-	name := filepath.Base(dataDir)
-	m := &pairMachine{process{name: name, addr: addr, home: dataDir, dataDir: dataDir, spec: proc.Spec{
-		Name: name, Path: filepath.Join(s.binDir, binary), Log: filepath.Join(s.logDir, name+".log"), Args: []string{launch.CoresFlag(pairs.Stores)},
-	}}}
+func (s *pairSite) newMachine(dir string, d launch.Daemon) *pairMachine {
+	m := &pairMachine{*newProcess(filepath.Base(dir), dir, pairs.Stores, d)}
+	m.dataDir, m.spec.Log = dir, filepath.Join(s.logDir, m.name+".log")
 	s.machines = append(s.machines, m)
 	return m
 }
 
 func (s *pairSite) Miructl(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
-	cmd := exec.CommandContext(ctx, filepath.Join(s.binDir, "miructl"), args...)
+	cmd := exec.CommandContext(ctx, filepath.Join(s.planner.BinDir, "miructl"), args...)
 	// Hide the user's own miructl profile and environment variables, which may point to another cluster.
 	cmd.Env = []string{"HOME=" + s.logDir}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = in, out, out

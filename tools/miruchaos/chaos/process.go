@@ -8,6 +8,7 @@ import (
 	"slices"
 	"syscall"
 
+	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/miruchaos/disk"
 	"github.com/miruvor/miruvor/tools/miruchaos/firewall"
@@ -27,7 +28,7 @@ type process struct {
 	loop    *disk.Loop // an ext4 disk, mounted instead of the FUSE disk if the data is large
 	dataDir string
 
-	entry protocols.Addrs // the addresses for clients, if the process runs a router
+	entry protocols.Addrs // the addresses for clients; of use only if the process runs a router
 
 	// The following fields are set only for a store.
 	storeID uint64
@@ -45,6 +46,17 @@ type process struct {
 // maxWorkers is the highest value of --workers that the test picks for a store. It equals a store's default on a
 // machine with 32 cores.
 const maxWorkers = 16
+
+func newProcess(name, home string, stores int, d launch.Daemon) *process {
+	return &process{
+		name: name, home: home, spec: d.Spec(name, home+".log", launch.CoresFlag(stores)),
+		addr: d.Addr, metricsAddr: d.MetricsAddr, firewallAddr: d.AdvertiseAddr, entry: entryOf(d), dataDir: d.DataDir, logDir: d.RaftLogDir,
+	}
+}
+
+func entryOf(router launch.Daemon) protocols.Addrs {
+	return protocols.Addrs{GRPC: router.Addr, Redis: router.RedisAddr, HTTP: router.HTTPAddr}
+}
 
 func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }
 

@@ -76,9 +76,7 @@ func startPromise(ctx context.Context, c *cluster) (_ *promise, err error) {
 	if p.routes, err = c.routes(ctx); err != nil {
 		return nil, err
 	}
-	if p.pd, err = c.placement(); err != nil {
-		return nil, err
-	}
+	p.pd = c.placement()
 	for name := range probes {
 		p.outages[name] = &verdict.Outage{Limit: c.config.HealthWithin}
 	}

@@ -40,10 +40,7 @@ func thenStop(do fault) fault {
 //
 // The caller must not inject another fault meanwhile, because that could make the stop unsafe after all.
 func (c *cluster) stopIfAllowed(ctx context.Context, said *string, store *process, askFor time.Duration) error {
-	pd, err := c.placement()
-	if err != nil {
-		return err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	// Give GrantStop its own timeout instead of Await's deadline. If the call were canceled midway, the driver might
 	// grant the stop without the test learning of it.
@@ -66,7 +63,7 @@ func (c *cluster) stopIfAllowed(ctx context.Context, said *string, store *proces
 		return Found{err.Error()}
 	}
 	store.shutDown(ctx)
-	err = c.expect(ctx, "ok-to-stop allowed an outage", c.promise.servedSince(time.Now()))
+	err := c.expect(ctx, "ok-to-stop allowed an outage", c.promise.servedSince(time.Now()))
 	return errors.Join(err, store.start())
 }
 

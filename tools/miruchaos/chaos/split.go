@@ -27,13 +27,10 @@ const (
 
 // split splits one shard and waits for its children. Clients must not notice.
 func split(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
-	pd, err := c.placement()
-	if err != nil {
-		return "", err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	var parent uint64
-	err = c.expect(ctx, "no shard could be split", func(ctx context.Context) error {
+	err := c.expect(ctx, "no shard could be split", func(ctx context.Context) (err error) {
 		parent, err = c.beginSplit(ctx, pd, r)
 		return err
 	})
@@ -78,10 +75,7 @@ func hashes(route *pdpb.Route) uint64 {
 // be abandoned.
 func besideSplits(do fault) fault {
 	return func(ctx context.Context, c *cluster, r *rand.Rand) (string, error) {
-		pd, err := c.placement()
-		if err != nil {
-			return "", err
-		}
+		pd := c.placement()
 		defer pd.Close()
 		splitting, stop := context.WithCancel(ctx)
 		source := rand.New(rand.NewPCG(r.Uint64(), 0))

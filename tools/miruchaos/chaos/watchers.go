@@ -129,10 +129,7 @@ type histories struct {
 
 func (c *cluster) histories(ctx context.Context) (histories, error) {
 	h := histories{newestLoss: map[uint64]uint32{}, parents: map[uint64]uint64{}}
-	pd, err := c.placement()
-	if err != nil {
-		return h, err
-	}
+	pd := c.placement()
 	defer pd.Close()
 	return h, launch.Await(ctx, mendTakes, func(ctx context.Context) error {
 		list, err := pd.ListShards(ctx)

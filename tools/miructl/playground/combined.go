@@ -11,7 +11,7 @@ import (
 
 // combine puts a router into each store's process. The first router uses the playground's usual router ports. The
 // port numbers of each further router come right after those of its store.
-func (p *plan) combine(c Config, ports *ports) {
+func (p *plan) combine(c Config, ports *planner) {
 	// Make the placement driver create a new cluster with a temporary random password. The real password can be set
 	// only after the stores have joined. But the routers start together with the stores, and must not serve without a
 	// password in between.
@@ -25,22 +25,18 @@ func (p *plan) combine(c Config, ports *ports) {
 		}
 		store.router = &router
 		store.ports = slices.Concat(router.ports, store.ports)
-		store.spec.Args = append(store.spec.Args, launch.Store{RouterConfig: p.routerConfig(*store)}.Args()...)
 	}
 }
 
 func (p plan) combined() bool { return len(p.stores) > 0 && p.stores[0].router != nil }
 
-func (p plan) routerConfig(store node) string {
-	return filepath.Join(p.dir, "run", filepath.Base(store.dataDir)+"-router.yaml")
-}
-
-func (p plan) writeRouterConfigs() error {
+func (p *plan) embedRouters() error {
 	if !p.combined() {
 		return nil
 	}
-	for _, s := range p.stores {
-		if err := launch.WriteRouterConfig(p.routerConfig(s), s.router.spec.Args); err != nil {
+	for i, s := range p.stores {
+		file := filepath.Join(p.dir, "run", filepath.Base(s.dataDir)+"-router.yaml")
+		if err := launch.Embed(&p.stores[i].spec.Args, file, s.router.spec.Args); err != nil {
 			return err
 		}
 	}

@@ -74,7 +74,7 @@ func (p *Playground) prepare(dir string) error {
 	if err := p.plan.preflight(); err != nil {
 		return err
 	}
-	return p.plan.writeRouterConfigs()
+	return p.plan.embedRouters()
 }
 
 // Run starts the cluster and monitors its processes until ctx ends. The end of ctx is not an error. Always call Stop

@@ -25,17 +25,12 @@ const (
 // their followers.
 func CombinedWithLeases() Layout { return Layout{Combined: true, PDFlags: []string{"--reads-lease"}} }
 
-// addRouterTo configures a store to run a router inside its own process. This router takes the place of one of the
-// cluster's separate routers.
-func (s *starter) addRouterTo(store *launch.Store) error {
-	addrs, err := launch.FreeAddrs(3)
-	if err != nil {
-		return err
-	}
+// embedRouter makes a store run a router, in place of one of the separate routers.
+func (s *starter) embedRouter(storeFlags *[]string) error {
 	c := s.cluster
-	c.combined = Router{GRPC: addrs[0], Redis: addrs[1], Metrics: addrs[2]}
-	store.RouterConfig = filepath.Join(c.dir, "router.yaml")
-	return launch.WriteRouterConfig(store.RouterConfig, slices.Concat(c.routerArgs(c.combined, s.memoryFlag("router")), c.tlsFlags(), s.RouterFlags))
+	d, r := c.planRouter(&s.planner)
+	c.combined = r
+	return launch.Embed(storeFlags, filepath.Join(c.dir, "router.yaml"), slices.Concat(d.Args(s.memoryFlag("router")), c.tlsFlags(), s.RouterFlags))
 }
 
 // AwaitLocalReads waits until reads need no network hop between router and store. The cluster must have read leases,

@@ -4,14 +4,11 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/tools/internal/delay"
 	"github.com/miruvor/miruvor/tools/internal/launch"
 	"github.com/miruvor/miruvor/tools/internal/proc"
@@ -61,6 +58,9 @@ func Daemons(ctx context.Context, binDir string, l Layout, warnings io.Writer) (
 		return nil, err
 	}
 	s := &starter{Layout: l, cluster: c, binDir: binDir, warnings: warnings}
+	if l.Remote() {
+		s.planner.NextPort = l.SSH.PortBase
+	}
 	if err := s.run(ctx); err != nil {
 		c.Stop()
 		return nil, fmt.Errorf("start Miruvor: %w", err)
@@ -74,7 +74,7 @@ type starter struct {
 	cluster  *Cluster
 	binDir   string
 	warnings io.Writer
-	ports    int // the number of ports used so far
+	planner  launch.Planner
 }
 
 const thisMachine = "this machine"
@@ -109,32 +109,29 @@ func (s *starter) run(ctx context.Context) error {
 }
 
 func (s *starter) startDriver(ctx context.Context) error {
-	at, err := s.place(ctx, s.storeHost(0), 3)
+	h, err := s.placeOn(ctx, s.storeHost(0))
 	if err != nil {
 		return err
 	}
-	driver := launch.Driver{
-		DataDir: "pd", Addr: at.addrs[0], EtcdClientAddr: at.addrs[1], EtcdPeerAddr: at.addrs[2], MetricsAddr: at.metricsAddr,
-		InitialStores: s.Stores, Shards: s.Shards, WALSync: s.WALSync,
-	}
+	driver := s.planner.Driver(launch.Daemon{DataDir: "pd", InitialStores: s.Stores, Shards: s.Shards, WALSync: s.WALSync})
 	if s.LogOnDisk {
 		driver.RaftLog = "disk"
 	}
 	s.cluster.pds = []string{driver.Addr}
-	return s.start(at.host, "pd", "pd", nil, slices.Concat(driver.Args(), s.commonFlags("pd"), s.PDFlags))
+	return s.start(h, "pd", "pd", nil, slices.Concat(driver.Args(), s.commonFlags("pd"), s.PDFlags))
 }
 
 func storeName(store int) string { return fmt.Sprint("store-", store+1) }
 
 func (s *starter) startStore(ctx context.Context, n int) error {
-	at, err := s.place(ctx, s.storeHost(n), 1)
+	h, err := s.placeOn(ctx, s.storeHost(n))
 	if err != nil {
 		return err
 	}
 	name := storeName(n)
-	store := launch.Store{DataDir: name, Addr: at.addrs[0], MetricsAddr: at.metricsAddr, PD: s.cluster.pds[0]}
+	store := s.planner.Store(launch.Daemon{DataDir: name, PD: s.cluster.pds[0]})
 	if !s.LogOnDisk {
-		store.RaftLogDir = at.host.raftLogs + "/" + name
+		store.RaftLogDir = h.raftLogs + "/" + name
 	}
 	if s.Delays.RoundTrip > 0 {
 		if store.AdvertiseAddr, err = s.cluster.behindProxy(store.Addr, s.Delays.RoundTrip); err != nil {
@@ -147,12 +144,12 @@ func (s *starter) startStore(ctx context.Context, n int) error {
 	}
 	flags := s.commonFlags("kvnode")
 	if s.Combined && n == 0 {
-		if err := s.addRouterTo(&store); err != nil {
+		if err := s.embedRouter(&flags); err != nil {
 			return err
 		}
 		flags = append(flags, combinedMemory)
 	}
-	return s.start(at.host, "kvnode", name, wrapper, slices.Concat(store.Args(), flags, s.StoreFlags))
+	return s.start(h, "kvnode", name, wrapper, slices.Concat(store.Args(), flags, s.StoreFlags))
 }
 
 func (s *starter) storeHost(store int) string {
@@ -162,29 +159,13 @@ func (s *starter) storeHost(store int) string {
 	return thisMachine
 }
 
-// placement is the machine of a daemon and the addresses on which it will listen.
-type placement struct {
-	host        *host
-	addrs       []string
-	metricsAddr string // where the daemon serves its metrics; always a loopback address
-}
-
-// The method "place" chooses the addresses for a new daemon on the given machine. The daemon gets one port for each
-// of its listeners, and one more port for its metrics.
-func (s *starter) place(ctx context.Context, machine string, listeners int) (placement, error) {
+// placeOn makes the planner choose addresses of the given machine.
+func (s *starter) placeOn(ctx context.Context, machine string) (*host, error) {
 	h, err := s.host(ctx, machine)
-	if err != nil {
-		return placement{}, err
+	if err == nil {
+		s.planner.Host = h.ip
 	}
-	ports, err := s.takePorts(listeners + 1)
-	if err != nil {
-		return placement{}, err
-	}
-	at := placement{host: h, metricsAddr: launch.Loopback(ports[listeners])}
-	for _, port := range ports[:listeners] {
-		at.addrs = append(at.addrs, net.JoinHostPort(h.ip, strconv.Itoa(port)))
-	}
-	return at, nil
+	return h, err
 }
 
 func (s *starter) commonFlags(kind string) []string {
@@ -193,6 +174,9 @@ func (s *starter) commonFlags(kind string) []string {
 
 // start runs a daemon, and counts it as one of the cluster's processes.
 func (s *starter) start(h *host, kind, name string, wrapper, args []string) error {
+	if s.planner.Err != nil {
+		return s.planner.Err
+	}
 	p, err := h.start(kind, name, wrapper, args)
 	if err != nil {
 		return err
@@ -227,17 +211,6 @@ func (s *starter) host(ctx context.Context, name string) (*host, error) {
 	description, err := s.SSH.prepare(ctx, h)
 	c.Machines = append(c.Machines, description)
 	return h, err
-}
-
-func (s *starter) takePorts(n int) (ports []int, _ error) {
-	if !s.Remote() {
-		return listen.FreePorts(n)
-	}
-	for range n {
-		ports = append(ports, s.SSH.PortBase+s.ports)
-		s.ports++
-	}
-	return ports, nil
 }
 
 // balanceTimeout is how long miruload waits for the shard leaders to spread evenly over the stores. Without a limit
@@ -311,11 +284,11 @@ func (s *starter) startRouter(ctx context.Context, n int) (Router, error) {
 	if s.Remote() {
 		machine = s.SSH.routerHost(n)
 	}
-	at, err := s.place(ctx, machine, 2)
+	h, err := s.placeOn(ctx, machine)
 	if err != nil {
 		return Router{}, err
 	}
-	r := Router{GRPC: at.addrs[0], Redis: at.addrs[1], Metrics: at.metricsAddr}
-	args := slices.Concat(s.cluster.routerArgs(r), s.commonFlags("router"), s.RouterFlags)
-	return r, s.start(at.host, "router", fmt.Sprint("router-", n+1), nil, args)
+	d, r := s.cluster.planRouter(&s.planner)
+	args := slices.Concat(d.Args(), s.commonFlags("router"), s.RouterFlags)
+	return r, s.start(h, "router", fmt.Sprint("router-", n+1), nil, args)
 }

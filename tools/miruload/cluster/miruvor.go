@@ -110,20 +110,21 @@ type Router struct{ GRPC, Redis, Metrics string }
 
 // AddRouter starts another router for a cluster of Miruvor.
 func (c *Cluster) AddRouter(ctx context.Context, binDir string, flags ...string) (Router, error) {
-	addrs, err := launch.FreeAddrs(3)
-	if err != nil {
-		return Router{}, err
+	var planner launch.Planner
+	d, r := c.planRouter(&planner)
+	if planner.Err != nil {
+		return Router{}, planner.Err
 	}
-	r := Router{Redis: addrs[0], Metrics: addrs[1], GRPC: addrs[2]}
 	_, port, _ := strings.Cut(r.Redis, ":")
-	if err := c.started("router", "router-"+port, filepath.Join(binDir, launch.RouterBinary), c.routerArgs(r, flags...)...); err != nil {
+	if err := c.started("router", "router-"+port, filepath.Join(binDir, "miruvor-router"), d.Args(flags...)...); err != nil {
 		return Router{}, err
 	}
 	return r, c.awaitRouter(ctx, r)
 }
 
-func (c *Cluster) routerArgs(r Router, flags ...string) []string {
-	return launch.Router{Addr: r.GRPC, RedisAddr: r.Redis, HTTPAddr: "off", MetricsAddr: r.Metrics, PD: c.pds[0]}.Args(flags...)
+func (c *Cluster) planRouter(p *launch.Planner) (launch.Daemon, Router) {
+	d := p.Router(launch.Daemon{HTTPAddr: "off", PD: c.pds[0]})
+	return d, Router{GRPC: d.Addr, Redis: d.RedisAddr, Metrics: d.MetricsAddr}
 }
 
 func (c *Cluster) awaitRouter(ctx context.Context, r Router) error {
