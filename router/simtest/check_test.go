@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/testutil/cycle"
 )
 
 // history is what the clients and the stores have seen of one seed.
@@ -150,42 +152,13 @@ func writesSeen(read access, tokens []string) int {
 }
 
 func (p precedence) checkAcyclic(calls []*call) error {
-	done := map[*call]bool{}
-	var visit func(path []*call) error
-	visit = func(path []*call) error {
-		last := path[len(path)-1]
-		for next := range p[last] {
-			if done[next] {
-				continue
-			}
-			if i := slices.Index(path, next); i >= 0 {
-				return p.describeCycle(path[i:])
-			}
-			if err := visit(append(path, next)); err != nil {
-				return err
-			}
-		}
-		done[last] = true
+	found := cycle.Find(calls, func(c *call) []*call { return slices.Collect(maps.Keys(p[c])) })
+	if found == nil {
 		return nil
 	}
-	for _, c := range calls {
-		if err := visit([]*call{c}); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// describeCycle leaves out the calls that the cycle does not need.
-func (p precedence) describeCycle(cycle []*call) error {
 	var b strings.Builder
-	for i := 0; i < len(cycle); {
-		next := len(cycle)
-		for p[cycle[i]][cycle[next%len(cycle)]] == "" {
-			next--
-		}
-		fmt.Fprintf(&b, "\n%v\n    %s", cycle[i], p[cycle[i]][cycle[next%len(cycle)]])
-		i = next
+	for i, c := range found {
+		fmt.Fprintf(&b, "\n%v\n    %s", c, p[c][found[(i+1)%len(found)]])
 	}
 	return fmt.Errorf("no serial order fits:%s the first", &b)
 }

@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/miruvor/miruvor/internal/testutil/cycle"
 )
 
 // serialOrder checks strict serializability. It builds a graph whose vertices, called steps, are mostly client calls.
@@ -55,7 +57,6 @@ type step struct {
 
 	later   []*step
 	visited int
-	onPath  bool
 }
 
 // never is the end time of an action that may take effect arbitrarily late, such as a call with an unknown outcome.
@@ -136,8 +137,8 @@ func (w *World) checkSerialOrder(steps []*step, keys []string, changes func(key 
 		}
 	}
 	o.orderByRealTime(steps)
-	if cycle := o.cycle(); cycle != nil {
-		w.fail("no serial order exists, because each of these must precede the next, and the last the first: %s", describeSteps(cycle))
+	if found := cycle.Find(o.steps, func(s *step) []*step { return s.later }); found != nil {
+		w.fail("no serial order exists, because each of these must precede the next, and the last the first: %s", describeSteps(found))
 	}
 	for _, r := range o.ambiguous {
 		o.narrow(r)
@@ -314,50 +315,6 @@ func (o *serialOrder) orderByRealTime(steps []*step) {
 			precede(moments[before-1], s)
 		}
 	}
-}
-
-// cycle looks for a cycle in the graph. It returns the cycle's vertices in order, or nil if there is none.
-func (o *serialOrder) cycle() []*step {
-	o.visit++
-	var path []*step
-	var search func(s *step) bool
-	search = func(s *step) bool {
-		if s.onPath {
-			path = path[slices.Index(path, s):]
-			return true
-		}
-		if s.visited == o.visit {
-			return false
-		}
-		s.visited, s.onPath = o.visit, true
-		path = append(path, s)
-		if slices.ContainsFunc(s.later, search) {
-			return true
-		}
-		s.onPath = false
-		path = path[:len(path)-1]
-		return false
-	}
-	if !slices.ContainsFunc(o.steps, search) {
-		return nil
-	}
-	return shortened(path)
-}
-
-// shortened returns a shorter version of a cycle in the graph, for the failure message. Wherever an edge offers a
-// shortcut, it leaves out the vertices in between.
-func shortened(cycle []*step) (short []*step) {
-	for at := 0; at < len(cycle); {
-		s := cycle[at]
-		short = append(short, s)
-		if slices.Contains(s.later, cycle[0]) {
-			break
-		}
-		for _, next := range s.later {
-			at = max(at, slices.Index(cycle, next))
-		}
-	}
-	return short
 }
 
 // narrow handles a read that could belong to several periods in which its key was absent. It rules out each period
