@@ -111,28 +111,32 @@ func owns(route *pdpb.Route, key string) bool {
 
 var errIncomplete = errors.New("a scan ended without an error and lacks acknowledged keys")
 
-// searchReplica returns an error if a replica lacks one of the given keys. It ignores keys of other shards, and scans
-// the replica directly, without the router.
 func (c *cluster) searchReplica(ctx context.Context, route *pdpb.Route, store uint64, prefix string, keys []string) error {
 	if store > uint64(len(c.stores)) {
 		return launch.Fatal(fmt.Errorf("a store lost its identity and registered again as store %d", store))
 	}
-	found, err := scanKeys(ctx, c.stores[store-1].addr, route, prefix)
-	if err != nil {
+	if err := findKeys(ctx, c.stores[store-1].addr, route, prefix, keys, nil); err != nil {
 		return fmt.Errorf("scan shard %d on store %d: %w", route.Shard, store, err)
-	}
-	missing := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return found[key] || !owns(route, key) })
-	if len(missing) > 0 {
-		return fmt.Errorf("shard %d on store %d: %w: %d, the first is %s", route.Shard, store, errIncomplete, len(missing), missing[0])
 	}
 	return nil
 }
 
-func scanKeys(ctx context.Context, addr string, route *pdpb.Route, prefix string) (map[string]bool, error) {
+// findKeys returns errIncomplete if a replica lacks one of the given keys that its shard owns. If checkValue is set,
+// it gets every record with the prefix.
+func findKeys(ctx context.Context, addr string, route *pdpb.Route, prefix string, keys []string, checkValue func(*kvpb.Record)) error {
 	found := map[string]bool{}
-	scan := &kvpb.ScanPageRequest{Start: []byte(prefix), End: kvpb.PrefixEnd([]byte(prefix)), KeysOnly: true}
-	err := scanReplica(ctx, addr, route, scan, func(record *kvpb.Record) { found[string(record.Key)] = true })
-	return found, err
+	scan := &kvpb.ScanPageRequest{Start: []byte(prefix), End: kvpb.PrefixEnd([]byte(prefix)), KeysOnly: checkValue == nil}
+	err := scanReplica(ctx, addr, route, scan, func(record *kvpb.Record) {
+		found[string(record.Key)] = true
+		if checkValue != nil {
+			checkValue(record)
+		}
+	})
+	missing := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return found[key] || !owns(route, key) })
+	if err == nil && len(missing) > 0 {
+		return fmt.Errorf("%w: %d, the first is %s", errIncomplete, len(missing), missing[0])
+	}
+	return err
 }
 
 // scanReplica reads one replica directly, without the router. It advances scan.Start, so that a call after a failure

@@ -99,8 +99,7 @@ func (t *diskTrial) victimServes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	_, err = scanKeys(ctx, t.victim.addr, routes[0], "absent/")
-	return err
+	return findKeys(ctx, t.victim.addr, routes[0], "absent/", nil, nil)
 }
 
 // verify runs "miructl cluster verify", which reads and compares all replicas. The test cannot wait for the cluster's

@@ -177,21 +177,9 @@ func (l *diskLoad) createCold(ctx context.Context) error {
 func (l *diskLoad) checkReplica(ctx context.Context, addr string, route *pdpb.Route, keys []string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	found := map[string]bool{}
-	scan := &kvpb.ScanPageRequest{Start: []byte(loadPrefix), End: kvpb.PrefixEnd([]byte(loadPrefix))}
-	err := scanReplica(ctx, addr, route, scan, func(record *kvpb.Record) {
-		found[string(record.Key)] = true
+	return findKeys(ctx, addr, route, loadPrefix, keys, func(record *kvpb.Record) {
 		if !bytes.Equal(record.Value, valueOf(string(record.Key))) {
 			l.noteWrong("the store at %s has another value for %s", addr, record.Key)
 		}
 	})
-	if err != nil {
-		return err
-	}
-	for _, key := range keys {
-		if owns(route, key) && !found[key] {
-			return fmt.Errorf("%w, such as %s", errIncomplete, key)
-		}
-	}
-	return nil
 }
