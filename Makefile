@@ -357,7 +357,7 @@ two-releases-short: ## The same from the newest release, in one order; skipped i
 
 dist-test: dist build word-list ## Restart each process of the tarball with 300 MB in each store, then run four faults of miruchaos on it.
 	E2E_RESTART_MB=300 E2E_RESTART_ROUNDS=1 scripts/with-package tar $(RUN_RESTARTS)
-	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" --raft-log disk --shards 4 --rounds 4 --health-within 30s --in-order --faults kill,split,machine,blackout'
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" suite $@'
 
 dist-restarts: dist build word-list ## Restart each process of the Debian package and of the tarball six times, with all words and 1 GB more.
 	set -e; for package in deb tar; do \
@@ -392,7 +392,9 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
 
 ##@ Inject faults
-.PHONY: router-seeds model model-large sim soak mutants chaos chaos-mutants bank backup-faults queues pipelines combined-faults split-faults link-faults power-cuts disk-faults bad-disks pairs real-pairs
+# tools/miruchaos/cli/suite.go lists their faults.
+SUITES := bank backup-faults pipelines queues combined-faults split-faults link-faults power-cuts disk-faults
+.PHONY: router-seeds model model-large sim soak mutants chaos chaos-mutants skewclock $(SUITES) bad-disks pairs real-pairs
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/lab/simulator -seeds $(SEEDS)
@@ -426,56 +428,22 @@ chaos: build ## Run a real cluster under ROUNDS (200) faults and check lineariza
 chaos-mutants: build ## Prove miruchaos: it must find CHAOS_MUTANTS in a real cluster.
 	$(WITH_ROCKSDB) $(GO) run ./tools/lab/simulator/mutate -chaos bin -only $(CHAOS_MUTANTS)
 
-bank: ROUNDS = 30
-bank: build ## Run transfers between shards under ROUNDS (30) faults of each group, and check the sum; needs FUSE.
+skewclock: build
 	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
-	bin/miruchaos --bank --rounds $(ROUNDS) --splits --shards 2
-	bin/miruchaos --bank --rounds $(ROUNDS) --in-order --faults cut-store,cut-router,hang,skew,skew
-	bin/miruchaos --bank --rounds $(ROUNDS) --stores 5 --in-order --faults power-failure,power-cut,power-failure,torn-writes --wal-sync interval
 
-backup-faults: ROUNDS = 20
-backup-faults: build ## Restore every delta of a continuous backup, and compare its standby, under ROUNDS (20) faults of each group; needs FUSE.
-	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
-	bin/miruchaos --backups --rounds $(ROUNDS) --splits --shards 2
-	bin/miruchaos --backups --rounds $(ROUNDS) --shards 3 --in-order --faults split,forced-recovery,power-failure,kill,move --wal-sync interval
-
-pipelines: ROUNDS = 30
+bank: skewclock ## Run transfers between shards under ROUNDS (30) faults of each group, and check the sum; needs FUSE.
+backup-faults: skewclock ## Restore every delta of a continuous backup, and compare its standby, under ROUNDS (20) faults of each group; needs FUSE.
 pipelines: build ## Run ordered Redis pipelines under ROUNDS (30) faults of each group; no command may overtake another.
-	bin/miruchaos --pipelines --rounds $(ROUNDS) --splits --shards 2
-	bin/miruchaos --pipelines --rounds $(ROUNDS) --shards 4 --in-order --faults cut-store,cut-router,hang
-
-queues: ROUNDS = 30
 queues: build ## Run job queues under ROUNDS (30) faults of each group; each element must come out once.
-	bin/miruchaos --queues --rounds $(ROUNDS) --splits --shards 2
-	bin/miruchaos --queues --rounds $(ROUNDS) --splits --shards 2 --in-namespace
-	bin/miruchaos --queues --rounds $(ROUNDS) --shards 4 --in-order --faults cut-store,cut-router,hang
-
-combined-faults: ROUNDS = 30
 combined-faults: build ## Check the local reads of combined processes under ROUNDS (30) faults of each group; needs FUSE.
-	bin/miruchaos --combined --rounds $(ROUNDS) --splits --shards 2 --in-order --faults partition,pause,power-cut,transfer,kill
-	bin/miruchaos --combined --bank --rounds $(ROUNDS) --shards 3 --in-order --faults partition,pause,power-cut
-	bin/miruchaos --combined --queues --in-namespace --rounds $(ROUNDS) --shards 2 --in-order --faults partition,pause
-	bin/miruchaos --combined --pipelines --rounds $(ROUNDS) --shards 2 --in-order --faults partition,pause
-
-split-faults: ROUNDS = 30
 split-faults: build ## Split shards beside ROUNDS (30) faults, and beside STORAGE_ROUNDS (20) power cuts; needs FUSE.
-	bin/miruchaos --splits --shards 1 --rounds $(ROUNDS)
-	bin/miruchaos --splits --shards 1 --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes
-	bin/miruchaos --splits --shards 1 --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes --raft-log disk --wal-sync interval
-
-link-faults: ROUNDS = 30
 link-faults: build ## Break links and hang processes ROUNDS (30) times; cluster health must name each fault.
-	bin/miruchaos --rounds $(ROUNDS) --in-order --faults cut-store,cut-router,hang
-
-power-cuts: build ## Cut the power of a real cluster STORAGE_ROUNDS (20) times under each setting, and during changes of them; needs FUSE.
-	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
-	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes,log-gap
-	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes,log-gap --raft-log disk --wal-sync interval
-	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults power-cut,torn-writes,log-gap --wal-sync interval
-	bin/miruchaos --rounds $(STORAGE_ROUNDS) --changes
-
+power-cuts: skewclock ## Cut the power of a real cluster STORAGE_ROUNDS (20) times under each setting, and during changes of them; needs FUSE.
 disk-faults: build ## Fill disks, remove logs and damage tables of a real cluster, STORAGE_ROUNDS (20) times; needs FUSE.
-	bin/miruchaos --rounds $(STORAGE_ROUNDS) --in-order --faults disk-fills,disk-full,log-vanishes,damaged-table
+$(SUITES): ROUNDS = 30
+backup-faults: ROUNDS = 20
+$(SUITES):
+	bin/miruchaos suite $@ --rounds $(ROUNDS) --storage-rounds $(STORAGE_ROUNDS)
 
 bad-disks: dist build ## Harm each kind of file and the disk of one of the tarball's stores, over 200 times; the cluster must heal. Needs FUSE.
 	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" bad-disks'
@@ -484,8 +452,7 @@ pairs: ## Simulate every ordered pair of faults, or those that match PAIRS, with
 	$(GO) test -count=1 -v -timeout 0 -run '^TestPairs$$' ./tools/lab/simulator/daemons \
 		-pairs '$(or $(PAIRS),.*)' -seeds $(or $(PAIR_SEEDS),4) -from $(or $(FROM),1) -logs '$(CURDIR)/bench/pairs'
 
-real-pairs: build ## Inject the pairs that depend on RocksDB's files, or those that match PAIRS, into real clusters.
-	$(WITH_ROCKSDB) $(GO) build -tags skewclock -o bin/miruvor-kvnode-skewclock ./kvnode/cmd/miruvor-kvnode
+real-pairs: skewclock ## Inject the pairs that depend on RocksDB's files, or those that match PAIRS, into real clusters.
 	bin/miruchaos pairs --only '$(PAIRS)' --seeds $(or $(PAIR_SEEDS),1) --seed $(or $(FROM),1)
 
 ##@ Release

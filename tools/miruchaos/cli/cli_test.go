@@ -43,6 +43,7 @@ func TestBadCommandLinesStartNothing(t *testing.T) {
 		{"--bank --faults=forced-recovery", "needs --backups"},
 		{"bad-disks --only=flood", "matches no case"},
 		{"bad-disks --parallel=0", "at least one of each"},
+		{"suite flood", "flood"},
 		{"--bogus", "--bogus"},
 		{"more", "more"},
 	} {

@@ -53,7 +53,7 @@ func newRoot(began *bool) *cobra.Command {
 			return disk.Serve(args[0], cmd.InOrStdin(), cmd.OutOrStdout())
 		},
 	})
-	root.AddCommand(newEndurance(began), newBlackouts(began), newBadDisks(began), newPairs(began))
+	root.AddCommand(newSuite(began), newEndurance(began), newBlackouts(began), newBadDisks(began), newPairs(began))
 	f := root.Flags()
 	f.StringVar(&c.BinDir, "bin", binDir(), "`directory` of the binaries")
 	f.IntVar(&c.Rounds, "rounds", 10, "`number` of faults to inject")
