@@ -57,12 +57,9 @@ type Options struct {
 	warnAfter time.Duration
 }
 
-func (o Options) withDefaults(to Location) Options {
+func (o Options) withDefaults() Options {
 	if o.Patience <= 0 {
 		o.Patience = time.Minute
-	}
-	if o.PartBytes <= 0 {
-		o.PartBytes = to.PartBytes()
 	}
 	if o.Attachments == nil {
 		o.Attachments = Attachments{}
@@ -96,7 +93,7 @@ func Create(ctx context.Context, from Source, to Location, o Options, done *bulk
 
 // createWith writes a backup. The callback supplies the records by calling creation.writeRecord.
 func createWith(ctx context.Context, to Location, o Options, done *bulk.Progress, fill func(*creation) error) (Manifest, error) {
-	c := &creation{to: to, options: o.withDefaults(to), rateLimiter: newRateLimiter(o.Rate), done: done}
+	c := &creation{to: to, options: o.withDefaults(), rateLimiter: newRateLimiter(o.Rate), done: done}
 	err := c.run(ctx, fill)
 	if err == nil {
 		return c.manifest, nil
@@ -229,7 +226,11 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
 		return err
 	}
+	partBytes := cmp.Or(c.options.PartBytes, c.to.PartBytes(len(c.manifest.Files)))
 	if c.part == nil {
+		if len(c.manifest.Files) == maxParts {
+			return fmt.Errorf("a restore could not read more than %d data files: back up into a directory, or use --exclude-namespace", maxParts)
+		}
 		name := partName(len(c.manifest.Files))
 		file, err := c.to.Create(name)
 		if err != nil {
@@ -238,7 +239,7 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 		if !slices.Contains(c.written, name) {
 			c.written = append(c.written, name)
 		}
-		if c.part, err = newPart(file, name, c.options.Recipients, c.options.PartBytes); err != nil {
+		if c.part, err = newPart(file, name, c.options.Recipients, partBytes); err != nil {
 			return err
 		}
 	}
@@ -247,7 +248,7 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	}
 	c.done.Records.Add(keys)
 	c.done.Bytes.Add(sizeOf(r))
-	if c.part.entry.Stored < c.options.PartBytes {
+	if c.part.entry.Stored < partBytes {
 		return nil
 	}
 	return c.closePart(ctx)
@@ -287,9 +288,6 @@ func (c *creation) complete(ctx context.Context) error {
 		return err
 	}
 	manifest = append(manifest, '\n')
-	if len(manifest) > maxManifestBytes {
-		return fmt.Errorf("a restore could not read the list of %d data files: back up fewer namespaces at a time", len(c.manifest.Files))
-	}
 	c.manifest.sum = sumOf(manifest)
 	for _, name := range attached.Names() {
 		if err := c.writeFile(ctx, attachmentName(name), attached[name]); err != nil {

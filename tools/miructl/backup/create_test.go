@@ -3,11 +3,13 @@ package backup
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -144,5 +146,25 @@ func TestAFailedOrInterruptedBackupLeavesNoFiles(t *testing.T) {
 		if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: the directory is still there: %v", name, err)
 		}
+	}
+}
+
+func TestTheManifestOfAHugeBackupStaysReadable(t *testing.T) {
+	to, files := Directory(t.TempDir()), 0
+	for stored := int64(0); stored < 1<<50; files++ {
+		stored += to.PartBytes(files)
+	}
+	f := File{Name: partName(maxParts), Keys: 1e9, Bytes: 1e11, Stored: to.PartBytes(maxParts), SHA256: sumOf(nil)}
+	one, _ := json.MarshalIndent(Manifest{Files: []File{f}}, "", "  ")
+	two, _ := json.MarshalIndent(Manifest{Files: []File{f, f}}, "", "  ")
+	if size := len(one) + maxParts*(len(two)-len(one)); files > maxParts || size > maxManifestBytes {
+		t.Errorf("a PiB takes %d files, and the longest manifest %d bytes", files, size)
+	}
+	_, err := createWith(t.Context(), to, Options{}, new(bulk.Progress), func(c *creation) error {
+		c.manifest.Files = make([]File, maxParts)
+		return errors.Join(c.writeRecord(t.Context(), &kvpb.Record{Key: []byte("k")}), errStopped)
+	})
+	if !strings.Contains(err.Error(), "--exclude-namespace") {
+		t.Errorf("one file too many: %v", err)
 	}
 }

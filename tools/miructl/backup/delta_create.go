@@ -50,7 +50,7 @@ type deltaCreation struct {
 }
 
 func newDeltaCreation(from FollowSource, cut client.Cut, d *Delta, o Options) *deltaCreation {
-	return &deltaCreation{from: from, cut: cut, delta: d, options: o.withDefaults(d.at), prefix: fmt.Sprintf("delta-%09d-%s-", d.Number, randomLetters())}
+	return &deltaCreation{from: from, cut: cut, delta: d, options: o.withDefaults(), prefix: fmt.Sprintf("delta-%09d-%s-", d.Number, randomLetters())}
 }
 
 // writeChanges writes the records of all keys that have changed between the previous incremental backup and the

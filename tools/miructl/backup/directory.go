@@ -40,8 +40,9 @@ func Directory(path string) Location { return &directory{path: path, space: disk
 
 func (d *directory) String() string { return d.path }
 
-// PartBytes is small enough that a backup of 512 MiB has a file for each [section].
-func (d *directory) PartBytes() int64 { return 64 << 20 }
+// PartBytes begins small enough that a backup of 512 MiB has a file for each [section]. It grows, so that the manifest
+// stays small: 100 TiB take 29,000 files.
+func (d *directory) PartBytes(earlier int) int64 { return (64 << 20) * int64(1+earlier/256) }
 
 func (d *directory) List(_ context.Context, match func(string) bool) (map[string]int64, error) {
 	entries, err := os.ReadDir(d.path)

@@ -16,8 +16,8 @@ import (
 type Location interface {
 	// String returns the location as the user has named it.
 	String() string
-	// PartBytes returns the size at which a backup should close a data file and begin the next.
-	PartBytes() int64
+	// PartBytes returns the size at which a backup should close a data file and begin the next, if it has that many already.
+	PartBytes(earlier int) int64
 	// List returns the size of each entry whose name matches. It sees every write that has
 	// returned, also those of other processes.
 	List(ctx context.Context, match func(name string) bool) (map[string]int64, error)

@@ -24,9 +24,9 @@ const (
 
 const (
 	manifestName = "manifest.json"
-	// maxManifestBytes limits the size of a manifest. It is enough to list about 300,000 data files, which hold 9 TiB
-	// in S3, and 18 TiB in a directory.
+	// maxManifestBytes is the largest manifest that any release reads. It has room for maxParts data files.
 	maxManifestBytes = 64 << 20
+	maxParts         = 320_000
 )
 
 var (

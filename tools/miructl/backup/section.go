@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -58,12 +59,18 @@ func (b fullBackup) whole() section {
 	return section{fullBackup: b, readMode: readMode{ahead: cores()}}
 }
 
-// divide returns at least one section. They have about equally many files.
+// divide returns at least one section. They have about equally many bytes.
 func (b fullBackup) divide(ctx context.Context, most int, borrowed bool) []section {
 	files := b.manifest.Files
 	all := []section{{fullBackup: b}}
+	starts := make([]int64, len(files)+1)
+	for i, f := range files {
+		starts[i+1] = starts[i] + f.Stored
+	}
 	for i, n := 1, min(len(files), most); i < n; i++ {
-		last, first := &all[len(all)-1], i*len(files)/n
+		last := &all[len(all)-1]
+		first, _ := slices.BinarySearch(starts, starts[len(files)]*int64(i)/int64(n))
+		first = min(max(first, last.first+1), len(files)-(n-i)) // Each section needs a file.
 		if key := b.firstKey(ctx, files[first]); bytes.Compare(key, last.keys.after) > 0 {
 			last.keys.through, last.next = key, first
 			all = append(all, section{fullBackup: b, keys: keyRange{after: key}, first: first})

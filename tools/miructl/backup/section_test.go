@@ -23,7 +23,7 @@ func inFiles(t *testing.T, files ...[]*kvpb.Record) fullBackup {
 		if err != nil {
 			t.Fatal(err)
 		}
-		p, _ := newPart(unsynced{file}, partName(i), nil, b.at.PartBytes())
+		p, _ := newPart(unsynced{file}, partName(i), nil, b.at.PartBytes(i))
 		for _, r := range records {
 			p.add(r)
 			if isPiece(r) {
@@ -151,5 +151,14 @@ func TestBlocksKeepTheirOrder(t *testing.T) {
 	}
 	if !slices.EqualFunc(got, records, func(a, b *kvpb.Record) bool { return bytes.Equal(a.Value, b.Value) }) {
 		t.Error("the values differ")
+	}
+}
+
+func TestSectionsOfGrowingFilesHaveEqualSizes(t *testing.T) {
+	file := func(key string) []*kvpb.Record { return []*kvpb.Record{{Key: []byte(key)}} }
+	b := inFiles(t, file("a"), file("b"), file("c"), file("d"))
+	b.manifest.Files[3].Stored *= 3
+	if got := b.divide(t.Context(), 2, false)[0].next; got != 3 {
+		t.Errorf("the first section has %d files", got)
 	}
 }

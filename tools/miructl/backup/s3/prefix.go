@@ -100,8 +100,8 @@ func (p *Prefix) useRegion(region string) error {
 
 func (p *Prefix) String() string { return strings.TrimSuffix(scheme+p.bucket+"/"+p.prefix, "/") }
 
-// PartBytes returns the size at which a backup closes a data file and starts the next.
-func (p *Prefix) PartBytes() int64 { return partBytes }
+// PartBytes does not grow, because each file is held in memory.
+func (p *Prefix) PartBytes(int) int64 { return partBytes }
 
 // Open starts to download an object. If the object is missing, the error matches fs.ErrNotExist.
 func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
