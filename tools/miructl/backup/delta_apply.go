@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -24,7 +25,7 @@ type DeltaSink interface {
 //     succeeds.
 //  2. Apply the edits in place where possible, and otherwise to temporary copies.
 //  3. Write the changed keys and the edited copies.
-//  4. Delete the keys that the delta deletes, and those that have expired.
+//  4. Delete the keys that the delta deletes, and those that have expired. Those in [Applier.Unused] go last.
 //
 // Writing a whole key can be repeated, but an edit must be applied exactly once. After a restart or a failed Apply,
 // the applier cannot know whether an earlier attempt has already applied an edit. It then rebuilds the collection
@@ -43,6 +44,10 @@ type Applier struct {
 	// Checked, if set, is called when Apply has read and verified all that it needs, before its first write to the
 	// cluster.
 	Checked func(context.Context) error
+	// Unused has the layouts that do not serve after the delta. They may serve until Switch is called, so they keep their
+	// keys until then. All other changes come before that call (G11).
+	Unused map[keyspace.Namespace]bool
+	Switch func(context.Context) error
 
 	// applied identifies the last incremental backup that was applied completely. It is zero if the cluster's state
 	// is unknown, as after a failed Apply.
@@ -79,8 +84,16 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 	if err := r.batches(ctx, states, r.writeBatch, r.writeLarge); err != nil {
 		return err
 	}
-	if err := a.deleteAbsent(ctx, r, d); err != nil {
+	if err := a.deleteAbsent(ctx, r, d, false); err != nil {
 		return err
+	}
+	if len(a.Unused) > 0 {
+		if err := a.Switch(ctx); err != nil {
+			return err
+		}
+		if err := a.deleteAbsent(ctx, r, d, true); err != nil {
+			return err
+		}
 	}
 	a.applied = d.link
 	return nil
@@ -89,13 +102,16 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 // deleteAbsent deletes the keys that the incremental backup marks as deleted, and those whose new records have
 // already expired. Apply does not write an expired record, so the key would otherwise keep its old value.
 // deleteAbsent must run after the writes, so that it also catches a record that expires while they run.
-func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta) error {
+func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta, unused bool) error {
 	var ops []client.Op
 	for record, err := range d.records(ctx) {
 		if err != nil {
 			return err
 		}
 		if !record.Deleted && !hasExpired(record) || keysIn(record) == 0 {
+			continue
+		}
+		if layout, _, _ := keyspace.NamespaceOf(record.Key); a.Unused[layout] != unused {
 			continue
 		}
 		ops = append(ops, client.DeleteOp(record.Key))

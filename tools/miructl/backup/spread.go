@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/accessfile"
 	"github.com/miruvor/miruvor/tools/miructl/backup/replay"
@@ -47,19 +48,29 @@ func (a Attachments) contradict(gates []*kvpb.Gate) bool {
 	if len(gates) == 0 {
 		return false
 	}
+	return slices.ContainsFunc(a.namespaces(), func(n *pdpb.Namespace) bool {
+		covers := func(g *kvpb.Gate) bool {
+			unknownCopy := g.Kind == kvpb.GateKind_GATE_KIND_LOADING && n.Spreading == nil
+			return g.NamespaceId == n.Id && (unknownCopy || bytes.Equal(g.Prefix, access.NamespaceOf(n).Prefix()))
+		}
+		return !n.Removing && n.Restoring == 0 && slices.ContainsFunc(gates, covers)
+	})
+}
+
+func (a Attachments) namespaces() (all []*pdpb.Namespace) {
 	for _, name := range []string{NamespacesAttachment, UsersAttachment} {
 		policy, _ := accessfile.Decode(a[name], func(string) {}) // A file that is missing records no layout.
-		for _, n := range policy.GetNamespaces() {
-			covers := func(g *kvpb.Gate) bool {
-				unknownCopy := g.Kind == kvpb.GateKind_GATE_KIND_LOADING && n.Spreading == nil
-				return g.NamespaceId == n.Id && (unknownCopy || bytes.Equal(g.Prefix, access.NamespaceOf(n).Prefix()))
-			}
-			if !n.Removing && n.Restoring == 0 && slices.ContainsFunc(gates, covers) {
-				return true
-			}
-		}
+		all = append(all, policy.GetNamespaces()...)
 	}
-	return false
+	return all
+}
+
+func (a Attachments) unusedLayouts() map[keyspace.Namespace]bool {
+	unused := map[keyspace.Namespace]bool{}
+	for _, n := range a.namespaces() {
+		unused[access.NamespaceOf(n).OtherLayout()] = true
+	}
+	return unused
 }
 
 // hiddenLayouts returns the layouts that have a gate. A closed one is not hidden until its copy is sealed.

@@ -4,10 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 )
 
@@ -51,5 +56,42 @@ func TestACutHidesExactlyOneLayoutDuringASwitch(t *testing.T) {
 	got := fmt.Sprint(hiddenLayouts([]*kvpb.Gate{closedShop, loadingShop}), hiddenLayouts([]*kvpb.Gate{closedShop}))
 	if got != "[{shop true}] [{shop false}]" {
 		t.Errorf("before and after the seal: %s", got)
+	}
+}
+
+// One delta has a whole spreading, which also clears an abandoned copy. The standby fails before or after a change of its policy.
+func TestAStandbyThatIsPromotedWithinASwitchKeepsItsKeys(t *testing.T) {
+	for failAt := range 6 {
+		x, ctx := newIdlePair(t), t.Context()
+		delta := func(fields string, ops ...client.Op) {
+			x.source.options.Attach = func(context.Context) Attachments {
+				return Attachments{NamespacesAttachment: []byte(`{"namespaces":[{"name":"shop","id":"1"` + fields + `}]}`)}
+			}
+			_, err := x.BatchWrite(ctx, ops...)
+			x.must(err)
+			x.step(x.source)
+		}
+		old, copied, stale := []byte("{__ns:shop__}0:kept"), []byte("__ns:shop__:0:kept"), []byte("__ns:shop__:0:stale")
+		delta("", client.PutOp(old, nil), client.PutOp(stale, nil))
+		x.must(x.catchUp(x.process()))
+		delta(`,"spread":true,"spreadAtMs":"1"`, client.DeleteOp(stale), client.PutOp(copied, nil), client.DeleteOp(old))
+
+		s, own := x.process(), &pdpb.AccessPolicy{Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}}
+		s.options.Attached = func(_ context.Context, changed Attachments, phase Phase, _ func() error) error {
+			if failAt > 2*int(phase) {
+				MirrorPolicy(own, phase.Policy(own, &pdpb.AccessPolicy{Namespaces: changed.namespaces()}), false, Caller{})
+			}
+			if failAt/2 == int(phase) {
+				return errStopped
+			}
+			return nil
+		}
+		x.must(s.Promote(ctx, PromoteOptions{Force: func(error) {}}))
+		n, keys := own.Namespaces[0], slices.Collect(maps.Keys(stateOf(t, x.target.Client)))
+		prefix := string(access.NamespaceOf(n).Prefix())
+		served := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !strings.HasPrefix(key, prefix) })
+		if !slices.Equal(served, []string{prefix + "0:kept"}) || n.Spread != (failAt > 2) || failAt > 0 && len(keys) > 1 && n.Spreading == nil {
+			t.Errorf("failure %d leaves %v with %q", failAt, n, keys)
+		}
 	}
 }

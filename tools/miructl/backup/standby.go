@@ -44,9 +44,9 @@ type StandbyOptions struct {
 	Cluster    string
 	Identities Identities
 	// Attached copies the backup's attachments (the primary's users and namespaces) to the standby cluster. It is
-	// called when they have changed. It must first read the cluster's access policy, then call confirm(), and only
+	// called in each [Phase] if they have changed. It must first read the cluster's access policy, then call confirm(), and only
 	// then write the new policy. confirm() fails if another miructl process has taken over the standby.
-	Attached func(ctx context.Context, changed Attachments, confirm func() error) error
+	Attached func(ctx context.Context, changed Attachments, phase Phase, confirm func() error) error
 	// Report is called with the standby's status after each applied incremental backup, and after each failure.
 	Report func(context.Context, StandbyStatus)
 	// Log, if set, receives messages for the user: why the standby loads all keys again, and which namespaces will be
@@ -230,8 +230,13 @@ func (s *Standby) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, LacksLevel: s.options.LacksLevel}
-	applier.Checked = func(ctx context.Context) error { return s.touch(ctx, d) }
+	attached, err := d.Attachments(ctx)
+	if err != nil {
+		return err
+	}
+	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, LacksLevel: s.options.LacksLevel, Unused: attached.unusedLayouts()}
+	applier.Checked = func(ctx context.Context) error { return s.touch(ctx, d, attached) }
+	applier.Switch = func(ctx context.Context) error { return s.attach(ctx, attached, Switched) }
 	// The incremental backup d can contain edits of collections, and no edit may be applied twice. If this is the
 	// first attempt at d, let the applier use the edits directly. After a failed attempt, some edits may already be
 	// applied, so the applier rebuilds those collections from the backup files.
@@ -239,6 +244,9 @@ func (s *Standby) advance(ctx context.Context) error {
 		applier.applied = d.Previous
 	}
 	if err := applier.Apply(ctx, d, s.options.Progress); err != nil {
+		return err
+	}
+	if err := s.attach(ctx, attached, Final); err != nil {
 		return err
 	}
 	return s.complete(ctx, d)
@@ -249,11 +257,11 @@ func (s *Standby) advance(ctx context.Context) error {
 //
 // If the delta has keys, touch then records in the shards that writing has begun. It also raises the shards' key
 // versions above those in the delta, so that no version of the primary is reused.
-func (s *Standby) touch(ctx context.Context, d *Delta) error {
+func (s *Standby) touch(ctx context.Context, d *Delta, attached Attachments) error {
 	if err := s.options.CheckClock(ctx); err != nil {
 		return err
 	}
-	if err := s.attach(ctx, d.Attachments); err != nil || len(d.Batches) == 0 {
+	if err := s.attach(ctx, attached, BeforeKeys); err != nil || len(d.Batches) == 0 {
 		return err
 	}
 	note := s.note
@@ -261,14 +269,11 @@ func (s *Standby) touch(ctx context.Context, d *Delta) error {
 	return s.setNote(ctx, note)
 }
 
-// attach reads the documents that a backup stores beside its keys. If there are any, it calls StandbyOptions.Attached
-// to apply them.
-func (s *Standby) attach(ctx context.Context, read func(context.Context) (Attachments, error)) error {
-	changed, err := read(ctx)
-	if err != nil || len(changed) == 0 {
-		return err
+func (s *Standby) attach(ctx context.Context, changed Attachments, phase Phase) error {
+	if len(changed) == 0 {
+		return nil
 	}
-	return s.options.Attached(ctx, changed, func() error { return s.setNote(ctx, s.note) })
+	return s.options.Attached(ctx, changed, phase, func() error { return s.setNote(ctx, s.note) })
 }
 
 // complete is called once the incremental backup d is fully applied. It saves that progress in the shards, and

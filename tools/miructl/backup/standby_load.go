@@ -251,7 +251,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 		if err := s.sweep(ctx, point); err != nil {
 			return err
 		}
-		return s.attach(ctx, func(context.Context) (Attachments, error) { return attached, nil })
+		return s.attach(ctx, attached, Final)
 	}
 	restored, err := Restore(ctx, s.sink, point, o, s.options.Progress)
 	// If a key in the backup has expired during the restore, the restore has skipped it. The cluster may then still

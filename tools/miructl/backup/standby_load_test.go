@@ -132,7 +132,7 @@ func TestARecordThatExpiresDuringAReloadLeavesNoOlderValue(t *testing.T) {
 	x.do(words("SET", "brief", "new", "PXAT", expiry.UnixMilli()))
 	x.source.options.Attach = someUsers
 	x.endChain()
-	s.options.Attached = func(ctx context.Context, _ Attachments, _ func() error) error {
+	s.options.Attached = func(ctx context.Context, _ Attachments, _ Phase, _ func() error) error {
 		sleep(ctx, time.Until(expiry))
 		return nil
 	}

@@ -47,7 +47,7 @@ func newPair(t *testing.T) *pair {
 func (x *pair) process() *Standby {
 	return NewStandby(x.target.Client, x.at, StandbyOptions{
 		Cluster: "c2", Report: func(context.Context, StandbyStatus) {},
-		Attached: func(context.Context, Attachments, func() error) error { return nil },
+		Attached: func(context.Context, Attachments, Phase, func() error) error { return nil },
 	})
 }
 
@@ -277,7 +277,9 @@ func TestAStandbyNamesADamagedFileBeforeItsFirstWrite(t *testing.T) {
 		whole, _ := os.ReadFile(path)
 		x.must(os.WriteFile(path, append(bytes.Clone(whole[:len(whole)-1]), ^whole[len(whole)-1]), 0o600))
 		s := x.process()
-		s.options.Attached = func(context.Context, Attachments, func() error) error { return errors.New("it has copied the users") }
+		s.options.Attached = func(context.Context, Attachments, Phase, func() error) error {
+			return errors.New("it has copied the users")
+		}
 		if err := x.catchUp(s); !errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) {
 			t.Errorf("with a damaged %s: %v", path, err)
 		}
@@ -299,7 +301,7 @@ func TestAStandbyNamesADamagedFileBeforeItsFirstWrite(t *testing.T) {
 	if s.note.Touched >= d.Number {
 		t.Error("a damaged delta counts as partly applied")
 	}
-	x.must(s.touch(t.Context(), d)) // the next process cannot know whether the list has its edit
+	x.must(s.touch(t.Context(), d, nil)) // the next process cannot know whether the list has its edit
 	s.release(t.Context())
 	failsWithout("base-*/part-*", x.states[first.Number])
 	x.must(x.catchUp(x.process()))

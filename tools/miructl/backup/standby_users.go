@@ -10,6 +10,42 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
+// Phase says how much of a delta a standby has applied. A promotion can be forced in any phase, so the policy must
+// never let a layout serve that lacks its keys (G11).
+type Phase int
+
+const (
+	// BeforeKeys keeps the layouts, and the marks of restores.
+	BeforeKeys Phase = iota
+	// Switched has the delta's layouts. Only the keys of the unused ones remain to be deleted.
+	Switched
+	// Final has the delta's policy.
+	Final
+)
+
+// Policy returns what a standby with the policy "own" may copy of "saved" in this phase.
+func (p Phase) Policy(own, saved *pdpb.AccessPolicy) *pdpb.AccessPolicy {
+	saved = proto.CloneOf(saved)
+	isSpreading := func(n *pdpb.Namespace) bool { return n.Spreading != nil }
+	for _, n := range saved.Namespaces {
+		old := access.Find(own.Namespaces, n.Name)
+		if p == Final || old.GetId() != n.Id || n.Removing || n.Restoring != 0 {
+			continue
+		}
+		// The stage lets health report a second copy. Two namespaces with a stage would block each other's jobs.
+		if (isSpreading(old) || !old.Spread && n.SpreadAtMs != 0) && !slices.ContainsFunc(saved.Namespaces, isSpreading) {
+			n.Spreading = &pdpb.Spreading{Stage: access.Cleaning}
+		}
+		if p == BeforeKeys {
+			n.Spread, n.SpreadAtMs, n.Restoring = old.Spread, old.SpreadAtMs, old.Restoring
+		}
+		if n.Restoring != 0 {
+			n.Spreading = nil
+		}
+	}
+	return saved
+}
+
 // MirrorPolicy edits "into", the access policy of a standby, to match "saved", the policy in the primary's backup.
 // Users and roles that the backup lacks are removed, so that revoked secrets stop working on the standby. The calling
 // user and that user's roles stay unchanged.

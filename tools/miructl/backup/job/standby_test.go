@@ -30,7 +30,7 @@ func TestAStandbyLosesTheLastNamespaceWithItsPrimary(t *testing.T) {
 	})
 	to := admintest.New(t, &pdpb.AccessPolicy{Namespaces: twoTenants().Namespaces})
 	s := &Standby{Cluster: to.Admin, Log: log}
-	check(t, s.copyPolicy(t.Context(), attached, func() error { return nil }))
+	check(t, s.copyPolicy(t.Context(), attached, backup.Final, func() error { return nil }))
 	expectCluster(t, to, untouched)
 }
 

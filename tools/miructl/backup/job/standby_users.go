@@ -14,7 +14,7 @@ import (
 
 // copyPolicy copies namespaces and users from an incremental backup to the standby cluster, if they have changed. If
 // the backup has a file of users, only that file is read, because it contains the namespaces too.
-func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, confirm func() error) error {
+func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, phase backup.Phase, confirm func() error) error {
 	text, hasUsers := changed[backup.UsersAttachment]
 	if !hasUsers {
 		text = changed[backup.NamespacesAttachment]
@@ -36,23 +36,20 @@ func (r *Standby) copyPolicy(ctx context.Context, changed backup.Attachments, co
 	if err != nil {
 		return fmt.Errorf("copy the users and namespaces: %w", err)
 	}
-	for _, c := range dropped {
-		r.Log.Warn("not copied: "+c.What, "why", c.Note)
-	}
+	var changes []backup.Change
 	caller, err := callerOf(ctx, r.Cluster)
 	for complete := false; !complete && err == nil; {
-		var changes []backup.Change
 		err = r.changePolicy(ctx, confirm, func(p *pdpb.AccessPolicy) {
-			changes, complete = backup.MirrorPolicy(p, saved, hasUsers, caller)
+			changes, complete = backup.MirrorPolicy(p, phase.Policy(p, saved), hasUsers, caller)
 		})
-		for _, c := range changes {
-			if complete && c.Outcome == backup.NotApplied && c.What != "user "+caller.User {
-				r.Log.Warn("not copied: "+c.What, "why", c.Note)
-			}
-		}
 	}
 	if err != nil {
 		return fmt.Errorf("copy the users and namespaces: %w", err)
+	}
+	for _, c := range append(dropped, changes...) {
+		if phase == backup.Final && c.Outcome == backup.NotApplied && c.What != "user "+caller.User {
+			r.Log.Warn("not copied: "+c.What, "why", c.Note)
+		}
 	}
 	return nil
 }
