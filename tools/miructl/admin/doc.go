@@ -8,5 +8,6 @@
 //	how servers are found; the errors if none answers  cluster.go
 //	how a change of users or roles is sent             access.go
 //	looking up and adding namespaces                   namespaces.go
+//	the epochs of gates; when a run is superseded      claim.go
 //	which settings need a confirmation                 settings.go
 package admin

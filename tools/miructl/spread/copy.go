@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/delta"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 )
 
 var errStartOver = errors.New("the copy must start over")
@@ -30,8 +31,8 @@ type copier struct {
 	*attempt
 	roundTime func() time.Duration
 
-	// losses is kvpb.SetGateResponse.Losses from before the first write.
-	losses   uint64
+	// first is the answer to the gate before the first write.
+	first    *kvpb.SetGateResponse
 	position []*kvpb.CutPosition
 	next     []byte
 	// complete says that "next" is above all keys, present and future.
@@ -48,21 +49,21 @@ type copier struct {
 
 // reset deletes what earlier runs have copied.
 func (c *copier) reset(ctx context.Context) error {
-	r := c.nextGate(c.newPrefix, loading)
-	set, err := c.setGate(ctx, r)
+	r := c.NextGate(c.newPrefix, loading)
+	set, err := c.SetGate(ctx, r, nil)
 	if err != nil {
 		return err
 	}
-	c.losses, c.next, c.touched = set.Losses, c.oldPrefix, map[string]bool{}
+	c.first, c.next, c.touched = set, c.oldPrefix, map[string]bool{}
 	_, err = c.kv.DeleteGated(ctx, r.Gate, nil, nil)
 	return err
 }
 
 // setIntactGate sets a gate of the new prefix, and fails if a shard may have lost a part of the copy (G6).
 func (c *copier) setIntactGate(ctx context.Context, r *kvpb.SetGateRequest) (*kvpb.SetGateResponse, error) {
-	set, err := c.setGate(ctx, r)
-	if err == nil && set.Losses != c.losses {
-		return nil, fmt.Errorf("%w, because a shard was recovered and may have lost writes", errStartOver)
+	set, err := c.SetGate(ctx, r, c.first)
+	if errors.Is(err, admin.ErrLostWrites) {
+		return nil, fmt.Errorf("%w, because %w", errStartOver, err)
 	}
 	return set, err
 }
@@ -77,7 +78,7 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 	if len(cut.Positions) != 1 {
 		return errors.New("a router is too old for the cut of one shard: upgrade it")
 	}
-	r := c.nextGate(c.newPrefix, loading)
+	r := c.NextGate(c.newPrefix, loading)
 	r.VersionFloor = cut.Positions[0].Position.GetVersion()
 	if _, err := c.setIntactGate(ctx, r); err != nil {
 		return err

@@ -7,7 +7,7 @@
 //	to change                                   edit
 //	the steps; what a later run does            job.go
 //	the pause and the commit                    switch.go
-//	the stages; the epochs of gates             attempt.go
+//	the stages                                  attempt.go
 //	what a round reads; how it writes           copy.go; copy_write.go
 //	what --dry-run names                        plan.go
 //	a size, a time or a number of tries         limits.go

@@ -104,12 +104,12 @@ func (j *Job) stayAlive(ctx context.Context) (stop func()) {
 
 func (j *Job) explain(err error) error {
 	switch {
-	case err == nil || j.record == nil || errors.Is(err, errSuperseded):
-		return exit.AfterEffect(err, j.record != nil)
-	case j.record.Spread:
-		return exit.Incomplete(fmt.Errorf("namespace %s is spread, but its old keys still take disk space: %w\nRun the command again.", j.name, err))
+	case err == nil || !j.begun || errors.Is(err, admin.ErrSuperseded):
+		return exit.AfterEffect(err, j.begun)
+	case j.Record.Spread:
+		return exit.Incomplete(fmt.Errorf("namespace %s is spread, but its old keys still take disk space: %w\nRun the command again.", j.Record.Name, err))
 	}
-	return exit.PartlyDone(fmt.Errorf("%w\nNamespace %s keeps serving. Run the command again, or delete the copy with --cancel.", err, j.name))
+	return exit.PartlyDone(fmt.Errorf("%w\nNamespace %s keeps serving. Run the command again, or delete the copy with --cancel.", err, j.Record.Name))
 }
 
 func (j *Job) run(ctx context.Context) error {
@@ -123,7 +123,7 @@ func (j *Job) run(ctx context.Context) error {
 		return err
 	}
 	switch {
-	case j.record.Spread, j.Cancel:
+	case j.Record.Spread, j.Cancel:
 	case hasMoved:
 		err = j.commitAgain(ctx, found.TimeMs)
 	default:
@@ -139,7 +139,7 @@ func (j *Job) begin(ctx context.Context, hasMoved bool) error {
 	stage := access.Copying
 	switch {
 	case j.Cancel && hasMoved:
-		return tooLateToCancel(j.name)
+		return tooLateToCancel(j.Record.Name)
 	case j.Cancel:
 		stage = access.Cleaning
 	case j.Namespace.Namespace.Spreading == nil && !hasMoved:
@@ -150,6 +150,7 @@ func (j *Job) begin(ctx context.Context, hasMoved bool) error {
 	if err := j.enter(ctx, stage, 0); err != nil {
 		return err
 	}
+	j.begun = true
 	j.Reached(Begun)
 	return nil
 }
@@ -201,7 +202,7 @@ func (j *Job) copyAndSwitch(ctx context.Context, c *copier) error {
 			}
 		}
 		switch {
-		case j.record.Spread:
+		case j.Record.Spread:
 			j.Reached(Committed)
 			return nil
 		case isFinal(cause) || failed+1 == maxSwitches:
@@ -238,8 +239,8 @@ func (j *Job) expectedKeys() int64 {
 
 // clean deletes the keys of the prefix that does not serve (G10).
 func (j *Job) clean(ctx context.Context) error {
-	j.result.Spread = j.record.Spread
-	if j.record.Spread {
+	j.result.Spread = j.Record.Spread
+	if j.Record.Spread {
 		if err := j.retry(ctx, j.markMoved); err != nil {
 			return err
 		}
@@ -253,14 +254,14 @@ func (j *Job) clean(ctx context.Context) error {
 	}
 	j.Reached(Deleted)
 	err := j.retry(ctx, func(ctx context.Context) error {
-		_, err := j.change(ctx, func(n *pdpb.Namespace, _ uint64) error {
+		_, err := j.Change(ctx, func(n *pdpb.Namespace, _ uint64) error {
 			n.Spreading = nil
 			return nil
 		})
 		return err
 	})
 	// An earlier try may have removed the attempt.
-	if err != nil && !errors.Is(err, errSuperseded) {
+	if err != nil && !errors.Is(err, admin.ErrSuperseded) {
 		return err
 	}
 	j.Reached(Done)
@@ -268,9 +269,9 @@ func (j *Job) clean(ctx context.Context) error {
 }
 
 func (j *Job) markMoved(ctx context.Context) error {
-	r := j.nextGate(j.oldPrefix, moved)
+	r := j.NextGate(j.oldPrefix, moved)
 	r.Durable = true
-	_, err := j.setGate(ctx, r)
+	_, err := j.SetGate(ctx, r, nil)
 	return err
 }
 
@@ -278,7 +279,7 @@ func (j *Job) awaitRouters(ctx context.Context) error {
 	var unconfirmed []*pdpb.UnconfirmedRouter
 	for range maxConfirmations {
 		err := j.retry(ctx, func(ctx context.Context) (err error) {
-			unconfirmed, err = j.change(ctx, func(*pdpb.Namespace, uint64) error { return nil })
+			unconfirmed, err = j.Change(ctx, func(*pdpb.Namespace, uint64) error { return nil })
 			return err
 		})
 		if err != nil || len(unconfirmed) == 0 {
@@ -296,11 +297,11 @@ func (j *Job) awaitRouters(ctx context.Context) error {
 // deleteUnused ends with a sync, because nothing would delete keys that return after the job.
 func (j *Job) deleteUnused(ctx context.Context) error {
 	prefix, during, after := j.newPrefix, loading, open
-	if j.record.Spread {
+	if j.Record.Spread {
 		prefix, during, after = j.oldPrefix, moved, moved
 	}
-	r := j.nextGate(prefix, during)
-	before, err := j.setGate(ctx, r)
+	r := j.NextGate(prefix, during)
+	before, err := j.SetGate(ctx, r, nil)
 	if err != nil {
 		return err
 	}
@@ -311,12 +312,9 @@ func (j *Job) deleteUnused(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	r = j.nextGate(prefix, after)
+	r = j.NextGate(prefix, after)
 	r.Durable = true
-	synced, err := j.setGate(ctx, r)
-	if err == nil && synced.Losses != before.Losses {
-		return errors.New("a shard was recovered, and may have lost deletions")
-	}
+	_, err = j.SetGate(ctx, r, before)
 	return err
 }
 
@@ -326,8 +324,8 @@ func (j *Job) retry(ctx context.Context, step func(context.Context) error) error
 	for {
 		err := step(ctx)
 		// The gate of another namespace can have a later epoch too. A new revision overtakes it, unless this run is superseded.
-		if errors.Is(err, errNotAccepted) {
-			err = errors.Join(err, j.enter(ctx, j.record.Spreading.Stage, 0))
+		if errors.Is(err, admin.ErrOvertaken) {
+			err = errors.Join(err, j.enter(ctx, j.Record.Spreading.Stage, 0))
 		}
 		if err == nil || isFinal(err) || ctx.Err() != nil {
 			return err
@@ -346,7 +344,7 @@ func isFinal(err error) bool {
 	if failed, ok := errors.AsType[*client.Error](err); ok {
 		return failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED || failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errStartOver)
 	}
-	return errors.Is(err, errSuperseded) || errors.Is(err, errStartOver) || pdclient.Refused(err)
+	return errors.Is(err, admin.ErrSuperseded) || errors.Is(err, errStartOver) || pdclient.Refused(err)
 }
 
 // wait returns false if ctx ends first.

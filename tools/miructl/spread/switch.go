@@ -19,7 +19,7 @@ func (j *Job) trySwitch(ctx context.Context, c *copier, failed uint32) error {
 		return err
 	}
 	j.Reached(Paused)
-	limited, cancel := context.WithDeadline(ctx, began.Add(access.MaxSwitch(j.record.Spreading)))
+	limited, cancel := context.WithDeadline(ctx, began.Add(access.MaxSwitch(j.Record.Spreading)))
 	defer cancel()
 	closedMs, err := j.closeAndSeal(limited, c)
 	sent := false
@@ -30,14 +30,14 @@ func (j *Job) trySwitch(ctx context.Context, c *copier, failed uint32) error {
 	// Only this run could commit this closing, so the clients need not wait for a placement driver. If the opening
 	// fails, the routers repeat it (G8).
 	if err != nil && !sent {
-		_, _ = j.setGate(ctx, j.nextGate(j.oldPrefix, open))
+		_, _ = j.SetGate(ctx, j.NextGate(j.oldPrefix, open), nil)
 	}
 	return err
 }
 
 // closeAndSeal returns the source's time at the closing.
 func (j *Job) closeAndSeal(ctx context.Context, c *copier) (closedMs uint64, err error) {
-	closing, err := j.setGate(ctx, j.nextGate(j.oldPrefix, closed))
+	closing, err := j.SetGate(ctx, j.NextGate(j.oldPrefix, closed), nil)
 	if err != nil {
 		return 0, err
 	}
@@ -56,7 +56,7 @@ func (j *Job) closeAndSeal(ctx context.Context, c *copier) (closedMs uint64, err
 // seal makes the copy final and durable (G6).
 func (c *copier) seal(ctx context.Context, closedMs uint64) error {
 	for {
-		r := c.nextGate(c.newPrefix, open)
+		r := c.NextGate(c.newPrefix, open)
 		r.Durable = true
 		sealed, err := c.setIntactGate(ctx, r)
 		if err != nil || sealed.TimeMs >= closedMs {
@@ -70,8 +70,8 @@ func (c *copier) seal(ctx context.Context, closedMs uint64) error {
 
 // commit makes the namespace spread (G7). If "sent" is false, it certainly has not.
 func (j *Job) commit(ctx context.Context, closedMs uint64) (sent bool, err error) {
-	_, err = j.change(ctx, func(n *pdpb.Namespace, _ uint64) error {
-		if !access.IsSwitching(n) || n.Spreading.Revision != j.record.Spreading.Revision {
+	_, err = j.Change(ctx, func(n *pdpb.Namespace, _ uint64) error {
+		if !access.IsSwitching(n) || n.Spreading.Revision != j.Record.Spreading.Revision {
 			return errAborted
 		}
 		sent = true

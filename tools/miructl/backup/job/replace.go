@@ -52,8 +52,8 @@ func (r *Restore) replaceKeys(ctx context.Context, kv *client.Client) error {
 		return nil
 	}
 	steps := &replacement{
-		cluster: r.Cluster, terminal: r.Terminal, gates: kv, retries: bulk.Options{Patience: r.Options.Patience},
-		to: r.Options.Selection.To, floor: r.Options.Census.Version, record: r.Scope.present.Namespace,
+		Claim: admin.Claim{Cluster: r.Cluster, Record: r.Scope.present.Namespace}, terminal: r.Terminal, gates: kv,
+		retries: bulk.Options{Patience: r.Options.Patience}, to: r.Options.Selection.To, floor: r.Options.Census.Version,
 	}
 	err := steps.run(ctx, func(ctx context.Context, epoch uint64) error { return r.writeKeys(ctx, backup.ThroughGate(kv, epoch)) })
 	r.result.Deleted = steps.deleted.Load()
@@ -159,8 +159,11 @@ func shardsOf(spread bool) string {
 }
 
 func (r *Restore) explainUnfinished(err error, marked bool) error {
-	if !marked || errors.Is(err, errSuperseded) {
-		return exit.AfterEffect(err, marked)
+	if errors.Is(err, admin.ErrSuperseded) {
+		return exit.Negative(err)
+	}
+	if !marked {
+		return err
 	}
 	again := "Run the command again"
 	// A relative time would select another state.

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
@@ -85,7 +86,8 @@ func (s *gatedShop) DeleteGated(_ context.Context, g *kvpb.Gate, _ []byte, _ fun
 
 // replace makes the key the only one of the namespace.
 func (s *gatedShop) replace(key string, spread bool) error {
-	r := &replacement{cluster: s.Admin, terminal: &admintest.Terminal{}, gates: s, to: keyspace.Namespace{Name: "shop", Spread: spread}, record: s.record()}
+	r := &replacement{terminal: &admintest.Terminal{}, gates: s, to: keyspace.Namespace{Name: "shop", Spread: spread}}
+	r.Cluster, r.Record = s.Admin, s.record()
 	return r.run(s.t.Context(), func(_ context.Context, epoch uint64) error {
 		shard := s.shards[spread]
 		if err := s.admit(shard, epoch); err != nil {
@@ -169,7 +171,7 @@ func TestAReplacementStaysClosedIfAShardMayHaveLostKeys(t *testing.T) {
 		shard.losses += shard.keys["first"]
 		return nil
 	}
-	if err := s.replace("first", false); !errors.Is(err, errLostWrites) || s.record().Restoring == 0 || shard.kind == kvpb.GateKind_GATE_KIND_OPEN {
+	if err := s.replace("first", false); !errors.Is(err, admin.ErrLostWrites) || s.record().Restoring == 0 || shard.kind == kvpb.GateKind_GATE_KIND_OPEN {
 		t.Errorf("the namespace is %v, with the gate %v: %v", s.record(), shard.kind, err)
 	}
 }
