@@ -28,12 +28,7 @@ func (t *trial) startSpreadJob(holdAt string) *spreadJob {
 	ctx, kill := context.WithCancel(t.ctx)
 	j := &spreadJob{trial: t, holdAt: holdAt, kill: kill}
 	j.resumed, j.resume = context.WithCancel(ctx)
-	endpoints := t.drivers
-	if t.spreading.reconnect != nil {
-		// After a recovery the isolated router has old routes, and the job would get no further through it.
-		endpoints = []*host{t.router}
-	}
-	args := t.withLogin([]string{"namespace", "spread", tenantName, "--yes"}, endpoints)
+	args := t.withLogin([]string{"namespace", "spread", tenantName, "--yes"}, t.drivers)
 	t.background.Go(func() {
 		defer kill()
 		j.succeeded.Store(t.site.Miructl(ctx, args, strings.NewReader(""), j) == nil)

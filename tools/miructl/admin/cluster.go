@@ -113,17 +113,30 @@ func (c *Cluster) clusterID() ident.ClusterID { return ident.ClusterID(c.cluster
 // WithKV connects a client to the routers, and passes it to the callback. The callback as a whole has no time limit.
 // Each request is limited by --timeout, unless its context has its own deadline.
 func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.Client) error) error {
-	user, err := c.Credentials()
-	if err != nil {
+	if _, err := c.Credentials(); err != nil {
 		return err
 	}
 	_, routers, err := c.FindRouters(ctx)
 	if err != nil {
 		return err
 	}
-	credentials, err := c.TLS.Client()
+	kv, err := c.OpenKV(ctx, routers...)
 	if err != nil {
 		return err
+	}
+	defer kv.Close()
+	return fn(ctx, kv)
+}
+
+// OpenKV opens a client of the given routers.
+func (c *Cluster) OpenKV(ctx context.Context, routers ...string) (*client.Client, error) {
+	user, err := c.Credentials()
+	if err != nil {
+		return nil, err
+	}
+	credentials, err := c.TLS.Client()
+	if err != nil {
+		return nil, err
 	}
 	options := client.Options{Timeout: c.Timeout, Credentials: credentials, User: user.User, Password: user.Secret}
 	// A token may be rotated while the command runs. So give the client a TokenSource, which fetches the current
@@ -143,13 +156,12 @@ func (c *Cluster) WithKV(ctx context.Context, fn func(context.Context, *client.C
 	}
 	kv, err := client.Open(dial.NewContext(ctx, c.Dial), strings.Join(routers, ","), options)
 	if errors.Is(err, client.ErrRefused) && !errors.Is(err, client.ErrTemporary) {
-		return err
+		return nil, err
 	}
 	if err != nil {
-		return exit.Unreachable(errors.New(dial.Explain(err.Error())))
+		return nil, exit.Unreachable(errors.New(dial.Explain(err.Error())))
 	}
-	defer kv.Close()
-	return fn(ctx, kv)
+	return kv, nil
 }
 
 // FindRouters returns the cluster's ID and the addresses of its routers. The ID is the one that backups record. If

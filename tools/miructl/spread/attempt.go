@@ -22,7 +22,7 @@ const (
 // attempt is one run's claim. Its first change takes over from any other run, and it lasts while the policy has its ID.
 type attempt struct {
 	admin.Claim
-	kv *client.Client
+	routers
 
 	id, namespaceID      uint64
 	oldPrefix, newPrefix []byte
@@ -31,8 +31,12 @@ type attempt struct {
 
 func newAttempt(cluster *admin.Cluster, kv *client.Client, n *pdpb.Namespace) *attempt {
 	layout := keyspace.Namespace{Name: n.Name}
-	a := &attempt{kv: kv, id: max(1, rand.Uint64()), namespaceID: n.Id, oldPrefix: layout.Prefix(), newPrefix: layout.OtherLayout().Prefix()}
-	a.Claim = admin.Claim{Cluster: cluster, Record: n, Send: kv.SetGate}
+	a := &attempt{id: max(1, rand.Uint64()), namespaceID: n.Id, oldPrefix: layout.Prefix(), newPrefix: layout.OtherLayout().Prefix()}
+	a.current.Store(kv)
+	a.Cluster, a.Record = cluster, n
+	a.Send = func(ctx context.Context, r *kvpb.SetGateRequest) (*kvpb.SetGateResponse, error) {
+		return a.kv().SetGate(ctx, r)
+	}
 	a.Holds = func(stored *pdpb.Namespace) bool { return !a.begun || stored.Spreading.GetAttempt() == a.id }
 	return a
 }
@@ -51,5 +55,5 @@ func (a *attempt) enter(ctx context.Context, stage pdpb.SpreadStage, failedSwitc
 
 // readGate may be called by any goroutine.
 func (a *attempt) readGate(ctx context.Context, prefix []byte) (*kvpb.SetGateResponse, error) {
-	return a.kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: prefix, NamespaceId: a.namespaceID}})
+	return a.Send(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: prefix, NamespaceId: a.namespaceID}})
 }

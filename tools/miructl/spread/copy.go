@@ -55,7 +55,7 @@ func (c *copier) reset(ctx context.Context) error {
 		return err
 	}
 	c.first, c.next, c.touched = set, c.oldPrefix, map[string]bool{}
-	_, err = c.kv.DeleteGated(ctx, r.Gate, nil, nil)
+	_, err = c.kv().DeleteGated(ctx, r.Gate, nil, nil)
 	return err
 }
 
@@ -70,7 +70,7 @@ func (c *copier) setIntactGate(ctx context.Context, r *kvpb.SetGateRequest) (*kv
 
 // round brings the copy to the state of a new cut, and extends it.
 func (c *copier) round(ctx context.Context, urgent bool) error {
-	cut, err := c.kv.CreateShardCut(ctx, c.oldPrefix, urgent)
+	cut, err := c.kv().CreateShardCut(ctx, c.oldPrefix, urgent)
 	if err != nil {
 		return fmt.Errorf("make a cut: %w", err)
 	}
@@ -84,11 +84,11 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 		return err
 	}
 	if c.failed && !c.complete {
-		if _, err := c.kv.DeleteGated(ctx, r.Gate, keyspace.InOtherLayout(c.next), nil); err != nil {
+		if _, err := c.kv().DeleteGated(ctx, r.Gate, keyspace.InOtherLayout(c.next), nil); err != nil {
 			return err
 		}
 	}
-	w := newWriter(ctx, c.kv, cut, r.Gate.Epoch)
+	w := newWriter(ctx, c.kv(), cut, r.Gate.Epoch)
 	w.slow, w.urgent = &c.slow, urgent
 	c.failed = true
 	began := time.Now()
@@ -106,11 +106,6 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 	return nil
 }
 
-// release works in the background, because clients may be waiting. A cut that stays expires by itself.
-func (c *copier) release(ctx context.Context, cut client.Cut) {
-	go func() { _ = c.kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }()
-}
-
 // read passes the changes and further keys to the writer. The two never share a key, so their writes need no order. The
 // result is the new value of c.next, or nil at the end, and the number of further keys.
 func (c *copier) read(w *writer, cut client.Cut) (next []byte, keys int64, err error) {
@@ -119,7 +114,7 @@ func (c *copier) read(w *writer, cut client.Cut) (next []byte, keys int64, err e
 	}
 	until := time.Now().Add(c.roundTime())
 	rest := client.Range{Start: c.next, End: kvpb.PrefixEnd(c.oldPrefix), Cut: cut.Token, WithTypes: true, WithPieces: true}
-	for record, err := range c.kv.Scan(w.ctx, rest) {
+	for record, err := range c.kv().Scan(w.ctx, rest) {
 		if err = cmp.Or(err, w.ctx.Err()); err != nil {
 			return nil, 0, err
 		}
@@ -143,7 +138,7 @@ func (c *copier) readChanges(w *writer, cut client.Cut) error {
 	span, hash := spans[0], uint32(partition.Of(c.oldPrefix))
 	span.Next.Range = &metapb.HashRange{First: hash, Last: hash}
 	for span.Next != nil {
-		page, err := c.kv.CutChanges(w.ctx, cut.Token, span.Next)
+		page, err := c.kv().CutChanges(w.ctx, cut.Token, span.Next)
 		if err == nil {
 			err = span.Accept(page)
 		}

@@ -77,6 +77,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 	}
 	err := j.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		j.attempt = newAttempt(j.Cluster, kv, n)
+		defer j.disconnect()
 		defer j.stayAlive(ctx)()
 		return j.explain(j.run(ctx))
 	})
@@ -160,7 +161,7 @@ func (j *Job) mustBeUnused(ctx context.Context) error {
 	if found, err := j.readGate(ctx, j.newPrefix); err != nil || found.Gate.GetKind() != open {
 		return err
 	}
-	for record, err := range j.kv.Scan(ctx, client.Range{Prefix: j.newPrefix, Limit: 1, KeysOnly: true}) {
+	for record, err := range j.kv().Scan(ctx, client.Range{Prefix: j.newPrefix, Limit: 1, KeysOnly: true}) {
 		if err != nil {
 			return err
 		}
@@ -307,7 +308,7 @@ func (j *Job) deleteUnused(ctx context.Context) error {
 	}
 	var keys atomic.Int64
 	defer j.Terminal.ShowKeys("deleting", j.expectedKeys(), keys.Load)()
-	deleted, err := j.kv.DeleteGated(ctx, r.Gate, nil, func(n uint64) { keys.Store(int64(n)) })
+	deleted, err := j.kv().DeleteGated(ctx, r.Gate, nil, func(n uint64) { keys.Store(int64(n)) })
 	j.result.Deleted += int64(deleted)
 	if err != nil {
 		return err
@@ -336,6 +337,9 @@ func (j *Job) retry(ctx context.Context, step func(context.Context) error) error
 		}
 		if time.Since(failingSince) > patience || !wait(ctx, retryPause) {
 			return err
+		}
+		if errors.As(err, new(*client.Error)) {
+			j.useNextRouter(ctx, j.Cluster)
 		}
 	}
 }

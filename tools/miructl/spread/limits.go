@@ -22,6 +22,8 @@ const (
 	// patience is how long a step is repeated. It covers the recovery after a power failure.
 	patience   = 3 * time.Minute
 	retryPause = 500 * time.Millisecond
+	// releaseTimeout is how long the release of a cut can delay the end of the command.
+	releaseTimeout = 5 * time.Second
 	// aliveEvery is a quarter of the time after which health takes the job for dead.
 	aliveEvery = 15 * time.Second
 	// maxConfirmations is how often the job asks whether all routers know of the commit.

@@ -20,6 +20,7 @@ import (
 type cluster struct {
 	t      *testing.T
 	site   *Site
+	driver *machine
 	router *machine
 	stores []*machine
 	redis  *redistest.Conn
@@ -31,6 +32,7 @@ func startCluster(t *testing.T, site *Site, l layout) *cluster {
 	c.must(err)
 	driver := site.newMachine(filepath.Join(dir, "pd"))
 	driver.etcd, driver.newDaemon = newEtcd(1), driver.newDriver
+	c.driver = driver
 	c.router = site.newMachine(filepath.Join(dir, "router"))
 	c.router.newDaemon, l.redisAddr = c.router.newRouter, c.router.host+":3"
 	for i := range l.stores {
@@ -113,9 +115,11 @@ func (c *cluster) kill(machines []*machine) {
 	}
 }
 
-func (c *cluster) losePower() {
-	c.kill(c.stores)
-	for _, m := range c.stores {
+func (c *cluster) losePower() { c.cutPower(c.stores) }
+
+func (c *cluster) cutPower(all []*machine) {
+	c.kill(all)
+	for _, m := range all {
 		c.must(errors.Join(m.Reboot(), m.Start(false)))
 	}
 }

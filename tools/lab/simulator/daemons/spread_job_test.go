@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"net"
+	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -24,6 +26,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/coord"
+	"github.com/miruvor/miruvor/tools/internal/pairs"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -39,6 +42,9 @@ type growingShop struct {
 	inShop context.Context
 	// inRound, if set, runs after the cut of each round that copies a further key.
 	inRound func()
+	// tool is how the job reaches the cluster, and interrupt ends it.
+	tool      *admin.Cluster
+	interrupt func()
 }
 
 func withGrowingShop(t *testing.T, test func(*growingShop)) {
@@ -62,6 +68,8 @@ func withGrowingShop(t *testing.T, test func(*growingShop)) {
 		s.root, err = client.Open(dial.NewContext(t.Context(), s.site.Dial()), s.router.Addr(), client.Options{})
 		s.must(err)
 		defer s.root.Close()
+		anonymous := func() (access.Credentials, error) { return access.Credentials{}, nil }
+		s.tool = &admin.Cluster{Endpoints: []string{s.router.Addr()}, Timeout: 10 * time.Second, Dial: s.site.Dial(), Credentials: anonymous}
 		test(s)
 	})
 }
@@ -78,11 +86,10 @@ func (s *growingShop) say(line, want string) {
 func (s *growingShop) spread(actions map[spread.Step]func()) error {
 	ctx, kill := context.WithCancel(s.t.Context())
 	defer kill()
-	anonymous := func() (access.Credentials, error) { return access.Credentials{}, nil }
-	c := &admin.Cluster{Endpoints: []string{s.router.Addr()}, Timeout: 10 * time.Second, Dial: s.site.Dial(), Credentials: anonymous}
-	status, err := c.NamespaceStatus(ctx, "shop")
+	s.interrupt = kill
+	status, err := s.tool.NamespaceStatus(ctx, "shop")
 	s.must(err)
-	job := spread.Job{Cluster: c, Terminal: &admintest.Terminal{}, Namespace: status, Reached: func(step spread.Step) {
+	job := spread.Job{Cluster: s.tool, Terminal: &admintest.Terminal{}, Namespace: status, Reached: func(step spread.Step) {
 		action, due := actions[step]
 		delete(actions, step)
 		if action != nil {
@@ -312,5 +319,49 @@ func TestALateSwitchDoesNotCommitWithoutTheWritesSinceItsAbort(t *testing.T) {
 		s.must(s.spread(nil))
 		s.say("incr a", ":4")
 		s.wantKeys("", 1)
+	})
+}
+
+func TestAnInterruptedSpreadingLeavesNoPin(t *testing.T) {
+	withGrowingShop(t, func(s *growingShop) {
+		s.inRound = func() { s.interrupt() }
+		if s.spread(nil) == nil {
+			s.t.Fatal("the job has survived")
+		}
+		connect := func(ctx context.Context, _, addr string) (net.Conn, error) { return s.site.Dial()(ctx, addr) }
+		web := http.Client{Transport: &http.Transport{DialContext: connect, DisableKeepAlives: true}}
+		for _, m := range s.stores {
+			page, err := web.Get("http://" + m.host + ":2/metrics")
+			s.must(err)
+			text, err := io.ReadAll(page.Body)
+			s.must(errors.Join(err, page.Body.Close()))
+			if !strings.Contains(string(text), "miruvor_store_pins 0") {
+				s.t.Errorf("the store at %s has a pin", m.host)
+			}
+		}
+	})
+}
+
+func TestASpreadingLeavesARouterWithOldRoutes(t *testing.T) {
+	withGrowingShop(t, func(s *growingShop) {
+		s.say("mset a 1 b 1", "OK")
+		second, err := s.site.NewRouter(s.t.TempDir(), []string{s.driver.Addr()})
+		s.must(errors.Join(err, second.Start(false)))
+		defer second.Kill()
+		s.tool.Endpoints = []string{s.driver.Addr()}
+		s.await(time.Second, func() error {
+			if !s.tool.HasNewRouter(s.t.Context(), []string{s.router.Addr()}) {
+				return errors.New("the second router is unknown")
+			}
+			return nil
+		})
+		actions := map[spread.Step]func(){}
+		actions[spread.Cleared] = func() {
+			actions[spread.Committed] = second.(*machine).Begin(pairs.NoDrivers)
+			s.losePower()
+		}
+		actions[spread.Moved] = s.awaitHealth
+		s.must(s.spread(actions))
+		s.wantKeys("__ns:shop__:", 2)
 	})
 }
