@@ -21,6 +21,8 @@ type fakePlacement struct {
 	fails error
 	// halted, if any, is why nothing is planned.
 	halted string
+	// haltedOnce, if any, comes first.
+	haltedOnce string
 	// stopRemarks, if any, are the answers of Why, one after the other.
 	stopRemarks []string
 	// operators, if any, are the answers of ListOperators, one after the other.
@@ -77,6 +79,10 @@ func (f *fakePlacement) CancelOperator(_ context.Context, r *pdpb.CancelOperator
 }
 
 func (f *fakePlacement) ListSchedulers(context.Context, *pdpb.ListSchedulersRequest) (*pdpb.ListSchedulersResponse, error) {
+	if why := f.haltedOnce; why != "" {
+		f.haltedOnce = ""
+		return &pdpb.ListSchedulersResponse{Halted: why}, nil
+	}
 	return &pdpb.ListSchedulersResponse{
 		Halted: f.halted, Schedulers: []*pdpb.Scheduler{{Name: "balance", About: "evens out", Paused: f.halted == "", Running: 3}},
 	}, f.fails
@@ -277,13 +283,13 @@ func TestWaitingForAMoveIgnoresOtherShards(t *testing.T) {
 	}
 }
 
-func TestABlockedRebalanceEnds(t *testing.T) {
+func TestARebalanceEndsAtAHaltButNotAtATakeover(t *testing.T) {
 	pd := twoShards().start(t)
 	for halted, want := range map[string]string{
 		"":                                       "the scheduler balance was paused",
 		"an administrator halted all schedulers": "an administrator halted all schedulers",
 	} {
-		pd.placement.halted = halted
+		pd.placement.haltedOnce, pd.placement.halted = "not all stores have reported", halted
 		if got := pd.run("shard", "rebalance"); got.code != 6 || !strings.Contains(got.err, want) {
 			t.Errorf("exit code %d: %s", got.code, got.err)
 		}

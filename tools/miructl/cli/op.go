@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
@@ -90,9 +91,14 @@ func watchOps(e *env) *cobra.Command {
 		Use: "watch", Short: "Follow operations until none is running", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			shown := map[uint64]string{}
-			ended := map[uint64]bool{}
+			ended := map[[2]uint64]bool{}
 			first := true
 			return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
+				// A new leader resumes the operations only when the stores have reported.
+				status, err := pd.ClusterStatus(ctx)
+				if err != nil {
+					return false, e.Explain(err)
+				}
 				answer, err := pd.Placement().ListOperators(ctx, historyShown)
 				if err != nil {
 					return false, e.Explain(err)
@@ -104,10 +110,11 @@ func watchOps(e *env) *cobra.Command {
 					}
 				}
 				for _, op := range answer.History {
-					if !first && !ended[op.Number] {
+					id := [2]uint64{op.Number, op.Shard} // A new leader uses the numbers again.
+					if !first && !ended[id] {
 						fmt.Fprintf(cmd.OutOrStdout(), "operation %d, shard %d: %s\n", op.Number, op.Shard, op.Outcome)
 					}
-					ended[op.Number] = true
+					ended[id] = true
 				}
 				for _, d := range answer.Drains {
 					if now := drainView(adminview.DrainOf(d)).text(); shown[^d.Store] != now {
@@ -116,7 +123,7 @@ func watchOps(e *env) *cobra.Command {
 					}
 				}
 				first = false
-				return len(answer.Running) == 0 && !draining(answer.Drains), nil
+				return len(answer.Running) == 0 && !draining(answer.Drains) && status.Phase != admin.TakingOver, nil
 			})
 		},
 	}

@@ -111,20 +111,35 @@ With --dry-run it only shows the plan and the balance before and after.`,
 	return c
 }
 
-// pollInterval is how often a waiting command asks the placement driver.
-const pollInterval = 500 * time.Millisecond
+const (
+	// pollInterval is how often a waiting command asks the placement driver.
+	pollInterval = 500 * time.Millisecond
+	// outageTimeouts, multiplied by --timeout, is how long it goes on without an answer.
+	outageTimeouts = 12
+	// blockedPolls is how often in a row balancing must be blocked. A new leader reports that too, but only for one poll,
+	// because it holds the next plan back until it is ready (R79).
+	blockedPolls = 3
+)
 
-// poll runs the callback every pollInterval until it returns true.
+// poll runs the callback every pollInterval until it returns true. Once that has succeeded, poll outlasts an outage of
+// the placement drivers.
 func (e *env) poll(cmd *cobra.Command, look func(context.Context, *pdclient.Client) (enough bool, err error)) error {
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
+	var answered time.Time
+	say := sayChanges(cmd.ErrOrStderr())
 	for {
 		enough := false
 		err := e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) (err error) {
 			enough, err = look(ctx, pd)
 			return err
 		})
-		if err != nil || enough {
+		switch {
+		case err == nil && !enough:
+			answered = time.Now()
+		case exit.IsUnreachable(err) && !answered.IsZero() && time.Since(answered)/outageTimeouts < e.Timeout:
+			say("waiting for a placement driver")
+		default:
 			return err
 		}
 		select {
@@ -225,7 +240,7 @@ func ended(cmd *cobra.Command, op *pdpb.Operator) error {
 // awaitBalance waits until no operation is running, and the placement driver plans no further moves to balance the
 // stores.
 func (e *env) awaitBalance(cmd *cobra.Command) error {
-	left := -1
+	left, blocked := -1, 0
 	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		plan, err := pd.Placement().PlanBalance(ctx, &pdpb.PlanBalanceRequest{})
 		if err != nil {
@@ -243,7 +258,10 @@ func (e *env) awaitBalance(cmd *cobra.Command) error {
 		if err != nil {
 			return false, e.Explain(err)
 		}
-		if why := balanceBlocker(schedulers); why != "" && len(plan.Moves) > 0 {
+		blocked++
+		if why := balanceBlocker(schedulers); why == "" || len(plan.Moves) == 0 {
+			blocked = 0
+		} else if blocked == blockedPolls {
 			return false, exit.Negative(fmt.Errorf("balancing has stopped: %s", why))
 		}
 		return left == 0, nil
