@@ -18,7 +18,10 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 )
 
-var errStartOver = errors.New("the copy must start over")
+var (
+	errStartOver = errors.New("the copy must start over")
+	errTooLarge  = errors.New("a collection is too large for its shard's rate of writes")
+)
 
 // copier copies the old prefix to the new one, in rounds (G4).
 //
@@ -44,7 +47,10 @@ type copier struct {
 
 	// took is the time that the last round needed for the changes.
 	took time.Duration
-	keys atomic.Int64
+	// slowKey is the collection that has held that round up, for slowFor.
+	slowKey string
+	slowFor time.Duration
+	keys    atomic.Int64
 }
 
 // reset deletes what earlier runs have copied.
@@ -94,7 +100,7 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 	began := time.Now()
 	next, keys, err := c.read(w, cut)
 	if err = w.finish(err); errors.Is(err, client.ErrHistoryGone) {
-		return fmt.Errorf("%w, because %w%s; choose a time with fewer writes to that shard", errStartOver, err, c.slow.describe())
+		return c.explainOverflow(err)
 	}
 	if err != nil {
 		return err
@@ -102,8 +108,18 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 	c.position, c.next, c.complete, c.failed = cut.Positions, next, next == nil, false
 	clear(c.touched)
 	c.took = time.Since(began)
+	c.slowKey, c.slowFor = w.slowNow.slowest()
 	c.keys.Add(keys)
 	return nil
+}
+
+// explainOverflow gives up if a collection has held up the round before, because every new start would copy it again.
+func (c *copier) explainOverflow(err error) error {
+	const remedy = "choose a time with fewer writes, or leave other namespaces' writes behind with miructl namespace isolate"
+	if c.slowFor > 0 {
+		return fmt.Errorf("%w: key %.80q took %v to copy, and %w; split that key, %s", errTooLarge, c.slowKey, c.slowFor, err, remedy)
+	}
+	return fmt.Errorf("%w, because %w; %s", errStartOver, err, remedy)
 }
 
 // read passes the changes and further keys to the writer. The two never share a key, so their writes need no order. The

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -28,7 +27,8 @@ type writer struct {
 	kv      *client.Client
 	to      client.StandbyWriter
 	cut     client.Cut
-	slow    *slowKeys
+	// slow is the job's, and slowNow only this round's.
+	slow, slowNow *slowKeys
 	// urgent says that clients wait for this round.
 	urgent bool
 
@@ -38,7 +38,7 @@ type writer struct {
 }
 
 func newWriter(ctx context.Context, kv *client.Client, cut client.Cut, epoch uint64) *writer {
-	w := &writer{kv: kv, to: kv.StandbyWriter(epoch), cut: cut}
+	w := &writer{kv: kv, to: kv.StandbyWriter(epoch), cut: cut, slowNow: new(slowKeys)}
 	w.running, w.ctx = errgroup.WithContext(ctx)
 	w.running.SetLimit(writesInFlight)
 	return w
@@ -143,6 +143,7 @@ func (w *writer) copyCollection(key []byte) error {
 		return fmt.Errorf("key %.80q must be copied whole, so clients would wait for %v: choose a time at which it does not change", key, took)
 	}
 	defer w.slow.note(key, time.Now())
+	defer w.slowNow.note(key, time.Now())
 	for piece, err := range w.kv.Dump(w.ctx, key, client.Source{Cut: w.cut.Token}) {
 		var options []client.WriteOption
 		if piece.Last {
@@ -169,7 +170,6 @@ func (w *writer) finish(readErr error) error {
 // slowKeys remembers the collections whose copy has taken longer than slowCopy. It is safe for concurrent use.
 type slowKeys struct {
 	took sync.Map
-	last atomic.Pointer[string]
 }
 
 func (s *slowKeys) note(key []byte, began time.Time) {
@@ -179,7 +179,14 @@ func (s *slowKeys) note(key []byte, began time.Time) {
 		return
 	}
 	s.took.Store(string(key), took)
-	s.last.Store(new(fmt.Sprintf("; key %.80q alone took %v", key, took)))
 }
 
-func (s *slowKeys) describe() string { return *cmp.Or(s.last.Load(), new("")) }
+// slowest returns zero if no collection is slow.
+func (s *slowKeys) slowest() (key string, took time.Duration) {
+	for k, t := range s.took.Range {
+		if t.(time.Duration) > took {
+			key, took = k.(string), t.(time.Duration)
+		}
+	}
+	return key, took
+}

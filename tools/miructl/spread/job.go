@@ -345,10 +345,13 @@ func (j *Job) retry(ctx context.Context, step func(context.Context) error) error
 }
 
 func isFinal(err error) bool {
-	if failed, ok := errors.AsType[*client.Error](err); ok {
-		return failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED || failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED || errors.Is(err, errStartOver)
+	if errors.Is(err, errStartOver) || errors.Is(err, errTooLarge) {
+		return true
 	}
-	return errors.Is(err, admin.ErrSuperseded) || errors.Is(err, errStartOver) || pdclient.Refused(err)
+	if failed, ok := errors.AsType[*client.Error](err); ok {
+		return failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED || failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED
+	}
+	return errors.Is(err, admin.ErrSuperseded) || pdclient.Refused(err)
 }
 
 // wait returns false if ctx ends first.

@@ -365,3 +365,43 @@ func TestASpreadingLeavesARouterWithOldRoutes(t *testing.T) {
 		s.wantKeys("__ns:shop__:", 2)
 	})
 }
+
+// tapped returns a network that calls the function before each write.
+func tapped(network dial.Func, before func()) dial.Func {
+	return func(ctx context.Context, addr string) (net.Conn, error) {
+		c, err := network(ctx, addr)
+		return tappedConn{c, before}, err
+	}
+}
+
+type tappedConn struct {
+	net.Conn
+	before func()
+}
+
+func (c tappedConn) Write(p []byte) (int, error) {
+	c.before()
+	return c.Conn.Write(p)
+}
+
+func TestASpreadingNamesTheCollectionThatOutlastsTheHistory(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it writes 70 MB")
+	}
+	withGrowingShop(t, func(s *growingShop) {
+		s.say("rpush huge"+strings.Repeat(" e", 30_000), ":")
+		s.tool.Dial = tapped(s.site.Dial(), func() { time.Sleep(150 * time.Millisecond) }) // a slow link, in virtual time
+		s.inRound = func() {
+			s.inRound = nil
+			flood := []string{"mset"}
+			for i := range 100 {
+				flood = append(flood, fmt.Sprint(i, strings.Repeat("k", 4000)), "")
+			}
+			for range 180 {
+				s.redis.Do(flood...)
+			}
+		}
+		admintest.ExpectExit(s.t, s.spread(nil), exit.CodeIncomplete, `0:huge" took`)
+		s.say("llen huge", ":30000")
+	})
+}
