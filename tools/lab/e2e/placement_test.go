@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
 // placedShards is enough for stores to differ, and few enough for two cores.
@@ -62,6 +64,50 @@ func TestEndToEndStoresComeAndGoUnderLoad(t *testing.T) {
 	t.Logf("a dead store was rebuilt elsewhere %v after its death, 8 s of which it was waited for", time.Since(began).Round(time.Second))
 	c.verify(input)
 	c.nothingLeftBehind()
+}
+
+// The commands are those of docs/operations/stores.md. The first three stores leave, so every replica moves.
+func TestEndToEndThreeStoresBecomeSixAndThreeAgain(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := startCluster(t, 3, 6)
+	input := smallInput(t, 1_000)
+	c.beginLoad(input).wait()
+	load := c.beginVerifiedLoad("--rate=50")
+	// A command that waits gives up if the placement driver loses its lease, as on starved cores.
+	repeat := func(want string, args ...string) {
+		eventually(t, 5*time.Minute, fmt.Sprint(args), func() error {
+			got := miructl(t, "", c.router.addr, args...)
+			if got.code != 0 || !strings.Contains(got.out, want) {
+				t.Logf("repeating %v after exit code %d: %s", args, got.code, got.err)
+				return fmt.Errorf("%s%s", got.out, got.err)
+			}
+			return nil
+		})
+	}
+
+	for range 3 {
+		c.join()
+	}
+	eventuallyReady(t, time.Minute, "the new stores to register", func() error { return c.registered(6) })
+	repeat("", "shard", "rebalance")
+	c.balanced(2*time.Minute, 1, 2, 3, 4, 5, 6)
+
+	for i, s := range c.stores[:3] {
+		id := fmt.Sprint(i + 1)
+		c.ctl("store", "drain", id)
+		repeat("store "+id+" is empty", "op", "watch")
+		c.fullyReplicated()
+		proc.Stop(t.Context(), time.Minute, s.child.Running())
+		c.ctl("store", "remove", id, "--yes")
+	}
+	repeat("", "shard", "rebalance")
+	c.balanced(2*time.Minute, 4, 5, 6)
+	load.finish()
+	c.nothingLeftBehind()
+	c.awaitHealthy()
+	c.ctl("cluster", "verify")
+	c.verify(input)
 }
 
 // The placement driver dies in the middle of moves, again and again. The next
