@@ -502,7 +502,7 @@ publish: tag-check image ## Push IMAGE, and upload dist/ to a draft release on G
 ##@ Measure
 .PHONY: bench bench-diff microbench
 
-bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, full, scan, scripts, redis, durability, capacity, transactions, collections, fairness, failover, watch, recording or backup.
+bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, full, scan, scripts, redis, durability, capacity, transactions, collections, fairness, failover, moves, watch, recording or backup.
 	PATH="$(TOOLS):$$PATH" bin/miruload $(STUDY) $(STUDY_FLAGS_$(STUDY)) $(BENCH_FLAGS)
 
 bench-diff: deps $(BENCHSTAT) ## Compare the Go benchmarks of PKG (./...) with the commit BASE (origin/main or main).

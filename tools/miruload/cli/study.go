@@ -18,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/durability"
 	"github.com/miruvor/miruvor/tools/miruload/studies/failover"
 	"github.com/miruvor/miruvor/tools/miruload/studies/fairness"
+	"github.com/miruvor/miruvor/tools/miruload/studies/moves"
 	"github.com/miruvor/miruvor/tools/miruload/studies/recording"
 	"github.com/miruvor/miruvor/tools/miruload/studies/resp"
 	"github.com/miruvor/miruvor/tools/miruload/studies/scan"
@@ -38,6 +39,7 @@ var studies = []func(*runner.Runner) runner.Study{
 	durability.Study,
 	failover.Study,
 	fairness.Study,
+	moves.Study,
 	recording.Study,
 	resp.Study,
 	scan.Study,
