@@ -157,9 +157,10 @@ func (n *Node) openStore() error {
 	if err := n.openTransport(); err != nil {
 		return err
 	}
+	n.throttle = snapshot.NewThrottle(runtime.GOMAXPROCS(0), func() bool { return n.store.HasClients() })
 	var err error
 	n.snapshots, err = snapshot.NewSender(snapshot.Config{
-		Open: n.openSnapshot, BytesPerSecond: n.config.SnapshotBytesPerSecond, Log: n.config.Log,
+		Open: n.openSnapshot, BytesPerSecond: n.config.SnapshotBytesPerSecond, Throttle: n.throttle, Log: n.config.Log,
 	})
 	if err != nil {
 		return err
@@ -292,7 +293,7 @@ func (h host) Suspect(id ident.StoreID) { h.store.Suspect(id) }
 func (h host) Snapshot(
 	ctx context.Context, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
 ) (*peerpb.SnapshotReceived, error) {
-	return snapshot.Receive(ctx, h.store, from, header, next)
+	return snapshot.Receive(ctx, h.store, h.throttle, from, header, next)
 }
 
 func (n *Node) openSnapshot(ctx context.Context, to ident.StoreID, header *peerpb.SnapshotHeader) (snapshot.Stream, error) {

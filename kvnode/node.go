@@ -53,6 +53,7 @@ type Node struct {
 	log       logPlace
 	transport *transport.Transport
 	snapshots *snapshot.Sender
+	throttle  *snapshot.Throttle
 	store     *store.Store
 	announcer announcer
 	readiness readiness

@@ -7,13 +7,14 @@
 // moves chunks itself.
 //
 //	goroutine             owns                             reached by
-//	sender (per job)      its Source, the stream           Carry; at most Senders at a time
+//	sender (per job)      its Source, the stream           Carry; bounded by Config.Senders
 //	handler (per stream)  its reception, through the host  the stream
 //
 // Package store decides whether to accept a snapshot, installs it and resets the log.
 //
 //	to change                                 edit
 //	the default rate                          config.go
+//	the pauses while the store has clients    throttle.go, config.go
 //	the size of a chunk                       config.go
 //	the sender's timeout; the receiver's      config.go; kvnode/transport/config.go
 //	how many are sent at once; received       config.go; kvnode/store/limits.go

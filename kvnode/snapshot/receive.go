@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/peerpb"
@@ -27,7 +28,7 @@ type Reception interface {
 // Receive reads a snapshot's chunks from the given function until io.EOF. It then waits until the snapshot is
 // installed or discarded.
 func Receive(
-	ctx context.Context, host Host, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
+	ctx context.Context, host Host, throttle *Throttle, from ident.StoreID, header *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
 ) (*peerpb.SnapshotReceived, error) {
 	h, err := readHeader(from, header)
 	if err != nil {
@@ -35,9 +36,10 @@ func Receive(
 	}
 	r, err := host.Receive(h)
 	if err != nil {
+		throttle.noteRefusal(&h)
 		return nil, err
 	}
-	if err := receiveChunks(r, next); err != nil {
+	if err := receiveChunks(r, &h, throttle, next); err != nil {
 		r.Abort()
 		return nil, err
 	}
@@ -53,7 +55,7 @@ func Receive(
 	}
 }
 
-func receiveChunks(r Reception, next func() (*peerpb.SnapshotChunk, error)) error {
+func receiveChunks(r Reception, h *Header, throttle *Throttle, next func() (*peerpb.SnapshotChunk, error)) error {
 	for {
 		chunk, err := next()
 		if errors.Is(err, io.EOF) {
@@ -62,8 +64,10 @@ func receiveChunks(r Reception, next func() (*peerpb.SnapshotChunk, error)) erro
 		if err != nil {
 			return err
 		}
+		began := time.Now()
 		if err := r.Take(chunk); err != nil {
 			return err
 		}
+		throttle.pause(h, time.Since(began))
 	}
 }

@@ -44,6 +44,7 @@ type Sender struct {
 
 	mu      sync.Mutex
 	running int
+	urgent  int // those of the running snapshots that may not wait
 	closed  bool
 	jobs    sync.WaitGroup
 }
@@ -65,14 +66,20 @@ func NewSender(c Config) (*Sender, error) {
 func (s *Sender) Carry(j *Job) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || s.running == s.config.Senders {
+	ahead, urgent := s.running, 0
+	if !j.mayWait() { // It must not queue behind throttled snapshots (R92).
+		ahead, urgent = s.urgent, 1
+	}
+	if s.closed || ahead >= s.config.Senders {
 		return false
 	}
 	s.running++
+	s.urgent += urgent
 	s.jobs.Go(func() {
 		err := s.send(j)
 		s.mu.Lock()
 		s.running--
+		s.urgent -= urgent
 		s.mu.Unlock()
 		j.End(err)
 	})
@@ -132,6 +139,7 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 	}
 	defer stream.Close()
 	for {
+		began := time.Now()
 		chunk, err := source.Next()
 		if errors.Is(err, io.EOF) {
 			break
@@ -139,9 +147,11 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 		if err != nil {
 			return err
 		}
+		reading := time.Since(began)
 		if err := s.pace(ctx, len(chunk.Pairs)); err != nil {
 			return err
 		}
+		began = time.Now()
 		if err := stream.Send(chunk); errors.Is(err, io.EOF) {
 			break // The stream has ended early. stream.Finish below reports why.
 		} else if err != nil {
@@ -149,6 +159,7 @@ func (s *Sender) stream(ctx context.Context, j *Job, alive func()) error {
 		}
 		j.Sent.Add(uint64(len(chunk.Pairs)))
 		alive()
+		s.config.Throttle.pause(&h, reading+time.Since(began))
 	}
 	received, err := stream.Finish()
 	if err == nil && !received.GetInstalled() {

@@ -211,6 +211,7 @@ func (l *LocalRead) account() {
 	r.reportCost(r.found)
 	r.replica.served.count(r)
 	s.recency.noteUses(r, s.config.Raft.Elapsed())
+	s.activity.note()
 	s.metrics.leasedReads.Inc()
 	l.reads.served.Inc()
 }

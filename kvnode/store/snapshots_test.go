@@ -43,7 +43,7 @@ func (c *cluster) open(from ident.StoreID) func(context.Context, ident.StoreID, 
 		context.AfterFunc(parts.life, p.stop) // a dead process does not answer
 		go func() {
 			defer close(p.ended)
-			p.receipt, p.err = snapshot.Receive(p.ctx, s, from, header, p.next)
+			p.receipt, p.err = snapshot.Receive(p.ctx, s, nil, from, header, p.next)
 		}()
 		return p, nil
 	}

@@ -108,6 +108,7 @@ type Store struct {
 	diskLow      atomic.Bool
 	diskScarce   atomic.Bool
 	load         loadCounters
+	activity     activity
 	clusterLevel risingLevel
 	recency      recency
 	collections  *fsm.Cache    // the memory that the appliers' caches share

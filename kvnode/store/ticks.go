@@ -24,6 +24,7 @@ func (s *Store) tickLoop(ctx context.Context) {
 
 func (s *Store) tick() {
 	s.spiller.tick()
+	s.activity.tick()
 	if s.config.Stalled() {
 		s.stalledTicks.Add(1)
 	} else {

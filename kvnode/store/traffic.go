@@ -32,6 +32,21 @@ func (s *Store) FirstScanPages() uint64 { return s.load.firstPages.Load() }
 // OverloadRefusals counts the requests that were refused because they would wait too long.
 func (s *Store) OverloadRefusals() uint64 { return s.load.overloads.Load() }
 
+// activity records whether a request has arrived in this tick, and in the one before.
+type activity struct{ current, previous atomic.Bool }
+
+func (a *activity) note() {
+	if !a.current.Load() { // most requests thus write no shared memory
+		a.current.Store(true)
+	}
+}
+
+func (a *activity) tick() { a.previous.Store(a.current.Swap(false)) }
+
+// HasClients reports whether a request has arrived within the last one or two ticks. That is short, so that an
+// occasional request hardly slows a snapshot (R92).
+func (s *Store) HasClients() bool { return s.activity.current.Load() || s.activity.previous.Load() }
+
 // latencyAverage is a moving average of how long one kind of disk write takes. The placement driver detects slow
 // stores by comparing the highest average of each store.
 type latencyAverage struct {

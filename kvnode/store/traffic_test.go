@@ -58,3 +58,12 @@ func TestHangingCommitCountsAsSlow(t *testing.T) {
 		t.Errorf("nothing is written, and that takes %d us", took)
 	}
 }
+
+func TestAStoreHasClientsOnlyWhileRequestsArrive(t *testing.T) {
+	c := newCluster(t, 1)
+	c.eventually("store 1 to have clients", func() bool {
+		c.call(1, 1, getCall("key"))
+		return c.stores[1].HasClients()
+	})
+	c.eventually("store 1 to have none", func() bool { return !c.stores[1].HasClients() })
+}

@@ -7,6 +7,7 @@ func (w *worker) handleRequests(requests []*Request) {
 	if len(requests) == 0 {
 		return
 	}
+	w.store.activity.note()
 	now := w.store.config.Raft.Elapsed()
 	for _, r := range requests {
 		h := w.replicas[r.shard()]

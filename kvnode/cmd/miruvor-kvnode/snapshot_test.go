@@ -168,7 +168,7 @@ func (n *node) Answered(ident.StoreID, error) {}
 func (n *node) Snapshot(
 	ctx context.Context, from ident.StoreID, h *peerpb.SnapshotHeader, next func() (*peerpb.SnapshotChunk, error),
 ) (*peerpb.SnapshotReceived, error) {
-	return snapshot.Receive(ctx, n.Store, from, h, next)
+	return snapshot.Receive(ctx, n.Store, nil, from, h, next)
 }
 
 // form makes one shard on all stores.
