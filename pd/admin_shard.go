@@ -261,7 +261,11 @@ func (a *admin) PlanBalance(ctx context.Context, req *pdpb.PlanBalanceRequest) (
 		// Refuse if the schedulers cannot plan yet, for example because some stores have not reported. Their plan
 		// would be empty, which would look like a balanced cluster.
 		if why := in.Snapshot.Obstacle; err == nil && why != "" {
-			return meta.Refuse("no plan is available yet: %s", why)
+			refusal := meta.Refuse("no plan is available yet: %s", why)
+			if why == cluster.AwaitsReports { // also for a store that has just joined
+				return client.NotYet(refusal.Error())
+			}
+			return refusal
 		}
 		if err == nil && req.Supposed != nil {
 			// plannedSplits reads the shards' load history, which is not safe for concurrent use. So call it inside

@@ -74,34 +74,23 @@ func TestEndToEndThreeStoresBecomeSixAndThreeAgain(t *testing.T) {
 	input := smallInput(t, 1_000)
 	c.beginLoad(input).wait()
 	load := c.beginVerifiedLoad("--rate=50")
-	// A command that waits gives up if the placement driver loses its lease, as on starved cores.
-	repeat := func(want string, args ...string) {
-		eventually(t, 5*time.Minute, fmt.Sprint(args), func() error {
-			got := miructl(t, "", c.router.addr, args...)
-			if got.code != 0 || !strings.Contains(got.out, want) {
-				t.Logf("repeating %v after exit code %d: %s", args, got.code, got.err)
-				return fmt.Errorf("%s%s", got.out, got.err)
-			}
-			return nil
-		})
-	}
 
 	for range 3 {
 		c.join()
 	}
 	eventuallyReady(t, time.Minute, "the new stores to register", func() error { return c.registered(6) })
-	repeat("", "shard", "rebalance")
+	c.ctl("shard", "rebalance")
 	c.balanced(2*time.Minute, 1, 2, 3, 4, 5, 6)
 
 	for i, s := range c.stores[:3] {
 		id := fmt.Sprint(i + 1)
 		c.ctl("store", "drain", id)
-		repeat("store "+id+" is empty", "op", "watch")
+		expectText(t, c.ctl("op", "watch"), "store "+id+" is empty")
 		c.fullyReplicated()
 		proc.Stop(t.Context(), time.Minute, s.child.Running())
 		c.ctl("store", "remove", id, "--yes")
 	}
-	repeat("", "shard", "rebalance")
+	c.ctl("shard", "rebalance")
 	c.balanced(2*time.Minute, 4, 5, 6)
 	load.finish()
 	c.nothingLeftBehind()
