@@ -69,7 +69,11 @@ func (f *family) unref() {
 }
 
 func (f *family) Get(key []byte) ([]byte, bool, error) {
-	slice, err := f.engine.db.GetPinnedCF(f.engine.options.read, f.handle, key)
+	return f.getWith(f.engine.options.read, key)
+}
+
+func (f *family) getWith(read *grocksdb.ReadOptions, key []byte) ([]byte, bool, error) {
+	slice, err := f.engine.db.GetPinnedCF(read, f.handle, key)
 	if err != nil {
 		return nil, false, f.readFault("get", err)
 	}

@@ -17,6 +17,7 @@ import (
 type snapshot struct {
 	family  *family
 	at      *grocksdb.Snapshot
+	read    *grocksdb.ReadOptions
 	holders atomic.Int64
 }
 
@@ -26,11 +27,15 @@ func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{family: f, at: e.db.NewSnapshot()}
+	s := &snapshot{family: f, at: e.db.NewSnapshot(), read: grocksdb.NewDefaultReadOptions()}
+	s.read.SetSnapshot(s.at)
 	s.holders.Store(1)
 	e.snapshots.Add(1)
 	return s, nil
 }
+
+// Get fills the block cache, or it would read a filter and an index from the disk for each key.
+func (s *snapshot) Get(key []byte) ([]byte, bool, error) { return s.family.getWith(s.read, key) }
 
 // Iterate returns an iterator over a key range of the snapshot. It does not fill the block cache, because snapshots
 // serve backups, which read each block only once.
@@ -53,6 +58,7 @@ func (s *snapshot) Release() {
 		return
 	}
 	e := s.family.engine
+	s.read.Destroy()
 	e.db.ReleaseSnapshot(s.at)
 	e.snapshots.Add(-1)
 	s.family.Release()

@@ -145,6 +145,8 @@ type View interface {
 // Snapshot may be held for hours, because it costs disk space but no memory. It is safe for concurrent use, and is
 // reference-counted like a View.
 type Snapshot interface {
+	// Get returns a copy that the caller owns. Unlike a seek, it does not step over the deleted keys behind a missing one.
+	Get(key []byte) (value []byte, ok bool, err error)
 	// Iterate returns an iterator over lower <= key < upper. Close it before the last Release.
 	Iterate(lower, upper []byte) (Iterator, error)
 	Retain()

@@ -20,16 +20,6 @@ type getter interface {
 	Get(key []byte) (value []byte, ok bool, err error)
 }
 
-// seeker implements getter with an iterator, because a snapshot has no Get method.
-type seeker struct{ engine.Iterator }
-
-func (s seeker) Get(key []byte) ([]byte, bool, error) {
-	if !s.SeekGE(key) || !bytes.Equal(s.Key(), key) {
-		return nil, false, s.Err()
-	}
-	return bytes.Clone(s.Value()), true, nil
-}
-
 // Pinned preserves the state of a shard at one moment, so that a backup can read it. Snapshot holds the data. History
 // says which recent writes are recorded in that snapshot.
 type Pinned struct {
@@ -48,13 +38,8 @@ func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanP
 	if !p.History.Recording || q.After < p.History.Floor {
 		return nil, ErrHistoryGone
 	}
-	it, err := p.Snapshot.Iterate(nil, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer it.Close()
 	q.MaxBytes = changedHistoryBytes
-	history, err := readPage(seeker{it}, &p.History, &q)
+	history, err := readPage(p.Snapshot, &p.History, &q)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +53,7 @@ func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanP
 		if last[string(c.Key)] != c.version {
 			continue
 		}
-		record, err := p.recordAfter(seeker{it}, c)
+		record, err := p.recordAfter(c)
 		if err != nil {
 			return nil, err
 		}
@@ -117,9 +102,9 @@ func parseChanges(encoded []byte) (changes []versionedChange, last map[string]ui
 //
 // An expired key is reported as deleted. Otherwise a restore would bring back its value from an earlier backup. A
 // collection is also reported as deleted while it is still being restored or imported.
-func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, error) {
+func (p Pinned) recordAfter(c *versionedChange) (*kvpb.Record, error) {
 	deletion := &kvpb.Record{Key: bytes.Clone(c.Key), Deleted: true}
-	value, ok, err := from.Get(keys.AppendData(nil, c.Key))
+	value, ok, err := p.Snapshot.Get(keys.AppendData(nil, c.Key))
 	if err != nil || !ok && !c.Deleted {
 		return nil, err
 	}
@@ -133,7 +118,7 @@ func (p Pinned) recordAfter(from getter, c *versionedChange) (*kvpb.Record, erro
 	case r.Expired(p.TimeMs), r.IsCollection() && collection.IsLoading(r.Value):
 		return deletion, nil
 	}
-	if r, err = r.Assemble(keys.StoredNodes{Get: from.Get, Key: c.Key, ID: r.Collection}); err != nil {
+	if r, err = r.Assemble(keys.StoredNodes{Get: p.Snapshot.Get, Key: c.Key, ID: r.Collection}); err != nil {
 		return nil, err
 	}
 	record := &kvpb.Record{Key: deletion.Key, Version: r.Version, ExpiryMs: r.Expiry, Type: kvpb.ValueType(r.Type)}

@@ -3,6 +3,7 @@ package fsm
 import (
 	"bytes"
 
+	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -118,4 +119,15 @@ func (c *Copy) importExcess() error {
 		*counters = keys.Counters{}
 	}
 	return nil
+}
+
+// seeker implements getter with an iterator. It is unfit for users' keys, because a seek of a missing key steps over
+// all deleted keys behind it.
+type seeker struct{ engine.Iterator }
+
+func (s seeker) Get(key []byte) ([]byte, bool, error) {
+	if !s.SeekGE(key) || !bytes.Equal(s.Key(), key) {
+		return nil, false, s.Err()
+	}
+	return bytes.Clone(s.Value()), true, nil
 }

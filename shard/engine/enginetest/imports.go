@@ -55,6 +55,11 @@ func snapshotMoment(t *testing.T, s *store) {
 	s.has(t, imported, "x=1")
 	s.drop(t, sp)
 	equal(t, "the snapshot after the drop", dump(t, snapshot), "a=1 b=2")
+	for key, want := range map[string]string{"a": "1", "b": "2", "c": ""} {
+		if value, ok, err := snapshot.Get([]byte(key)); err != nil || ok != (want != "") || string(value) != want {
+			t.Errorf("the snapshot has %s=%q (found %t, error %v), want %q", key, value, ok, err, want)
+		}
+	}
 }
 
 // importWhole checks that an import is invisible until Finish and complete afterwards. The new space can then be

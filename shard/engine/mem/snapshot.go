@@ -27,6 +27,14 @@ func (e *Engine) Snapshot(s engine.Space) (engine.Snapshot, error) {
 	return snapshot{newView(e, sp), sp.keys.Copy()}, nil
 }
 
+func (s snapshot) Get(key []byte) ([]byte, bool, error) {
+	value, ok := s.keys.Get(string(key))
+	if err := s.usable(); err != nil || !ok {
+		return nil, false, err
+	}
+	return []byte(value), true, nil
+}
+
 func (s snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	if err := s.usable(); err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -130,4 +131,26 @@ func (c *followedCluster) awaitDelta() (at time.Time) {
 		return nil
 	})
 	return at
+}
+
+// If each lookup of a deleted key stepped over the tombstones behind it, this delta would take 450 million steps.
+func TestEndToEndADeltaFollowsAMassDeletion(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	ctl := console{startCluster(t, 1, 1), t.TempDir()}
+	ctl.beginLoad(smallInput(t, 30_000)).wait()
+	backup := followedCluster{console: ctl, location: " @backup", follower: ctl.newFollower("--every 3s @backup")}
+	backup.follower.start()
+	backup.awaitDelta()
+	// A cut keeps the tombstones from being compacted, as a large delta or a full backup does.
+	kv := ctl.open()
+	defer kv.Close()
+	if _, err := kv.CreateCut(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	ctl.run("kv del-range --prefix record/ --yes")
+	backup.awaitDelta()
+	if log := backup.follower.logText(); strings.Count(log, "writing the base") != 1 {
+		t.Errorf("want one full backup, and then only deltas:\n%s", log)
+	}
 }

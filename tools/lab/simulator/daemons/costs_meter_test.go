@@ -165,6 +165,12 @@ type meteredSnapshot struct {
 	meter *meter
 }
 
+func (s meteredSnapshot) Get(key []byte) ([]byte, bool, error) {
+	value, ok, err := s.Snapshot.Get(key)
+	s.meter.add(reads, 1, len(value))
+	return value, ok, err
+}
+
 func (s meteredSnapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	it, err := s.Snapshot.Iterate(lower, upper)
 	return meteredIterator{it, s.meter}, err
