@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -72,7 +73,7 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 	}
 	task := fmt.Sprintf("The machines trust both CAs. Give %s to all clients now, and issue new certificates to those that have one.", c.dir.CA())
 	task += fmt.Sprintf("\nThe rotation ends the trust in %q.", o.Rotation.FormerNames())
-	if c.atTerminal() && c.awaitReady(task+"\nPress Enter to finish later.") {
+	if c.atTerminal() && c.awaitReady(task+"\nPress Enter to finish later.", nil) {
 		return c.finishRotation()
 	}
 	if err := c.cmd.Context().Err(); err != nil {
@@ -93,13 +94,15 @@ func (c *planChange) atTerminal() bool {
 	return ok && term.IsTerminal(int(in.Fd()))
 }
 
-// awaitReady reports whether the user confirms that a task is done.
-func (c *planChange) awaitReady(task string) bool {
+// awaitReady reports whether the user confirms that a task is done. At the deadline, if there is one, it assumes so.
+func (c *planChange) awaitReady(task string, deadline <-chan time.Time) bool {
 	answer := make(chan error, 1) // Read on another goroutine, because an interrupt does not end a read from the terminal.
 	go func() { answer <- confirmRisk(c.cmd, task, "ready") }()
 	select {
 	case <-c.cmd.Context().Done():
 		return false
+	case <-deadline:
+		return true
 	case err := <-answer:
 		return err == nil
 	}
@@ -130,7 +133,9 @@ A standby needs the new key first. At a terminal, --ssh waits for that.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := c.rollout().RotateBackupKey(cmd.Context(), func() error {
 			_, visible := terminalOf(cmd.ErrOrStderr())
-			if !c.ssh || !visible || !c.atTerminal() || c.awaitReady("Then restart each standby follow. Press Enter to cancel.") {
+			// A script can have a terminal that nobody watches.
+			const task = "Then restart each standby follow. Press Enter to cancel. Without an answer, this goes on in 10 minutes."
+			if !c.ssh || !visible || !c.atTerminal() || c.awaitReady(task, time.After(10*time.Minute)) {
 				return nil
 			}
 			return cmp.Or(cmd.Context().Err(), errors.New("canceled: the backup keeps its key. A new run makes another one, so copy the file again then"))
