@@ -2,8 +2,10 @@ package fsm
 
 import (
 	"bytes"
+	"math"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -15,12 +17,15 @@ import (
 // The deletion stops at the first locked key, even if that key does not exist yet (X6). The lock may belong to a
 // committed transaction that is about to create the key. Going past the lock would leave that key undeleted.
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
-	limit := int(c.Number)
+	limit, bytesLeft := int(c.Number), math.MaxInt
+	if c.StandbyEpoch != 0 && m.state.Level >= level.Spread { // Only clients are promised that a whole step is atomic.
+		bytesLeft = maxDeletedBytes
+	}
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)
 	if locked != nil {
 		end = []byte(locked.key)
 	}
-	found, err := m.first(c.Key, end, limit+1)
+	found, err := m.first(c.Key, end, limit+1, bytesLeft)
 	if err != nil {
 		return effect.Outcome{}, err
 	}
@@ -32,10 +37,11 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 		out.ResumeKey = locked.key
 	}
 	for i := range found {
-		if i == limit {
+		if i == limit || bytesLeft <= 0 {
 			out.ResumeKey = string(found[i].key)
 			break
 		}
+		bytesLeft -= found[i].stringBytes()
 		if !found[i].record.Expired(m.state.Time) {
 			out.Deleted++
 		}
@@ -57,8 +63,17 @@ type foundRecord struct {
 	omittedBytes int
 }
 
-// first returns up to "limit" records from the beginning of the key range [start, end), in key order.
-func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
+// stringBytes is the same for a record of the engine and for one of the current batch.
+func (f *foundRecord) stringBytes() int {
+	if f.record.IsHead() {
+		return 0
+	}
+	return f.omittedBytes + len(f.record.Value)
+}
+
+// first returns up to "limit" records from the beginning of the key range [start, end), in key order. The
+// result may lack records behind the first one that follows "bytesLeft" bytes of strings.
+func (m *Machine) first(start, end []byte, limit, bytesLeft int) ([]foundRecord, error) {
 	found := m.overlaid(start, end)
 	it, err := m.view.Iterate(keys.DataBounds(start, end))
 	if err != nil {
@@ -83,6 +98,10 @@ func (m *Machine) first(start, end []byte, limit int) ([]foundRecord, error) {
 		}
 		r.Value = bytes.Clone(r.Value) // the iterator's buffer is invalid once the iterator moves
 		found = append(found, foundRecord{bytes.Clone(key), r, omitted})
+		if bytesLeft <= 0 {
+			break
+		}
+		bytesLeft -= omitted
 		stored++
 	}
 	slices.SortFunc(found, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })

@@ -3,6 +3,7 @@ package fsm
 import (
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 )
@@ -96,4 +97,30 @@ func TestAGateLastsUntilItsShardBecomesAStandby(t *testing.T) {
 	}
 	x.set(command.Standby, 2, 0)
 	x.wantGateOutcome(gatedPut(2, 0), 0)
+}
+
+// Replicas differ in which records they have flushed, and must still end the step at the same key.
+func TestOnlyAJobsRangeDeletionEndsAfterAMegabyte(t *testing.T) {
+	for unflushed := range 1 << 4 {
+		for epoch, want := range []effect.Outcome{{Deleted: 4}, {Deleted: 2, ResumeKey: gatedPrefix + "c"}} {
+			h := stepHarness(t)
+			h.machine.state.Level = level.Spread
+			var puts [2][]command.Command
+			for i, name := range "abcd" {
+				put := command.Command{Kind: command.Put, Key: []byte(gatedPrefix + string(name)), Value: make([]byte, maxDeletedBytes/2)}
+				puts[unflushed>>i&1] = append(puts[unflushed>>i&1], put)
+			}
+			h.do(puts[0]...)
+			h.commit()
+			h.do(puts[1]...)
+			if epoch != 0 {
+				gate := command.Gate{Prefix: gatedPrefix, Kind: command.GateLoading, Epoch: 1}
+				h.expect(0, command.Command{Kind: command.SetGate, Value: []byte(gate.Encode())})
+			}
+			step := command.Command{Kind: command.DeleteRange, Key: []byte(gatedPrefix), Value: []byte("{__ns:shop__~"), Number: 9, StandbyEpoch: uint64(epoch)}
+			if got := h.expect(0, step); got.Deleted != want.Deleted || got.ResumeKey != want.ResumeKey {
+				t.Errorf("unflushed %04b, epoch %d: got %+v, want %d keys and the resume key %q", unflushed, epoch, got, want.Deleted, want.ResumeKey)
+			}
+		}
+	}
 }

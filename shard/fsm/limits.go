@@ -165,3 +165,7 @@ const maxUploads = 16
 
 // uploadIdleMs is how long an upload waits for its next piece. It outlasts an election, and another large commit.
 var uploadIdleMs = threshold.Size{Normal: 30_000, Tiny: 300}
+
+// maxDeletedBytes ends a step of a job's range deletion. The step reads each string that it removes, and the writes of other
+// shards wait for that. All replicas must use the same value.
+const maxDeletedBytes = 1 << 20

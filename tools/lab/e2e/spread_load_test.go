@@ -70,12 +70,20 @@ func TestEndToEndANamespaceIsSpreadUnderCheckedLoad(t *testing.T) {
 
 	s.expectNoLowerVersion(versions, s.expectEnd(b))
 	expectText(t, s.ctl("namespace", "show", "shop"), "serving", "spread", "pipelines   ordered", "1.0 TiB stored")
-	// The gate would refuse a scan of the old prefix alone.
-	if left := s.ctl("kv", "scan", "--keys-only", "--prefix", "{"); left != "" {
-		t.Errorf("old keys are left: %.200s", left)
-	}
 	after := s.awaitBackup()
 	s.awaitStandby()
+	// A scan over gigabytes of deleted keys can time out until they are compacted. The gate would refuse one of the old prefix alone.
+	s.await("a scan of the old keys", func() error {
+		got := miructl(t, "", s.router.addr, "kv", "scan", "--keys-only", "--prefix", "{")
+		if got.out != "" {
+			t.Fatalf("old keys are left: %.200s", got.out)
+		}
+		if got.code != 0 {
+			t.Logf("repeating the scan: %s", got.err)
+			return errors.New(got.err)
+		}
+		return nil
+	})
 	killAll(append(s.all(), s.follower, s.routers[1])...)
 
 	s.spare.use().run("standby promote" + s.source())
