@@ -44,6 +44,7 @@ type copier struct {
 	// touched holds the changed collections of the rounds since "position".
 	touched map[string]bool
 	slow    slowKeys
+	window  *window
 
 	// took is the time that the last round needed for the changes.
 	took time.Duration
@@ -128,6 +129,8 @@ func (c *copier) read(w *writer, cut client.Cut) (next []byte, keys int64, err e
 	if err := c.readChanges(w, cut); err != nil || c.complete {
 		return nil, 0, err
 	}
+	c.window = c.window.next()
+	w.window = c.window
 	until := time.Now().Add(c.roundTime())
 	rest := client.Range{Start: c.next, End: kvpb.PrefixEnd(c.oldPrefix), Cut: cut.Token, WithTypes: true, WithPieces: true}
 	for record, err := range c.kv().Scan(w.ctx, rest) {

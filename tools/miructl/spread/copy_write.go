@@ -31,6 +31,7 @@ type writer struct {
 	slow, slowNow *slowKeys
 	// urgent says that clients wait for this round.
 	urgent bool
+	window *window
 
 	ops   []client.Op
 	loads []client.LoadOp
@@ -114,11 +115,19 @@ func (w *writer) flush() {
 	ops, loads := w.ops, w.loads
 	w.ops, w.loads, w.bytes = nil, nil, 0
 	if len(ops) > 0 {
-		w.running.Go(func() error { return firstError(w.to.BatchWrite(w.ctx, ops...)) })
+		w.send(func() error { return firstError(w.to.BatchWrite(w.ctx, ops...)) })
 	}
 	if len(loads) > 0 {
-		w.running.Go(func() error { return firstError(w.to.BatchLoad(w.ctx, loads...)) })
+		w.send(func() error { return firstError(w.to.BatchLoad(w.ctx, loads...)) })
 	}
+}
+
+func (w *writer) send(batch func() error) {
+	leave := w.window.enter()
+	w.running.Go(func() error {
+		defer leave()
+		return batch()
+	})
 }
 
 func firstError(outcomes []client.Outcome, err error) error {

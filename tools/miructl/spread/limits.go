@@ -34,4 +34,6 @@ const (
 	batchBytes     = 1 << 20
 	elementBytes   = 64
 	writesInFlight = 8
+	// slowBatch is the time from which a batch narrows the window.
+	slowBatch = 250 * time.Millisecond
 )
