@@ -29,6 +29,8 @@ NEWEST_ROCKSDB := 11.8.1
 NEWEST_IF_AVAILABLE := $(if $(shell command -v micromamba),$(NEWEST_ROCKSDB))
 # The RocksDB that `make dist` ships. The newest has bug fixes that 7.8 lacks (kvnode/rocks/README.md).
 DIST_ROCKSDB = $(or $(ROCKSDB),$(NEWEST_IF_AVAILABLE))
+# The oldest Go that a release may have: earlier ones have known vulnerabilities.
+RELEASE_GO := 1.26.10
 # Goes before every command that compiles CGO_PACKAGES.
 WITH_ROCKSDB := scripts/with-rocksdb
 # The compiler collects garbage less often. Unlike a compiler flag, this keeps one build cache for all targets.
@@ -54,7 +56,9 @@ PREFIX ?= /usr/local
 # The name of the container image without its tag. Registries accept only lower case.
 IMAGE ?= miruvor
 IMAGE_NAME = $(shell echo '$(IMAGE)' | tr A-Z a-z)
-WRITE_CHECKSUMS := cd dist && sha256sum -- *miruvor* >SHA256SUMS && cat SHA256SUMS
+BUILD_DIST = export ROCKSDB='$(DIST_ROCKSDB)' && scripts/deps && $(WITH_ROCKSDB) scripts/dist $(COMMIT)
+WARN_OF_VERSIONS = ROCKSDB='$(DIST_ROCKSDB)' scripts/dist-warnings $(RELEASE_GO) $(NEWEST_ROCKSDB)
+WRITE_CHECKSUMS := cd dist && sha256sum -- *miru* >SHA256SUMS && cat SHA256SUMS
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
@@ -146,12 +150,17 @@ install: $(if $(shell command -v $(GO)),build) ## Install programs, units, man p
 	scripts/install bin "$(PREFIX)" "$(DESTDIR)"
 
 dist: $(NFPM) ## Build a Debian package, a tarball with static binaries, a wheel and an npm tarball into dist/.
-	export ROCKSDB='$(DIST_ROCKSDB)' && scripts/deps && $(WITH_ROCKSDB) scripts/dist $(NFPM) $(COMMIT)
+	$(BUILD_DIST) packages $(NFPM)
 	@$(WRITE_CHECKSUMS)
+	@$(WARN_OF_VERSIONS)
 
-image: ## Build the container image IMAGE (miruvor), tagged with the version; needs Docker.
-	docker build -f deploy/docker/Dockerfile -t '$(IMAGE_NAME):$(VERSION)' \
-		--label org.opencontainers.image.version=$(VERSION) --label org.opencontainers.image.revision=$(COMMIT) .
+.PHONY: tarball
+tarball: ## Build only the tarball.
+	$(BUILD_DIST) tarball
+	@$(WARN_OF_VERSIONS)
+
+image: ## Build the container image IMAGE (miruvor), tagged with the version, and try it; needs only Docker.
+	scripts/image '$(IMAGE_NAME)' $(VERSION) $(COMMIT)
 
 rocksdb: deps ## Build Debian 12's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
 	scripts/rocksdb .cache/rocksdb
@@ -456,7 +465,7 @@ real-pairs: skewclock ## Inject the pairs that depend on RocksDB's files, or tho
 	bin/miruchaos pairs --only '$(PAIRS)' --seeds $(or $(PAIR_SEEDS),1) --seed $(or $(FROM),1)
 
 ##@ Release
-.PHONY: release-check release-status scheduled-steps version tag-check release publish
+.PHONY: release-check release-status scheduled-steps version tag-check release release-image publish
 
 RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
 	combined-faults split-faults link-faults bank backup-faults queues queue-backlog queue-bursts pipelines power-cuts disk-faults bad-disks pairs real-pairs \
@@ -491,12 +500,16 @@ version: ## Copy the version from internal/version/VERSION to the chart and the 
 tag-check: ## Check that this commit has the tag of its version, and that the changelog names it.
 	scripts/version check-tag "$${TAG:-v$(VERSION)}"
 
-release: dist $(CYCLONEDX) $(HELM) ## Build all files of a release into dist/: those of dist, a bill of materials, and a chart that runs IMAGE.
+release: dist $(CYCLONEDX) $(HELM) ## Build all files of a release into dist/: those of dist, miructl for macOS, a bill of materials, and a chart that runs IMAGE.
+	scripts/dist $(COMMIT) macos
 	scripts/sbom $(CYCLONEDX)
 	scripts/dist-chart $(HELM) '$(IMAGE_NAME)' "$$(scripts/version semver $(COMMIT))"
 	@$(WRITE_CHECKSUMS)
 
-publish: tag-check image ## Push IMAGE, and upload dist/ to a draft release on GitHub; needs Docker and gh.
+release-image: ## Build IMAGE from the tarball in dist/, try it, and save it there; needs Docker 23.
+	scripts/image '$(IMAGE_NAME)' $(VERSION) $(COMMIT) dist/miruvor-*-linux-$$(dpkg --print-architecture).tar.gz
+
+publish: tag-check ## Push IMAGE, and upload dist/ to a draft release on GitHub; needs Docker and gh.
 	scripts/publish '$(IMAGE_NAME)' $(VERSION)
 
 ##@ Measure

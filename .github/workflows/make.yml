@@ -9,6 +9,10 @@ on:
         description: The targets and variables for make.
         type: string
         required: true
+      runner:
+        description: The label of the machine.
+        type: string
+        default: ubuntu-24.04
       minutes:
         description: The time limit. GitHub's own runners allow at most 360.
         type: number
@@ -25,7 +29,7 @@ permissions:
 
 jobs:
   make:
-    runs-on: ubuntu-24.04
+    runs-on: ${{ inputs.runner }}
     timeout-minutes: ${{ inputs.minutes }}
     container:
       image: golang:1.26-bookworm

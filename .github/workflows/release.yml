@@ -26,14 +26,42 @@ jobs:
 
   files:
     needs: tag
+    strategy:
+      matrix:
+        include:
+          - {runner: ubuntu-24.04, keep: dist}
+          - {runner: ubuntu-24.04-arm, keep: dist/*arm64*}
     uses: ./.github/workflows/make.yml
     with:
-      arguments: vulncheck release dist-test IMAGE=ghcr.io/${{ github.repository }}
-      artifact: dist
-      keep: dist
+      runner: ${{ matrix.runner }}
+      arguments: vulncheck release test-newest-rocksdb dist-test IMAGE=ghcr.io/${{ github.repository }}
+      artifact: files-${{ matrix.runner }}
+      keep: ${{ matrix.keep }}
+
+  image:
+    needs: files
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          name: files-${{ matrix.runner }}
+          path: dist
+      - run: make release-image IMAGE="ghcr.io/$GITHUB_REPOSITORY"
+      - uses: actions/upload-artifact@v7
+        with:
+          name: image-${{ matrix.runner }}
+          path: dist/*.image.tar
+          overwrite: true
 
   publish:
-    needs: [ci, files]
+    needs: [ci, image]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     environment: release
@@ -46,7 +74,7 @@ jobs:
           persist-credentials: false
       - uses: actions/download-artifact@v8
         with:
-          name: dist
+          merge-multiple: true
           path: dist
       - uses: docker/login-action@v4
         with:

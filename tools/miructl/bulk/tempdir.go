@@ -19,8 +19,9 @@ func tempDir() string {
 
 // WarnIfTempDirIsInMemory is for commands whose temporary files grow with the data.
 func WarnIfTempDirIsInMemory(warnf func(format string, args ...any)) {
+	const tmpfs, ramfs = 0x01021994, 0x858458f6 // Package unix has these only on Linux.
 	var fs unix.Statfs_t
-	if dir := tempDir(); unix.Statfs(dir, &fs) == nil && (fs.Type == unix.TMPFS_MAGIC || fs.Type == unix.RAMFS_MAGIC) {
+	if dir := tempDir(); unix.Statfs(dir, &fs) == nil && (fs.Type == tmpfs || fs.Type == ramfs) {
 		warnf("the temporary copy of the data takes memory, because %s is not on a disk: set TMPDIR to a directory that is", dir)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,6 +36,10 @@ type Playground struct {
 // New returns a playground after checking that it can start. No process is started yet. The caller must call Stop on
 // the result.
 func New(c Config) (*Playground, error) {
+	if runtime.GOOS != "linux" {
+		return nil, fmt.Errorf("stores do not run on %s: use Docker (https://github.com/miruvor/miruvor/blob/main/docs/operations/kubernetes.md#docker)",
+			runtime.GOOS)
+	}
 	c = c.withDefaults()
 	if err := c.validate(); err != nil {
 		return nil, err

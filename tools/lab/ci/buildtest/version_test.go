@@ -12,7 +12,7 @@ import (
 func newVersionedCheckout(t *testing.T) checkout {
 	c := newCheckout(t)
 	for _, file := range []string{
-		"scripts/version", "scripts/publish", "scripts/build-commit", "internal/version/VERSION", "deploy/helm/miruvor/Chart.yaml",
+		"scripts/version", "scripts/image", "scripts/publish", "scripts/build-commit", "internal/version/VERSION", "deploy/helm/miruvor/Chart.yaml",
 		"package.json", "router/sdk/node/package.json", "router/sdk/node/package-lock.json", "router/sdk/python/pyproject.toml",
 	} {
 		text, err := os.ReadFile(filepath.Join("../../../..", file))
@@ -119,17 +119,33 @@ func TestTheBuildOfAnOldCommitSeesNoNewerTag(t *testing.T) {
 	}
 }
 
+func TestAnImageThatLosesAWriteIsNotSaved(t *testing.T) {
+	const image = ` PATH="$PWD/mocks:$PATH" scripts/image image 1.0.0 commit files.tar.gz`
+	c := newVersionedCheckout(t)
+	write(t, filepath.Join(c.dir, "mocks/docker"), `#!/bin/sh
+		case $* in *"kv put"*) echo "$7" >value ;; *"kv get"*) cat value ;; restart*) $RESTART ;; save*) touch "$3" ;; esac`)
+	c.refuses("tar -czf files.tar.gz scripts; RESTART='rm value'"+image, "after a restart")
+	c.must("test ! -e files.image.tar; RESTART=true" + image + "; test -e files.image.tar")
+}
+
 func TestPublishUploadsOnlyACompleteRelease(t *testing.T) {
 	const publish = `; PATH="$PWD/mocks:$PATH" scripts/publish image 1.0.0-rc.1`
 	c := newVersionedCheckout(t)
 	for _, program := range []string{"docker", "gh"} {
 		write(t, filepath.Join(c.dir, "mocks", program), "#!/bin/sh\necho "+program+` "$@" >>calls`)
 	}
-	c.refuses("mkdir dist; touch dist/helm-miruvor-1.0.0-rc.1.tgz"+publish, "run make release")
-	c.must("cd dist; touch miruvor-1.0.0-rc.1-linux-amd64.cdx.json; sha256sum *miruvor* >SHA256SUMS")
-	c.refuses("truncate -s 1 dist/*.json"+publish, "FAILED")
-	calls := c.must("test ! -e calls; truncate -s 0 dist/*.json" + publish + "; cat calls")
-	for _, want := range []string{"docker push image:1.0.0-rc.1", "gh release create v1.0.0-rc.1", "--draft --prerelease=true", "dist/SHA256SUMS"} {
+	c.refuses("mkdir dist; touch dist/helm-miruvor-1.0.0-rc.1.tgz; (cd dist; sha256sum helm* >SHA256SUMS)"+publish, "run make release")
+	for _, arch := range []string{"amd64", "arm64"} {
+		linux := " dist/miruvor-1.0.0-rc.1-linux-" + arch
+		c.refuses("touch"+linux+".tar.gz"+linux+".cdx.json dist/miructl-1.0.0-rc.1-darwin-"+arch+".tar.gz"+publish, arch+".image.tar is missing")
+		c.must("touch" + linux + ".image.tar")
+	}
+	c.refuses("truncate -s 1 dist/helm*"+publish, "FAILED")
+	calls := c.must("test ! -e dist/calls; truncate -s 0 dist/helm*" + publish + "; grep -q linux-arm64.tar.gz dist/SHA256SUMS; cat dist/calls")
+	for _, want := range []string{
+		"docker push image:1.0.0-rc.1-arm64", "--tag image:1.0.0-rc.1 image:1.0.0-rc.1-amd64 image:1.0.0-rc.1-arm64",
+		"gh release create v1.0.0-rc.1", "--draft --prerelease=true", "SHA256SUMS",
+	} {
 		if !strings.Contains(calls, want) {
 			t.Errorf("no call has %q:\n%s", want, calls)
 		}
