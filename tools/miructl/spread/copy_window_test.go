@@ -3,12 +3,13 @@ package spread
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestTheWindowNarrowsAfterSlowBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const slow = 2 * slowBatch
 		var w *window
 		var widths []int
