@@ -113,6 +113,10 @@ func (a *archive) retentions() (own, inherited retention) {
 // prune deletes the archived write-ahead logs that exceed the limits on age or size. It also syncs the archive
 // directory if logs were added to it.
 func (a *archive) prune(now time.Time) {
+	// After many splits an idle store has hundreds of live logs, whose sizes are costly to read.
+	if archived, _ := os.ReadDir(filepath.Join(a.config.Dir, archiveDir)); len(archived) == 0 {
+		return
+	}
 	own, inherited := a.retentions()
 	held, arrived := a.held.Swap(false), false
 	kept := map[string]time.Time{}

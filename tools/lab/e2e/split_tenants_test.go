@@ -3,6 +3,8 @@ package e2e
 import (
 	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -73,6 +75,16 @@ func (c *cluster) compareIdleCPU(fresh *cluster) {
 		defer backup.follower.kill()
 		backup.awaitDelta()
 	}
+	// Each split leaves a column family to empty, which begins a new write-ahead log.
+	var logs []string
+	eventually(c.t, 20*time.Minute, "the end of the clean-up after the splits", func() error {
+		time.Sleep(10 * time.Second) // between two polls
+		before := logs
+		if logs, _ = filepath.Glob(c.stores[0].dataDir + "/db/*.log"); !slices.Equal(before, logs) {
+			return fmt.Errorf("there are %d logs now", len(logs))
+		}
+		return nil
+	})
 	wornBefore, freshBefore := c.cpuOfStores(), fresh.cpuOfStores()
 	time.Sleep(time.Minute) // the period that is measured
 	worn, base := c.cpuOfStores()-wornBefore, fresh.cpuOfStores()-freshBefore
