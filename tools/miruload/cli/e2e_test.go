@@ -100,7 +100,7 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 	}{
 		"sweep":        {[]string{"sweep", "--only=callers", "--most=4", "--window=200ms"}, "Cost by callers"},
 		"failover":     {[]string{"failover", "--rounds=1", "--callers=4"}, "Time to the first acknowledged write"},
-		"moves":        {[]string{"moves", "--megabytes=1", "--value-sizes=4096", "--rounds=1", "--rate=50", "--window=1s"}, "A store returns"},
+		"moves":        {[]string{"moves", "--shard-bytes=1MiB", "--value-sizes=4096", "--rounds=1", "--rate=50", "--window=1s"}, "A store returns"},
 		"big":          {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
 		"full":         {[]string{"full", "--keys=1000", "--shards=2", "--memory=512MiB", "--kvrocks=/nowhere"}, "2 shards"},
 		"scan":         {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},

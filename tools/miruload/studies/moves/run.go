@@ -20,7 +20,7 @@ func Study(r *runner.Runner) runner.Study {
 		Long: `Fills one shard on three of four stores, and moves a follower back and forth.
 TMPDIR needs five times the data, for each size of values and each build.`,
 		Flags: func(f *runner.Flags) {
-			runner.Number(f, &s.megabytes, "megabytes", 300, "size of the shard's keys and values")
+			runner.Number(f, &s.shardBytes, "shard-bytes", 300_000_000, "`bytes` of the shard's keys and values").AtLeast(1e6)
 			runner.Numbers(f, &s.valueSizes, "value-sizes", []int{100, 4096}, "`bytes` of a value").AtMost(batchBytes / 2)
 			runner.Number(f, &s.rate, "rate", 1000, "puts per second")
 			runner.Number(f, &r.Rounds, "rounds", 3, "measurements of each row")
@@ -38,10 +38,10 @@ TMPDIR needs five times the data, for each size of values and each build.`,
 
 type study struct {
 	*runner.Runner
-	megabytes, rate int
-	valueSizes      []int
-	baseline        string
-	subjects        []*subject
+	shardBytes, rate int
+	valueSizes       []int
+	baseline         string
+	subjects         []*subject
 }
 
 // sample is the result of one move or catch-up.
@@ -76,7 +76,7 @@ func (s *study) start(ctx context.Context) (*result.Study, error) {
 	}
 	return &result.Study{Title: "Moves", Intro: []string{fmt.Sprintf(
 		"One shard has %d MB of keys and random values. CPU is that of the sender and the receiver. Clients send %d small puts per second. "+
-			"A store that returns has missed overwrites of 1/%d of the keys. Figures are medians.", s.megabytes, s.rate, missedDivisor,
+			"A store that returns has missed overwrites of 1/%d of the keys. Figures are medians.", s.shardBytes/1e6, s.rate, missedDivisor,
 	)}}, nil
 }
 
@@ -108,7 +108,7 @@ func (s *study) table(name, title string, measure func(*subject, context.Context
 // gives compactions only a second for each megabyte.
 func (s *study) awaitIdle(ctx context.Context) error {
 	const window, idleCPU = 500 * time.Millisecond, 50 * time.Millisecond
-	giveUp := time.Now().Add(time.Duration(s.megabytes) * time.Second)
+	giveUp := time.Now().Add(time.Duration(s.shardBytes/1e6) * time.Second)
 	for _, sub := range s.subjects {
 		if err := sub.cluster.Await(ctx, stepTimeout, func(ctx context.Context) error {
 			if err := sub.readRoles(ctx); err != nil {

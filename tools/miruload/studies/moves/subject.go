@@ -61,7 +61,7 @@ func (s *subject) start(ctx context.Context) (err error) {
 	if s.kv, err = s.study.ConnectGo(ctx, s.cluster); err != nil {
 		return err
 	}
-	return s.write(ctx, s.study.megabytes*1e6)
+	return s.write(ctx, s.study.shardBytes)
 }
 
 // write puts the first keys, in order, which causes few compactions.
@@ -111,7 +111,7 @@ func (s *subject) readRoles(ctx context.Context) error {
 func (s *subject) costOfMove(ctx context.Context) (sample, error) {
 	began := time.Now()
 	cpu, err := s.cpuOf(func() error { return s.move(ctx) }, s.leader, s.empty)
-	got := sample{took: time.Since(began), cpuSecondsPerGB: cpu.Seconds() * 1000 / float64(s.study.megabytes)}
+	got := sample{took: time.Since(began), cpuSecondsPerGB: cpu.Seconds() * 1e9 / float64(s.study.shardBytes)}
 	return got, err
 }
 
@@ -171,7 +171,7 @@ func (s *subject) putsDuringCatchUp(ctx context.Context) (sample, error) {
 			return err
 		}
 		const untilReported = 3 * time.Second
-		return errors.Join(s.write(ctx, s.study.megabytes*1e6/missedDivisor), runner.Sleep(ctx, untilReported), s.readRoles(ctx))
+		return errors.Join(s.write(ctx, s.study.shardBytes/missedDivisor), runner.Sleep(ctx, untilReported), s.readRoles(ctx))
 	}
 	return s.putsDuring(ctx, leave, func() error {
 		if err := s.cluster.Restart(ctx, away); err != nil {
