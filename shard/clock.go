@@ -18,6 +18,9 @@ func (r *Replica) AgreedTime() uint64 {
 	for {
 		last := r.clock.lastMs.Load()
 		ms := r.config.AgreedTime(r.IsSoleVoter())
+		if ms == 0 && last != 0 { // It was the sole voter, and has not heard the new voter's clock yet.
+			ms = r.config.AgreedTime(true)
+		}
 		if ms <= last && last-ms <= maxHiddenStepMs {
 			return last
 		}
