@@ -133,7 +133,7 @@ A standby needs the new key first. At a terminal, --ssh waits for that.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := c.rollout().RotateBackupKey(cmd.Context(), func() error {
 			_, visible := terminalOf(cmd.ErrOrStderr())
-			// A script can have a terminal that nobody watches.
+			// An unattended script can inherit a terminal, so the prompt has a timeout.
 			const task = "Then restart each standby follow. Press Enter to cancel. Without an answer, this goes on in 10 minutes."
 			if !c.ssh || !visible || !c.atTerminal() || c.awaitReady(task, time.After(10*time.Minute)) {
 				return nil
