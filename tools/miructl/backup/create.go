@@ -288,6 +288,9 @@ func (c *creation) complete(ctx context.Context) error {
 		return err
 	}
 	manifest = append(manifest, '\n')
+	if len(manifest) > maxManifestBytes { // maxParts bounds only the list of files
+		return fmt.Errorf("a restore could not read a manifest of %d bytes: back up fewer namespaces at a time", len(manifest))
+	}
 	c.manifest.sum = sumOf(manifest)
 	for _, name := range attached.Names() {
 		if err := c.writeFile(ctx, attachmentName(name), attached[name]); err != nil {
