@@ -46,11 +46,13 @@ func (c *cluster) isolateNamespaces(kv *client.Client) {
 			c.t.Errorf("printed %q", out)
 		}
 	}
+	own := nameNear(neighbour, 1<<20, 1<<21)
+	ctl.run("user add --no-password --role readonly " + own)
+	ctl.expect("namespace create --own-shard --with-user "+own, 1, "exists already")
 	if n := len(c.shardList()); n != shards+2 {
 		c.t.Errorf("%d shards have become %d", shards, n)
 	}
 	ctl.expect("namespace create "+latecomer, 3, "which namespace shop has to itself")
-	own := nameNear(neighbour, 1<<20, 1<<21)
 	c.ctl("namespace", "create", own, "--own-shard")
 	stopWriting()
 	for _, name := range []string{"shop", own} {

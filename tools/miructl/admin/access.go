@@ -50,6 +50,17 @@ func ExplainSentChange(err error) error {
 	return exit.Uncertain(fmt.Errorf("the change may or may not have been made: %w", err))
 }
 
+// TryAccessChange returns the error that an edit of the access policy would have, and changes nothing.
+func (c *Cluster) TryAccessChange(ctx context.Context, edit func(*pdpb.AccessPolicy) error) error {
+	return c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		p, err := pd.GetAccess(ctx)
+		if err != nil {
+			return err
+		}
+		return edit(p)
+	})
+}
+
 // AccessRevision returns the revision of the access policy, which grows with each change of users, roles, quotas
 // or namespaces.
 func (c *Cluster) AccessRevision(ctx context.Context) (revision uint64, err error) {
