@@ -82,7 +82,8 @@ FUZZTIME ?= 100000x
 ROUNDS   ?= 200
 STORAGE_ROUNDS ?= 20
 # Planted bugs that show in a real cluster within some rounds.
-CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,router-,exec-,links-,scan-skips,storage-,chain-,local-read-at-deposed-leader
+CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,$(FOUND_BY_MIRUCHAOS)
+FOUND_BY_MIRUCHAOS = $(shell grep -l '^Found by miruchaos' tools/lab/simulator/mutants/*.patch | xargs basename -s .patch | paste -sd,)
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 90m
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
