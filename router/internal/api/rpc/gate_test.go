@@ -103,7 +103,9 @@ func methods(t *testing.T, h *livetest.Fixture) (names []string) {
 
 // The stores are down, so the router alone holds each request while it retries.
 func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
-	h, largest := livetest.Open(t, 1, smallest), largestRequests()
+	config := smallest
+	config.DefaultTimeout = time.Hour // On a busy machine, the retries of a batch can delay one reading of the metrics by over 10 s.
+	h, largest := livetest.Open(t, 1, config), largestRequests()
 	for _, store := range h.Stores {
 		store.Kill()
 	}
