@@ -48,7 +48,7 @@ func (c *cluster) isolateNamespaces(kv *client.Client) {
 	}
 	own := nameNear(neighbour, 1<<20, 1<<21)
 	ctl.run("user add --no-password --role readonly " + own)
-	ctl.expect("namespace create --own-shard --with-user "+own, 1, "exists already")
+	ctl.expect("namespace create --own-shard --with-user "+own, 6, "exists already")
 	if n := len(c.shardList()); n != shards+2 {
 		c.t.Errorf("%d shards have become %d", shards, n)
 	}
