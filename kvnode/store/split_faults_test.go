@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -17,6 +19,7 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/engine"
+	"github.com/miruvor/miruvor/shard/engine/mem"
 )
 
 // secondImportFails is an engine whose disk fills up between two imports.
@@ -156,20 +159,49 @@ func TestAStoreNamesTheChildrenAfterItHasDroppedTheParent(t *testing.T) {
 	}
 }
 
+// commitHistory is an engine that keeps a copy of its disk after each commit.
+type commitHistory struct {
+	*mem.Engine
+	mu      sync.Mutex
+	commits []pastCommit
+}
+
+type pastCommit struct {
+	disk   *mem.Engine
+	synced bool
+}
+
+func (e *commitHistory) Commit(b engine.Batch, synced bool) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	err := e.Engine.Commit(b, synced)
+	e.commits = append(e.commits, pastCommit{e.Copy(), synced})
+	return err
+}
+
+// A real crash would often come too late: any later sync also covers the child's start.
 func TestAPowerFailureDoesNotUndoTheStartOfAChild(t *testing.T) {
-	x := newSplitter(t, func(c *Config) { c.Sync = SyncNever })
+	histories := map[ident.StoreID]*commitHistory{}
+	x := newSplitter(t, func(c *Config) {
+		histories[c.Store] = &commitHistory{Engine: c.Engine.(*mem.Engine)}
+		c.Sync, c.Engine = SyncNever, histories[c.Store]
+	})
 	x.prepare()
 	x.copy(1, 2, 3)
 	children := x.end(1, 2, 3)
-	for id := ident.StoreID(1); id <= 3; id++ {
+	for id, history := range histories {
 		x.eventually("both children run", func() bool { return isRunning(x.replica(id, 2)) && isRunning(x.replica(id, 3)) })
-		local, err := localspace.Open(x.stop(id).MachineCrash(0), localspace.Start{OSBoot: "next", Random: rand.Uint64})
-		x.must(err)
-		t.Cleanup(local.Close)
+		x.stop(id)
 		for _, child := range children {
-			row, err := local.Replica(ident.ShardID(child.Id))
-			if err != nil || row.GetState() != localpb.ReplicaState_REPLICA_STATE_RUNNING {
-				t.Errorf("safety violation: store %v has run shard %d, but its synced state is %v: %v", id, child.Id, row.GetState(), err)
+			start := slices.IndexFunc(history.commits, func(c pastCommit) bool {
+				local, err := localspace.Open(c.disk.Copy(), localspace.Start{OSBoot: "next", Random: rand.Uint64})
+				x.must(err)
+				defer local.Close()
+				row, err := local.Replica(ident.ShardID(child.Id))
+				return err == nil && row.GetState() == localpb.ReplicaState_REPLICA_STATE_RUNNING
+			})
+			if start < 0 || !history.commits[start].synced {
+				t.Errorf("safety violation: store %v has run shard %d, but has not recorded its start in a synced commit", id, child.Id)
 			}
 		}
 	}
