@@ -125,13 +125,17 @@ func TestEndToEndStoredBackupsRestore(t *testing.T) {
 // restoreStored checks a backup of a stored build, and leaves the cluster empty.
 func (c *cluster) restoreStored(dir, name string) {
 	c.t.Helper()
-	source := []string{filepath.Join(dir, name)}
-	if _, err := os.Stat(source[0] + ".key"); err == nil {
-		source = append(source, "--identity", source[0]+".key")
+	// A restore writes into a chain's directory, so it gets a copy.
+	stored, source := filepath.Join(dir, name), []string{c.t.TempDir()}
+	if err := os.CopyFS(source[0], os.DirFS(stored)); err != nil {
+		c.t.Fatal(err)
+	}
+	if _, err := os.Stat(stored + ".key"); err == nil {
+		source = append(source, "--identity", stored+".key")
 	}
 	c.ctl(append([]string{"backup", "ls", "--verify", "--allow-incomplete"}, source...)...)
 	c.ctl(append([]string{"backup", "restore"}, source...)...)
-	c.t.Log("restored", source[0])
+	c.t.Log("restored", stored)
 	c.expectRestored(storedRecords(c.t, dir))
 	c.deleteSamples("")
 	if hasDatabases(c.t, dir) {
