@@ -168,3 +168,17 @@ func TestTheManifestOfAHugeBackupStaysReadable(t *testing.T) {
 		t.Errorf("one file too many: %v", err)
 	}
 }
+
+func TestABackupFailsIfARestoreCouldNotReadItsManifest(t *testing.T) {
+	to := Directory(t.TempDir())
+	_, err := createWith(t.Context(), to, Options{}, new(bulk.Progress), func(c *creation) error {
+		c.manifest.Excluded = Excluded{strings.Repeat("n", maxManifestBytes)}
+		return nil
+	})
+	if err == nil || !strings.Contains(err.Error(), "could not read a manifest") {
+		t.Errorf("got %v", err)
+	}
+	if _, err := ReadManifest(t.Context(), to); !errors.Is(err, ErrNoBackup) {
+		t.Errorf("what the backup has left: %v", err)
+	}
+}
