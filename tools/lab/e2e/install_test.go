@@ -131,6 +131,30 @@ func TestEndToEndInstallFollowsThePrefix(t *testing.T) {
 	expectTargetsExist(t, protos, ".proto", `import "(.+)";`, func(string) string { return protos })
 }
 
+// make playground rebuilds all programs but miruload.
+func TestEndToEndInstallRefusesWhatThePlaygroundHasBuilt(t *testing.T) {
+	t.Parallel()
+	for name, miruload := range map[string]string{"missing": "", "older": "#!/bin/sh\necho miruload 0.1.0\n"} {
+		bin, dest := t.TempDir(), t.TempDir()
+		var err error
+		for _, program := range append([]string{"miructl"}, daemonNames...) {
+			err = errors.Join(err, os.Symlink(built(t, program), filepath.Join(bin, program)))
+		}
+		if miruload != "" {
+			err = errors.Join(err, os.WriteFile(filepath.Join(bin, "miruload"), []byte(miruload), 0o700))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		install := exec.Command("scripts/install", bin, "/usr", dest)
+		install.Dir = "../../.."
+		out, err := install.CombinedOutput()
+		if written, _ := os.ReadDir(dest); err == nil || !strings.Contains(string(out), "run make build") || len(written) > 0 {
+			t.Errorf("miruload is %s: installed %v, with the error %v:\n%s", name, written, err, out)
+		}
+	}
+}
+
 // expectTargetsExist follows the references in all files of one kind. base says what they are relative to.
 func expectTargetsExist(t *testing.T, root, extension, pattern string, base func(file string) string) {
 	t.Helper()
