@@ -57,6 +57,19 @@ func awaitText(t *testing.T, screen io.Reader, text string) string {
 	return shown.String()
 }
 
+func TestEndToEndCtrlCEndsAConfirmation(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, 2)
+	c.ctl("kv", "put", "k", "kept")
+	screen := c.inTerminal("", `trap : INT; miructl kv del-range --all; echo "exit code $?"`)
+	awaitText(t, screen, "to go on: ")
+	screen.WriteString("\x03")
+	awaitText(t, screen, "exit code 130")
+	if got := c.ctl("kv", "get", "k"); got != "kept\n" {
+		t.Errorf("the key has the value %q", got)
+	}
+}
+
 func TestEndToEndOnlyWatchTouchesTheTerminal(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 2)

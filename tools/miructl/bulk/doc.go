@@ -8,6 +8,7 @@
 //	to change                                      edit
 //	writes and their retries; the comparison       load.go; verify.go
 //	the check of a file before the first write     input.go
+//	waits for input that a signal ends             interruptible.go
 //	what a run that has stopped tells the user     resume.go
 //	how large collections are written; small ones  collection_load.go; collection_batch.go
 //	their digest; the temporary file for pieces    collection_digest.go; collection_spool.go

@@ -31,8 +31,7 @@ func OpenInput(ctx context.Context, path string, stdin io.Reader, o kvtext.Optio
 	}
 	rest, regular := restOfFile(source)
 	if !regular {
-		stream, stop := Interruptible(ctx, source)
-		return Input{kvtext.NewReader(stream, o), -1, func() { stop(); closeSource() }}, nil
+		return Input{kvtext.NewReader(Interruptible(ctx, source), o), -1, closeSource}, nil
 	}
 	if err := checkRecords(ctx, kvtext.NewReader(rest, o)); err != nil {
 		closeSource()
@@ -66,20 +65,4 @@ func checkRecords(ctx context.Context, records *kvtext.Reader) error {
 		}
 	}
 	return context.Cause(ctx)
-}
-
-// Interruptible wraps a reader so that reads fail once ctx ends. A read of a terminal or a pipe cannot be cancelled,
-// so a separate goroutine reads the source. After ctx has ended, that goroutine stays until its read returns or the
-// process exits.
-func Interruptible(ctx context.Context, source io.Reader) (_ io.Reader, stop func()) {
-	r, w := io.Pipe()
-	go func() {
-		_, err := io.Copy(w, source)
-		w.CloseWithError(err)
-	}()
-	cancel := context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })
-	return r, func() {
-		cancel()
-		r.Close()
-	}
 }

@@ -1,9 +1,6 @@
 package bulk_test
 
 import (
-	"context"
-	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -14,18 +11,6 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
-
-func TestASignalEndsTheWaitForInput(t *testing.T) {
-	silent, w := io.Pipe()
-	defer w.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	in, stop := bulk.Interruptible(ctx, silent)
-	defer stop()
-	cancel()
-	if _, err := io.ReadAll(in); !errors.Is(err, context.Canceled) {
-		t.Errorf("read: %v", err)
-	}
-}
 
 func TestUnknownWritesDecideTheExitCodeOfALoad(t *testing.T) {
 	for unknown, want := range []int{exit.CodeRefused, exit.CodeUnknown} {

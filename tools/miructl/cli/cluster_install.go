@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
@@ -66,7 +67,8 @@ or after cluster combine or separate.`,
 
 func readBundle(cmd *cobra.Command, path string) (*bundle.Bundle, error) {
 	if path == "-" {
-		return bundle.Read(cmd.InOrStdin())
+		b, err := bundle.Read(bulk.Interruptible(cmd.Context(), cmd.InOrStdin()))
+		return b, exit.CauseOfStop(cmd.Context(), err)
 	}
 	file, err := os.Open(path)
 	if err != nil {

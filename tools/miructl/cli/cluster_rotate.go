@@ -1,7 +1,7 @@
 package cli
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -73,7 +73,7 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 	}
 	task := fmt.Sprintf("The machines trust both CAs. Give %s to all clients now, and issue new certificates to those that have one.", c.dir.CA())
 	task += fmt.Sprintf("\nThe rotation ends the trust in %q.", o.Rotation.FormerNames())
-	if c.atTerminal() && c.awaitReady(task+"\nPress Enter to finish later.", nil) {
+	if c.atTerminal() && confirmRisk(c.cmd, task+"\nPress Enter to finish later.", "ready") == nil {
 		return c.finishRotation()
 	}
 	if err := c.cmd.Context().Err(); err != nil {
@@ -92,20 +92,6 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 func (c *planChange) atTerminal() bool {
 	in, ok := c.cmd.InOrStdin().(*os.File)
 	return ok && term.IsTerminal(int(in.Fd()))
-}
-
-// awaitReady reports whether the user confirms that a task is done. At the deadline, if there is one, it assumes so.
-func (c *planChange) awaitReady(task string, deadline <-chan time.Time) bool {
-	answer := make(chan error, 1) // Read on another goroutine, because an interrupt does not end a read from the terminal.
-	go func() { answer <- confirmRisk(c.cmd, task, "ready") }()
-	select {
-	case <-c.cmd.Context().Done():
-		return false
-	case <-deadline:
-		return true
-	case err := <-answer:
-		return err == nil
-	}
 }
 
 func (c *planChange) finishRotation() error {
@@ -132,13 +118,10 @@ A standby needs the new key first. At a terminal, --ssh waits for that.`,
 	c := newPlanChange(e, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := c.rollout().RotateBackupKey(cmd.Context(), func() error {
-			_, visible := terminalOf(cmd.ErrOrStderr())
-			// An unattended script can inherit a terminal, so the prompt has a timeout.
-			const task = "Then restart each standby follow. Press Enter to cancel. Without an answer, this goes on in 10 minutes."
-			if !c.ssh || !visible || !c.atTerminal() || c.awaitReady(task, time.After(10*time.Minute)) {
+			if _, visible := terminalOf(cmd.ErrOrStderr()); !c.ssh || !visible || !c.atTerminal() {
 				return nil
 			}
-			return cmp.Or(cmd.Context().Err(), errors.New("canceled: the backup keeps its key. A new run makes another one, so copy the file again then"))
+			return awaitKeyCopies(cmd, 10*time.Minute)
 		})
 		if err != nil {
 			return bundleError(err)
@@ -146,4 +129,20 @@ A standby needs the new key first. At a terminal, --ssh waits for that.`,
 		return c.showBundles(o, "The backup writes a base for the new key, and miructl cluster check passes once that is complete.")
 	}
 	return cmd
+}
+
+// awaitKeyCopies returns an error if the user cancels a rotation of the backup key. An unattended script can inherit a
+// terminal, so the prompt has a timeout.
+func awaitKeyCopies(cmd *cobra.Command, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
+	defer cancel()
+	task := fmt.Sprintf("Then restart each standby follow. Press Enter to cancel. Without an answer, this goes on in %.0f minutes. ", timeout.Minutes())
+	typed, err := askFor(ctx, cmd, task, "ready")
+	if err != nil && ctx.Err() != nil {
+		return cmd.Context().Err() // nil after the timeout
+	}
+	if err != nil || typed != "ready" {
+		return errors.New("canceled: the backup keeps its key. A new run makes another one, so copy the file again then")
+	}
+	return nil
 }

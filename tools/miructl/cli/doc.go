@@ -14,7 +14,7 @@
 //	to change                                        edit
 //	the list of commands; global flags               root.go; env.go, profile.go
 //	exit codes; table style, sizes, JSON, YAML       tools/miructl/exit; output.go
-//	progress bars                                    dialog.go
+//	progress bars; confirmations                     dialog.go; confirm.go
 //	`cluster status`; `cluster health`               cluster.go; health.go
 //	`cluster init`, `adopt`                          cluster_init.go, cluster_adopt.go; their files: tools/miructl/bundle
 //	changes of machines, certificates and keys       cluster_machines.go, cluster_rotate.go, cluster_plan.go; their steps: tools/miructl/rollout

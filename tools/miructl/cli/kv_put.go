@@ -140,9 +140,7 @@ func (p *putFlags) values(cmd *cobra.Command, args ...string) (values map[string
 
 // readValue reads all of standard input as a value.
 func readValue(cmd *cobra.Command) ([]byte, error) {
-	in, stop := bulk.Interruptible(cmd.Context(), cmd.InOrStdin())
-	defer stop()
-	value, err := io.ReadAll(in)
+	value, err := io.ReadAll(bulk.Interruptible(cmd.Context(), cmd.InOrStdin()))
 	if err != nil {
 		return nil, fmt.Errorf("read the value from standard input: %w", err)
 	}

@@ -45,9 +45,7 @@ func (n *newPassword) read(cmd *cobra.Command) (password string, err error) {
 	case n.generate:
 		password = rand.Text()
 	case n.file == "-":
-		in, stop := bulk.Interruptible(cmd.Context(), cmd.InOrStdin())
-		defer stop()
-		password, err = access.ReadSecret(in, "standard input")
+		password, err = access.ReadSecret(bulk.Interruptible(cmd.Context(), cmd.InOrStdin()), "standard input")
 	case n.file != "":
 		password, err = access.ReadSecretFile(n.file)
 	default:

@@ -55,7 +55,7 @@ func (r *driverRecovery) run(cmd *cobra.Command) error {
 	}
 	if r.commit && !view.Committed && len(view.Obstacles) == 0 {
 		if len(r.dead) > 0 {
-			if err := r.confirmed(cmd.InOrStdin(), cmd.ErrOrStderr(), "ban stores "+listed(r.dead)); err != nil {
+			if err := r.confirmed(cmd, "ban stores "+listed(r.dead)); err != nil {
 				return err
 			}
 		}

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -70,7 +69,7 @@ func (e *env) recoverShard(cmd *cobra.Command, id uint64, r recoverOptions) erro
 	if e.output == outputTable {
 		view.showPlan(cmd.OutOrStdout())
 	}
-	if err := r.confirmed(cmd.InOrStdin(), cmd.ErrOrStderr(), view.Sentence); err != nil {
+	if err := r.confirmed(cmd, view.Sentence); err != nil {
 		return err
 	}
 	request.Commit, request.Attempt, request.Generation = true, said.Attempt, said.Generation
@@ -97,15 +96,13 @@ func (e *env) askToRecover(ctx context.Context, request *pdpb.RecoverShardReques
 }
 
 // confirmed returns an error unless the confirmation sentence was typed.
-func (r *recoverOptions) confirmed(in io.Reader, ask io.Writer, sentence string) error {
+func (r *recoverOptions) confirmed(cmd *cobra.Command, sentence string) error {
 	typed := r.confirm
 	if typed == "" {
-		fmt.Fprintf(ask, "\nType %q to go on: ", sentence)
-		line, err := bufio.NewReader(in).ReadString('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
+		var err error
+		if typed, err = askFor(cmd.Context(), cmd, "\n", sentence); err != nil && !errors.Is(err, io.EOF) {
+			return exit.CauseOfStop(cmd.Context(), err)
 		}
-		typed = strings.TrimSpace(line)
 	}
 	if typed != sentence {
 		return exit.Misuse(fmt.Errorf("nothing was done: the sentence is %q", sentence))

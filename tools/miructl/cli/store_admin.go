@@ -102,35 +102,6 @@ func idOf(text, what string) (uint64, error) {
 	return id, nil
 }
 
-func confirm(cmd *cobra.Command, words string) error {
-	return confirmRisk(cmd, "This cannot be undone.", words)
-}
-
-// confirmRisk prints a consequence, and returns an error unless the user types the given words.
-func confirmRisk(cmd *cobra.Command, consequence, words string) error {
-	fmt.Fprintf(cmd.ErrOrStderr(), "%s Type %q to go on: ", consequence, words)
-	typed, err := readLine(cmd.InOrStdin())
-	if err != nil || typed != words {
-		return exit.Misuse(fmt.Errorf("not confirmed, nothing was done; use --yes in scripts"))
-	}
-	return nil
-}
-
-// readLine reads one line. It reads byte by byte, so that it consumes no input after the line.
-func readLine(in io.Reader) (string, error) {
-	var line []byte
-	for one := make([]byte, 1); len(line) < 1024; {
-		if _, err := in.Read(one); err != nil {
-			return string(line), err
-		}
-		if one[0] == '\n' {
-			break
-		}
-		line = append(line, one[0])
-	}
-	return strings.TrimSpace(string(line)), nil
-}
-
 // statementView is the output of a command that changes the cluster. Its lines of text say what was done, or in a dry
 // run what would be done.
 type statementView struct {
