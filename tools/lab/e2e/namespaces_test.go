@@ -98,10 +98,8 @@ func TestEndToEndReleasedDataStaysInDatabase0(t *testing.T) {
 	for _, build := range []string{"4484d27-disk", "d355b60-disk", "95bb30e-disk"} {
 		t.Run(build, func(t *testing.T) {
 			t.Parallel()
-			dir := filepath.Join(storedDir, build)
 			c := console{planWithLog(t, 4, "disk"), t.TempDir()}
-			output(t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
-			c.startAgain()
+			stored := c.startStored(build)
 			database := func(db int) redis.Options { return redis.Options{Addr: c.router.redis, DB: db} }
 			expectRedis(t, database(1), "dbsize", "feature level 8")
 
@@ -126,11 +124,11 @@ func TestEndToEndReleasedDataStaysInDatabase0(t *testing.T) {
 			c.expect("auth export", 0, `"keyspaceEvents": "gK"`)
 
 			expectRedis(t, database(1), "flushdb", "OK")
-			c.expectSamples(storedRecords(t, dir))
+			c.expectSamples(stored)
 			r := redis.NewClient(new(database(0)))
 			defer r.Close()
 			listed := r.Keys(t.Context(), samplePrefix+"*").Val()
-			for quoted, f := range storedRecords(t, dir) {
+			for quoted, f := range stored {
 				if f.ExpiryMs == 0 && !slices.ContainsFunc(listed, func(key string) bool { return fmt.Sprintf("%q", key) == quoted }) {
 					t.Fatalf("database 0 lacks %.100s", quoted)
 				}

@@ -20,17 +20,15 @@ const fewReplicas = "--max-replicas=12"
 // and survives a restart, the raise of the feature level, a split and a crash.
 func TestEndToEndStoredDataOpens(t *testing.T) {
 	t.Parallel()
-	for _, dir := range storedBuilds(t) {
-		t.Run(filepath.Base(dir), func(t *testing.T) {
-			commit, raftLog, _ := strings.Cut(filepath.Base(dir), "-")
+	for _, build := range storedBuilds(t) {
+		t.Run(build, func(t *testing.T) {
+			commit, raftLog, _ := strings.Cut(build, "-")
 			if !slices.Contains(releases(t), commit) {
 				skipIfShort(t)
 			}
 			t.Parallel()
 			c := planWithLog(t, 4, raftLog)
-			output(t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
-			c.startAgain()
-			want := storedRecords(t, dir)
+			want := c.startStored(build)
 			c.expectOnEveryReplica(want)
 			expectText(t, c.ctl("config", "get", "store.down-after"), "47m")
 			expectText(t, c.ctl("cluster", "status"), "raft.log="+raftLog, "wal.sync=interval") // although the default is always
@@ -92,7 +90,7 @@ func (c *cluster) expectCounters(namespace string, bytes int) {
 	})
 }
 
-// releases returns the released commits, shortened as in the names of the stored directories.
+// releases returns the released commits, shortened as in the names of the stored archives.
 func releases(t *testing.T) (commits []string) {
 	t.Helper()
 	_, rest, _ := strings.Cut(deployed(t, "../Makefile"), "\nRELEASED := ")
@@ -105,8 +103,8 @@ func releases(t *testing.T) (commits []string) {
 
 func TestEveryReleaseHasAStoredBackup(t *testing.T) {
 	for _, commit := range releases(t) {
-		if found, _ := filepath.Glob(fmt.Sprintf("%s/%s-*/backup", storedDir, commit)); len(found) == 0 {
-			t.Errorf("%s has no backup of the release %q: run scripts/store-data with it", storedDir, commit)
+		if _, err := os.Stat(filepath.Join(unpackStored(t, commit+"-disk"), "backup")); err != nil {
+			t.Errorf("the stored data of the release %s has no backup: %v", commit, err)
 		}
 	}
 }
@@ -114,7 +112,9 @@ func TestEveryReleaseHasAStoredBackup(t *testing.T) {
 func TestEndToEndStoredBackupsRestore(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1, 2, fewReplicas)
-	for _, dir := range storedBuilds(t) {
+	for _, build := range storedBuilds(t) {
+		t.Log("restoring", build)
+		dir := unpackStored(t, build)
 		c.restoreStored(dir, "backup")
 		if _, err := os.Stat(filepath.Join(dir, "chain")); err == nil {
 			c.restoreStored(dir, "chain")
@@ -125,11 +125,8 @@ func TestEndToEndStoredBackupsRestore(t *testing.T) {
 // restoreStored checks a backup of a stored build, and leaves the cluster empty.
 func (c *cluster) restoreStored(dir, name string) {
 	c.t.Helper()
-	// A restore writes into a chain's directory, so it gets a copy.
-	stored, source := filepath.Join(dir, name), []string{c.t.TempDir()}
-	if err := os.CopyFS(source[0], os.DirFS(stored)); err != nil {
-		c.t.Fatal(err)
-	}
+	stored := filepath.Join(dir, name)
+	source := []string{stored}
 	if _, err := os.Stat(stored + ".key"); err == nil {
 		source = append(source, "--identity", stored+".key")
 	}
@@ -180,22 +177,46 @@ func TestEndToEndStoredDataCoversEveryFormatAndLevel(t *testing.T) {
 	}
 	// Levels 4 and 5 came together, so no cluster stays at 4.
 	needed = slices.DeleteFunc(needed, func(format string) bool { return format == "feature level 4" })
-	for _, dir := range storedBuilds(t) {
-		stored := readLines(t, filepath.Join(dir, "formats.txt"))
+	for _, build := range storedBuilds(t) {
+		stored := readLines(t, filepath.Join(unpackStored(t, build), "formats.txt"))
 		needed = slices.DeleteFunc(needed, func(format string) bool { return slices.Contains(stored, format) })
 	}
 	if len(needed) > 0 {
-		t.Errorf("no directory of %s has %q: commit the change, then run scripts/store-data HEAD", storedDir, needed)
+		t.Errorf("no archive of %s has %q: commit the change, then run scripts/store-data HEAD", storedDir, needed)
 	}
 }
 
-func storedBuilds(t *testing.T) []string {
+// storedBuilds returns names such as "4484d27-disk".
+func storedBuilds(t *testing.T) (builds []string) {
 	t.Helper()
-	dirs, err := filepath.Glob(filepath.Join(storedDir, "*-*"))
-	if err != nil || len(dirs) == 0 {
+	archives, err := filepath.Glob(filepath.Join(storedDir, "*"+storedSuffix))
+	if err != nil || len(archives) == 0 {
 		t.Fatalf("no data in %s: %v", storedDir, err)
 	}
-	return dirs
+	for _, archive := range archives {
+		builds = append(builds, strings.TrimSuffix(filepath.Base(archive), storedSuffix))
+	}
+	return builds
+}
+
+// unpackStored returns a temporary directory with the files of a stored build.
+func unpackStored(t *testing.T, build string) string {
+	t.Helper()
+	archive, dir := filepath.Join(storedDir, build+storedSuffix), t.TempDir()
+	if _, err := os.Stat(archive); err != nil {
+		t.Fatalf("%v: run scripts/store-data with that commit", err)
+	}
+	output(t, "tar", "--extract", "--no-same-owner", "--file", archive, "--directory", dir)
+	return dir
+}
+
+// startStored starts all processes on the data of a stored build, and returns the records that they must have.
+func (c *cluster) startStored(build string) contents {
+	c.t.Helper()
+	dir := unpackStored(c.t, build)
+	output(c.t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
+	c.startAgain()
+	return storedRecords(c.t, dir)
 }
 
 func storedRecords(t *testing.T, dir string) (records contents) {

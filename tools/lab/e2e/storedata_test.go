@@ -16,27 +16,27 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// storedDir has a directory COMMIT-memory and COMMIT-disk for each stored build:
+// storedDir has the archives COMMIT-memory.tar.gz and COMMIT-disk.tar.gz for each stored build. Each holds:
 //
 //	data.tar.gz   the directories of a placement driver and four stores
 //	backup/       a backup of the same records
 //	chain/        from level 8, a base and deltas that end with them, encrypted if there is a chain.key
 //	records.json  the records
 //	formats.txt   the feature level and the formats of the build
-const storedDir = "testdata/stored"
+const storedDir, storedSuffix = "testdata/stored", ".tar.gz"
 
 // storedHost is where a cluster listens while its data is made. Stores dial the
 // addresses in the data until they learn new ones, and no other test uses this host.
 const storedHost = "127.77.0.1"
 
-// TestStoreData adds directories to storedDir. scripts/store-data runs it.
+// TestStoreData adds archives to storedDir. scripts/store-data runs it.
 func TestStoreData(t *testing.T) {
 	name := os.Getenv("E2E_STORE_AS")
 	if name == "" {
 		t.Skip("writes test data: scripts/store-data COMMIT")
 	}
 	for _, raftLog := range []string{"memory", "disk"} {
-		t.Run(raftLog, func(t *testing.T) { storeData(t, filepath.Join(storedDir, name+"-"+raftLog), raftLog) })
+		t.Run(raftLog, func(t *testing.T) { storeData(t, filepath.Join(storedDir, name+"-"+raftLog+storedSuffix), raftLog) })
 	}
 }
 
@@ -87,9 +87,7 @@ func storeData(t *testing.T, target, raftLog string) {
 	output(t, "tar", "--create", "--gzip", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir),
 		"--sparse", "--hole-detection=raw", "--owner=0", "--group=0", "--exclude=wal/*.tmp", "--exclude=db/LOG*",
 		"pd", "store-1", "store-2", "store-3", "store-4")
-	if err := os.CopyFS(target, os.DirFS(dir)); err != nil {
-		t.Fatal(err)
-	}
+	output(t, "tar", "--create", "--gzip", "--file", target, "--directory", dir, "--sort=name", "--owner=0", "--group=0", ".")
 }
 
 // storeTimeReset leaves a shard whose time has been set back.
