@@ -62,8 +62,12 @@ func (e *Engine) createFamiliesSingly(names []string) ([]*grocksdb.ColumnFamilyH
 	return handles, nil
 }
 
+type wrapper interface {
+	grocksdb.DB | grocksdb.Options | grocksdb.BlockBasedTableOptions | grocksdb.ColumnFamilyHandle | grocksdb.Iterator | grocksdb.SSTFileWriter
+}
+
 // wrapped returns the address of the unexported field in which a grocksdb object holds its C pointer. If an upgrade
 // of grocksdb renames the field, every test of this package panics.
-func wrapped[T grocksdb.DB | grocksdb.Options | grocksdb.ColumnFamilyHandle | grocksdb.Iterator | grocksdb.SSTFileWriter](object *T) *unsafe.Pointer {
+func wrapped[T wrapper](object *T) *unsafe.Pointer {
 	return (*unsafe.Pointer)(reflect.ValueOf(object).Elem().FieldByName("c").Addr().UnsafePointer())
 }

@@ -90,10 +90,7 @@ func (o *options) families(c Config) {
 	o.tables.SetPinL0FilterAndIndexBlocksInCache(true)
 	o.tables.SetFilterPolicy(grocksdb.NewBloomFilterFull(10))
 	o.tables.SetFormatVersion(5)
-	// End a block before a record that does not fit, unless the block is under 1 % full. By default RocksDB adds a
-	// record of any size to a block that is under 90 % full, so a get of a small key reads the large value after it.
-	// 100 would turn the check off.
-	o.tables.SetBlockSizeDeviation(99)
+	endBlocksEarly(o.tables)
 	// CRC32C is slow in Debian's RocksDB, which computes it without hardware support.
 	o.tables.SetChecksum(checksumXXH3)
 	// Partition the indexes and filters. Unpartitioned ones would save 2 to 6 us per get while they fit the cache.

@@ -33,6 +33,23 @@ func TestAGetReadsLittleWhenFiltersOutgrowTheCache(t *testing.T) {
 	}
 }
 
+// What tables pin cannot be evicted, so it decides how many keys fit a store's memory.
+func TestTablesPinLittleOfTheCacheForEachKey(t *testing.T) {
+	pinned := func(keys int) float64 {
+		d := newDataset(t, t.TempDir(), 1, keys, 8<<20)
+		e := d.open(t, 8<<20)
+		defer closed(t, e)
+		d.read(t, e, 100, absent) // opens every table
+		return float64(e.options.cache.GetPinnedUsage())
+	}
+	const few, many = 20_000, 220_000
+	perKey := (pinned(many) - pinned(few)) / (many - few)
+	t.Logf("each key pins %.3f bytes", perKey)
+	if perKey <= 0 || perKey > 0.05 {
+		t.Error("want more than 0, and at most 0.05")
+	}
+}
+
 func TestAGetDoesNotReadTheLargeValuesBesideItsKey(t *testing.T) {
 	e := (&dataset{dir: t.TempDir()}).open(t, 8<<20)
 	defer closed(t, e)
