@@ -55,7 +55,7 @@ func (g *diskGuard) judgeRoom() *pdpb.StoreProblem {
 	if g.reserve != nil {
 		reserve = g.reserve()
 	}
-	g.low = g.space.Below(reserve.Low()) || g.low && g.space.Below(reserve.Resume())
+	g.low = g.space.Below(reserve.Low()) || (g.low && g.space.Below(reserve.Resume()))
 	effect := "shards that need it for a majority accept no new data"
 	switch {
 	case !g.low:

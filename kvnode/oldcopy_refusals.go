@@ -66,7 +66,7 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 	}
 	provisional := r != nil && r.OldCopy.GetProvisional()
 	p.cleared[from] = r == nil || provisional
-	if r == nil || verdictOfPeer(r) == nil && r.Reason != peerpb.Refusal_REFUSAL_TOO_OLD {
+	if r == nil || (verdictOfPeer(r) == nil && r.Reason != peerpb.Refusal_REFUSAL_TOO_OLD) {
 		delete(p.byPeer, from)
 		return false
 	}
@@ -82,7 +82,7 @@ func (p *peerRefusals) mustStop(from ident.StoreID, r *transport.Refused, boot u
 	// data from the current boot than the store has now. Even a peer with an outdated data directory can be believed
 	// on this point.
 	reverted := r.Reason == peerpb.Refusal_REFUSAL_STALE_BOOT && r.OldCopy.GetSeenBoot() == boot
-	return starting && !r.Mutual || outvoted || reverted
+	return (starting && !r.Mutual) || outvoted || reverted
 }
 
 // credible counts the peers that refuse this store's handshake and can be believed. A peer is not believed if its own

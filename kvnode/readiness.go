@@ -98,7 +98,7 @@ func (r *readiness) recordFilling(filling bool) {
 // check returns why the store is not ready, or nil.
 func (r *readiness) check(now time.Time) error {
 	hold := r.hold.Load()
-	if hold == nil || !hold.until.IsZero() && now.After(hold.until) {
+	if hold == nil || (!hold.until.IsZero() && now.After(hold.until)) {
 		return nil
 	}
 	return fmt.Errorf("the store serves, but %s; to do: stop no other store, and see miructl cluster health", hold.why)

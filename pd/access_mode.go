@@ -58,7 +58,7 @@ func (c accessChange) checkMode(mode string) error {
 func (c accessChange) closesNamespace() bool {
 	return slices.ContainsFunc(c.to.Namespaces, func(n *pdpb.Namespace) bool {
 		old := access.Find(c.from.Namespaces, n.Name)
-		return n.Removing && !old.GetRemoving() || access.BeginsRestore(n, old)
+		return (n.Removing && !old.GetRemoving()) || access.BeginsRestore(n, old)
 	})
 }
 

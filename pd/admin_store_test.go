@@ -41,7 +41,7 @@ func TestAStoreThatAShardMayNeedIsNotRemoved(t *testing.T) {
 			Shards: []cluster.ShardInfo{test.shard},
 		})
 		_, _, err := c.remove(c.placing.snapshot.Store(3))
-		if (err == nil) != (test.refusal == "") || err != nil && !strings.Contains(err.Error(), test.refusal) {
+		if (err == nil) != (test.refusal == "") || (err != nil && !strings.Contains(err.Error(), test.refusal)) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

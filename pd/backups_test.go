@@ -43,7 +43,7 @@ func TestHealthSaysHowFarABackupHasGot(t *testing.T) {
 		status := &pdpb.ClusterStatusResponse{}
 		addBackups(status, all, now.Add(c.later))
 		for want, got := range map[*string][]*pdpb.Finding{&c.issues: status.Details, &c.notices: status.Notices} {
-			if len(got) != min(1, len(*want)) || len(got) == 1 && !strings.Contains(got[0].What, *want) {
+			if len(got) != min(1, len(*want)) || (len(got) == 1 && !strings.Contains(got[0].What, *want)) {
 				t.Errorf("%s: got %v, want %q", name, got, *want)
 			}
 		}

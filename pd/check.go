@@ -62,7 +62,7 @@ func (c Config) checkFirstPassword() error {
 	// cannot distinguish clients from stores and routers, so it should listen only on loopback. If Addr has a host
 	// name instead of an IP address, pd.New makes this check later.
 	addr, err := netip.ParseAddrPort(c.Addr)
-	if exposed := err == nil && !addr.Addr().IsLoopback() || c.Addr[0] == ':'; exposed && !c.TLS.RequireRole && !c.Insecure {
+	if exposed := (err == nil && !addr.Addr().IsLoopback()) || c.Addr[0] == ':'; exposed && !c.TLS.RequireRole && !c.Insecure {
 		return errors.New("--admin-password-file: clients could bypass users: " + needsRoles)
 	}
 	return nil

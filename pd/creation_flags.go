@@ -101,7 +101,7 @@ func ignoredFlags(driver meta.Candidate, created *pdpb.ClusterSettings, plan *me
 	// administrator has turned leases on with `miructl config set`, and the flag still has its default value, false.
 	leases := strconv.FormatBool(plan.LeaseStage(created.GetReads().GetLease()).Next().Used())
 	wasSet := plan.Leases != metapb.LeaseStage_LEASE_STAGE_UNSPECIFIED
-	if flag := driver.Flags["reads-lease"]; flag != leases && (flag == "true" || flag == "false" && !wasSet) {
+	if flag := driver.Flags["reads-lease"]; flag != leases && (flag == "true" || (flag == "false" && !wasSet)) {
 		issues = append(issues, ignored("reads-lease", pdpb.LeaseSetting+"="+leases+", which `miructl config set` changes"))
 	}
 	for _, fixed := range []struct{ flag, value string }{

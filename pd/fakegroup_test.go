@@ -132,7 +132,7 @@ func (sh *fakeShard) peer(name uint64) *metapb.Peer {
 }
 
 func less(a, b *metapb.Fence) bool {
-	return a.GetTerm() < b.GetTerm() || a.GetTerm() == b.GetTerm() && a.GetNumber() < b.GetNumber()
+	return a.GetTerm() < b.GetTerm() || (a.GetTerm() == b.GetTerm() && a.GetNumber() < b.GetNumber())
 }
 
 // allow has the groups take so many steps more and then disregard instructions.

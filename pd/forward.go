@@ -93,7 +93,7 @@ func (f *forwarder) target(ctx context.Context, method string) (context.Context,
 func needsLeader(method string) bool {
 	service, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
 	return service == pdpb.Placement_ServiceDesc.ServiceName || service == pdpb.Access_ServiceDesc.ServiceName ||
-		service == pdpb.PD_ServiceDesc.ServiceName && name != "Discover"
+		(service == pdpb.PD_ServiceDesc.ServiceName && name != "Discover")
 }
 
 func (f *forwarder) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {

@@ -245,7 +245,7 @@ func (x *mortalTxn) Commit() (*clientv3.TxnResponse, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.left--
-	if x.left > 0 || x.left < 0 && x.once {
+	if x.left > 0 || (x.left < 0 && x.once) {
 		return x.Txn.Commit()
 	}
 	if x.left < 0 {

@@ -51,7 +51,7 @@ func (m *reportedMode) get() meta.Mode {
 // incremental backup that it applies, which would cause too many writes.
 func (m *reportedMode) store(ctx context.Context, to *meta.Term) error {
 	newest := m.get()
-	if newest == m.stored || newest.Name == pdpb.ModeStandby && m.stored.Name == pdpb.ModeStandby {
+	if newest == m.stored || (newest.Name == pdpb.ModeStandby && m.stored.Name == pdpb.ModeStandby) {
 		return nil
 	}
 	if err := to.WriteMode(ctx, newest); err != nil {

@@ -44,7 +44,7 @@ func (s *Server) directOrigin(ctx context.Context) client.Origin {
 	//
 	// Without --tls-require-role, also trust a sender that passes the TLS checks, provided that it is on loopback or
 	// --insecure is set. Such a sender could read and write etcd directly anyway.
-	o.Trusted = sender.Node || s.config.TLS.AdmitsAsNode(sender) && (s.config.Insecure || isLoopback(from.Addr))
+	o.Trusted = sender.Node || (s.config.TLS.AdmitsAsNode(sender) && (s.config.Insecure || isLoopback(from.Addr)))
 	if users := metadata.ValueFromIncomingContext(ctx, client.UserKey); o.Trusted && len(users) > 0 {
 		// A router is calling on behalf of a client, so use the client's identity. If the client has no user name,
 		// use the placeholder noUser. An empty name would give the call the router's own rights.

@@ -47,7 +47,7 @@ func (a *admin) RecoverDrivers(ctx context.Context, req *pdpb.RecoverDriversRequ
 		return nothingToRecover(t), nil
 	}
 	s, by := a.service.server, principalOf(ctx)
-	isOwner := by.owner || by.Trusted && by.User == ""
+	isOwner := by.owner || (by.Trusted && by.User == "")
 	if s.config.TLS.RequireRole && !isOwner {
 		return nil, s.refuse(by, errNotOwner)
 	}

@@ -132,7 +132,7 @@ func (c *storeCopies) covers(store uint64, saved *pdpb.RecordsCopy) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	_, checked := c.checked[store]
-	return checked && saved.GetTermNonce() == 0 || c.history.Covers(saved)
+	return (checked && saved.GetTermNonce() == 0) || c.history.Covers(saved)
 }
 
 // The method "note" saves the version of a store's backup copy of etcd's records. The caller must have checked that

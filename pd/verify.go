@@ -97,7 +97,7 @@ func (t *term) advanceVerification(ctx context.Context) error {
 // findDifferences returns health issues for the replicas whose data differs from the rest of their shard. The issues
 // name the affected keys only if the caller p may administer the cluster.
 func (t *term) findDifferences(p principal) (issues []health.Issue) {
-	withKeys := !t.policy.Load().Enabled() && !p.ofNamespace() || p.owner || p.user != nil && p.user.Administers()
+	withKeys := (!t.policy.Load().Enabled() && !p.ofNamespace()) || p.owner || (p.user != nil && p.user.Administers())
 	t.withVerifier(func(x *cluster.Verifier) { issues = health.DifferenceIssues(x.Differences(), withKeys) })
 	return issues
 }

@@ -70,7 +70,7 @@ func (r *Router) onPolicy(record *pdpb.AccessPolicy) {
 		r.redis.protocol.NoticePolicy(old, silence)
 	}
 	switch {
-	case record == nil || old != nil && old.Enabled() == record.Enabled:
+	case record == nil || (old != nil && old.Enabled() == record.Enabled):
 	case record.Enabled:
 		r.config.Log.Info("clients must authenticate", "users", len(record.Users))
 	case !r.config.Insecure:

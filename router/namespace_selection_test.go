@@ -123,8 +123,8 @@ func TestEveryRouteUsesPlainKeys(t *testing.T) {
 				text, _ = io.ReadAll(response.Body)
 			}
 			response.Body.Close()
-			if (response.StatusCode == http.StatusForbidden) != denied || !denied && strings.Contains(string(text), "__ns:") ||
-				strings.Contains(string(text), "unknown parameter") || denied && !strings.Contains(string(text), "belong to namespace shop") {
+			if (response.StatusCode == http.StatusForbidden) != denied || (!denied && strings.Contains(string(text), "__ns:")) ||
+				strings.Contains(string(text), "unknown parameter") || (denied && !strings.Contains(string(text), "belong to namespace shop")) {
 				t.Errorf("%s with %q: %s %s", route, selection, response.Status, text)
 			}
 		}

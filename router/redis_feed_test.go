@@ -94,7 +94,7 @@ func TestKeyspaceEventsMatchRedis(t *testing.T) {
 				converse(s.writer, "set "+syncKey+" 1\nexpire "+syncKey+" 1000")
 				// The last event of syncKey, on the channel that comes last.
 				for last := ""; !strings.Contains(last, syncKey) || !strings.Contains(last, "expire") ||
-					strings.Contains(classes, "E") && !strings.Contains(last, "keyevent"); {
+					(strings.Contains(classes, "E") && !strings.Contains(last, "keyevent")); {
 					last = s.listener.Answer()
 					got[i] = append(got[i], last)
 				}

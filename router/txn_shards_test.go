@@ -340,7 +340,7 @@ func TestTransfersAreAtomicUnderRandomFaults(t *testing.T) {
 	}
 	outcomes.Range(func(receipt, outcome any) bool {
 		err, _ := outcome.(error)
-		if n := b.Get(t, receipt.(string)); err == nil && n != "1" || errors.Is(err, client.ErrRefused) && n != "" || n != "" && n != "1" {
+		if n := b.Get(t, receipt.(string)); (err == nil && n != "1") || (errors.Is(err, client.ErrRefused) && n != "") || (n != "" && n != "1") {
 			t.Errorf("safety violation: %s ended with %v and was applied %q times", receipt, err, n)
 		}
 		return true

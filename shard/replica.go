@@ -212,7 +212,7 @@ func (r *Replica) Step(generation uint32, m raftpb.Message) bool {
 	// deferred, so that Raft sees m first. It must run even if the check below drops m.
 	defer r.catchUps.noteResponse(&m)
 	if r.retired || r.conf.Left(ident.PeerID(m.From)) || r.refusesVote(&m) || r.isTermOnlyResponse(&m) ||
-		m.Type == raftpb.MsgTimeoutNow && r.fitness.declines() || r.preempts(&m) {
+		(m.Type == raftpb.MsgTimeoutNow && r.fitness.declines()) || r.preempts(&m) {
 		return true
 	}
 	r.clampCommit(&m)

@@ -128,7 +128,7 @@ func (r *Replica) Status() Status {
 			})
 			// Keep a follower in NeedsSnapshot while it is catching up, even if RecentActive is false. Raft clears
 			// that flag at each quorum check, so the follower would otherwise keep dropping out of the list.
-			if catchesUp || p.RecentActive && p.Next <= r.log.Base().Index {
+			if catchesUp || (p.RecentActive && p.Next <= r.log.Base().Index) {
 				s.NeedsSnapshot = append(s.NeedsSnapshot, ident.PeerID(id))
 			}
 		})

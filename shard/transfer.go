@@ -78,7 +78,7 @@ func (r *Replica) caughtUp(follower ident.PeerID) bool {
 	last, err := r.log.LastIndex()
 	near := false
 	r.node.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
-		near = near || id == uint64(follower) && p.RecentActive && p.Match+maxLag >= last
+		near = near || (id == uint64(follower) && p.RecentActive && p.Match+maxLag >= last)
 	})
 	return err == nil && near
 }
@@ -123,7 +123,7 @@ func (r *Replica) transferee() ident.PeerID {
 // otherwise move back and forth between slow disks (R50).
 func (r *Replica) chooseTransferee() ident.PeerID {
 	best := r.bestVoterTo(fitness.Lead)
-	if best != 0 || r.fitness.own.Has(fitness.DiskSlow|fitness.DiskHung) && !r.departure.begun {
+	if best != 0 || (r.fitness.own.Has(fitness.DiskSlow|fitness.DiskHung) && !r.departure.begun) {
 		return best
 	}
 	return r.bestVoterTo(fitness.LeadUrgently)
@@ -139,7 +139,7 @@ func (r *Replica) bestVoterTo(purpose fitness.Purpose) ident.PeerID {
 	r.node.WithProgress(func(id uint64, kind raft.ProgressType, p tracker.Progress) {
 		peer := ident.PeerID(id)
 		if peer == r.id || kind != raft.ProgressTypePeer || !p.RecentActive || !r.conf.Votes(peer) || r.fitness.of(peer).Blocks(purpose) ||
-			r.departure.target != 0 && peer != r.departure.target {
+			(r.departure.target != 0 && peer != r.departure.target) {
 			return
 		}
 		match := p.Match + 1

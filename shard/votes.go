@@ -30,7 +30,7 @@ func (v *votes) cast(hard raftpb.HardState) (raftpb.HardState, bool) {
 	if v.waiting() {
 		newest = v.pending
 	}
-	if hard.Vote == 0 || hard.Vote == newest.Vote && hard.Term == newest.Term {
+	if hard.Vote == 0 || (hard.Vote == newest.Vote && hard.Term == newest.Term) {
 		return raftpb.HardState{}, false
 	}
 	v.pending = hard

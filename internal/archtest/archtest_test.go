@@ -8,15 +8,16 @@ import (
 )
 
 var rules = map[string]func([]Package) []Violation{
-	"layers":   Layers,
-	"borders":  Borders,
-	"core":     PureCore,
-	"comments": PackageComments,
-	"names":    Names,
-	"sizes":    Sizes,
-	"mains":    Mains,
-	"sleeps":   Sleeps,
-	"dials":    Dials,
+	"layers":     Layers,
+	"borders":    Borders,
+	"core":       PureCore,
+	"comments":   PackageComments,
+	"names":      Names,
+	"sizes":      Sizes,
+	"mains":      Mains,
+	"sleeps":     Sleeps,
+	"dials":      Dials,
+	"conditions": Conditions,
 }
 
 func TestTheModuleFollowsEveryRule(t *testing.T) {
@@ -99,6 +100,9 @@ func TestEveryRuleFindsAPlantedViolation(t *testing.T) {
 		{"sizes", "pd/a.go", "package pd\nfunc f() {" + strings.Repeat("\n", maxFunctionLines) + "}", "f has 91 lines"},
 		{"mains", "tools/x/a.go", "package main\nfunc main() {}" + strings.Repeat("\n", maxMainLines), "main only wires"},
 		{"mains", "pd/a.go", "package pd\nfunc init() {}", "before main"},
+		{"conditions", "pd/a.go", `package pd; var x = a && b || c`, "parentheses"},
+		{"conditions", "pd/a_test.go", `package pd; var x = a || b || c && d`, "parentheses"},
+		{"conditions", "pd/a.go", `package pd; var x = (a && b) || (c && (d || e))`, ""},
 		{"dials", "pd/a.go", `package pd; func f() { grpc.NewClient("a") }`, "dial.GRPC"},
 		{"dials", "pd/a.go", `package pd; var connect = grpc.DialContext`, "dial.GRPC"},
 		{"dials", "pd/a_test.go", `package pd; func f() { grpc.NewClient("a") }`, ""},

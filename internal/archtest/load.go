@@ -43,7 +43,7 @@ func Load(root string) ([]Package, error) {
 		if err != nil || !entry.IsDir() {
 			return err
 		}
-		if dir != root && foreign(dir, entry.Name()) || dir == filepath.Join(root, "dist") {
+		if (dir != root && foreign(dir, entry.Name())) || dir == filepath.Join(root, "dist") {
 			return filepath.SkipDir
 		}
 		p, err := loadPackage(root, dir)

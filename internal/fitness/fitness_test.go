@@ -14,7 +14,7 @@ func TestEachConditionHasARow(t *testing.T) {
 func TestAReplicaThatGivesUpLeadershipsIsGivenNone(t *testing.T) {
 	for _, row := range table {
 		c := row.condition
-		if c.Blocks(KeepLeading) && !c.Blocks(LeadUrgently) || c.Blocks(LeadUrgently) && !c.Blocks(Lead) {
+		if (c.Blocks(KeepLeading) && !c.Blocks(LeadUrgently)) || (c.Blocks(LeadUrgently) && !c.Blocks(Lead)) {
 			t.Errorf("a store that %v may be given a leadership", c)
 		}
 	}

@@ -79,7 +79,7 @@ func class(p []byte, c byte) (rest []byte, ok bool) {
 			return p[1:], found != negated
 		case len(p) >= 3 && p[1] == '-':
 			low, high := min(p[0], p[2]), max(p[0], p[2])
-			found = found || low <= c && c <= high
+			found = found || (low <= c && c <= high)
 			p = p[2:]
 		default:
 			found = found || p[0] == c

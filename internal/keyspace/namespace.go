@@ -29,8 +29,8 @@ func CheckName(name string) error {
 
 func validName(name []byte) bool {
 	for i, c := range name {
-		alphanumeric := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !alphanumeric && (i == 0 || c != '_' && c != '.' && c != '-') {
+		alphanumeric := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
+		if !alphanumeric && (i == 0 || (c != '_' && c != '.' && c != '-')) {
 			return false
 		}
 	}
@@ -157,7 +157,7 @@ func cutNumber(b []byte, end string) (db int, rest []byte, ok bool) {
 		digits++
 	}
 	rest, ok = cutPrefixes(b[digits:], end)
-	if !ok || digits == 0 || digits > 1 && b[0] == '0' || db >= Databases {
+	if !ok || digits == 0 || (digits > 1 && b[0] == '0') || db >= Databases {
 		return 0, nil, false
 	}
 	return db, rest, true

@@ -41,7 +41,7 @@ func Holds(registered *metapb.Store, state *metapb.BootMark) bool {
 //
 // The arguments are the placement driver's record of the store, and the boots that ran on the directory in question.
 func SameBranch(registered *metapb.Store, boots []*metapb.BootMark) bool {
-	return HasRegistered(registered, boots) || len(boots) > 0 && Holds(registered, boots[len(boots)-1])
+	return HasRegistered(registered, boots) || (len(boots) > 0 && Holds(registered, boots[len(boots)-1]))
 }
 
 // HasRegistered reports whether the list "boots" contains a store's latest registered boot. The first argument is the

@@ -108,7 +108,7 @@ func (d *Detector) observe(waited bool) {
 		mean += 1000 / 16
 	}
 	d.waits.Store(mean)
-	if slow := d.slow.Load(); slow && mean < fewWaits || !slow && mean > manyWaits {
+	if slow := d.slow.Load(); (slow && mean < fewWaits) || (!slow && mean > manyWaits) {
 		d.setSlow(!slow, minSwitchInterval)
 	}
 }

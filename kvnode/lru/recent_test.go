@@ -27,7 +27,7 @@ func TestTheAgesOfAShardsKeysPassThroughTablesOfOtherSizesAndClocks(t *testing.T
 	third.Import(second.Export(nil, partition.Whole, Time(0)), Time(1e6))
 	for n := range uint64(keys) {
 		age, known := third.ageOf(numbered(n), Time(1e6))
-		if known != shard.Contains(partition.Of(numbered(n))) || known && age != keys-n {
+		if known != shard.Contains(partition.Of(numbered(n))) || (known && age != keys-n) {
 			t.Fatalf("key %d has the age %d, known: %v", n, age, known)
 		}
 	}

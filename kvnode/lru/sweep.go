@@ -54,7 +54,7 @@ func (a *Amount) add(r *Row) {
 }
 
 func (a Amount) covers(need Amount) bool {
-	return a.Keys >= MaxVictims || a.Keys >= need.Keys && a.Bytes >= need.Bytes
+	return a.Keys >= MaxVictims || (a.Keys >= need.Keys && a.Bytes >= need.Bytes)
 }
 
 // Goal tells Sweep.Choose how much to evict from a cache. If Goal.Need is zero, nothing is evicted, and the call only
@@ -162,7 +162,7 @@ func (s *Sweep) Choose(table *Table, rows Rows, goal Goal) ([]Row, error) {
 
 func (st *step) visit(r Row) bool {
 	s := st.sweep
-	if st.rows == maxRows || st.readBytes >= maxReadBytes || st.rows >= minRows && st.cold.Keys > 0 && st.cold.covers(st.goal.Need) {
+	if st.rows == maxRows || st.readBytes >= maxReadBytes || (st.rows >= minRows && st.cold.Keys > 0 && st.cold.covers(st.goal.Need)) {
 		s.next, st.stopped = bytes.Clone(r.Key), true
 		return false
 	}
@@ -205,7 +205,7 @@ func (st *step) takeVictims() (victims []Row) {
 	var freed Amount
 	for i := range st.candidates {
 		c := &st.candidates[i]
-		if freed.covers(st.goal.Need) || !st.isIdle(c) || i >= evenIfHot && !st.isCold(c) {
+		if freed.covers(st.goal.Need) || !st.isIdle(c) || (i >= evenIfHot && !st.isCold(c)) {
 			break
 		}
 		freed.add(&c.Row)

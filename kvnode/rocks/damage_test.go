@@ -63,7 +63,7 @@ func TestADamagedBlockFailsOnlyItsOwnKeys(t *testing.T) {
 		for _, from := range []string{"tables", "hot values"} {
 			var got []int
 			err := f.GetMany(keys, func(i int, value []byte, ok bool) {
-				if got = append(got, i); ok != (i < tableKeys) || ok && !bytes.Equal(value, blockValue(i)) {
+				if got = append(got, i); ok != (i < tableKeys) || (ok && !bytes.Equal(value, blockValue(i))) {
 					t.Errorf("from %s: key %d: found %v, %d bytes", from, i, ok, len(value))
 				}
 			})

@@ -32,7 +32,7 @@ func TestReadRacingWithAWriteIsNotCached(t *testing.T) {
 				func() { h.insert(name, appendCounted(nil, count, []byte("value")), count) },
 			)
 			value, ok, _ := h.lookup([]byte("before"), name, key[0])
-			if ok != c.hot || ok && string(value[len("before")+countBytes:]) != "value" || !ok && string(value) != "before" {
+			if ok != c.hot || (ok && string(value[len("before")+countBytes:]) != "value") || (!ok && string(value) != "before") {
 				t.Errorf("hot: %v, %q", ok, value)
 			}
 		})

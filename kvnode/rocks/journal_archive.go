@@ -126,7 +126,7 @@ func (a *archive) prune(now time.Time) {
 			left = &inherited
 		}
 		since, known := a.since[l.name]
-		if !known || held && a.inherited[l.name] {
+		if !known || (held && a.inherited[l.name]) {
 			since = now
 		}
 		switch {

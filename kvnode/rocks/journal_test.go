@@ -71,7 +71,7 @@ func (j *journaled) expect(index uint64, present bool) {
 	j.t.Helper()
 	records, err := j.ReadJournal(engine.JournalStream{}, index)
 	check(j.t, err)
-	if len(records) > 0 != present || present && !bytes.Equal(records[0], journalValue(index)) {
+	if len(records) > 0 != present || (present && !bytes.Equal(records[0], journalValue(index))) {
 		j.t.Fatalf("%d records at index %d; want the right one: %v", len(records), index, present)
 	}
 }

@@ -41,7 +41,7 @@ func TestADamagedIndexOrFilterPartitionHidesNoKey(t *testing.T) {
 	for at := bytes.Index(data, last) + len(last); at < len(data); at += 61 {
 		write(at, ^data[at])
 		failed := failedGets(t, e.spaces[s])
-		hitPartition = hitPartition || 1 < failed && failed < partitionedKeys/3
+		hitPartition = hitPartition || (1 < failed && failed < partitionedKeys/3)
 		scansSkipNothing(t, e.spaces[s])
 		write(at, data[at])
 	}

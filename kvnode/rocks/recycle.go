@@ -222,7 +222,7 @@ func (e *Engine) unmark(number uint32) error {
 // family of one dropped space instead. It never does both in one call, because each action blocks writes.
 func (e *Engine) refillOrRemove() error {
 	made, err := e.refill()
-	if err != nil && !errors.Is(err, ErrDiskFull) || made > 0 {
+	if (err != nil && !errors.Is(err, ErrDiskFull)) || made > 0 {
 		return err
 	}
 	e.familiesMu.Lock()

@@ -144,7 +144,7 @@ func firstKey(b *testing.B, f *family, lower, upper []byte) (seconds float64) {
 	began := time.Now()
 	it := newIterator(f, lower, upper)
 	defer it.Close()
-	if lower != nil && !it.First() || upper != nil && !it.Last() {
+	if (lower != nil && !it.First()) || (upper != nil && !it.Last()) {
 		b.Fatalf("no key: %v", it.Err())
 	}
 	return time.Since(began).Seconds()

@@ -118,8 +118,8 @@ func TestFlippedByteIsDetected(t *testing.T) {
 		s.ok(err)
 		length := int(binary.LittleEndian.Uint32(content[publishedAt:]))
 		for at := range content {
-			counts := at < headerSumAt+4 || at >= publishedAt && at < publishedAt+publishedBytes ||
-				at >= headerBytes && at < headerBytes+length
+			counts := at < headerSumAt+4 || (at >= publishedAt && at < publishedAt+publishedBytes) ||
+				(at >= headerBytes && at < headerBytes+length)
 			for _, mask := range []byte{0xff, 1 << (at % 8)} {
 				overwrite(t, path, at, content[at]^mask)
 				found, err := s.dir.Recover(s.manifest)

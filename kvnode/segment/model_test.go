@@ -199,7 +199,7 @@ func imageFrom(log *modelLog, base uint64) raftlog.Frame {
 // frame draws a change of one replica's log, as raft could make it.
 func (m *machine) frame(worker int, logs map[ident.PeerID]*modelLog) (raftlog.Frame, bool) {
 	ids := sorted(logs)
-	if len(ids) == 0 || len(ids) < 6 && rapid.IntRange(0, 9).Draw(m.t, "new") == 0 {
+	if len(ids) == 0 || (len(ids) < 6 && rapid.IntRange(0, 9).Draw(m.t, "new") == 0) {
 		return m.newReplica(worker, logs), true
 	}
 	p := rapid.SampledFrom(ids).Draw(m.t, "peer")

@@ -65,7 +65,7 @@ func (w *Writer) full() bool { return int64(w.current.length) >= w.dir.options.F
 // or is unusable because another program has deleted log files.
 func (w *Writer) addSpareIfDue() error {
 	halfFull := int64(w.current.length) >= w.dir.options.FileBytes/2
-	if w.spare != nil || !halfFull && !w.abandoned(w.current.name.number) {
+	if w.spare != nil || (!halfFull && !w.abandoned(w.current.name.number)) {
 		return nil
 	}
 	if w.restoreFailure == nil {

@@ -204,7 +204,7 @@ func (w *Writer) encodeAppend(f *raftlog.Frame) {
 		return
 	}
 	t := w.tracks[f.Peer]
-	if t == nil || !t.live && t.turn != w.turn {
+	if t == nil || (!t.live && t.turn != w.turn) {
 		invariant.True(false, "segment: the first frame of %v is no image", f.Peer)
 	}
 	p, stated := t.positionFor(f, w.turn, w.current.name.number)

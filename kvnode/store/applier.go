@@ -169,7 +169,7 @@ func (a *applier) batchLength(jobs []job) int {
 	bytes := 0
 	for n := range jobs {
 		bytes += jobs[n].run.Bytes()
-		if jobs[n].isTask() || n > 0 && bytes > a.batchBytes {
+		if jobs[n].isTask() || (n > 0 && bytes > a.batchBytes) {
 			return n
 		}
 		if jobs[n].run.Boundary() {

@@ -70,7 +70,7 @@ func (wr *workerRepairs) obey(h *replicaHandle, instr *pdpb.Suspend) {
 	if done || engine.Space(instr.Copy) != s.space {
 		return
 	}
-	s.rebuild = s.rebuild || h.suspended() && h.repair.rebuild
+	s.rebuild = s.rebuild || (h.suspended() && h.repair.rebuild)
 	wr.suspend(h, s)
 	wr.worker.applier.jobs.post(job{task: recordSuspension{h, s}})
 }
@@ -115,7 +115,7 @@ func (wr *workerRepairs) attach(h *replicaHandle) {
 // The exception is a leader whose data is partly unreadable. It serves the readable part for as long as it leads,
 // because there may be no other replica that can take over.
 func (h *replicaHandle) checkSuspended() *kvpb.ErrorDetail {
-	if !h.suspended() || h.raft.Leads() && !h.repair.differs && !h.isFrozen() {
+	if !h.suspended() || (h.raft.Leads() && !h.repair.differs && !h.isFrozen()) {
 		return nil
 	}
 	return h.ifLeading(h.suspendedRefusal(h.repair.reason))

@@ -152,7 +152,7 @@ func (e *workerEligibility) hasWithdrawn(h *replicaHandle) bool {
 // transfer its leadership. After an election timeout it stops sending these messages, so that its followers elect
 // another leader.
 func (e *workerEligibility) suppresses(m *shard.Message) bool {
-	if e.disk != watchdog.Hung || m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp {
+	if e.disk != watchdog.Hung || (m.Type != raftpb.MsgHeartbeat && m.Type != raftpb.MsgApp) {
 		return false
 	}
 	h := e.worker.replicas[m.Shard]

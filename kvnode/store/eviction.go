@@ -146,9 +146,9 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 		return err
 	}
 	s.response = &kvpb.EvictResponse{Keys: size.Keys, Bytes: size.Bytes, Counted: m.IsCounted()}
-	s.response.Exhausted = m.State().Mode.Kind != command.ReadWrite || size.Keys == 0 || ask.OnlyExpiring && size.Expiring == 0
+	s.response.Exhausted = m.State().Mode.Kind != command.ReadWrite || size.Keys == 0 || (ask.OnlyExpiring && size.Expiring == 0)
 	need := lru.Amount{Keys: excess(size.Keys, ask.Target.GetKeys()), Bytes: excess(size.Bytes, ask.Target.GetBytes())}
-	if s.sweep == nil || !m.IsCounted() || s.response.Exhausted || need == (lru.Amount{}) && !ask.Target.Scan {
+	if s.sweep == nil || !m.IsCounted() || s.response.Exhausted || (need == (lru.Amount{}) && !ask.Target.Scan) {
 		return nil
 	}
 	s.victims, err = s.sweep.Choose(s.table, func(from, to []byte, visit func(lru.Row) bool) error {
@@ -255,7 +255,7 @@ func (e *replicaEviction) count(term uint64, prefix []byte, more removals) remov
 		e.term, e.removals = term, map[string]removals{}
 	}
 	sum, known := e.removals[string(prefix)]
-	if more == (removals{}) || !known && len(e.removals) >= maxTrackedNamespaces {
+	if more == (removals{}) || (!known && len(e.removals) >= maxTrackedNamespaces) {
 		return sum
 	}
 	sum.evicted += more.evicted

@@ -185,7 +185,7 @@ func (s *Store) checkExpiries(h *replicaHandle, c *command.Command) *kvpb.ErrorD
 			return d
 		}
 	}
-	if !c.Expiry.Timed() && (c.Kind != command.Collection || !collection.ExpiresFields(c.Value)) || !h.raft.Leads() {
+	if (!c.Expiry.Timed() && (c.Kind != command.Collection || !collection.ExpiresFields(c.Value))) || !h.raft.Leads() {
 		return nil
 	}
 	switch agreed, at := h.raft.AgreedTime(), h.time.Load(); {

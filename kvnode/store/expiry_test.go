@@ -23,7 +23,7 @@ func TestRecordsExpire(t *testing.T) {
 	var put *kvpb.PutResponse
 	var got *kvpb.GetResponse
 	ttl := uint64(300)
-	for ; got == nil || !got.Found && uint64(time.Now().UnixMilli()) >= put.ExpiryMs; ttl *= 2 { // until the life lasts long enough to be seen
+	for ; got == nil || (!got.Found && uint64(time.Now().UnixMilli()) >= put.ExpiryMs); ttl *= 2 { // until the life lasts long enough to be seen
 		put = c.ask(1, putFor("k", "v", ttl)).GetPut()
 		got = c.ask(1, getCall("k")).GetGet()
 	}

@@ -81,7 +81,7 @@ func (wj *workerJournal) tick() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, l := range s.replicas {
-		if l.sealed != nil || l.running != nil && l.running.status.Load().rejoinReason != "" {
+		if l.sealed != nil || (l.running != nil && l.running.status.Load().rejoinReason != "") {
 			s.config.Engine.HoldJournal()
 			return
 		}

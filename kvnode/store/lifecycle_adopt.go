@@ -47,7 +47,7 @@ func (s *Store) adopt(l *lifecycle, promised *metapb.Shard) {
 		return
 	}
 	f, d := promised.Formation, l.sealed
-	if d.state.Applied != basePosition(f) || d.row.Space == 0 && f.BaseIndex > 0 {
+	if d.state.Applied != basePosition(f) || (d.row.Space == 0 && f.BaseIndex > 0) {
 		if l.request == nil || l.request.promised.Generation < promised.Generation {
 			s.setRequest(l, newSnapshotRequest(d, promised))
 		}

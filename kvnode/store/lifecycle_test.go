@@ -54,7 +54,7 @@ func TestReportMatchesCatalogueAfterAnyInstructions(t *testing.T) {
 		rows, err := a.config.Local.Replicas()
 		reports := a.Report()
 		if err != nil || len(rows) != len(reports) ||
-			len(rows) == 1 && (rows[0].Peer != reports[0].Peer || (rows[0].Seal == nil) != (reports[0].Sealed == nil)) {
+			(len(rows) == 1 && (rows[0].Peer != reports[0].Peer || (rows[0].Seal == nil) != (reports[0].Sealed == nil))) {
 			t.Fatalf("round %d: the store reports %v, the catalogue has %v, error %v", round, reports, rows, err)
 		}
 		if l := a.lifecycleOf(1); l.busy() || len(a.replicas) != len(rows) || (l.request == nil) != (a.requestCount == 0) {

@@ -25,7 +25,7 @@ func (w *worker) logsAdmit(r *Request) bool {
 		return true
 	}
 	bytes := r.Call.SizeVT()
-	return w.logs.admit(bytes) || r.useReserve() && w.logs.admitReserved(bytes)
+	return w.logs.admit(bytes) || (r.useReserve() && w.logs.admitReserved(bytes))
 }
 
 // checkOverload refuses a request with BUSY if the shard or the store is too overloaded to serve it soon. The check

@@ -88,7 +88,7 @@ func (p *LocalReads) Begin(call *kvpb.Request) *LocalRead {
 		p.wanted.Store(true)
 	}
 	leader := p.leaders.find(ident.ShardID(call.GetTarget().GetShard()))
-	if leader == nil || call.GetGet() == nil && call.GetFetch() == nil && call.GetFetchNodes() == nil {
+	if leader == nil || (call.GetGet() == nil && call.GetFetch() == nil && call.GetFetchNodes() == nil) {
 		return nil
 	}
 	l := p.takeSlot()

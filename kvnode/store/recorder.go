@@ -58,7 +58,7 @@ func (c *recorder) runOnce() {
 	sync := false
 	for _, r := range records {
 		r.write(c, b)
-		sync = sync || r.sync || r.isVote && c.store.Durability.syncsAlways()
+		sync = sync || r.sync || (r.isVote && c.store.Durability.syncsAlways())
 	}
 	if err := c.store.config.Engine.Commit(b, sync); err != nil {
 		c.store.fault("write local records", err)

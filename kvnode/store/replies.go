@@ -99,7 +99,7 @@ func (b *replyBudget) tryGrowLarge(r *replyReservation, bytes, limit int) bool {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if r.large == 0 && len(b.queue) > 0 || b.large-r.large+bytes > limit {
+	if (r.large == 0 && len(b.queue) > 0) || b.large-r.large+bytes > limit {
 		return false
 	}
 	b.large += bytes - r.large

@@ -399,7 +399,7 @@ func (x *replyRig) checkFlood(call func(client int) *kvpb.Request) *kvpb.Respons
 		x.pass(maxReservationWaitMs * time.Millisecond)
 	}
 	for i, p := range calls {
-		if d := p.GetError(); p.Response == nil || d != nil && (i == 0 || d.Reason != kvpb.Reason_REASON_BUSY) {
+		if d := p.GetError(); p.Response == nil || (d != nil && (i == 0 || d.Reason != kvpb.Reason_REASON_BUSY)) {
 			x.t.Fatalf("client %d got %v", i, p.Response)
 		}
 	}

@@ -84,14 +84,14 @@ func valueCopies(op *command.Command) (n int) {
 	if mayReturnValue(op) {
 		n++
 	}
-	if op.Kind.RewritesString() || op.Kind == command.Collection && collection.CodeOf(op.Value).OnString() {
+	if op.Kind.RewritesString() || (op.Kind == command.Collection && collection.CodeOf(op.Value).OnString()) {
 		n += 2 // one copy to build the new value, and one in the engine's write batch
 	}
 	return n
 }
 
 func mayReturnValue(op *command.Command) bool {
-	return op.ReturnPrevious || op.Kind.IsWrite() && op.Condition.Guard != command.Unguarded && !op.Condition.OmitValue
+	return op.ReturnPrevious || (op.Kind.IsWrite() && op.Condition.Guard != command.Unguarded && !op.Condition.OmitValue)
 }
 
 // beginMeasuring passes a write to the reader goroutines, with a reference to the shard's data. A reader then calls

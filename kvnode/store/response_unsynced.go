@@ -104,7 +104,7 @@ func (r *Request) syncPoint() syncPoint {
 	}
 	space, get, fetch := r.read.View.Space(), r.Call.GetGet(), r.Call.GetFetch()
 	switch {
-	case r.sawExpired || get == nil && fetch == nil:
+	case r.sawExpired || (get == nil && fetch == nil):
 		return syncPoint{u, u.slot(space, nil).Load()}
 	case get != nil:
 		return syncPoint{u, u.slot(space, get.Key).Load()}

@@ -51,7 +51,7 @@ func (l *lifecycle) copySpace() engine.Space {
 // returns zero if no snapshot is arriving, and no store has tried to send one within the last shortageReportedMs. The
 // caller holds Store.mu.
 func (l *lifecycle) roomNeeded(nowMs uint64) uint64 {
-	if l.shortage.space != l.copySpace() || l.incoming == nil && nowMs > l.shortage.offeredMs+shortageReportedMs {
+	if l.shortage.space != l.copySpace() || (l.incoming == nil && nowMs > l.shortage.offeredMs+shortageReportedMs) {
 		return 0
 	}
 	return l.shortage.bytes

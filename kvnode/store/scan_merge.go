@@ -49,7 +49,7 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 	lower, upper := keys.DataBounds(ask.Start, ask.End)
 	for i := range m.shards {
 		one := &m.shards[i]
-		if one.view != nil && (i > 0 && cacheFull() || one.isLocked(ask) || h.open(one, lower, upper) != nil) {
+		if one.view != nil && ((i > 0 && cacheFull()) || one.isLocked(ask) || h.open(one, lower, upper) != nil) {
 			one.leaveOut()
 		}
 	}

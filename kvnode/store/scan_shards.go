@@ -53,7 +53,7 @@ type workerScans struct{ feature }
 // of one shard, and redirects the router if necessary.
 func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	ask := r.Call.GetScanPage()
-	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || !h.raft.Leads() && !ws.isFresh(h, ask.Stale) {
+	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || (!h.raft.Leads() && !ws.isFresh(h, ask.Stale)) {
 		return false
 	}
 	s, others := ws.store, ask.Others
@@ -88,7 +88,7 @@ func validOthers(others *kvpb.Targets, target ident.ShardID) bool {
 		return false
 	}
 	for i, id := range others.Shards {
-		if id == uint64(target) || i > 0 && id <= others.Shards[i-1] {
+		if id == uint64(target) || (i > 0 && id <= others.Shards[i-1]) {
 			return false
 		}
 	}

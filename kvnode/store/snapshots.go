@@ -195,7 +195,7 @@ func (s *Store) beginReceiving(r *incomingSnapshot) error {
 		return fmt.Errorf("the snapshot is for %v in generation %d; store %v hosts %v in generation %d of shard %v",
 			h.To, h.Generation, s.config.Store, id.Peer, id.Generation, h.Shard)
 	}
-	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at < own || at == own && !rebuilds {
+	if at, own := h.Message.Snapshot.Metadata.Index, running.appliedIndex.Load(); at < own || (at == own && !rebuilds) {
 		// The snapshot brings nothing new, so refuse it. Still pass its message to Raft, so that the leader learns
 		// how far this replica is. Skip that if this replica has requested the snapshot to rebuild its data. The
 		// sender may then be a follower, which Raft would mistake for the leader.

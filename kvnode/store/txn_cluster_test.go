@@ -100,7 +100,7 @@ func TestWaitingRequestsAreRefusedWhenTheirReplicaStopsServing(t *testing.T) {
 			end(c, leader)
 			for range 2 {
 				// On a busy machine the leadership may have ended first.
-				if d := (<-responses).GetError(); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Reason != reason && d.Reason != kvpb.Reason_REASON_NOT_LEADER {
+				if d := (<-responses).GetError(); d.GetKind() != kvpb.Kind_KIND_REFUSED || (d.Reason != reason && d.Reason != kvpb.Reason_REASON_NOT_LEADER) {
 					t.Errorf("got %v", d)
 				}
 			}

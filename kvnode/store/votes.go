@@ -56,7 +56,7 @@ func (h *replicaHandle) restoreVote(k replicaRecords, hard raftpb.HardState) {
 	was := k.votes[h.shard]
 	h.maxVote = max(was.GetMaxTerm(), was.GetTerm())
 	peer := uint64(h.raft.Identity().Peer)
-	if hard.Vote == 0 || was.GetPeer() == peer && was.GetTerm() == hard.Term && was.GetVote() == hard.Vote {
+	if hard.Vote == 0 || (was.GetPeer() == peer && was.GetTerm() == hard.Term && was.GetVote() == hard.Vote) {
 		// There is no vote, or the engine has it already. Remove the shard from the votes to be written.
 		delete(k.votes, h.shard)
 		return

@@ -221,7 +221,7 @@ func (w *worker) step(messages []transport.Envelope) {
 			w.store.metrics.droppedMessages.Inc()
 			continue
 		}
-		if w.logs.stuck || !w.repairs.hasRoomFor(h, &m.Message) || len(m.Message.Entries) > 0 && !w.logs.admit(m.Message.Size()) {
+		if w.logs.stuck || !w.repairs.hasRoomFor(h, &m.Message) || (len(m.Message.Entries) > 0 && !w.logs.admit(m.Message.Size())) {
 			w.store.metrics.droppedMessages.Inc()
 			continue
 		}

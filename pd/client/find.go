@@ -104,7 +104,7 @@ func (c contact) routers(given []string) (addrs []string) {
 		addrs = append(addrs, c.addr)
 	}
 	for _, r := range c.Routers {
-		if !c.isRouter || slices.Contains(given, r.GrpcAddr) && r.GrpcAddr != c.addr {
+		if !c.isRouter || (slices.Contains(given, r.GrpcAddr) && r.GrpcAddr != c.addr) {
 			addrs = append(addrs, r.GrpcAddr)
 		}
 	}

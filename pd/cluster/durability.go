@@ -97,7 +97,7 @@ func (d Durability) Change(target *metapb.Durability) (*metapb.DurabilityPlan, e
 // returns nil if no step is due. The view must know all stores.
 func (d Durability) Advance() *metapb.DurabilityPlan {
 	plan := d.Plan()
-	if !plan.IsChanging() && !plan.Leases.IsChanging() || len(d.unconfirmed()) > 0 {
+	if (!plan.IsChanging() && !plan.Leases.IsChanging()) || len(d.unconfirmed()) > 0 {
 		return nil
 	}
 	next := d.successor()
@@ -147,7 +147,7 @@ func (d Durability) unconfirmed() (ids []ident.StoreID) {
 func (d Durability) ahead() []ident.StoreID {
 	return slices.DeleteFunc(d.view.StoreIDs(), func(id ident.StoreID) bool {
 		revision := d.reportOf(id).GetRevision()
-		return revision < d.Plan().Revision || revision == d.Plan().Revision && !d.Leases().differs(id)
+		return revision < d.Plan().Revision || (revision == d.Plan().Revision && !d.Leases().differs(id))
 	})
 }
 

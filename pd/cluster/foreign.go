@@ -35,7 +35,7 @@ func (v *View) NoteForeignDrivers(member string, drivers []*pdpb.ForeignDriver, 
 func (v *View) noteContact(c Contact, now time.Time) (added bool) {
 	maps.DeleteFunc(v.contacts, func(_ Contact, at time.Time) bool { return v.contactExpired(at, now) })
 	_, known := v.contacts[c]
-	if !known && len(v.contacts) >= maxContacts || max(len(c.Member), len(c.Driver)) > maxContactText {
+	if (!known && len(v.contacts) >= maxContacts) || max(len(c.Member), len(c.Driver)) > maxContactText {
 		return false
 	}
 	if v.contacts == nil {

@@ -203,7 +203,7 @@ func (sh *shard) isMember(id ident.StoreID) bool {
 // begins reports whether a store takes part in starting the shard's current generation, as recorded in etcd. That is
 // true of the generation's first members, and of the store that supplies their data.
 func (sh *shard) begins(id ident.StoreID) bool {
-	return sh.isMember(id) || sh.record.Generation > 1 && ident.StoreID(sh.record.GetFormation().GetSource()) == id
+	return sh.isMember(id) || (sh.record.Generation > 1 && ident.StoreID(sh.record.GetFormation().GetSource()) == id)
 }
 
 // ahead reports whether the stores know of a generation or split of this shard that is missing from etcd. In that

@@ -187,8 +187,8 @@ func (in Inspector) RebuildOutlook(id ident.ShardID, waiting ident.StoreID) (has
 	for _, store := range storeIDs(sh.record.Stores) {
 		if s := in.view.stores[store]; in.view.connected(s, in.now) {
 			r := s.reportOf(sh)
-			hasGoodCopy = hasGoodCopy || acts(r) && r.Suspended == ""
-			queued = queued || store != waiting && r.GetReceiving() != nil
+			hasGoodCopy = hasGoodCopy || (acts(r) && r.Suspended == "")
+			queued = queued || (store != waiting && r.GetReceiving() != nil)
 		}
 	}
 	return hasGoodCopy, queued

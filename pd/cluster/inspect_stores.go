@@ -164,7 +164,7 @@ func (in Inspector) IsSuccession(ids []ident.StoreID) bool {
 	}
 	return !slices.ContainsFunc(ids, func(id ident.StoreID) bool {
 		s := in.view.stores[id]
-		return !isSameLine(s.record, last.record) || s != last && s.lastReport.After(last.fullReportAt)
+		return !isSameLine(s.record, last.record) || (s != last && s.lastReport.After(last.fullReportAt))
 	})
 }
 

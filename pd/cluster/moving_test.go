@@ -59,7 +59,7 @@ func TestAStoreLeavesAShardOnlyOnceItCannotRejoin(t *testing.T) {
 			record, reports := moved()
 			c.spoil(record, reports)
 			err := MayLeave(record, 3, fence, 1, func(id ident.StoreID) *pdpb.ReplicaReport { return reports[id] })
-			if c.why == "" && err != nil || c.why != "" && (err == nil || !strings.Contains(err.Error(), c.why)) {
+			if (c.why == "" && err != nil) || (c.why != "" && (err == nil || !strings.Contains(err.Error(), c.why))) {
 				t.Errorf("got %v, want %q", err, c.why)
 			}
 		})
@@ -162,7 +162,7 @@ func TestAStoreIsSafeToStopWhileAMajorityStays(t *testing.T) {
 	safe := func(store int, why string) {
 		t.Helper()
 		err := w.SafeToStop(ident.StoreID(store), w.now)
-		if why == "" && err != nil || why != "" && (err == nil || !strings.Contains(err.Error(), why)) {
+		if (why == "" && err != nil) || (why != "" && (err == nil || !strings.Contains(err.Error(), why))) {
 			t.Errorf("store %d: got %v, want %q", store, err, why)
 		}
 	}

@@ -78,7 +78,7 @@ func (v *View) Vouched(reported map[uint64]bool, needsMajority bool) bool {
 				}
 			}
 		}
-		if 2*vouching > stores || vouching > 0 && !needsMajority || heard > 0 && heard == stores {
+		if 2*vouching > stores || (vouching > 0 && !needsMajority) || (heard > 0 && heard == stores) {
 			return true
 		}
 	}

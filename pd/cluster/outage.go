@@ -171,7 +171,7 @@ func (v *View) leaderImpossible(sh *shard, now time.Time) bool {
 func (v *View) mayCampaign(sh *shard, r *pdpb.ReplicaReport, now time.Time) bool {
 	return slices.ContainsFunc(r.Peers, func(p *metapb.Peer) bool {
 		votes := p.Role != metapb.PeerRole_PEER_ROLE_LEARNER
-		return votes && (p.Id == r.Peer || v.peerReport(sh, p, now) == nil && v.alive(sh, p, now))
+		return votes && (p.Id == r.Peer || (v.peerReport(sh, p, now) == nil && v.alive(sh, p, now)))
 	})
 }
 

@@ -89,8 +89,8 @@ func (v *View) Recovery(id ident.ShardID, dead []ident.StoreID, now time.Time) *
 		held := s.replicas[id]
 		r.Statement = append(r.Statement, fmt.Sprintf("store %v: has applied up to %d in generation %d, and its log ends at %d",
 			store, held.Applied, held.Epoch.Generation, lastIndex(held)))
-		if base.GetApplied() == 0 || held.Applied > 0 && base.GetEpoch().GetGeneration() < held.Epoch.Generation ||
-			base.GetEpoch().GetGeneration() == held.Epoch.Generation && base.GetApplied() < held.Applied {
+		if base.GetApplied() == 0 || (held.Applied > 0 && base.GetEpoch().GetGeneration() < held.Epoch.Generation) ||
+			(base.GetEpoch().GetGeneration() == held.Epoch.Generation && base.GetApplied() < held.Applied) {
 			base = held
 		}
 		if text := held.GetSealed().GetSuspect(); text != "" {

@@ -110,7 +110,7 @@ func findInconsistency(sh *shard, base sealReport, sealed []sealReport) string {
 		if t.generation() != base.generation() {
 			continue
 		}
-		if t.Sealed.AppliedTerm > base.Sealed.AppliedTerm || t.Applied == base.Applied && t.Sealed.AppliedTerm != base.Sealed.AppliedTerm {
+		if t.Sealed.AppliedTerm > base.Sealed.AppliedTerm || (t.Applied == base.Applied && t.Sealed.AppliedTerm != base.Sealed.AppliedTerm) {
 			return fmt.Sprintf("stores %v and %v have applied different histories: %d of term %d, and %d of term %d",
 				t.store, base.store, t.Applied, t.Sealed.AppliedTerm, base.Applied, base.Sealed.AppliedTerm)
 		}

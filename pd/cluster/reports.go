@@ -159,7 +159,7 @@ func (v *View) led(sh *shard, now time.Time) bool {
 // noteRebuild updates the time of the store's last progress in rebuilding a corrupt replica (R46). The start and the
 // end of a rebuild count as progress, and so does receiving a snapshot for the rebuild.
 func (s *store) noteRebuild(was, r *pdpb.ReplicaReport, now time.Time) {
-	if was.GetRebuilding() != r.Rebuilding || r.Rebuilding && r.Receiving != nil {
+	if was.GetRebuilding() != r.Rebuilding || (r.Rebuilding && r.Receiving != nil) {
 		s.rebuildAdvancedAt = now
 	}
 }

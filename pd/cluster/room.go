@@ -150,7 +150,7 @@ func (m roomMaker) verify(state *verification) {
 	}
 	_, err := m.heldWithout(short)
 	clockSteppedBack := m.now.UnixMilli() < room.since.UnixMilli()
-	if room.since.IsZero() || clockSteppedBack || room.pass != nil && err != nil && m.now.Sub(room.since) > roomVerifyAgainAfter {
+	if room.since.IsZero() || clockSteppedBack || (room.pass != nil && err != nil && m.now.Sub(room.since) > roomVerifyAgainAfter) {
 		*room = roomVerification{since: m.now}
 	}
 	state.request(room.since.UnixMilli(), m.now)

@@ -251,7 +251,7 @@ func (sh *shard) endedUnrecorded() bool {
 	if sh.end == nil || sh.end.Generation < sh.record.Generation {
 		return false
 	}
-	return !sh.endProven() || sh.splitState() != metapb.SplitState_SPLIT_STATE_READY && !sh.record.Split.Ended()
+	return !sh.endProven() || (sh.splitState() != metapb.SplitState_SPLIT_STATE_READY && !sh.record.Split.Ended())
 }
 
 // ended returns the updated etcd records for a shard that has split, and for the children that take over its range.

@@ -37,7 +37,7 @@ func (v *View) SetSplitLimits(l SplitLimits) { v.splitLimits = l }
 func (v *View) MaySplit(id ident.ShardID, now time.Time) error {
 	sh := v.anyShard(id)
 	switch {
-	case sh == nil || sh.record.Parent != 0 && sh.record.Generation == 0:
+	case sh == nil || (sh.record.Parent != 0 && sh.record.Generation == 0):
 		return fmt.Errorf("there is no shard %v", id)
 	case sh.record.Split.Ended():
 		return fmt.Errorf("shard %v has already been split into %s", id, phrase.Children(sh.record.Split))

@@ -42,7 +42,7 @@ func (v *View) SafeToStop(id ident.StoreID, now time.Time) error {
 func (c readiness) checkStop(sh *shard, stops *store, reports map[ident.StoreID]*pdpb.ReplicaReport) error {
 	led := false
 	for id, r := range reports {
-		led = led || id != stops.id() && knowsLeader(r)
+		led = led || (id != stops.id() && knowsLeader(r))
 		switch {
 		case r.ConfPending || joint(r.Peers):
 			return fmt.Errorf("the members of shard %v are about to change", sh.id())

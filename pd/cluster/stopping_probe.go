@@ -31,7 +31,7 @@ func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 		return &pdpb.StoreReadiness{Known: true, Filling: true, Obstacle: why}
 	}
 	shards := v.shardsOf(s)
-	if own := p.worstTrouble(s); own.severity == endangered || own.severity != untroubled && p.isWorstOff(own.severity, shards) {
+	if own := p.worstTrouble(s); own.severity == endangered || (own.severity != untroubled && p.isWorstOff(own.severity, shards)) {
 		return &pdpb.StoreReadiness{Known: true, Obstacle: p.explain(own)}
 	}
 	return &pdpb.StoreReadiness{Known: !slices.ContainsFunc(shards, p.isUndecided)}

@@ -62,7 +62,7 @@ func (v *View) leftToRebuild(s *store) (n int) {
 	}
 	needsThird := v.targetVoters() > 2
 	for _, sh := range v.shards {
-		if involves(sh, s.id()) || needsThird && len(votersOf(sh.leaderView.peers)) == 2 {
+		if involves(sh, s.id()) || (needsThird && len(votersOf(sh.leaderView.peers)) == 2) {
 			n++
 		}
 	}

@@ -162,7 +162,7 @@ func (x *Verifier) mayBeginRound(sh *shard, s *verification, now time.Time) bool
 	}
 	return !slices.ContainsFunc(sh.voterStores(), func(id ident.StoreID) bool {
 		resting := now.Before(x.restUntil[id]) && !s.isRequested(now)
-		return x.rounds[id] != nil || resting || v.connected(v.stores[id], now) && !v.stores[id].isReporting()
+		return x.rounds[id] != nil || resting || (v.connected(v.stores[id], now) && !v.stores[id].isReporting())
 	})
 }
 

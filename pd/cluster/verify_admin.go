@@ -136,7 +136,7 @@ func (x *Verifier) checkRebuild(sh *shard, id ident.StoreID, force bool, now tim
 	switch report := v.stores[id].reportOf(sh); {
 	case !slices.ContainsFunc(sh.voterStores(), isSource):
 		return fmt.Errorf("shard %v has no other replica that runs and is not suspended: see miructl cluster health", sh.id())
-	case !force && (len(disputed) > 0 || !report.Differs && s.suspension(id, report, now) == nil):
+	case !force && (len(disputed) > 0 || (!report.Differs && s.suspension(id, report, now) == nil)):
 		return fmt.Errorf("no majority of shard %v shows that the replica on store %v is wrong; "+
 			"--force replaces it all the same, normally by the leader's data", sh.id(), id)
 	}
@@ -202,7 +202,7 @@ func (x *Verifier) Differences() (all []Difference) {
 	for _, sh := range x.view.sortedShards() {
 		for _, id := range sh.voterStores() {
 			report, found := x.view.stores[id].reportOf(sh), x.currentVerdict(sh, id)
-			if report.GetRebuilding() || !report.GetDiffers() && found.GetVerdict() != verdictDiffers {
+			if report.GetRebuilding() || (!report.GetDiffers() && found.GetVerdict() != verdictDiffers) {
 				continue
 			}
 			all = append(all, Difference{Shard: sh.id(), Store: id, Keys: found.GetKeys()})

@@ -149,7 +149,7 @@ func firstDifference(digests []digest) (key []byte) {
 
 // lowerEnd returns the lower of two keys. An empty key stands for the end of the shard.
 func lowerEnd(a, b []byte) []byte {
-	if len(a) == 0 || len(b) > 0 && bytes.Compare(b, a) < 0 {
+	if len(a) == 0 || (len(b) > 0 && bytes.Compare(b, a) < 0) {
 		return b
 	}
 	return a

@@ -159,7 +159,7 @@ func startOrForce(stores string, shard ident.ShardID) string {
 func (c *check) findOrphans() []Issue {
 	n := 0
 	for _, sh := range c.shards {
-		unknown := sh.Orphaned || sh.Record.Generation > 0 && sh.AwaitsReports && !c.hasConfirmedLeader(sh)
+		unknown := sh.Orphaned || (sh.Record.Generation > 0 && sh.AwaitsReports && !c.hasConfirmedLeader(sh))
 		if unknown && !isLeaderless(sh) {
 			n++
 		}

@@ -60,5 +60,5 @@ func (h History) Covers(c *pdpb.RecordsCopy) bool {
 		return c.Version <= h[next].First
 	}
 	present := h[len(h)-1]
-	return known || c.Term == present.Term && c.Version <= present.First
+	return known || (c.Term == present.Term && c.Version <= present.First)
 }

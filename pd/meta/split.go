@@ -67,7 +67,7 @@ func (r *Resolved) checkSplit() {
 			"shard %d begins split attempt %d after attempt %d in state %v", r.Next.Id, next.GetAttempt(), was.GetAttempt(), was.GetState())
 		return
 	}
-	invariant.True(next.GetState() >= was.GetState() && (!was.Ended() || next.Ended() && r.Next.Generation == r.Shard.Generation),
+	invariant.True(next.GetState() >= was.GetState() && (!was.Ended() || (next.Ended() && r.Next.Generation == r.Shard.Generation)),
 		"the split of shard %d goes from %v to %v", r.Next.Id, was.GetState(), next.GetState())
 	invariant.True(!r.overrulesSplit() || next.GetState() == metapb.SplitState_SPLIT_STATE_VOID,
 		"shard %d is recovered, and its split is %v", r.Next.Id, next.GetState())

@@ -105,7 +105,7 @@ func TestEveryPrefixOfAPlanKeepsAQuorum(t *testing.T) {
 				t.Fatalf("from %v to %v, dead %v: after %v, %v has no quorum", from, to, dead, steps[:i+1], now)
 			}
 		}
-		if !slices.Equal(now.Voters, to.Voters) || !slices.Equal(now.Learners, to.Learners) || to.Leader != 0 && now.Leader != to.Leader {
+		if !slices.Equal(now.Voters, to.Voters) || !slices.Equal(now.Learners, to.Learners) || (to.Leader != 0 && now.Leader != to.Leader) {
 			t.Fatalf("from %v to %v: %v leads to %v", from, to, steps, now)
 		}
 	})

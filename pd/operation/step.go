@@ -55,7 +55,7 @@ type TransferLeader struct {
 // Done reports whether the replica is a voter, or a live learner that has caught up.
 func (s AddLearner) Done(sh *cluster.ShardInfo) bool {
 	p := sh.Peer(s.Store)
-	return p != nil && (p.Votes() || p.Learns() && p.Live && p.CaughtUp)
+	return p != nil && (p.Votes() || (p.Learns() && p.Live && p.CaughtUp))
 }
 
 // Blocker makes the step wait while the store is not connected.

@@ -178,7 +178,7 @@ var replicasFilter = filter{
 	"replicas",
 	func(pc *PlanContext, _ *Question, at int) bool {
 		has, own := pc.replicas(at)
-		return has >= pc.Rules.StoreReplicas || own > 0 && has >= own
+		return has >= pc.Rules.StoreReplicas || (own > 0 && has >= own)
 	},
 	func(pc *PlanContext, _ *Question, at int) string {
 		has, own := pc.replicas(at)

@@ -140,7 +140,7 @@ func (ps *pass) pick(from, to int, limit float64) int {
 		if led && ps.locality.holdsLeader(sh, ps.At) {
 			off = math.Inf(1)
 		}
-		if ps.Burden(sh) > limit || best >= 0 && (off > bestOff || off == bestOff && (led || !bestLed)) {
+		if ps.Burden(sh) > limit || (best >= 0 && (off > bestOff || (off == bestOff && (led || !bestLed)))) {
 			continue
 		}
 		q := placement.Question{Shard: sh, Staying: otherVoters(sh, leaver, buffer[:0])}

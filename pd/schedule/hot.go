@@ -86,7 +86,7 @@ func (ps *pass) coolByLeader(from int, limit float64) (shard, to int) {
 	shard = -1
 	for _, i := range led[from] {
 		sh := &ps.Shards[i]
-		if !ps.movable(int(i)) || shard >= 0 && sh.Heat() <= ps.Shards[shard].Heat() {
+		if !ps.movable(int(i)) || (shard >= 0 && sh.Heat() <= ps.Shards[shard].Heat()) {
 			continue
 		}
 		q := &placement.Question{Shard: sh}
@@ -108,7 +108,7 @@ func (ps *pass) coolByReplica(from int, limit float64) {
 	best, target := -1, -1
 	for _, i := range led[from] {
 		sh := &ps.Shards[i]
-		if !ps.movable(int(i)) || best >= 0 && sh.Heat() <= ps.Shards[best].Heat() {
+		if !ps.movable(int(i)) || (best >= 0 && sh.Heat() <= ps.Shards[best].Heat()) {
 			continue
 		}
 		if to := ps.coolest(sh, from, limit); to >= 0 {

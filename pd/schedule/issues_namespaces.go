@@ -22,7 +22,7 @@ func (ps *pass) findLargeNamespaces() (all []health.Issue) {
 	for i := range ps.Shards {
 		sh := &ps.Shards[i]
 		n := largestNamespace(sh)
-		if sh.Bytes < large || n.Bytes < large && !sp.heldByNamespace(sh) {
+		if sh.Bytes < large || (n.Bytes < large && !sp.heldByNamespace(sh)) {
 			continue
 		}
 		if issue, _ := sp.unsplit(sh); issue.Kind == pdpb.NoticeSplitOneNamespace {

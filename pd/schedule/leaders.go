@@ -61,7 +61,7 @@ func receives(s *cluster.StoreInfo) bool {
 func (ps *pass) freeUnfit() {
 	for at := range ps.Stores {
 		store := &ps.Stores[at]
-		if !store.Connected() || !store.Conditions.Blocks(fitness.KeepLeading) && !ps.AnyDiskLow {
+		if !store.Connected() || (!store.Conditions.Blocks(fitness.KeepLeading) && !ps.AnyDiskLow) {
 			continue
 		}
 		_, led := ps.shardsOf()

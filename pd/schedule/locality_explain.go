@@ -41,7 +41,7 @@ func (p localityPlanner) explainOrigin(sh *cluster.ShardInfo) {
 		}
 		o := traffic.originAround(p.Snapshot, s.ID)
 		equal = equal && o.nearness == best.nearness
-		if o.nearness > best.nearness || o.nearness == best.nearness && sh.Peer(nearest.ID) == nil && sh.Peer(s.ID) != nil {
+		if o.nearness > best.nearness || (o.nearness == best.nearness && sh.Peer(nearest.ID) == nil && sh.Peer(s.ID) != nil) {
 			nearest, best = s, o
 		}
 	}

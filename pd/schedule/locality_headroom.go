@@ -73,7 +73,7 @@ func (p projection) coolestTarget(i int, arriving handover) int {
 	for j := range sh.Peers {
 		store := sh.Peers[j].Store()
 		d := handover{i, arriving.to, p.Place(store)}
-		if d.to < 0 || !p.AdmitsLeader(&placement.Question{Shard: sh}, d.to) || !outweighed && p.locality.Holds(sh, store, p.At) {
+		if d.to < 0 || !p.AdmitsLeader(&placement.Question{Shard: sh}, d.to) || (!outweighed && p.locality.Holds(sh, store, p.At)) {
 			continue
 		}
 		p.book(d, 1)

@@ -170,7 +170,7 @@ func (a affinity) dueAt(v voterAffinity) time.Time {
 func (l Locality) Holds(sh *cluster.ShardInfo, to ident.StoreID, now time.Time) bool {
 	a, leader := l.shards[sh.ID], sh.Leader.Store()
 	v := a.voter(to)
-	return v.store != 0 && (v.nearness < a.voter(leader).nearness || a.leader == leader && now.Sub(v.fartherAt) < localityHold)
+	return v.store != 0 && (v.nearness < a.voter(leader).nearness || (a.leader == leader && now.Sub(v.fartherAt) < localityHold))
 }
 
 // holdsLeader reports whether moving the shard's leader could take it away from the routers that use the shard. That

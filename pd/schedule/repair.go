@@ -68,7 +68,7 @@ func (ps *pass) lost(p *cluster.PeerInfo) bool {
 		return false
 	}
 	store := ps.Store(p.Store())
-	return store == nil || store.Gone() || store.Connected() && p.Away > ps.Rules.DeadAfter
+	return store == nil || store.Gone() || (store.Connected() && p.Away > ps.Rules.DeadAfter)
 }
 
 // repair plans the most needed repair of a shard, one defect at a time.
@@ -233,8 +233,8 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 			continue
 		}
 		proximity, load := ps.Proximity(at, otherVoters(sh, p.Store(), nil)), ps.Load(ps.Snapshot, at)
-		if worst == nil || worst.Live && !p.Live ||
-			worst.Live == p.Live && (proximity > worstProximity || proximity == worstProximity && load > worstLoad) {
+		if worst == nil || (worst.Live && !p.Live) ||
+			(worst.Live == p.Live && (proximity > worstProximity || (proximity == worstProximity && load > worstLoad))) {
 			worst = p
 			worstProximity = proximity
 			worstLoad = load

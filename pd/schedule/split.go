@@ -31,7 +31,7 @@ type Split struct {
 // Splits returns the automatic splits to begin now. Call it only after starting the operations that Pass has planned,
 // because all other schedulers have priority over splits.
 func Splits(in Input) []Split {
-	if !in.Snapshot.Settled || !in.Rules.SplitAuto || in.Paused != nil && in.Paused(SplitScheduler) {
+	if !in.Snapshot.Settled || !in.Rules.SplitAuto || (in.Paused != nil && in.Paused(SplitScheduler)) {
 		return nil
 	}
 	sp := newSplitter(open(in))

@@ -48,7 +48,7 @@ func TestAnIsolationIsAsNarrowAsAnySequenceOfSplits(t *testing.T) {
 
 		want := narrowestBySearch(r, hash, others, minHashes)
 		plan, found := planIsolation(r, hash, others, minHashes)
-		if found != (want != 0) || found && cluster.Width(plan.Range) != want {
+		if found != (want != 0) || (found && cluster.Width(plan.Range) != want) {
 			t.Fatalf("%08x in %v beside %08x: planned %v, %v, and the narrowest has %d hashes", hash, r, others, plan, found, want)
 		}
 		// The driver plans again after each split.

@@ -140,7 +140,7 @@ func (ps *pass) findUnsplit() []health.Issue {
 // unsplit returns an issue if a shard should split, but a lasting cause prevents the split.
 func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ health.Issue, found bool) {
 	reason, due := sp.reason(sh)
-	if sh.Split.Running || !sp.oversized(sh) && (!sp.Rules.SplitAuto || !due) {
+	if sh.Split.Running || (!sp.oversized(sh) && (!sp.Rules.SplitAuto || !due)) {
 		return health.Issue{}, false
 	}
 	what := fmt.Sprintf("shard %v has %s and does not split", sh.ID, humanize.IBytes(sh.Bytes))

@@ -104,7 +104,7 @@ func (sp *splitter) splitHelps(sh *cluster.ShardInfo) bool {
 	if cluster.TooNarrow(sh.Split.Range) {
 		return false
 	}
-	return sp.crowded(sh) || !lopsided(sh) && !sp.heldByNamespace(sh)
+	return sp.crowded(sh) || (!lopsided(sh) && !sp.heldByNamespace(sh))
 }
 
 // crowded reports whether a shard holds enough data in its smaller namespaces to justify a split. It adds up the

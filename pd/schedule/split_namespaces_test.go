@@ -37,7 +37,7 @@ func TestManySmallNamespacesAreDividedAlsoAfterASplitThatDidNot(t *testing.T) {
 			sh.Split.Namespaces = append(sh.Split.Namespaces, namespaceAt(fmt.Sprint("n", i), i+1, gib/2, 0))
 		}
 		m.runFor(5 * testWindow)
-		if len(m.attempts) != namespaces/20 || namespaces > 0 && len(m.shard(m.lastShard).Split.Namespaces) != 10 {
+		if len(m.attempts) != namespaces/20 || (namespaces > 0 && len(m.shard(m.lastShard).Split.Namespaces) != 10) {
 			t.Errorf("with %d namespaces: %d attempts, cuts %v", namespaces, len(m.attempts), m.cuts)
 		}
 	}
@@ -64,7 +64,7 @@ func TestEachBusyOrLargeNamespaceGetsAnotherShardWithOneSplit(t *testing.T) {
 	m.runFor(5 * testWindow)
 	m.full(t, 3)
 	for _, sh := range m.shards {
-		if in := sh.Split.Namespaces; len(in) > 2 || len(in) == 2 && in[0].Name != "idle" && in[1].Name != "idle" {
+		if in := sh.Split.Namespaces; len(in) > 2 || (len(in) == 2 && in[0].Name != "idle" && in[1].Name != "idle") {
 			t.Errorf("shard %v has %v", sh.ID, in)
 		}
 	}
@@ -134,7 +134,7 @@ func TestAnIsolationThatCannotEndIsRefusedBeforeItsFirstSplit(t *testing.T) {
 		m := withNamespaces(shop)
 		arrange(m)
 		plan, err := Isolate(m.input(m.paint()), shop)
-		if !strings.Contains(fmt.Sprint(err), want) || err == nil && len(plan.Cuts) != 2 {
+		if !strings.Contains(fmt.Sprint(err), want) || (err == nil && len(plan.Cuts) != 2) {
 			t.Errorf("got %v, %v, want %s", plan.Cuts, err, want)
 		}
 	}

@@ -29,7 +29,7 @@ func (ps *pass) leastIsolated(sh *cluster.ShardInfo) (who ident.StoreID, most fl
 		proximity := ps.Proximity(at, otherVoters(sh, p.Store(), buffer[:0]))
 		// Pick the voter with the highest proximity. That voter may be moved to another store, so in a tie avoid
 		// picking the leader.
-		if proximity > most || proximity == most && proximity > 0 && who == sh.Leader.Store() {
+		if proximity > most || (proximity == most && proximity > 0 && who == sh.Leader.Store()) {
 			who, most = p.Store(), proximity
 		}
 	}

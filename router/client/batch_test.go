@@ -107,7 +107,7 @@ func TestABatchWaitsForABusyShardUntilItsDeadline(t *testing.T) {
 	})
 	for range 20 {
 		got, err := c.BatchWrite(context.Background(), puts("a", "b")...)
-		if errors.Is(err, client.ErrUnknown) || err == nil && errors.Is(got[1].Err, client.ErrUnknown) {
+		if errors.Is(err, client.ErrUnknown) || (err == nil && errors.Is(got[1].Err, client.ErrUnknown)) {
 			continue // an attempt was in flight at the deadline
 		}
 		if err != nil || got[0].Err != nil || !errors.Is(got[1].Err, client.ErrRefused) {

@@ -186,7 +186,7 @@ func (c *Client) connect(ctx context.Context) error {
 	if err == nil && c.selection != nil {
 		return c.confirmSelection(ctx)
 	}
-	if err != nil || c.options.authorization() == "" && c.options.TokenSource == nil {
+	if err != nil || (c.options.authorization() == "" && c.options.TokenSource == nil) {
 		return err
 	}
 	deadline, _ := ctx.Deadline()

@@ -342,7 +342,8 @@ func TestContexts(t *testing.T) {
 	// One whose time was up before it left is refused, and made again.
 	for before := asked.Load(); asked.Load() == before; {
 		began := time.Now()
-		if _, err := c.Put(context.Background(), []byte("k"), nil); asked.Load() > before && !errors.Is(err, client.ErrUnknown) || time.Since(began) > 5*time.Second {
+		_, err := c.Put(context.Background(), []byte("k"), nil)
+		if (asked.Load() > before && !errors.Is(err, client.ErrUnknown)) || time.Since(began) > 5*time.Second {
 			t.Errorf("a write without a deadline: %v after %v", err, time.Since(began))
 		}
 	}

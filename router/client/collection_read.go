@@ -120,7 +120,7 @@ func (p Piece) Stream() ([]StreamEntry, error) {
 }
 
 func (p Piece) expect(t Type) error {
-	if p.Type == t || p.Type == TypeString && len(p.Elements) == 0 {
+	if p.Type == t || (p.Type == TypeString && len(p.Elements) == 0) {
 		return nil
 	}
 	err := failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "the key holds a %v, not a %v", p.Type, t)

@@ -81,7 +81,7 @@ func (c *Client) callUnary(ctx context.Context, operation string, mayRepeat func
 			return nil
 		}
 		failed := p.attemptFailed(ctx, err)
-		if !mayRepeat(failed) && !isOldRouter(failed.cause) || !p.mayResume(ctx, failed, attempt) {
+		if (!mayRepeat(failed) && !isOldRouter(failed.cause)) || !p.mayResume(ctx, failed, attempt) {
 			span.fail(failed)
 			return failed
 		}

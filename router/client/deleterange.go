@@ -94,7 +94,7 @@ func (c *Client) deleteInSteps(ctx context.Context, request *kvpb.DeleteRangeReq
 		if failed.nowMs != 0 {
 			calls.SyncClock(failed.nowMs)
 		}
-		if !old && !resumable(failed) || !backOff(ctx, attempt, d.deadline(ctx)) {
+		if (!old && !resumable(failed)) || !backOff(ctx, attempt, d.deadline(ctx)) {
 			return d.deleted, d.finalError(failed)
 		}
 	}

@@ -96,7 +96,7 @@ func (e *endpoint) ping(ctx context.Context) error {
 			return nil
 		}
 		cause, likelyTLS := dial.ExplainOptions(status.Convert(err).Message())
-		final := status.Code(err) != codes.Unavailable || tlsRefusal.MatchString(cause) || likelyTLS && e.plain && speaksTLS(ctx, e.addr)
+		final := status.Code(err) != codes.Unavailable || tlsRefusal.MatchString(cause) || (likelyTLS && e.plain && speaksTLS(ctx, e.addr))
 		if final || !backOff(ctx, attempt, deadline) {
 			return fmt.Errorf("%s: %s", e.addr, cause)
 		}

@@ -53,9 +53,9 @@ func (e *Error) Error() string {
 func (e *Error) Is(target error) bool {
 	switch e.Kind {
 	case kvpb.Kind_KIND_REFUSED:
-		return target == ErrRefused || target == ErrTemporary && e.mayPass() || target == ErrWrongType && e.WrongType ||
-			target == ErrHistoryGone && e.Reason == kvpb.Reason_REASON_HISTORY_GONE ||
-			target == ErrCutLost && e.Reason == kvpb.Reason_REASON_CUT_LOST
+		return target == ErrRefused || (target == ErrTemporary && e.mayPass()) || (target == ErrWrongType && e.WrongType) ||
+			(target == ErrHistoryGone && e.Reason == kvpb.Reason_REASON_HISTORY_GONE) ||
+			(target == ErrCutLost && e.Reason == kvpb.Reason_REASON_CUT_LOST)
 	case kvpb.Kind_KIND_FAULT:
 		return target == ErrFault
 	default:

@@ -100,5 +100,5 @@ func closedClient() *Error {
 }
 
 func resumable(e *Error) bool {
-	return retryable(e, false, false) || e.Reason == kvpb.Reason_REASON_EPOCH_STALE && e.Kind == kvpb.Kind_KIND_REFUSED
+	return retryable(e, false, false) || (e.Reason == kvpb.Reason_REASON_EPOCH_STALE && e.Kind == kvpb.Kind_KIND_REFUSED)
 }

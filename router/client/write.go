@@ -115,7 +115,7 @@ func when(c *kvpb.Condition) WriteOption {
 
 // implies reports whether the second condition holds whenever the first condition does.
 func implies(a, b *kvpb.Condition) bool {
-	return proto.Equal(a, b) || b.GetPresent() && !a.GetAbsent()
+	return proto.Equal(a, b) || (b.GetPresent() && !a.GetAbsent())
 }
 
 func gather(options []WriteOption) writeOptions {

@@ -78,7 +78,7 @@ func (h *history) check() error {
 // checkEffect checks that a call has written all its keys once or none of them, as its outcome says.
 func (h *history) checkEffect(c *call) error {
 	want := 0
-	if c.outcome == succeeded || c.outcome == unknown && h.applied(c) {
+	if c.outcome == succeeded || (c.outcome == unknown && h.applied(c)) {
 		want = 1
 	}
 	for _, a := range c.accesses {

@@ -145,7 +145,7 @@ func (c *call) loadPiece(encoded []byte) error {
 	if err != nil {
 		return err
 	}
-	if p.Offset != c.loadedSoFar || c.exists && p.Type != c.typ {
+	if p.Offset != c.loadedSoFar || (c.exists && p.Type != c.typ) {
 		return failed(fmt.Sprintf("ERR the key does not wait for a piece of a %s at offset %d: load it again from its first piece", p.Type, p.Offset))
 	}
 	c.typ = p.Type

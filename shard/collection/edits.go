@@ -67,7 +67,7 @@ func (c *call) encodeEdit(before header, entriesBefore uint64) []byte {
 func sortedSetSplices(all []tree.Splice, before header, entriesBefore uint64) []tree.Splice {
 	names, kept := (entriesBefore+before.counters[staleNames])/2, all[:0]
 	for _, s := range all {
-		if s.At < names || len(s.Key) > 0 && s.Key[0] == byName[0] {
+		if s.At < names || (len(s.Key) > 0 && s.Key[0] == byName[0]) {
 			names = names + s.Inserted - s.Removed
 			continue
 		}

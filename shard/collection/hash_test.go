@@ -78,7 +78,7 @@ func (m *orderedFields) checkDraw(t rapid.TB, drawn []string, count int) {
 	}
 	distinct := len(slices.Compact(slices.Sorted(slices.Values(drawn))))
 	unknown := slices.ContainsFunc(drawn, func(name string) bool { return !slices.Contains(m.names, name) })
-	if len(drawn) != want || count >= 0 && distinct != want || unknown {
+	if len(drawn) != want || (count >= 0 && distinct != want) || unknown {
 		t.Fatalf("a count of %d draws %q from %q", count, drawn, m.names)
 	}
 }

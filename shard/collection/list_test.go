@@ -60,7 +60,7 @@ var anyIndex = rapid.OneOf(rapid.Int64Range(-70, 70), rapid.SampledFrom([]int64{
 func between[T any](s []T, first, last int64) (kept []T) {
 	for i, e := range s {
 		index, fromEnd := int64(i), int64(i-len(s))
-		if (first >= 0 && index >= first || first < 0 && fromEnd >= first) && (last >= 0 && index <= last || last < 0 && fromEnd <= last) {
+		if ((first >= 0 && index >= first) || (first < 0 && fromEnd >= first)) && ((last >= 0 && index <= last) || (last < 0 && fromEnd <= last)) {
 			kept = append(kept, e)
 		}
 	}
@@ -187,7 +187,7 @@ func (m *listModel) positions(t *rapid.T) {
 	rank, depth, count := rapid.IntRange(1, 4).Draw(t, "rank"), rapid.IntRange(0, 40).Draw(t, "maxlen"), rapid.IntRange(0, 4).Draw(t, "count")
 	var found []int
 	for i, v := range m.values {
-		if v == value && (depth == 0 || !fromEnd && i < depth || fromEnd && len(m.values)-i <= depth) {
+		if v == value && (depth == 0 || (!fromEnd && i < depth) || (fromEnd && len(m.values)-i <= depth)) {
 			found = append(found, i)
 		}
 	}

@@ -65,7 +65,7 @@ func TestSetMatchesItsModel(t *testing.T) {
 			},
 			"spop": func(t *rapid.T) {
 				got := k.run(Op{Code: SPop, Seed: rapid.Uint64().Draw(t, "seed")})
-				if got.Kind == KindNull && len(m.names) > 0 || got.Kind != KindNull && m.remove(string(got.Bytes)) != 1 {
+				if (got.Kind == KindNull && len(m.names) > 0) || (got.Kind != KindNull && m.remove(string(got.Bytes)) != 1) {
 					t.Fatalf("popped %+v from %q", got, m.names)
 				}
 			},

@@ -202,5 +202,5 @@ type readRoom struct{ entries, bytes int }
 func (r *readRoom) take(bytes int) bool {
 	r.entries++
 	r.bytes += bytes
-	return r.entries == 1 || r.entries <= maxReadEntries && r.bytes <= maxReadBytes
+	return r.entries == 1 || (r.entries <= maxReadEntries && r.bytes <= maxReadBytes)
 }

@@ -56,7 +56,7 @@ func runsOnText(code Code, s *Stored) bool {
 	case Footprint:
 		return s.Exists && s.Type.Visible() == String
 	case Rename:
-		return s.Type == Chunked || s.Type == String && WorthChunks(len(s.Body), cmp.Or(s.Level, level.Newest))
+		return s.Type == Chunked || (s.Type == String && WorthChunks(len(s.Body), cmp.Or(s.Level, level.Newest)))
 	default:
 		return code.OnString()
 	}
@@ -147,7 +147,7 @@ func findBit(c *call, op *Op) error {
 			return nil
 		}
 	}
-	if zerosFollow := !c.exists || from < to && !op.Has(RangeHasEnd); zerosFollow && !set {
+	if zerosFollow := !c.exists || (from < to && !op.Has(RangeHasEnd)); zerosFollow && !set {
 		c.reply.Int(int64(to))
 	} else {
 		c.reply.Int(-1)

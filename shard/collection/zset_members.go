@@ -148,7 +148,7 @@ func zsetRandom(c *call, op *Op) error {
 	case len(op.Ints) == 0:
 		member, _ := z.at(c.random(size))
 		c.reply.Bulk(member)
-	case size == 0 || count > 0 && uint64(count) >= size:
+	case size == 0 || (count > 0 && uint64(count) >= size):
 		c.replyScored(z.members(ranks{0, size}, true), op.Has(ZWithScores))
 	default:
 		drawn, err := c.drawRanks(size, count)

@@ -11,7 +11,7 @@ import (
 // IsLexBound reports whether arg is a valid bound of a lexicographical range: "-" (lowest), "+" (highest), "[member"
 // (inclusive) or "(member" (exclusive).
 func IsLexBound(arg []byte) bool {
-	return len(arg) > 0 && (arg[0] == '[' || arg[0] == '(') || string(arg) == "-" || string(arg) == "+"
+	return (len(arg) > 0 && (arg[0] == '[' || arg[0] == '(')) || string(arg) == "-" || string(arg) == "+"
 }
 
 func validMemberRange(op *Op) error {

@@ -73,7 +73,7 @@ func AppendScore(buf []byte, score float64) []byte {
 	exponent, _ := strconv.Atoi(string(exponentText))
 	_, fraction, _ := bytes.Cut(mantissa, []byte("."))
 	last := exponent - len(fraction) // the power of ten of the last digit
-	if -7 < last && last <= 7 || last < 0 && -4 < exponent && exponent < 4 {
+	if (-7 < last && last <= 7) || (last < 0 && -4 < exponent && exponent < 4) {
 		return strconv.AppendFloat(buf, score, 'f', -1, 64)
 	}
 	buf = append(buf, mantissa...)

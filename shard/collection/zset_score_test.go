@@ -38,7 +38,7 @@ func TestAScoreSurvivesItsText(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		score := math.Float64frombits(rapid.Uint64().Draw(t, "bits"))
 		text := AppendScore(nil, score)
-		if got, ok := ParseScore(text); ok == math.IsNaN(score) || ok && got != score {
+		if got, ok := ParseScore(text); ok == math.IsNaN(score) || (ok && got != score) {
 			t.Fatalf("%v is written as %s, which is read as %v (valid: %v)", score, text, got, ok)
 		}
 	})

@@ -79,7 +79,7 @@ var addCondition = rapid.SampledFrom([]uint32{0, 0, 0, ZIfAbsent, ZIfPresent, ZI
 // set reports whether the conditions allow the score.
 func (m *zsetModel) set(op *Op, member string, score float64) bool {
 	old, found := m.scores[member]
-	if op.Has(ZIfAbsent) && found || op.Has(ZIfPresent) && !found || found && (op.Has(ZIfGreater) && score <= old || op.Has(ZIfLess) && score >= old) {
+	if (op.Has(ZIfAbsent) && found) || (op.Has(ZIfPresent) && !found) || (found && ((op.Has(ZIfGreater) && score <= old) || (op.Has(ZIfLess) && score >= old))) {
 		return false
 	}
 	m.scores[member] = score
@@ -150,8 +150,8 @@ func (m *zsetModel) drawRange(t *rapid.T, flags uint32) (Op, []string) {
 	case m.sameScore:
 		low, high := lexBound.Draw(t, "min"), lexBound.Draw(t, "max")
 		return Op{Flags: flags | ZByLex, Ints: []int64{0, 0}, Args: argsOf(low, high)}, slices.DeleteFunc(members, func(s string) bool {
-			above := low == "-" || low[0] == '[' && s >= low[1:] || low[0] == '(' && s > low[1:]
-			below := high == "+" || high[0] == '[' && s <= high[1:] || high[0] == '(' && s < high[1:]
+			above := low == "-" || (low[0] == '[' && s >= low[1:]) || (low[0] == '(' && s > low[1:])
+			below := high == "+" || (high[0] == '[' && s <= high[1:]) || (high[0] == '(' && s < high[1:])
 			return !above || !below
 		})
 	}
@@ -160,7 +160,7 @@ func (m *zsetModel) drawRange(t *rapid.T, flags uint32) (Op, []string) {
 	op := Op{Flags: flags | ZByScore | open, Ints: []int64{FromFloat(low), FromFloat(high)}}
 	return op, slices.DeleteFunc(members, func(member string) bool {
 		s := m.scores[member]
-		return s < low || s > high || s == low && op.Has(ZMinOpen) || s == high && op.Has(ZMaxOpen)
+		return s < low || s > high || (s == low && op.Has(ZMinOpen)) || (s == high && op.Has(ZMaxOpen))
 	})
 }
 
@@ -219,7 +219,7 @@ func (m *zsetModel) random(t *rapid.T) {
 	seen := map[string]bool{}
 	for pair := range slices.Chunk(items, 2) {
 		member := string(pair[0].Bytes)
-		if score, found := m.scores[member]; !found || score != pair[1].Float || seen[member] && count > 0 {
+		if score, found := m.scores[member]; !found || score != pair[1].Float || (seen[member] && count > 0) {
 			t.Fatalf("%q with %v is no member, or is repeated", member, pair[1].Float)
 		}
 		seen[member] = true

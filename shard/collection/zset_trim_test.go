@@ -50,7 +50,7 @@ func TestPruningFindsStaleNamesBehindItsPosition(t *testing.T) {
 		if steps < 3 {
 			k.expectPlain(Op{Code: ZRemRangeByRank, Ints: []int64{0, 199}}, "200")
 		}
-		if k.run(Op{Code: ZPrune}); steps > 20 || steps == 0 && NextPrune(k.stored.Body) <= k.stored.Now {
+		if k.run(Op{Code: ZPrune}); steps > 20 || (steps == 0 && NextPrune(k.stored.Body) <= k.stored.Now) {
 			t.Fatalf("after step %d, the next prune is at %d", steps, NextPrune(k.stored.Body))
 		}
 	}

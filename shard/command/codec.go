@@ -220,7 +220,7 @@ func Decode(entry []byte) (Header, Decoder, error) {
 		Level: d.level(), Boundary: d.flags&boundaryBit != 0,
 	}
 	count := d.uvarint()
-	if count > MaxCommands || h.Boundary && count != 1 || d.flags&^boundaryBit != 0 {
+	if count > MaxCommands || (h.Boundary && count != 1) || d.flags&^boundaryBit != 0 {
 		d.fail("%d commands with flags %#x", count, d.flags)
 	}
 	if d.err != nil {

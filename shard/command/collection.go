@@ -66,7 +66,7 @@ func (c *Command) HasOps(otherwise bool) bool {
 			return true
 		}
 	}
-	return c.Kind == Collection || c.Step != nil && c.Step.OthersOf(otherwise).HasOps
+	return c.Kind == Collection || (c.Step != nil && c.Step.OthersOf(otherwise).HasOps)
 }
 
 // Offset returns the length to which the command pads a shorter string with zeros.

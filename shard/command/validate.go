@@ -146,7 +146,7 @@ func (c *Command) checkWrites() error {
 	bytes := 0
 	for i := range c.Writes {
 		w := &c.Writes[i]
-		if !w.Kind.IsWrite() && !w.Kind.IsRemoval() || w.Session != (Session{}) {
+		if (!w.Kind.IsWrite() && !w.Kind.IsRemoval()) || w.Session != (Session{}) {
 			return fmt.Errorf("write %d: a batch holds only single-key writes without their own session", i)
 		}
 		if err := w.Validate(); err != nil {

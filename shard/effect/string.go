@@ -186,7 +186,7 @@ func (e *Evaluator) test(c *command.Command, r *keys.Record) (held, known bool, 
 
 // visible returns what a client gets of the key's record, if any, when the condition of its write fails.
 func (e *Evaluator) visible(c *command.Command, r *keys.Record) (*keys.Record, error) {
-	if r.IsCollection() || r != nil && c.Condition.OmitValue {
+	if r.IsCollection() || (r != nil && c.Condition.OmitValue) {
 		return &keys.Record{Type: r.Type.Visible(), Version: r.Version, Expiry: r.Expiry}, nil
 	}
 	return e.whole(c.Key, r)

@@ -50,7 +50,7 @@ func (e *Evaluator) maxWork(compares []command.Command) int64 {
 // comparison that has no condition is refused too, because it would always hold.
 func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 	_, known := holds(&c.Condition, nil)
-	return !known || c.Condition.Guard == command.Unguarded || c.Kind == command.CompareRange && e.RangesHold == nil
+	return !known || c.Condition.Guard == command.Unguarded || (c.Kind == command.CompareRange && e.RangesHold == nil)
 }
 
 // Compare tests a transaction's comparisons in this shard. If one fails, the result has Outcome.Else set, and may

@@ -81,7 +81,7 @@ func TestABatchOverTheOutputBudgetHasNoEffect(t *testing.T) {
 			h.commit()
 			wrote := h.machine.State().Sequence - before
 			if fits := n <= fit; out.Applied != fits || (out.Writes[n-1].Refusal == effect.BatchTooLarge) == fits ||
-				(wrote == uint64(n)) != fits || !fits && wrote != 0 {
+				(wrote == uint64(n)) != fits || (!fits && wrote != 0) {
 				t.Errorf("%d large values (atomic: %v): applied %v, last %+v, %d written", n, atomic, out.Applied, out.Writes[n-1], wrote)
 			}
 		}

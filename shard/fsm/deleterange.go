@@ -113,7 +113,7 @@ func (m *Machine) overlaid(start, end []byte) []foundRecord {
 	var found []foundRecord
 	for i := range m.overlay.written {
 		w := &m.overlay.written[i]
-		if bytes.Compare(w.key, start) < 0 || len(end) > 0 && bytes.Compare(w.key, end) >= 0 {
+		if bytes.Compare(w.key, start) < 0 || (len(end) > 0 && bytes.Compare(w.key, end) >= 0) {
 			continue
 		}
 		if r, _ := m.overlay.get(w.key); r != nil && r.Version == w.record.Version {

@@ -105,7 +105,7 @@ func parseChanges(encoded []byte) (changes []versionedChange, last map[string]ui
 func (p Pinned) recordAfter(c *versionedChange) (*kvpb.Record, error) {
 	deletion := &kvpb.Record{Key: bytes.Clone(c.Key), Deleted: true}
 	value, ok, err := p.Snapshot.Get(keys.AppendData(nil, c.Key))
-	if err != nil || !ok && !c.Deleted {
+	if err != nil || (!ok && !c.Deleted) {
 		return nil, err
 	}
 	if !ok {

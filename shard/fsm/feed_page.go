@@ -85,7 +85,7 @@ func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, er
 func findRecord(view getter, h *History, q *PageQuery) (uint64, historyRecord, error) {
 	if h.First <= q.Hint && q.Hint < h.Next {
 		r, err := readHistoryRecord(view, q.Hint)
-		if err != nil || r.first <= q.After+1 && q.After <= r.last {
+		if err != nil || (r.first <= q.After+1 && q.After <= r.last) {
 			return q.Hint, r, err
 		}
 	}

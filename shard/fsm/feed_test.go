@@ -109,7 +109,7 @@ func TestTheChangesAddUpToTheRecords(t *testing.T) {
 			for _, key := range []string{"a", "b", "c"} {
 				stored, exists, _ := h.view.Get(keys.AppendData(nil, []byte(key)))
 				r, _ := keys.ParseRecord(stored)
-				if value, ok := replayed[key]; ok != exists || len(r.Value) <= keys.MaxStoredValue && value != string(r.Value) {
+				if value, ok := replayed[key]; ok != exists || (len(r.Value) <= keys.MaxStoredValue && value != string(r.Value)) {
 					t.Fatalf("seed %d: %s is %q (%v), and the changes give %q (%v)", seed, key, r.Value, exists, value, ok)
 				}
 			}
@@ -152,7 +152,7 @@ func TestAPageReportsATrimmedChange(t *testing.T) {
 	floor := h.machine.feed.Floor
 	for after := start; after < before.Version; after++ {
 		changes, err := h.changesAfter(before, after)
-		if gone := after < floor; gone != errors.Is(err, ErrHistoryGone) || !gone && uint64(len(changes)) != before.Version-after {
+		if gone := after < floor; gone != errors.Is(err, ErrHistoryGone) || (!gone && uint64(len(changes)) != before.Version-after) {
 			t.Fatalf("after %d with the floor at %d: %d changes, %v", after, floor, len(changes), err)
 		}
 	}

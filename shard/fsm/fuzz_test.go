@@ -51,7 +51,7 @@ func FuzzEntries(f *testing.F) {
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		together, err1 := applyAll(t, false, first, second)
 		apart, err2 := applyAll(t, true, first, second)
-		if (err1 == nil) != (err2 == nil) || err1 == nil && together != apart {
+		if (err1 == nil) != (err2 == nil) || (err1 == nil && together != apart) {
 			t.Fatalf("in one batch %s (%v)\nin two %s (%v)", together, err1, apart, err2)
 		}
 	})

@@ -36,7 +36,7 @@ func (m *Machine) gateOf(c *command.Command) command.Gate {
 	if c.Kind == command.DeleteRange {
 		for g := range m.state.Gates.All() {
 			// A wider deletion must not tear holes into a copy. It may take old keys, as it could after the switch.
-			if g.Contains(c.Key, c.Value) || g.Kind == command.GateLoading && g.Overlaps(c.Key, c.Value) {
+			if g.Contains(c.Key, c.Value) || (g.Kind == command.GateLoading && g.Overlaps(c.Key, c.Value)) {
 				return g
 			}
 		}
@@ -56,7 +56,7 @@ func (m *Machine) gateOf(c *command.Command) command.Gate {
 func (m *Machine) setGate(c *command.Command) effect.Outcome {
 	s, next := &m.state, command.Gates(c.Value).First()
 	old := s.Gates.Of([]byte(next.Prefix))
-	accepted := next == old || next.Epoch > s.GateEpoch && s.Mode.Kind != command.Standby
+	accepted := next == old || (next.Epoch > s.GateEpoch && s.Mode.Kind != command.Standby)
 	if next.Kind == command.GateOpen {
 		accepted = next.Epoch >= old.Epoch
 	}

@@ -68,7 +68,7 @@ func (x *Excerpt) extend(next Excerpt, last uint64, roomBytes *int) bool {
 	}
 	for _, e := range next.Entries {
 		*roomBytes -= e.Size()
-		if e.Index > last || *roomBytes < 0 && len(x.Entries) > 0 {
+		if e.Index > last || (*roomBytes < 0 && len(x.Entries) > 0) {
 			return false
 		}
 		x.Entries = append(x.Entries, e)

@@ -57,7 +57,7 @@ func TestExcerptsFollowTheWayToTheGoal(t *testing.T) {
 		"not to an unknown generation":    {positionIn(1, 7), positionIn(4, 40), positionIn(1, 7), 1000},
 	} {
 		x, err := ReadExcerpt(e, 1, c.after, c.goal, c.maxBytes)
-		if err != nil || x.end() != c.want || len(x.Entries) > 0 && x.Time != c.after.Index {
+		if err != nil || x.end() != c.want || (len(x.Entries) > 0 && x.Time != c.after.Index) {
 			t.Errorf("%s: it leads from time %d to %v, want %v: %v", name, x.Time, x.end(), c.want, err)
 		}
 	}

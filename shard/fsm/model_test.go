@@ -143,7 +143,7 @@ func omitExcessValues(writes []effect.Outcome) {
 		if !w.Applied {
 			ofFailed += size
 		}
-		if w.Applied && ofAll > effect.MaxPreviousBytes || !w.Applied && ofFailed > effect.MaxPreviousBytes {
+		if (w.Applied && ofAll > effect.MaxPreviousBytes) || (!w.Applied && ofFailed > effect.MaxPreviousBytes) {
 			w.OmitValue()
 		}
 	}
@@ -197,7 +197,7 @@ func (m *model) deleteRange(c *command.Command) effect.Outcome {
 
 func (m *model) live(key string) *keys.Record {
 	r, ok := m.records[key]
-	if !ok || r.Expiry != 0 && r.Expiry <= m.now {
+	if !ok || (r.Expiry != 0 && r.Expiry <= m.now) {
 		return nil
 	}
 	return &r
@@ -341,7 +341,7 @@ func (m *model) expiry(c *command.Command, was keys.Record) uint64 {
 func (m *model) store(c *command.Command, r *keys.Record, was keys.Record, out effect.Outcome) effect.Outcome {
 	out.Applied = true
 	key := string(c.Key)
-	gone := r == nil || r.Expiry != 0 && r.Expiry <= m.now
+	gone := r == nil || (r.Expiry != 0 && r.Expiry <= m.now)
 	if _, there := m.records[key]; gone && !there {
 		return out
 	}

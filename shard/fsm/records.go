@@ -82,7 +82,7 @@ func (s records) writeAt(c *effect.Change, nowMs uint64) (uint64, error) {
 	if err := counting(s).write(c); err != nil {
 		return 0, err
 	}
-	if c.Record.IsHead() || c.Replaced.IsHead() && !c.Renamed {
+	if c.Record.IsHead() || (c.Replaced.IsHead() && !c.Renamed) {
 		err := s.m.writeCollection(c)
 		return s.Version(), err
 	}

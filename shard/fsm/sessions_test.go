@@ -63,7 +63,7 @@ func TestSessionWriteTakesEffectOnce(t *testing.T) {
 			effects += x.check(t)
 		}
 		n, err := a.machine.read([]byte("n"))
-		if err != nil || n != nil && string(n.Value) != fmt.Sprint(effects) || n == nil && effects > 0 {
+		if err != nil || (n != nil && string(n.Value) != fmt.Sprint(effects)) || (n == nil && effects > 0) {
 			t.Fatalf("%d writes were acknowledged, and the counter is %+v, %v", effects, n, err)
 		}
 	})

@@ -105,7 +105,7 @@ func parseState(b []byte) (State, error) {
 		return State{}, fmt.Errorf("state: %w", err)
 	}
 	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes, 5: stateBytes5, 6: stateBytes6}[b[0]]
-	if len(b) < want || len(b) > want && b[0] < 4 {
+	if len(b) < want || (len(b) > want && b[0] < 4) {
 		return State{}, fmt.Errorf("state: %d bytes instead of %d", len(b), want)
 	}
 	field := func(i int) uint64 { return binary.LittleEndian.Uint64(b[5+8*i:]) }

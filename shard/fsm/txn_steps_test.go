@@ -97,7 +97,7 @@ func (h *harness) expectValue(key, want string) {
 	h.t.Helper()
 	r, err := h.machine.read([]byte(key))
 	h.must(err)
-	if r == nil && want != "" || r != nil && string(r.Value) != want {
+	if (r == nil && want != "") || (r != nil && string(r.Value) != want) {
 		h.t.Fatalf("%s is %+v, want %q", key, r, want)
 	}
 }

@@ -78,7 +78,7 @@ type lock struct {
 // excludesReaders reports whether the lock blocks reads at the given time. An exclusive lock always blocks them. A
 // shared lock blocks them only after the locked key, or one of its hash fields, has expired (X3).
 func (l *lock) excludesReaders(nowMs uint64) bool {
-	return l.exclusive || l.expiry != 0 && l.expiry <= nowMs
+	return l.exclusive || (l.expiry != 0 && l.expiry <= nowMs)
 }
 
 func (l *lock) blocker() Blocker {

@@ -41,7 +41,7 @@ func drawTxnPart(t *rapid.T, kinds ...command.Kind) command.Command {
 	c := command.Command{Kind: rapid.SampledFrom(kinds).Draw(t, "kind"), ReturnPrevious: true, Number: 1}
 	c.Key = []byte{rapid.ByteRange('a', 'c').Draw(t, "key")}
 	c.Value = []byte(rapid.SampledFrom([]string{"1", "x"}).Draw(t, "value"))
-	if c.Kind == command.Compare || c.Kind != command.Read && rapid.IntRange(0, 4).Draw(t, "guarded") == 4 {
+	if c.Kind == command.Compare || (c.Kind != command.Read && rapid.IntRange(0, 4).Draw(t, "guarded") == 4) {
 		guard := rapid.SampledFrom([]command.Guard{command.IfAbsent, command.IfPresent, command.IfValue}).Draw(t, "guard")
 		c.Condition = command.Condition{Guard: guard, Value: c.Value}
 	}

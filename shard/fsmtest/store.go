@@ -98,7 +98,7 @@ func (s *Store) scanPage(r *kvpb.ScanPageRequest) *kvpb.Response {
 	page := &kvpb.ScanPageResponse{}
 	size := 0
 	for record := range s.records(r) {
-		if r.Limit > 0 && len(page.Records) == int(r.Limit) || r.MaxBytes > 0 && size >= int(r.MaxBytes) {
+		if (r.Limit > 0 && len(page.Records) == int(r.Limit)) || (r.MaxBytes > 0 && size >= int(r.MaxBytes)) {
 			page.More = true
 			break
 		}

@@ -96,7 +96,7 @@ func (s *Store) check(r *kvpb.Request) *kvpb.ErrorDetail {
 			return kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "hash %08x is outside the range %v of shard %v", uint32(hash), s.hashes, s.shard.id)
 		}
 	}
-	if c.Kind != command.TxnPrepare && c.Kind != command.TxnDecide || now < c.Step.Limit && c.Step.Limit <= now+command.MaxTxnAhead {
+	if (c.Kind != command.TxnPrepare && c.Kind != command.TxnDecide) || (now < c.Step.Limit && c.Step.Limit <= now+command.MaxTxnAhead) {
 		return nil
 	}
 	d := kvpb.Detail(kvpb.Reason_REASON_CLOCK_SKEW, "the transaction's limit is %d, and it is %d now", c.Step.Limit, now)

@@ -150,7 +150,7 @@ func drawWrite(t *rapid.T) *kvpb.Request {
 	if rapid.IntRange(0, 5).Draw(t, "guarded") == 5 {
 		w.Condition = drawCondition(t)
 	}
-	if w.Op == command.Expire || w.Op == command.Put && rapid.Bool().Draw(t, "expires") {
+	if w.Op == command.Expire || (w.Op == command.Put && rapid.Bool().Draw(t, "expires")) {
 		w.Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: rapid.Uint64Range(1, 6).Draw(t, "ttl")}}
 	}
 	return w.Request()

@@ -42,7 +42,7 @@ func GarbageKey(version uint64, hash partition.Hash, id uint64) (k TreeKey) {
 
 // ParseTreeKey converts an engine key to a TreeKey. It returns false for any other kind of key.
 func ParseTreeKey(key []byte) (k TreeKey, ok bool) {
-	if len(key) != TreeKeyBytes || !Nodes.Has(key) && !Garbage.Has(key) {
+	if len(key) != TreeKeyBytes || (!Nodes.Has(key) && !Garbage.Has(key)) {
 		return k, false
 	}
 	return TreeKey(key), true

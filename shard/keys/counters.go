@@ -191,7 +191,7 @@ const CountedAll = Cursor(rune(Nodes + 1))
 // CounterOf returns the namespace and database under which a user key is counted. It reports false if the key is in no
 // namespace, or has not been counted yet.
 func (c Cursor) CounterOf(key []byte) (counter Counter, counted bool) {
-	if c == "" || Prefix(c[0]) == Data && Cursor(key) >= c[1:] {
+	if c == "" || (Prefix(c[0]) == Data && Cursor(key) >= c[1:]) {
 		return Counter{}, false
 	}
 	return CounterOf(key)

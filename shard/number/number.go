@@ -42,7 +42,7 @@ func AddInteger(value []byte, exists bool, delta int64) ([]byte, int64, error) {
 		}
 		sum = was
 	}
-	if delta > 0 && sum > math.MaxInt64-delta || delta < 0 && sum < math.MinInt64-delta {
+	if (delta > 0 && sum > math.MaxInt64-delta) || (delta < 0 && sum < math.MinInt64-delta) {
 		return nil, 0, ErrOverflow
 	}
 	sum += delta
@@ -127,7 +127,7 @@ func isDecimal(text string) bool {
 		return false
 	}
 	exponent = unsigned(exponent)
-	return !scientific || len(exponent) > 0 && digits(exponent)
+	return !scientific || (len(exponent) > 0 && digits(exponent))
 }
 
 func unsigned(s string) string {

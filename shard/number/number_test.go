@@ -23,7 +23,7 @@ func TestFloatsAddAsRedisDoes(t *testing.T) {
 		{"+1", "1", "2"},
 	} {
 		got, err := AddFloat([]byte(c.value), true, []byte(c.delta))
-		exact := string(got) == c.want || len(c.want) > 40 && strings.HasPrefix(string(got), c.want)
+		exact := string(got) == c.want || (len(c.want) > 40 && strings.HasPrefix(string(got), c.want))
 		if err != nil || !exact {
 			t.Errorf("%s + %s is %s (%v), want %s", c.value, c.delta, got, err, c.want)
 		}

@@ -18,7 +18,7 @@ func acknowledgedByTwo(t *testing.T) *group {
 	g := start(t, 1, 2, 3)
 	g.elect(1)
 	g.drop = func(m raftpb.Message) bool {
-		return m.To == 3 || m.From == 3 || m.To == 2 && emptyAppend(m)
+		return m.To == 3 || m.From == 3 || (m.To == 2 && emptyAppend(m))
 	}
 	g.members[1].propose("acknowledged")
 	g.drop = nil

@@ -160,7 +160,7 @@ func (g *group) settle() {
 		g.net = nil
 		for _, m := range arriving {
 			to := g.members[m.To]
-			if to == nil || g.drop != nil && g.drop(m) {
+			if to == nil || (g.drop != nil && g.drop(m)) {
 				continue
 			}
 			g.delivered++

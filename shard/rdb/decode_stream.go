@@ -65,7 +65,7 @@ func (d *decoder) stream() {
 			d.entries(streamNode{key.fixedID(), nodes.listpack()}, &extent)
 		}
 		// Servers have saved streams whose length is too high, and load them. Such a key must not make a file unreadable.
-		d.require((extent.length == length || d.file != nil && extent.length < length) && added >= length)
+		d.require((extent.length == length || (d.file != nil && extent.length < length)) && added >= length)
 	}
 	for range d.counted {
 		d.group(&extent)

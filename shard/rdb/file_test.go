@@ -61,7 +61,7 @@ func TestAFileWithAMissingOrChangedByteIsRefused(t *testing.T) {
 			t.Fatalf("%q: %v", file, err)
 		}
 		for i := range file {
-			if err := readFile(file[:i], ignore); err == nil || i >= signatureBytes && !errors.Is(err, errTruncated) {
+			if err := readFile(file[:i], ignore); err == nil || (i >= signatureBytes && !errors.Is(err, errTruncated)) {
 				t.Fatalf("%d bytes of %q: %v", i, file, err)
 			}
 			changed := bytes.Clone(file)

@@ -19,7 +19,7 @@ func (d *decoding) inStoredOrder(v Value) [][]byte {
 		offset int
 	}
 	const positionBytes = 16
-	if v.Type != collection.Set && v.Type != collection.Hash || len(v.Pieces) < 2 || !d.hold(v.size()+positionBytes*int(v.count())) {
+	if (v.Type != collection.Set && v.Type != collection.Hash) || len(v.Pieces) < 2 || !d.hold(v.size()+positionBytes*int(v.count())) {
 		return v.Pieces
 	}
 	positions, all := make([]position, 0, v.count()), make([]byte, 0, v.size())

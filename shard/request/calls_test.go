@@ -25,7 +25,7 @@ func TestEveryNameHasACall(t *testing.T) {
 
 func TestACallReadsOrWritesAsItsKindDoes(t *testing.T) {
 	for _, kind := range kinds {
-		if access := CallOf(kind.name).Access; access == ClientRead && !kind.isRead || access == ClientWrite && kind.isRead {
+		if access := CallOf(kind.name).Access; (access == ClientRead && !kind.isRead) || (access == ClientWrite && kind.isRead) {
 			t.Errorf("%s counts as %d, and isRead is %v", kind.name, access, kind.isRead)
 		}
 	}

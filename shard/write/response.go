@@ -102,7 +102,7 @@ func resultOf(c *command.Command, out *effect.Outcome) Result {
 	result.Number, result.Text = out.Result(c.Kind)
 	if was := out.Previous; was != nil {
 		result.Previous = &kvpb.Record{Key: c.Key, Value: was.Value, Version: was.Version, ExpiryMs: was.Expiry, Type: kvpb.ValueType(was.Type)}
-		result.Previous.ValueOmitted = out.Omitted > 0 || c.Condition.OmitValue && !was.IsHead()
+		result.Previous.ValueOmitted = out.Omitted > 0 || (c.Condition.OmitValue && !was.IsHead())
 	}
 	return result
 }

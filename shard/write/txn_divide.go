@@ -69,7 +69,7 @@ func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Divisi
 		}
 		// Choose the home: the shard that decides whether the transaction commits, and stores its result. The choice
 		// depends only on the request, so a retry picks the same shard and finds that result.
-		if home == nil || written && !d.writes || written == d.writes && hash < homeHash {
+		if home == nil || (written && !d.writes) || (written == d.writes && hash < homeHash) {
 			home, homeHash, d.writes = p, hash, written
 		}
 		return p

@@ -27,7 +27,7 @@ func (d *Division) Response(got *kvpb.TxnDecision) *kvpb.Response {
 		return nil
 	}
 	tooLarge := d.isTooLarge(outcome)
-	if outcome.Home.GetResultNotKept() || tooLarge && d.hasLongOp() {
+	if outcome.Home.GetResultNotKept() || (tooLarge && d.hasLongOp()) {
 		return kvpb.ErrorResponse(refused(effect.ResultNotKept, d.Parts[0].Shard))
 	}
 	if tooLarge {

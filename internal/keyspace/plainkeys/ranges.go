@@ -86,7 +86,7 @@ func (k *Keyspace) PlainRange(start, end []byte) (plainStart, plainEnd []byte) {
 // A scan or deletion handles the parts one after another. To be able to resume, it puts the index of the current part
 // in front of its page token.
 func (k *Keyspace) Divide(prefix, start, end []byte) (parts []keyspace.Range, divided bool) {
-	if k == nil || !k.hidesReserved || len(prefix) > 0 && len(start)+len(end) > 0 {
+	if k == nil || !k.hidesReserved || (len(prefix) > 0 && len(start)+len(end) > 0) {
 		return nil, false
 	}
 	whole := keyspace.Range{Start: start, End: end}
@@ -137,7 +137,7 @@ func scanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.Scan
 			lastToken = m.NextPageToken
 			return send(m)
 		})
-		if err != nil || r.Limit > 0 && sent >= r.Limit {
+		if err != nil || (r.Limit > 0 && sent >= r.Limit) {
 			return err
 		}
 		token = nil

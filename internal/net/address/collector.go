@@ -22,7 +22,7 @@ func SplitCollector(addr string) (hostPort string, secure bool, err error) {
 	}
 	u, err := url.Parse(addr)
 	switch {
-	case err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https":
+	case err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https"):
 		return "", false, errors.New("write host:port, or https://host:port for TLS")
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "" || strings.Trim(u.Path, "/") != "":
 		return "", false, errors.New("give the collector's gRPC port, usually 4317, without a path or a user")

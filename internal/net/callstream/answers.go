@@ -72,7 +72,7 @@ func (a *Answers) reserve(calls []*kvpb.Request) (n int) {
 	defer a.mu.Unlock()
 	for n < len(calls) {
 		bytes := calls[n].SizeVT()
-		for a.ctx.Err() == nil && (a.used >= a.server.MaxInflight || a.used > 0 && a.bytes+bytes > maxStreamBytes || !a.slots.grow(a.used+1)) {
+		for a.ctx.Err() == nil && (a.used >= a.server.MaxInflight || (a.used > 0 && a.bytes+bytes > maxStreamBytes) || !a.slots.grow(a.used+1)) {
 			if n > 0 {
 				return n
 			}

@@ -232,7 +232,7 @@ func connect(ctx context.Context, conn *grpc.ClientConn) connectivity.State {
 	for {
 		conn.Connect()
 		state := conn.GetState()
-		if state != connectivity.Idle && state != connectivity.Connecting || !conn.WaitForStateChange(ctx, state) {
+		if (state != connectivity.Idle && state != connectivity.Connecting) || !conn.WaitForStateChange(ctx, state) {
 			return state
 		}
 	}

@@ -21,7 +21,7 @@ func TestOnlyCallersOfAnotherClusterAreRefused(t *testing.T) {
 			_, err = kvpb.NewShardsClient(caller).Serve(t.Context())
 			return !saysNothing(err)
 		})
-		if refused != (err != nil) || refused && !strings.Contains(err.Error(), "cluster 0000000000000007, not to cluster 0000000000000008") {
+		if refused != (err != nil) || (refused && !strings.Contains(err.Error(), "cluster 0000000000000007, not to cluster 0000000000000008")) {
 			t.Errorf("a caller of cluster %v got %v", cluster, err)
 		}
 	}

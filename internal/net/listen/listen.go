@@ -59,7 +59,7 @@ func CheckAdvertised(addr, advertised string) error {
 	case err != nil:
 		return fmt.Errorf("cannot advertise %s: set --advertise-addr to the host:port at which peers reach this process: %w", advertised, err)
 	}
-	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
+	if ip := net.ParseIP(host); host == "" || (ip != nil && ip.IsUnspecified()) {
 		return fmt.Errorf("cannot advertise the wildcard address %s: set --advertise-addr to the host:port at which peers reach this process", advertised)
 	}
 	return nil

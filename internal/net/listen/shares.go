@@ -159,7 +159,7 @@ func (t *Slot) Claim(tenant Tenant) (held int, ok bool) {
 		return s.held[own], false
 	case tenant.Administrator && s.held[administrators] < s.adminRoom():
 		s.claim(t, administrators)
-	case keeps || s.held[own] < s.share(tenant) && s.sparesMemory(own):
+	case keeps || (s.held[own] < s.share(tenant) && s.sparesMemory(own)):
 		s.claim(t, own)
 	default:
 		return s.held[own], false

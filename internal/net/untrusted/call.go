@@ -133,7 +133,7 @@ func (c *call) acquire(to *charge, n int, sparing bool) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ok := !c.closed && (sparing && to.budget.TryAcquireSparing(n) || !sparing && to.budget.TryAcquire(n))
+	ok := !c.closed && ((sparing && to.budget.TryAcquireSparing(n)) || (!sparing && to.budget.TryAcquire(n)))
 	if ok {
 		to.bytes += n
 	}

@@ -148,7 +148,7 @@ func TestMessagesAreChargedForWhatTheyBecome(t *testing.T) {
 		f.known.Store(true)
 		for size, want := range map[int]codes.Code{1 << 20: codes.OK, 15 << 20: codes.ResourceExhausted} {
 			got, err := f.client.Put(t.Context(), &kvpb.PutRequest{Value: bytes.Repeat([]byte("v"), size)}, grpc.UseCompressor(gzip.Name))
-			if status.Code(err) != want || err == nil && got.Version != uint64(size) {
+			if status.Code(err) != want || (err == nil && got.Version != uint64(size)) {
 				t.Errorf("%d compressed bytes: %v, %v", size, got, err)
 			}
 		}

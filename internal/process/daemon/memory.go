@@ -71,7 +71,7 @@ func (m Memory) apply(given input.Memory, configured []string, log *slog.Logger)
 // This is not an error, because the evidence is unreliable. Daemons in the configuration file may run on other
 // machines. The list of running daemons misses those that start later.
 func warnOfSharing(source string, configured, running []string, log *slog.Logger) {
-	if len(running) > 0 || len(configured) > 0 && source == memory.Machine {
+	if len(running) > 0 || (len(configured) > 0 && source == memory.Machine) {
 		log.Warn("this process plans all the memory, but other daemons may share it", "from", source, "running", running, "configured", configured,
 			"remedy", "give each its own --memory, such as 60% for the store, 20% for the router and 10% for the placement driver, or 100% if it runs alone")
 	}

@@ -14,7 +14,7 @@ import (
 // default metrics port. It returns true if metrics should be served on 127.0.0.1 as well.
 func (a Addresses) placeMetrics(flags *pflag.FlagSet) (alsoLoopback bool) {
 	metrics := flags.Lookup("metrics-addr")
-	if metrics == nil || metrics.Changed && metrics.Value.String() != "" {
+	if metrics == nil || (metrics.Changed && metrics.Value.String() != "") {
 		return false
 	}
 	host, _, _ := net.SplitHostPort(cmp.Or(flags.Lookup("addr").Value.String(), "127.0.0.1:0"))

@@ -19,7 +19,7 @@ func (l *Loader) checkUnitDir(f *pflag.Flag, source, overridden string) error {
 	if l.unitDir == "" || l.sources[f.Name] != commandLine || f.Value.String() != l.unitDir {
 		return nil
 	}
-	if dir, err := input.Path(overridden, func(string) {}); err == nil && sameDir(dir, l.unitDir) || hasData(l.unitDir) {
+	if dir, err := input.Path(overridden, func(string) {}); (err == nil && sameDir(dir, l.unitDir)) || hasData(l.unitDir) {
 		return nil
 	}
 	return fmt.Errorf("%s: %s is %q, but the systemd unit keeps the data in %s: mount the disk there and remove this setting, "+

@@ -36,7 +36,7 @@ func TestAUnitDoesNotBeginInAnotherDirectoryThanTheConfiguredOne(t *testing.T) {
 				t.Fatal(err)
 			}
 			err = l.Load(strings.Fields(c.environ))
-			if (err != nil) != c.refused || c.refused && !strings.Contains(err.Error(), "keeps the data in unit: mount the disk there") {
+			if (err != nil) != c.refused || (c.refused && !strings.Contains(err.Error(), "keeps the data in unit: mount the disk there")) {
 				t.Errorf("got %v, want a refusal: %v", err, c.refused)
 			}
 		})

@@ -58,7 +58,7 @@ func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentia
 		// password. This saves the slow password check below.
 		return Identity{}, ErrBadCredentials
 	}
-	if !ok || name != id.User && name != DefaultUser {
+	if !ok || (name != id.User && name != DefaultUser) {
 		if id, err = a.checkPassword(ctx, p, name, c.Secret); err != nil {
 			return Identity{}, err
 		}

@@ -41,7 +41,7 @@ func (p *Policy) KeyspaceEvents(namespace string) (classes string, stored bool) 
 // HasKeyspaceEvents reports whether a policy stores notify-keyspace-events for any namespace, including the root
 // namespace.
 func HasKeyspaceEvents(record *pdpb.AccessPolicy) bool {
-	return record != nil && record.KeyspaceEvents != nil ||
+	return (record != nil && record.KeyspaceEvents != nil) ||
 		slices.ContainsFunc(record.GetNamespaces(), func(n *pdpb.Namespace) bool { return n.KeyspaceEvents != nil })
 }
 
@@ -54,7 +54,7 @@ func validateKeyspaceEvents(record *pdpb.AccessPolicy) error {
 	return CheckKeyspaceEvents(record.GetKeyspaceEvents())
 }
 
-func sameEvents(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+func sameEvents(a, b *string) bool { return a == b || (a != nil && b != nil && *a == *b) }
 
 func describeEvents(classes *string) string {
 	if classes == nil {

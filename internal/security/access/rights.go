@@ -102,7 +102,7 @@ func (u *User) Administers() bool { return u.onCluster(Admin) }
 
 // Monitors reports whether the user may see the state of the cluster.
 func (u *User) Monitors() bool {
-	return u.onCluster(Read) || !u.confined && slices.Contains(u.record.Roles, RoleMonitor)
+	return u.onCluster(Read) || (!u.confined && slices.Contains(u.record.Roles, RoleMonitor))
 }
 
 func (u *User) onCluster(need Right) bool {

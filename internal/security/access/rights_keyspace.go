@@ -91,7 +91,7 @@ func (u *User) onKeys(need Right, full []byte, covers func(*pdpb.Grant, []byte) 
 	}
 	_, key, inDatabase := NamespaceOf(u.namespace).Split(full)
 	return u.reaches(full) && u.has(need, func(g *pdpb.Grant) bool {
-		return !g.Channel && (coversAll(g) || inDatabase && covers(g, key) || u.spellsOut(g) && covers(g, full))
+		return !g.Channel && (coversAll(g) || (inDatabase && covers(g, key)) || (u.spellsOut(g) && covers(g, full)))
 	})
 }
 

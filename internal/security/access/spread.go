@@ -52,7 +52,7 @@ func validateSpreading(next, stored *pdpb.AccessPolicy) error {
 			return fmt.Errorf("namespace %q cannot be restored and spread at once: finish the command that has begun", n.Name)
 		case other >= 0:
 			return fmt.Errorf("one namespace is spread at a time: first finish miructl namespace spread %s, or add --cancel to it", next.Namespaces[other].Name)
-		case s.Stage < Copying || s.Stage > Cleaning || n.Spread && s.Stage != Cleaning:
+		case s.Stage < Copying || s.Stage > Cleaning || (n.Spread && s.Stage != Cleaning):
 			return fmt.Errorf("namespace %q cannot enter this stage: use miructl namespace spread", n.Name)
 		// Routers may already have opened the gate of an earlier revision (G8).
 		case s.Stage == Switching && s.Revision != next.Revision:

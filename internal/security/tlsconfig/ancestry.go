@@ -39,7 +39,7 @@ func ancestryOf(presented, trusted []*x509.Certificate) (a Ancestry) {
 	a.ChainIDs = slices.Compact(slices.Sorted(slices.Values(a.ChainIDs)))
 	for _, chain := range chainsOf(presented[0], slices.Concat(trusted, presented[1:])) {
 		isTrusted := slices.ContainsFunc(chain, func(c *x509.Certificate) bool { return slices.ContainsFunc(trusted, c.Equal) })
-		if len(chain) == 1 || len(trusted) > 0 && !isTrusted {
+		if len(chain) == 1 || (len(trusted) > 0 && !isTrusted) {
 			continue
 		}
 		first := slices.MinFunc(chain[1:], func(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) })

@@ -75,7 +75,7 @@ func TestACertificateEndsWithTheFirstOfItsChain(t *testing.T) {
 	} {
 		report := reportOn(t, c.presented, c.trusted)
 		days, issue := int(time.Until(report.Expires()).Round(day)/day), report.Worst().What
-		if days != c.days || !strings.Contains(issue, c.issue) || c.issue == "" && issue != "" {
+		if days != c.days || !strings.Contains(issue, c.issue) || (c.issue == "" && issue != "") {
 			t.Errorf("%s: %d days and %q, want %d and %q", name, days, issue, c.days, c.issue)
 		}
 	}

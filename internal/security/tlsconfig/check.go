@@ -79,7 +79,7 @@ func (r Report) worseThan(previous Report) error {
 	}
 	worst := previous.Worst().Severity
 	for _, i := range r.Issues {
-		if known[i.Todo]--; i.Severity > Expiring && (i.Severity > worst || i.Severity == worst && known[i.Todo] < 0) {
+		if known[i.Todo]--; i.Severity > Expiring && (i.Severity > worst || (i.Severity == worst && known[i.Todo] < 0)) {
 			return errors.New(i.What)
 		}
 	}
@@ -149,7 +149,7 @@ func (f Files) check(c *contents, use Use, now time.Time) Report {
 	if expiresSoon(cert, now) && !r.endsWithAuthority() {
 		add(Expiring, renew, "expires on %s", date(cert.NotAfter))
 	}
-	if r.Authority != nil && !authorityExpired && (expiresSoon(r.Authority, now) || expiresSoon(cert, now) && r.endsWithAuthority()) {
+	if r.Authority != nil && !authorityExpired && (expiresSoon(r.Authority, now) || (expiresSoon(cert, now) && r.endsWithAuthority())) {
 		add(Expiring, rotate, "has an authority that expires on %s", date(r.Authority.NotAfter))
 	}
 	slices.SortStableFunc(r.Issues, func(a, b Issue) int { return int(b.Severity - a.Severity) })

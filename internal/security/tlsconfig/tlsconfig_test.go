@@ -95,7 +95,7 @@ func TestFilesSavedOnWindowsLoadOrNameTheCause(t *testing.T) {
 				t.Fatal(err)
 			}
 			_, err := files.Server()
-			if (err == nil) != (text == crlf) || err != nil && !strings.Contains(err.Error(), *path+" has a byte order mark") {
+			if (err == nil) != (text == crlf) || (err != nil && !strings.Contains(err.Error(), *path+" has a byte order mark")) {
 				t.Errorf("%.30q: %v", text, err)
 			}
 		}

@@ -25,7 +25,7 @@ func Differ(args []string, redis, ours string) string {
 		return ""
 	}
 	name := strings.ToLower(args[0])
-	if slices.Contains(unordered, name) && sameBulks(redis, ours) || sameStreamReplies(name, redis, ours) {
+	if (slices.Contains(unordered, name) && sameBulks(redis, ours)) || sameStreamReplies(name, redis, ours) {
 		return ""
 	}
 	switch name {

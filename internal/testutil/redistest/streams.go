@@ -71,7 +71,7 @@ func withoutTimes(list node) node {
 //   - It miscounts a group's entries after deletions.
 func comparableInfo(n node, old bool) node {
 	reduced := node{text: n.text}
-	if len(n.items) == 0 || n.items[0].name() != "name" && n.items[0].name() != "length" {
+	if len(n.items) == 0 || (n.items[0].name() != "name" && n.items[0].name() != "length") {
 		for _, item := range n.items {
 			if !old || !isIdleConsumer(item) {
 				reduced.items = append(reduced.items, comparableInfo(item, old))
@@ -104,5 +104,5 @@ func isIdleConsumer(n node) bool {
 	for pair := range slices.Chunk(n.items, 2) {
 		fields[pair[0].name()] = pair[len(pair)-1].text
 	}
-	return fields["idle"] != "" && fields["pending"] == ":0\r\n" || fields["seen-time"] != "" && fields["pel-count"] == ":0\r\n"
+	return (fields["idle"] != "" && fields["pending"] == ":0\r\n") || (fields["seen-time"] != "" && fields["pel-count"] == ":0\r\n")
 }

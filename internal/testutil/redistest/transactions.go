@@ -140,7 +140,7 @@ func renaming(r *rand.Rand) Step {
 func repeatable(args []string) bool {
 	relative := args[0] == "expire" || args[0] == "pexpire"
 	return !slices.ContainsFunc(args, func(arg string) bool {
-		return strings.Contains(arg, "922337") || relative && (arg == "gt" || arg == "LT")
+		return strings.Contains(arg, "922337") || (relative && (arg == "gt" || arg == "LT"))
 	})
 }
 

@@ -23,7 +23,7 @@ var (
 // the unexpanded path exists, or if it names a new file in such a directory.
 func Path(text string, warn func(string)) (string, error) {
 	expanded, err := expand(text)
-	if literal := literalPart(text); literal == text && text != "" || literal != "" && !exists(expanded) {
+	if literal := literalPart(text); (literal == text && text != "") || (literal != "" && !exists(expanded)) {
 		whole, _ := filepath.Abs(literal)
 		warn(fmt.Sprintf("%q is not expanded, because %q exists under that very name: rename it while no process uses it", text, whole))
 		return text, nil

@@ -156,7 +156,7 @@ func (p *Prefix) discard(logs []*logFile) {
 // LostSynced reports whether a commit that had been synced is missing from the write-ahead logs. The argument is the
 // highest sequence number that the caller knows to be synced.
 func (p Prefix) LostSynced(synced uint64) bool {
-	return p.flushed || p.missing > 0 && p.missing <= synced
+	return p.flushed || (p.missing > 0 && p.missing <= synced)
 }
 
 // Whole reports whether the write-ahead logs have no missing commit and no corrupt record.

@@ -61,7 +61,7 @@ func Take(e engine.Engine, m *fsm.Machine, needsHistory bool) (*Pin, error) {
 func (p *Pin) ownGates() (own []*kvpb.Gate) {
 	for g := range p.gates.All() {
 		m, hashes := write.GateMessage(g), p.row.GetRange()
-		if hash := uint32(partition.Of(m.Prefix)); hashes == nil || !keyspace.InOneShard(m.Prefix) || hashes.First <= hash && hash <= hashes.Last {
+		if hash := uint32(partition.Of(m.Prefix)); hashes == nil || !keyspace.InOneShard(m.Prefix) || (hashes.First <= hash && hash <= hashes.Last) {
 			own = append(own, m)
 		}
 	}
@@ -84,14 +84,14 @@ func (p *Pin) TimeMs() uint64 { return p.timeMs }
 func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*kvpb.ScanPageResponse, error) {
 	from, hashes := after.GetPosition(), after.GetRange()
 	switch own := p.row.GetRange(); {
-	case from == nil || hashes == nil || hashes.First > hashes.Last || own != nil && (hashes.First < own.First || hashes.Last > own.Last):
+	case from == nil || hashes == nil || hashes.First > hashes.Last || (own != nil && (hashes.First < own.First || hashes.Last > own.Last)):
 		// The requested range of key hashes must lie within this shard's range. After a split, the change history
 		// inherited from the parent shard also lists keys that now belong to other shards. Those keys are absent
 		// here, so they would wrongly be reported as deleted (S21).
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the position is missing, or its hashes are not those of one shard in the cut")
 	case from.Generation < p.row.GetFormation().NewestLoss():
 		return nil, p.changesGone("was recovered, and may have lost writes that the backup has")
-	case from.Generation > p.row.Generation || p.history.Recording && from.Version > p.history.Version:
+	case from.Generation > p.row.Generation || (p.history.Recording && from.Version > p.history.Version):
 		return nil, p.changesGone("has not reached the position of the backup, so it has been rolled back")
 	}
 	q := fsm.PageQuery{

@@ -23,7 +23,7 @@ func (c Config) advertised(addr string) string {
 
 func isWildcard(host string) bool {
 	ip := net.ParseIP(host)
-	return host == "" || ip != nil && ip.IsUnspecified()
+	return host == "" || (ip != nil && ip.IsUnspecified())
 }
 
 // wildcardURL returns the member's first peer URL with a wildcard host, or "" if there is none.

@@ -154,7 +154,7 @@ func TestAMemberUpdatesItsAdvertisedAddress(t *testing.T) {
 			want = "http://" + c.PeerAddr
 		}
 		var at []string
-		for deadline := time.Now().Add(10 * time.Second); at == nil || at[0] != want && time.Now().Before(deadline); {
+		for deadline := time.Now().Add(10 * time.Second); at == nil || (at[0] != want && time.Now().Before(deadline)); {
 			list, err := s.Client().MemberList(t.Context())
 			if err != nil {
 				t.Fatal(err)

@@ -25,7 +25,7 @@ func (c Config) tls() transport.TLSInfo {
 // secureClient gives an etcd client TLS credentials that are reloaded when the certificate files change. As in etcd,
 // TLS is off if the first endpoint begins with http://.
 func secureClient(conf *clientv3.Config, files tlsconfig.Files) error {
-	if !files.Enabled() || len(conf.Endpoints) > 0 && strings.HasPrefix(conf.Endpoints[0], "http://") {
+	if !files.Enabled() || (len(conf.Endpoints) > 0 && strings.HasPrefix(conf.Endpoints[0], "http://")) {
 		return nil
 	}
 	creds, err := files.Client()

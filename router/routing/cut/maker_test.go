@@ -49,7 +49,7 @@ func newScene(t testing.TB) *scene {
 func (s *scene) next(n int, step kvpb.CutStep) cut.Work {
 	s.t.Helper()
 	work := s.Next(s.now, s.table)
-	if len(work.Steps) != n || n > 0 && work.Steps[0].Request.GetCutStep().Step != step {
+	if len(work.Steps) != n || (n > 0 && work.Steps[0].Request.GetCutStep().Step != step) {
 		s.t.Fatalf("got %+v, want %d of %v", work, n, step)
 	}
 	return work

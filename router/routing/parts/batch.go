@@ -152,7 +152,7 @@ func (b *Batch) Answered(p *BatchPart, r *kvpb.Response) {
 // if an earlier error says that the write may have taken effect.
 func (b *Batch) fail(i int, d *kvpb.ErrorDetail) {
 	former := b.answers[i].GetError()
-	if b.writes[i].hasResult || former != nil && former.Kind != kvpb.Kind_KIND_REFUSED {
+	if b.writes[i].hasResult || (former != nil && former.Kind != kvpb.Kind_KIND_REFUSED) {
 		return
 	}
 	b.answers[i] = &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Error{Error: d}}

@@ -43,7 +43,7 @@ type Doubt struct {
 // A retry must carry the earlier timestamp. A shard remembers applied writes only for a while, and refuses a retry
 // whose timestamp is too old to check. With a later timestamp, a forgotten write could look new and be applied twice.
 func earlier(a, b *Doubt) *Doubt {
-	if a == nil || b != nil && b.Session.GetFirstSentMs() < a.Session.GetFirstSentMs() {
+	if a == nil || (b != nil && b.Session.GetFirstSentMs() < a.Session.GetFirstSentMs()) {
 		return b
 	}
 	return a

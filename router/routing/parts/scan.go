@@ -105,7 +105,7 @@ func Covered(group []Piece, target ident.ShardID, page *kvpb.ScanPageResponse) (
 	}
 	covered = group[:0]
 	for _, p := range group {
-		if page.Merged && slices.Contains(page.LeftOut, uint64(p.Pin.Shard)) || !page.Merged && p.Pin.Shard != target {
+		if (page.Merged && slices.Contains(page.LeftOut, uint64(p.Pin.Shard))) || (!page.Merged && p.Pin.Shard != target) {
 			leftOut = append(leftOut, p)
 		} else {
 			covered = append(covered, p)

@@ -67,7 +67,7 @@ func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration)
 // SESSION_EXPIRED if a slow clock makes a new write look old. The write may be sent again with the store's time,
 // unless an earlier attempt may have taken effect.
 func Mistimed(d *kvpb.ErrorDetail) bool {
-	return d.Reason == kvpb.Reason_REASON_CLOCK_SKEW || d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && d.NowMs > 0
+	return d.Reason == kvpb.Reason_REASON_CLOCK_SKEW || (d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && d.NowMs > 0)
 }
 
 // afterSplit handles a store's response that the shard has split. It replaces the shard by its children in the route
@@ -96,7 +96,7 @@ func (a *Attempts) afterBusy(c *Config, age time.Duration) Decision {
 	// are retried despite load shedding:
 	//   - a write that an earlier attempt may have applied, because its outcome is still needed
 	//   - a CutStep request, which helps to take a snapshot of all shards
-	if a.HoldsLocks || d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil {
+	if a.HoldsLocks || (d.IsShed() && a.Doubt == nil && a.request.GetCutStep() == nil) {
 		return Decision{Action: Fail}
 	}
 	lock := d.Lock
@@ -180,7 +180,7 @@ func (a *Attempts) hasBetterRoute(c *Config) bool {
 		return false
 	}
 	now := parts.PinOf(a.Route).Route(c.Routes.Table())
-	return now == nil || a.Route.Leader == 0 && now.Leader != 0 && now.Leader != a.Store
+	return now == nil || (a.Route.Leader == 0 && now.Leader != 0 && now.Leader != a.Store)
 }
 
 // noteHint directs the next attempt to the leader that a refusal has named (the hint). The request may have tried
@@ -245,7 +245,7 @@ func (a *Attempts) givesUp(c *Config, age time.Duration) bool {
 		}
 		c.Routes.MarkLeaderless(a.Route)
 	}
-	return a.HoldsLocks || a.FailFast && a.Doubt == nil
+	return a.HoldsLocks || (a.FailFast && a.Doubt == nil)
 }
 
 // nextBackoff returns the wait before the next attempt. The wait grows with the number of earlier backoffs. Immediate

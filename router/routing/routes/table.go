@@ -219,7 +219,7 @@ func newer(generation uint32, term uint64, leader ident.StoreID, than *Route) bo
 // Candidate returns the store to try after a number of failed attempts: the leader if known,
 // then the replicas round robin. It returns zero if there is none.
 func (r *Route) Candidate(failedAttempts int) ident.StoreID {
-	if failedAttempts == 0 && r.Leader != 0 || len(r.Stores) == 0 {
+	if (failedAttempts == 0 && r.Leader != 0) || len(r.Stores) == 0 {
 		return r.Leader
 	}
 	first := max(0, slices.Index(r.Stores, r.Leader))

@@ -311,7 +311,7 @@ func (a *attempt) finish(t *Txn) bool {
 			p.finish = t.send(&Step{Request: write.Finish(a.id, p.Hash, a.decision), Hash: p.Hash, Deadline: t.stepDeadline()})
 			p.finish.Request.GetTxnFinish().Background = a.background
 		}
-		if !p.prepare.ended || p.finish != nil && !p.finish.ended {
+		if !p.prepare.ended || (p.finish != nil && !p.finish.ended) {
 			ended = false
 		}
 	}

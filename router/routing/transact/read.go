@@ -230,7 +230,7 @@ func (f *fetch) hasChanged(table *routes.Table) bool {
 	}
 	for i, was := range f.first.Records {
 		is := second.Records[i]
-		if is.Found != was.Found || is.Version != was.Version || !was.Found && second.Stamps[i] > f.first.Version {
+		if is.Found != was.Found || is.Version != was.Version || (!was.Found && second.Stamps[i] > f.first.Version) {
 			return true
 		}
 	}

@@ -36,8 +36,8 @@ func (a Area) Cells() (cells []Cell) {
 	}
 	own := middle.bounds()
 	for _, to := range []struct{ east, north int }{{0, 0}, {0, 1}, {0, -1}, {1, 0}, {-1, 0}, {1, 1}, {-1, 1}, {1, -1}, {-1, -1}} {
-		unreached := to.east < 0 && reach.west > own.west || to.east > 0 && reach.east < own.east ||
-			to.north < 0 && reach.south > own.south || to.north > 0 && reach.north < own.north
+		unreached := (to.east < 0 && reach.west > own.west) || (to.east > 0 && reach.east < own.east) ||
+			(to.north < 0 && reach.south > own.south) || (to.north > 0 && reach.north < own.north)
 		cell := middle.moved(to.east, to.north)
 		// On the coarsest grid (1 bit), keep even the cells that the search area does not seem to reach. The area is
 		// then so large that its bounding box may cross a pole, and cannot be trusted.

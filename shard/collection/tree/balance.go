@@ -133,7 +133,7 @@ func separatorOf(low, high *entry) ([]byte, *longKey) {
 	for same < len(low.key) && same < len(high.key) && low.key[same] == high.key[same] {
 		same++
 	}
-	if low.long != nil && same == len(low.key) || high.long != nil && same == len(high.key) {
+	if (low.long != nil && same == len(low.key)) || (high.long != nil && same == len(high.key)) {
 		return high.key[:same], &longKey{}
 	}
 	return high.key[:min(same+1, len(high.key))], nil

@@ -70,7 +70,7 @@ func (c *checker) number(number uint64) {
 //   - Both are empty, as all keys of a Redis list are.
 func (c *checker) order(key []byte, separates bool) {
 	order := bytes.Compare(key, c.last)
-	if order < 0 || order == 0 && len(key) > 0 && !c.lastSeparates {
+	if order < 0 || (order == 0 && len(key) > 0 && !c.lastSeparates) {
 		Abort(corrupt("key %.200q follows %.200q", key, c.last))
 	}
 	c.last = key

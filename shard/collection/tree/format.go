@@ -100,7 +100,7 @@ func parseState(state []byte, s *slab) (numbered uint64, root *node, err error) 
 func parseNode(data []byte, s *slab) (*node, error) {
 	header, at := numberAt(data, 0)
 	count, inner := header>>1, header&1 != 0
-	if at > len(data) || count > uint64(len(data)) || inner && count == 0 {
+	if at > len(data) || count > uint64(len(data)) || (inner && count == 0) {
 		return nil, corrupt("a node of %d bytes has %d entries", len(data), count)
 	}
 	n := s.newNode(int(count))

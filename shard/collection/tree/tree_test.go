@@ -195,7 +195,7 @@ func (m *model) lookUpAndDelete(t *rapid.T, tree *Tree) {
 	if rank, found := tree.Rank([]byte(key)); rank != uint64(want) || found != exists {
 		t.Fatalf("Rank(%q) = %d, %v, want %d, %v", key, rank, found, want, exists)
 	}
-	if e, found := tree.Get([]byte(key)); found != exists || found && pairOf(e) != m.pairs[want] {
+	if e, found := tree.Get([]byte(key)); found != exists || (found && pairOf(e) != m.pairs[want]) {
 		t.Fatalf("Get(%q) = %v, %v", key, e, found)
 	}
 	if tree.Delete([]byte(key)) != exists {

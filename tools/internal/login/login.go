@@ -119,7 +119,7 @@ func Find(ctx context.Context, flags, profile Source, prompt Prompt) (c Login, e
 // user's. Such a password is assumed to belong to "admin" (access.FirstAdministrator). Such a token could belong to
 // anyone.
 func (s Source) mayBelongToAnother(user string) bool {
-	return s.User == "" && user != "" && (s.TokenFile != "" || s.PasswordFile != "" && user != access.FirstAdministrator)
+	return s.User == "" && user != "" && (s.TokenFile != "" || (s.PasswordFile != "" && user != access.FirstAdministrator))
 }
 
 func read(path, value, variable string) (string, error) {

@@ -55,9 +55,9 @@ func (c Campaign) Cases() (all []Case, err error) {
 		for _, first := range kinds() {
 			for _, second := range kinds() {
 				next := Case{first, second, c.From + i}
-				runs := !c.Real || !first.simulatedOnly && !second.simulatedOnly
-				usual := !c.Real || first.onFiles && second.onFiles
-				if runs && (c.Only == "" && usual || only.MatchString(next.Pair())) {
+				runs := !c.Real || (!first.simulatedOnly && !second.simulatedOnly)
+				usual := !c.Real || (first.onFiles && second.onFiles)
+				if runs && ((c.Only == "" && usual) || only.MatchString(next.Pair())) {
 					all = append(all, next)
 				}
 			}

@@ -84,7 +84,7 @@ func (e expectation) covers(c Case) bool {
 	has := func(names []string, k kind) bool {
 		return len(names) == 0 || slices.ContainsFunc(names, func(name string) bool { return name == k.name || slices.Contains(k.countsAs, name) })
 	}
-	return has(e.one, c.first) && has(e.other, c.second) || has(e.one, c.second) && has(e.other, c.first)
+	return (has(e.one, c.first) && has(e.other, c.second)) || (has(e.one, c.second) && has(e.other, c.first))
 }
 
 // judge fails if the cluster needed more manual repairs, or lost more data, than expected.go allows for this pair of

@@ -31,7 +31,7 @@ func TestEveryOrderedPairHasARunner(t *testing.T) {
 	}
 	sample := casesOf(t, Campaign{Only: Sample()})
 	for _, k := range kinds() {
-		if k.strike == nil || k.onFiles && k.simulatedOnly {
+		if k.strike == nil || (k.onFiles && k.simulatedOnly) {
 			t.Errorf("%s has no runner", k.name)
 		}
 		if !slices.ContainsFunc(sample, func(c Case) bool { return c.first.name == k.name || c.second.name == k.name }) {

@@ -36,7 +36,7 @@ func (s Spec) Command() string {
 // Quote quotes a string so that a POSIX shell reads it as a single word.
 func Quote(word string) string {
 	plain := func(r rune) bool {
-		return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("-_./:=,@%+", r)
+		return ('a' <= r && r <= 'z') || ('A' <= r && r <= 'Z') || ('0' <= r && r <= '9') || strings.ContainsRune("-_./:=,@%+", r)
 	}
 	if word != "" && strings.TrimFunc(word, plain) == "" {
 		return word

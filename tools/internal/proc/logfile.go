@@ -55,7 +55,7 @@ func (r Rotation) Run(ctx context.Context, files []string) error {
 
 func (r Rotation) rotate(file string) error {
 	info, err := os.Stat(file)
-	if os.IsNotExist(err) || err == nil && info.Size() < r.MaxBytes {
+	if os.IsNotExist(err) || (err == nil && info.Size() < r.MaxBytes) {
 		return nil
 	}
 	if err != nil {

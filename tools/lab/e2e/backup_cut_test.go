@@ -45,7 +45,7 @@ func TestEndToEndABackupUnderLoadIsOfOneMoment(t *testing.T) {
 		}, "starts over"},
 	} {
 		dir, before := filepath.Join(t.TempDir(), "b"), acknowledged()
-		if warnings := from.backUpAround(dir, during.event); !strings.Contains(warnings, during.warned) || during.warned == "" && warnings != "" {
+		if warnings := from.backUpAround(dir, during.event); !strings.Contains(warnings, during.warned) || (during.warned == "" && warnings != "") {
 			t.Errorf("the backup warned %q, want %q", warnings, during.warned)
 		}
 		to.ctl("backup", "restore", dir, "--merge", "--existing", "overwrite", "--yes")

@@ -160,7 +160,7 @@ func (c *tlsCluster) checkInternalPorts(files tlsconfig.Files, admitted bool) {
 	await := func(port string, try func() error) {
 		eventually(c.t, time.Minute, fmt.Sprintf("%s to admit %q: %v", port, files.Cert, admitted), func() error {
 			err := try()
-			if admitted && err == nil || !admitted && refusedCertificate.MatchString(fmt.Sprint(err)) {
+			if (admitted && err == nil) || (!admitted && refusedCertificate.MatchString(fmt.Sprint(err))) {
 				return nil
 			}
 			return errors.Join(errors.New("it does not"), err)

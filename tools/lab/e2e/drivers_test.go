@@ -119,7 +119,7 @@ func leader(t *testing.T, endpoint string, former *process) (addr string, err er
 	if err := json.Unmarshal([]byte(got.out), &said); err != nil {
 		return "", err
 	}
-	if said.PDLeader == "" || former != nil && said.PDLeader == former.addr {
+	if said.PDLeader == "" || (former != nil && said.PDLeader == former.addr) {
 		return "", fmt.Errorf("%q leads", said.PDLeader)
 	}
 	return said.PDLeader, nil

@@ -191,7 +191,7 @@ func equalReplies(want, got any) bool {
 	case int64:
 		const earliestTimeMs, delayMs = 1e12, 30_000
 		n, ok := got.(int64)
-		return ok && (n == want || want > earliestTimeMs && max(n-want, want-n) < delayMs)
+		return ok && (n == want || (want > earliestTimeMs && max(n-want, want-n) < delayMs))
 	}
 	return want == got
 }

@@ -34,7 +34,7 @@ func TestEndToEndAtomicWritesWithoutTagsGoOnThroughSplits(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		if len(slices.Compact(got)) != 1 || want != nil && got[0] != want {
+		if len(slices.Compact(got)) != 1 || (want != nil && got[0] != want) {
 			return fmt.Errorf("safety violation: %v hold %v, want %v", keys, got, want)
 		}
 		return nil

@@ -135,7 +135,7 @@ func (c *guardedCluster) checkRow(router *process, name string, call guardedCall
 	has := func(field, value string) bool {
 		return strings.Contains(string(all[logged.Size():]), fmt.Sprintf("%q:%q", field, value))
 	}
-	if !has("outcome", "refused") || !has("listener", call.listener) || want == "denied" && !has("user", name) {
+	if !has("outcome", "refused") || !has("listener", call.listener) || (want == "denied" && !has("user", name)) {
 		c.t.Fatalf("%s left this in the audit log: %s", row, all[logged.Size():])
 	}
 }

@@ -234,7 +234,7 @@ func (c *cluster) addSamples(before contents, round string) contents {
 	for key, f := range after {
 		old, existed := before[key]
 		isFirstBitmap := !existed && key == `"`+samplePrefix+`bitmap"` // older stored clusters have none
-		if strings.Contains(key, "/"+round+"/") || isFirstBitmap || existed && f.Version > old.Version {
+		if strings.Contains(key, "/"+round+"/") || isFirstBitmap || (existed && f.Version > old.Version) {
 			want[key] = f
 		}
 	}

@@ -127,10 +127,10 @@ func (f forwardingCase) check(t *testing.T, router string) {
 		newRequest, newResponse, _ := pdclient.Messages(method)
 		err := conn.Invoke(ctx, method, newRequest(), newResponse())
 		name := path.Base(method)
-		want := f.all && !slices.Contains(never, name) || slices.Contains(strings.Fields(f.only), name)
+		want := (f.all && !slices.Contains(never, name)) || slices.Contains(strings.Fields(f.only), name)
 		refused := slices.Contains([]codes.Code{codes.Unauthenticated, codes.PermissionDenied, codes.Unimplemented}, grpcstatus.Code(err))
-		served := err == nil || !refused && pdclient.Refused(err) // the empty request may be invalid
-		if want && !served || !want && !refused {
+		served := err == nil || (!refused && pdclient.Refused(err)) // the empty request may be invalid
+		if (want && !served) || (!want && !refused) {
 			t.Errorf("%s: want it served: %v, got %v", name, want, err)
 		}
 	}

@@ -83,9 +83,9 @@ func readOutcome(t *testing.T, report string) (o outcome) {
 	if found != nil {
 		o.counterexample = found[1]
 	}
-	isPromise := strings.HasPrefix(o.counterexample, "assertion violated") && !strings.Contains(o.counterexample, "array index") ||
+	isPromise := (strings.HasPrefix(o.counterexample, "assertion violated") && !strings.Contains(o.counterexample, "array index")) ||
 		strings.HasPrefix(o.counterexample, "acceptance cycle")
-	if stored == nil || !isPromise && (found != nil || !complete) {
+	if stored == nil || (!isPromise && (found != nil || !complete)) {
 		t.Fatalf("the search has no result:\n%.600s", report)
 	}
 	states, err := strconv.ParseFloat(stored[1], 64)

@@ -148,7 +148,7 @@ func (c diskCase) variants(r *rand.Rand) (all []diskCase) {
 		c.raftLog = "memory"
 		// Put the Raft log on disk if the onDisk bit is set. A fault that injects I/O errors into the log also needs
 		// the log to be on disk.
-		if (first^change)&onDisk != 0 || c.harm.needsFUSE && c.file.name == raftLogKind {
+		if (first^change)&onDisk != 0 || (c.harm.needsFUSE && c.file.name == raftLogKind) {
 			c.raftLog = "disk"
 		}
 		all = append(all, c)

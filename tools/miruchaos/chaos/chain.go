@@ -160,7 +160,7 @@ func (b *chainRun) check(ctx context.Context, faultBegan time.Time, mayHaveLost,
 		return err
 	}
 	if err := b.checkDeltas(ctx, chains, live, func(at time.Time, sum int64) bool {
-		return sum == b.capital || forced && at.After(faultBegan) && sum == liveSum
+		return sum == b.capital || (forced && at.After(faultBegan) && sum == liveSum)
 	}); err != nil {
 		return err
 	}

@@ -127,7 +127,7 @@ func (c *cluster) startProcesses(ctx context.Context) (err error) {
 				return err
 			}
 		}
-		if c.config.needsFUSE() || c.config.storesOnFUSE && p != c.pd {
+		if c.config.needsFUSE() || (c.config.storesOnFUSE && p != c.pd) {
 			server := exec.Command(filepath.Join(c.config.BinDir, "miruchaos"), "serve-disk", p.home)
 			if p.disk, err = disk.Mount(p.home, server); err != nil {
 				return err

@@ -88,7 +88,7 @@ func hasNewLoss(before, after []*metapb.Shard) bool {
 // showsReboots reports whether the stores must see a new boot ID after a power failure, as on real machines.
 // That needs a special build of the store.
 func (c *Config) showsReboots() bool {
-	return c.Changes || c.Backups && slices.Contains(c.Faults, "power-failure")
+	return c.Changes || (c.Backups && slices.Contains(c.Faults, "power-failure"))
 }
 
 // reboot makes the store believe that its machine has rebooted, by changing the file from which it reads the

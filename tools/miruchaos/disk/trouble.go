@@ -45,7 +45,7 @@ func (t Trouble) covers(call Calls, n *node) bool {
 // the call waits.
 func (v *volume) suffer(call Calls, n *node) syscall.Errno {
 	t := v.trouble
-	if !t.covers(call, n) || t.Once && v.hits > 0 {
+	if !t.covers(call, n) || (t.Once && v.hits > 0) {
 		return 0
 	}
 	v.hits++

@@ -52,10 +52,10 @@ func (c *Consumer) Take(ctx context.Context, wait time.Duration) (Delivery, erro
 	d, err := c.Queue.commands.take(call, c.client, c.Name, wait)
 	left := !stay()
 	ended := errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE)
-	if errors.Is(err, redis.Nil) || left && ended && c.Queue.Blocks && !c.Abrupt && c.routerLives() {
+	if errors.Is(err, redis.Nil) || (left && ended && c.Queue.Blocks && !c.Abrupt && c.routerLives()) {
 		err = ErrEmpty
 	}
-	if left || err != nil && !errors.Is(err, ErrEmpty) {
+	if left || (err != nil && !errors.Is(err, ErrEmpty)) {
 		c.Close()
 	}
 	return d, classify(err)

@@ -144,7 +144,7 @@ func parseEvent(name, data string) (client.Event, error) {
 		return client.Event{Kind: kind, Record: record}, nil
 	}
 	reason := kvpb.Reason(kvpb.Reason_value["REASON_"+fields.Error.Reason])
-	if name != "failure" || kvpb.RowOf(reason).Retry == kvpb.NoRetry && reason != kvpb.Reason_REASON_HISTORY_GONE {
+	if name != "failure" || (kvpb.RowOf(reason).Retry == kvpb.NoRetry && reason != kvpb.Reason_REASON_HISTORY_GONE) {
 		return client.Event{}, fmt.Errorf("the event %s: %s", name, data)
 	}
 	return client.Event{}, nil

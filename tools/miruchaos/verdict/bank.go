@@ -45,7 +45,7 @@ func (l *Ledger) Note(err error) {
 // Check verifies that "counter", the number of transfers that the cluster has applied, fits the outcomes that the
 // client has seen. If mayLose is true, acknowledged transfers may be missing.
 func (l *Ledger) Check(counter int64, mayLose bool) error {
-	if counter > int64(l.Acknowledged+l.Unknown) || counter < int64(l.Acknowledged) && !mayLose {
+	if counter > int64(l.Acknowledged+l.Unknown) || (counter < int64(l.Acknowledged) && !mayLose) {
 		return fmt.Errorf("%d transfers took effect, but %d were acknowledged, %d unknown and %d refused", counter, l.Acknowledged, l.Unknown, l.Refused)
 	}
 	return nil

@@ -82,7 +82,7 @@ func (h *Hash) Read(fields int, read func() ([]string, error)) error {
 // acknowledged write. It may return any write with an unknown outcome, because such a write can take effect late.
 func (h *Hash) mayShow(floor, number int) bool {
 	outcome := h.writes[number-1].outcome
-	return outcome == unknown || outcome == acknowledged && number >= floor
+	return outcome == unknown || (outcome == acknowledged && number >= floor)
 }
 
 func (h *Hash) checkAbsent(floor int) {

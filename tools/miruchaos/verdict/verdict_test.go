@@ -35,7 +35,7 @@ func mirrorOf(steps string) *verdict.Mirror {
 
 func expect(t *testing.T, what string, err error, says string) {
 	t.Helper()
-	if (err == nil) != (says == "") || err != nil && !strings.Contains(err.Error(), says) {
+	if (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 		t.Errorf("%s: got %v, want %q", what, err, says)
 	}
 }

@@ -256,12 +256,12 @@ func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 // The method "has" reports whether the incremental backup l belongs to c. The predecessor of c.First counts too,
 // because a reader that has processed it can go on with c.First.
 func (c *Chain) has(l Link) bool {
-	return l == c.First.Previous || c.First.Number <= l.Number && l.Number <= c.Last.Number && c.epochOf(l.Number) == l.Epoch
+	return l == c.First.Previous || (c.First.Number <= l.Number && l.Number <= c.Last.Number && c.epochOf(l.Number) == l.Epoch)
 }
 
 // savesUsers reports whether the backup's newest state includes the cluster's users.
 func (c *Chain) savesUsers() bool {
-	return c.Last.SavesUsers || len(c.Bases) > 0 && c.newestBase().hasUsers
+	return c.Last.SavesUsers || (len(c.Bases) > 0 && c.newestBase().hasUsers)
 }
 
 func (c *Chain) newestBase() Base { return c.Bases[len(c.Bases)-1] }

@@ -74,7 +74,7 @@ func (p *pruning) pruneEpoch(ctx context.Context, epoch string) error {
 	}
 	dir := p.at.Sub(epoch)
 	entries, err := dir.List(ctx, func(name string) bool {
-		return baseDirectory.MatchString(name) || anyDeltaFile.MatchString(name) && numberIn(anyDeltaFile, name) < below
+		return baseDirectory.MatchString(name) || (anyDeltaFile.MatchString(name) && numberIn(anyDeltaFile, name) < below)
 	})
 	if err != nil {
 		return err

@@ -84,7 +84,7 @@ func TestABackupRoundTripsDespiteBrokenScans(t *testing.T) {
 		}
 		want := from.records[i]
 		if !bytes.Equal(r.Key, want.Key) || !bytes.Equal(r.Value, want.Value) || r.Version != want.Version ||
-			(r.ExpiryMs != 0) != !want.Expiry.IsZero() || r.ExpiryMs != 0 && int64(r.ExpiryMs) != want.Expiry.UnixMilli() {
+			(r.ExpiryMs != 0) != !want.Expiry.IsZero() || (r.ExpiryMs != 0 && int64(r.ExpiryMs) != want.Expiry.UnixMilli()) {
 			t.Fatalf("record %d is %q, version %d, expiry %d; want %q, %d, %v", i, r.Key, r.Version, r.ExpiryMs, want.Key, want.Version, want.Expiry)
 		}
 		i++

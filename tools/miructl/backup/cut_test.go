@@ -109,7 +109,7 @@ func TestABackupIsOfOneCutOrSaysThatItIsNot(t *testing.T) {
 				return
 			}
 			attached, err := m.Check(t.Context(), to)
-			if cut := attached.Cut(); err != nil || done.Records.Load() != c.keys || (cut == nil) != (c.cut == 0) || cut != nil && cut.Time.Unix() != c.cut {
+			if cut := attached.Cut(); err != nil || done.Records.Load() != c.keys || (cut == nil) != (c.cut == 0) || (cut != nil && cut.Time.Unix() != c.cut) {
 				t.Errorf("the cut is %v, the progress %d: %v", cut, done.Records.Load(), err)
 			}
 		})

@@ -178,7 +178,7 @@ func (d *Delta) parse(text []byte) error {
 
 // check validates a parsed manifest. It also rejects file names that could lead out of the directory.
 func (d *Delta) check() error {
-	if d.Number != d.link.Number || d.Previous != (Link{}) && (d.Previous.Number != d.Number-1 || !epochName.MatchString(d.Previous.Epoch)) {
+	if d.Number != d.link.Number || (d.Previous != (Link{}) && (d.Previous.Number != d.Number-1 || !epochName.MatchString(d.Previous.Epoch))) {
 		return fmt.Errorf("it calls itself delta %d, after %d of %q", d.Number, d.Previous.Number, d.Previous.Epoch)
 	}
 	for _, b := range d.Batches {

@@ -108,7 +108,7 @@ func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta, un
 		if err != nil {
 			return err
 		}
-		if !record.Deleted && !hasExpired(record) || keysIn(record) == 0 {
+		if (!record.Deleted && !hasExpired(record)) || keysIn(record) == 0 {
 			continue
 		}
 		if layout, _, _ := keyspace.NamespaceOf(record.Key); a.Unused[layout] != unused {

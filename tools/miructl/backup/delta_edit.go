@@ -153,7 +153,7 @@ func (e *inPlaceEdit) writeOnce(ctx context.Context, ops [][]byte) (uncertain bo
 func (e *inPlaceEdit) check(ctx context.Context) error {
 	got, err := e.read(ctx, append([]replay.Span{{}}, e.change.InsertedSpans()...))
 	isSame := func(a, b collection.Element) bool { return slices.EqualFunc(a, b, bytes.Equal) }
-	if errors.Is(err, replay.ErrRewrite) || err == nil && !slices.EqualFunc(got, e.change.Inserted, isSame) {
+	if errors.Is(err, replay.ErrRewrite) || (err == nil && !slices.EqualFunc(got, e.change.Inserted, isSame)) {
 		return errEditLost
 	}
 	return err

@@ -23,7 +23,7 @@ func TestADirectoryIsRefusedOnlyIfItHasBackupFiles(t *testing.T) {
 		if err == nil {
 			err = m.Verify(t.Context(), Directory(dir), new(bulk.Progress))
 		}
-		if (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+		if (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("beside %s: %v; want %q", name, err, refusal)
 		}
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {

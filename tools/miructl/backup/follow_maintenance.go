@@ -120,7 +120,7 @@ func (m *maintenance) startDueJob(ctx context.Context, d *Delta, cut client.Cut,
 	baseEvery := cmp.Or(m.options.BaseEvery, min(DefaultBaseEvery, m.keep), DefaultBaseEvery)
 	writesBase = (m.stale || d.Time.Sub(m.baseTime).Abs() >= baseEvery) && now.After(m.baseAfter)
 	checks := m.hasBase() && now.After(m.checkAfter)
-	prunes := writesBase || now.Sub(m.pruned) >= baseEvery/prunesPerBase || checks && m.retentionErr != nil
+	prunes := writesBase || now.Sub(m.pruned) >= baseEvery/prunesPerBase || (checks && m.retentionErr != nil)
 	if !checks && !prunes {
 		return false
 	}

@@ -328,7 +328,7 @@ func (x *followed) breakFile(path string, to clustertest.Cluster, at time.Time) 
 		x.t.Errorf("with a flipped bit in %s: %v", path, err)
 	}
 	_ = os.Remove(path)
-	if err := restore(); err == nil || !strings.Contains(err.Error(), filepath.Base(path)) && filepath.Base(path) != manifestName {
+	if err := restore(); err == nil || (!strings.Contains(err.Error(), filepath.Base(path)) && filepath.Base(path) != manifestName) {
 		x.t.Errorf("without %s: %v", path, err)
 	}
 	_ = os.WriteFile(path, whole, 0o600)

@@ -152,7 +152,7 @@ func FuzzReader(f *testing.F) {
 				return
 			}
 			order := bytes.Compare(record.Key, last)
-			if order < 0 || len(record.Key) > command.MaxKey || !isPiece(record) && (order == 0 || len(record.Value) > command.MaxValue) {
+			if order < 0 || len(record.Key) > command.MaxKey || (!isPiece(record) && (order == 0 || len(record.Value) > command.MaxValue)) {
 				t.Fatalf("key %q of %d bytes behind %q", record.Key, len(record.Value), last)
 			}
 			last = record.Key

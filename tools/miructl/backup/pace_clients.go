@@ -86,7 +86,7 @@ func trafficOf(ctx context.Context, clients Clients) (Traffic, error) {
 
 func normalLatency(ctx context.Context, clients Clients) time.Duration {
 	var all []time.Duration
-	for began := time.Now(); len(all) == 0 || len(all) < firstProbes && time.Since(began) < clientsTimeout; {
+	for began := time.Now(); len(all) == 0 || (len(all) < firstProbes && time.Since(began) < clientsTimeout); {
 		all = append(all, timeProbe(ctx, clients))
 	}
 	slices.Sort(all)

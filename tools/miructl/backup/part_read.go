@@ -125,9 +125,9 @@ func (r *partReader) record() (*kvpb.Record, error) {
 	}
 	order := bytes.Compare(record.Key, r.last)
 	switch n := len(record.Key); {
-	case n == 0 || n > command.MaxKey || len(record.Value) > command.MaxValue && !isPiece(record):
+	case n == 0 || n > command.MaxKey || (len(record.Value) > command.MaxValue && !isPiece(record)):
 		return nil, fmt.Errorf("a record has a key of %d and a value of %d bytes", n, len(record.Value))
-	case order < 0 || order == 0 && !isPiece(record):
+	case order < 0 || (order == 0 && !isPiece(record)):
 		return nil, fmt.Errorf("key %q does not sort after %q", record.Key, r.last)
 	case isPiece(record):
 		if err := checkPiece(record); err != nil {

@@ -46,7 +46,7 @@ func mergeChanges(baseRecords, changeRecords iter.Seq2[*kvpb.Record, error], emi
 	defer elements.close()
 	for base.err == nil && changes.err == nil && (base.record != nil || changes.record != nil) {
 		var err error
-		if changes.record == nil || base.record != nil && bytes.Compare(base.record.Key, changes.record.Key) < 0 {
+		if changes.record == nil || (base.record != nil && bytes.Compare(base.record.Key, changes.record.Key) < 0) {
 			err = emit(base.pop())
 		} else {
 			err = mergeKey(base, changes, &elements, emit)

@@ -38,7 +38,7 @@ func PointAt(ctx context.Context, chains []*Chain, at time.Time) (*Point, error)
 	var failure error
 	var failedFrom time.Time
 	for _, s := range periodsOf(chains) {
-		if s.from.After(at) || s.to.Before(failedFrom) || best != nil && s.to.Before(best.Last.Time) {
+		if s.from.After(at) || s.to.Before(failedFrom) || (best != nil && s.to.Before(best.Last.Time)) {
 			continue
 		}
 		switch p, err := s.pointAt(ctx, at); {

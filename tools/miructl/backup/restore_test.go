@@ -75,7 +75,7 @@ func (s *sink) Put(_ context.Context, records []*kvpb.Record, ifAbsent bool) ([]
 	}
 	outcomes := make([]client.Outcome, len(records))
 	for i, r := range records {
-		if _, found := s.held[string(r.Key)]; !now.done || ifAbsent && found {
+		if _, found := s.held[string(r.Key)]; !now.done || (ifAbsent && found) {
 			continue
 		}
 		outcomes[i].Applied = true

@@ -65,7 +65,7 @@ func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left [
 		if err != nil {
 			// Remember whether any attempt may have written the key. If this attempt was refused, an earlier attempt
 			// may still have succeeded.
-			p.uncertain = p.uncertain || !errors.Is(err, client.ErrRefused) && !errors.Is(err, ErrConflict)
+			p.uncertain = p.uncertain || (!errors.Is(err, client.ErrRefused) && !errors.Is(err, ErrConflict))
 			left = append(left, p)
 			first = moreSevere(first, fmt.Errorf("write key %q: %w", p.Key, err))
 			continue
@@ -84,7 +84,7 @@ func (r *restoration) attempt(ctx context.Context, batch []pendingWrite) (left [
 // moreSevere chooses which of two errors to report. If exactly one of them is not retryable, it returns that one.
 // Otherwise it returns the first, or the second if the first is nil.
 func moreSevere(a, b error) error {
-	if a == nil || bulk.Retryable(a) && !bulk.Retryable(b) {
+	if a == nil || (bulk.Retryable(a) && !bulk.Retryable(b)) {
 		return b
 	}
 	return a

@@ -115,7 +115,7 @@ func (s section) read(ctx context.Context, yield func(*kvpb.Record, error) bool)
 				return err
 			}
 			// In an earlier file, a key beyond the range is damage, which the check of the order will find.
-			if i >= s.next && s.keys.endsBefore(r.Key) || !yield(r, nil) {
+			if (i >= s.next && s.keys.endsBefore(r.Key)) || !yield(r, nil) {
 				return errStopped
 			}
 			return nil

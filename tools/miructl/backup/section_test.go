@@ -89,7 +89,7 @@ func TestSectionsReadAndRefuseWhatOneReaderDoes(t *testing.T) {
 		b := inFiles(t, slices.Collect(slices.Chunk(records, 2+random.IntN(4)))...)
 		want, damage := readInTurn(t.Context(), b)
 		got, err := readInTurn(t.Context(), b.sections(t.Context(), true)...)
-		if !slices.Equal(got, want) || errors.Is(err, ErrDamaged) != (damage != nil) || err == nil && len(got) != len(records) {
+		if !slices.Equal(got, want) || errors.Is(err, ErrDamaged) != (damage != nil) || (err == nil && len(got) != len(records)) {
 			t.Fatalf("round %d: got %v, %v; want %v, %v", round, got, err, want, damage)
 		}
 		if err != nil {

@@ -69,7 +69,7 @@ func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
 		before = s.To.Prefix()
 	}
 	rest, selected := bytes.CutPrefix(key, s.Prefix)
-	if !selected || before == nil && bytes.Equal(s.Prefix, s.ToPrefix) {
+	if !selected || (before == nil && bytes.Equal(s.Prefix, s.ToPrefix)) {
 		return full, selected
 	}
 	return slices.Concat(before, s.ToPrefix, rest), true

@@ -124,7 +124,7 @@ func (s Settings) Restore(ctx context.Context, to SettingsTarget) []Change {
 		own, known := current[setting.Name]
 		// A restore must never change the settings for durability or for lease reads. Another release of miructl may
 		// have saved them in s.Dynamic, so isFixed filters them out here.
-		return isFixed(setting.Name) || setting.Value == setting.Default || known && setting.Value == own.Value
+		return isFixed(setting.Name) || setting.Value == setting.Default || (known && setting.Value == own.Value)
 	})
 	// One setting may become valid only after another has been set. The loop therefore retries the failed settings
 	// until a pass applies none.

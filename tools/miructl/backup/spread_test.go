@@ -90,7 +90,7 @@ func TestAStandbyThatIsPromotedWithinASwitchKeepsItsKeys(t *testing.T) {
 		n, keys := own.Namespaces[0], slices.Collect(maps.Keys(stateOf(t, x.target.Client)))
 		prefix := string(access.NamespaceOf(n).Prefix())
 		served := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !strings.HasPrefix(key, prefix) })
-		if !slices.Equal(served, []string{prefix + "0:kept"}) || n.Spread != (failAt > 2) || failAt > 0 && len(keys) > 1 && n.Spreading == nil {
+		if !slices.Equal(served, []string{prefix + "0:kept"}) || n.Spread != (failAt > 2) || (failAt > 0 && len(keys) > 1 && n.Spreading == nil) {
 			t.Errorf("failure %d leaves %v with %q", failAt, n, keys)
 		}
 	}

@@ -149,7 +149,7 @@ func (s *Standby) Follow(ctx context.Context) error {
 			return err
 		}
 		pause = min(2*pause, maxGapRetry)
-		if !isGap(err) && !errors.Is(err, ErrLowLevel) || s.note.At != before {
+		if (!isGap(err) && !errors.Is(err, ErrLowLevel)) || s.note.At != before {
 			pause = standbyRetry
 		}
 		sleep(ctx, pause)

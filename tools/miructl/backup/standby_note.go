@@ -77,7 +77,7 @@ func (n standbyNote) isBehind(other standbyNote) bool {
 	if n.Reloading || other.Reloading {
 		return !other.Reloading
 	}
-	return n.At.Number < other.At.Number || other.Seeded && !n.Seeded
+	return n.At.Number < other.At.Number || (other.Seeded && !n.Seeded)
 }
 
 // precedes reports whether the standby's delta was written before that of c with the given number and time. Numbers
@@ -142,7 +142,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 			continue
 		}
 		var n standbyNote
-		if err := json.Unmarshal(m.Note, &n); err != nil || n.Format != noteFormat && n.Format != reloadFormat {
+		if err := json.Unmarshal(m.Note, &n); err != nil || (n.Format != noteFormat && n.Format != reloadFormat) {
 			return s, fmt.Errorf("%w: a shard has a note that this miructl cannot read; use a newer one", ErrNoStandby)
 		}
 		if m.Epoch == s.modeEpoch {
@@ -151,7 +151,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 		}
 		s.following = s.following || m.Kind == kvpb.ModeKind_MODE_KIND_STANDBY
 		s.promoted = s.promoted || m.Kind != kvpb.ModeKind_MODE_KIND_STANDBY
-		s.lostData = s.lostData || s.note.Primary != "" && n.Primary != s.note.Primary
+		s.lostData = s.lostData || (s.note.Primary != "" && n.Primary != s.note.Primary)
 		seeded = seeded || n.Seeded
 		touched, version := max(s.note.Touched, n.Touched), max(s.note.Version, n.Version)
 		if s.note.Primary == "" || n.isBehind(s.note) {
@@ -159,7 +159,7 @@ func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {
 		}
 		s.note.Touched, s.note.Version = touched, version
 	}
-	s.lostData = s.lostData || seeded && slices.ContainsFunc(modes, func(m *kvpb.Mode) bool { return len(m.Note) == 0 })
+	s.lostData = s.lostData || (seeded && slices.ContainsFunc(modes, func(m *kvpb.Mode) bool { return len(m.Note) == 0 }))
 	return s, nil
 }
 

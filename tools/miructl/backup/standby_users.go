@@ -33,7 +33,7 @@ func (p Phase) Policy(own, saved *pdpb.AccessPolicy) *pdpb.AccessPolicy {
 			continue
 		}
 		// The stage lets health report a second copy. Two namespaces with a stage would block each other's jobs.
-		if (isSpreading(old) || !old.Spread && n.SpreadAtMs != 0) && !slices.ContainsFunc(saved.Namespaces, isSpreading) {
+		if (isSpreading(old) || (!old.Spread && n.SpreadAtMs != 0)) && !slices.ContainsFunc(saved.Namespaces, isSpreading) {
 			n.Spreading = &pdpb.Spreading{Stage: access.Cleaning}
 		}
 		if p == BeforeKeys {

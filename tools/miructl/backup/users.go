@@ -208,7 +208,7 @@ func evictsMore(next, current *pdpb.Quota) bool {
 // mergeEvents restores one namespace's setting notify-keyspace-events. It copies the saved value to *own, which is
 // the cluster's value. An existing value is replaced only if m.existing is Overwrite.
 func (m *merge) mergeEvents(of string, own **string, saved *string) {
-	if saved == nil || *own != nil && **own == *saved {
+	if saved == nil || (*own != nil && **own == *saved) {
 		return
 	}
 	if m.admit("keyspace events of "+of, *own != nil) {

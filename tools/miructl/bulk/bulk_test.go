@@ -181,7 +181,7 @@ func (c *cluster) Put(ctx context.Context, key, value []byte, _ ...client.WriteO
 		return client.Write{}, err
 	}
 	failed := c.outcome()
-	if failed == nil || failed == unknown && rand.IntN(2) == 0 {
+	if failed == nil || (failed == unknown && rand.IntN(2) == 0) {
 		if c.data == nil {
 			c.data = make(map[string][]byte)
 		}

@@ -46,7 +46,7 @@ func (d *Digest) Add(p client.Piece) {
 // "word".
 func isTime(tag string, word int) bool {
 	const seen, active, delivered = 3, 4, 4
-	return tag == collection.StreamConsumer && (word == seen || word == active) || tag == collection.StreamPending && word == delivered
+	return (tag == collection.StreamConsumer && (word == seen || word == active)) || (tag == collection.StreamPending && word == delivered)
 }
 
 // String describes the collection for messages, in words that can follow "the key holds".

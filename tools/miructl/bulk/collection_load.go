@@ -200,7 +200,7 @@ func (l *CollectionLoad) confirm(ctx context.Context) error {
 func (l *CollectionLoad) send(ctx context.Context, p client.Piece, options ...client.WriteOption) (applied, unknown bool, err error) {
 	w, err := Retry(ctx, l.Options, l.Done, func() (client.Write, error) {
 		w, err := l.To.Load(ctx, l.Key, p, options...)
-		unknown = unknown || err != nil && !errors.Is(err, client.ErrRefused)
+		unknown = unknown || (err != nil && !errors.Is(err, client.ErrRefused))
 		return w, err
 	})
 	l.Touched = l.Touched || w.Applied || unknown

@@ -50,7 +50,7 @@ func staysSilent(f *os.File, limit time.Duration) (silent bool) {
 		readable.Set(int(fd))
 		timeout := unix.NsecToTimeval(limit.Nanoseconds())
 		n, err := unix.Select(int(fd)+1, &readable, nil, nil, &timeout)
-		silent = errors.Is(err, unix.EINTR) || err == nil && n == 0
+		silent = errors.Is(err, unix.EINTR) || (err == nil && n == 0)
 	})
 	return silent
 }

@@ -70,7 +70,7 @@ func TestALoadThatEndsEarlyCountsExactlyAndCanBeResumed(t *testing.T) {
 				if uncounted := len(to.data) - int(p.Records.Load()); uncounted < 0 || uncounted > stopped.Unknown {
 					t.Errorf("%d keys exist, %d were counted, %d unknown", len(to.data), p.Records.Load(), stopped.Unknown)
 				}
-				if (stopped.Line == 3_001) != (name == "bad line") || !c.signal && !strings.HasPrefix(err.Error(), fmt.Sprint("line ", stopped.Line)) {
+				if (stopped.Line == 3_001) != (name == "bad line") || (!c.signal && !strings.HasPrefix(err.Error(), fmt.Sprint("line ", stopped.Line))) {
 					t.Errorf("stopped at line %d: %v", stopped.Line, err)
 				}
 				to.fails = nil

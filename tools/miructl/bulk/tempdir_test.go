@@ -20,7 +20,7 @@ func TestTemporaryFilesAvoidMemoryOrCauseAWarning(t *testing.T) {
 		s.Close()
 		warned := false
 		WarnIfTempDirIsInMemory(func(string, ...any) { warned = true })
-		if filepath.Dir(s.file.Name()) != want || variable != "" && !warned {
+		if filepath.Dir(s.file.Name()) != want || (variable != "" && !warned) {
 			t.Errorf("with TMPDIR=%s the file is %s; warned: %t", variable, s.file.Name(), warned)
 		}
 	}

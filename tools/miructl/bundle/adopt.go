@@ -104,7 +104,7 @@ func (s *State) adopt(m *Machine, d Description) error {
 	switch {
 	case len(chain) == 0:
 		return fmt.Errorf("%s has no certificate: restore that file", nodeCertFile)
-	case setup.Host != m.Host || d.Cluster != "" && d.Cluster != p.ID:
+	case setup.Host != m.Host || (d.Cluster != "" && d.Cluster != p.ID):
 		return fmt.Errorf("the machine is set up as %s, or for another cluster: if it has replaced a lost one, remove that store", setup.Host)
 	}
 	m.Driver, m.Adopted = setup.Driver, digest(chain[0].Raw)

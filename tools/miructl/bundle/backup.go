@@ -88,7 +88,7 @@ func (p *Plan) placeBackup() {
 // backup to a directory runs only on the main machine. On another machine, the same path might lead to a different
 // directory.
 func (b *Backup) RunsOn(m Machine) bool {
-	return b != nil && (m.Backup == backupMain || m.Backup == backupSpare && b.S3 != nil)
+	return b != nil && (m.Backup == backupMain || (m.Backup == backupSpare && b.S3 != nil))
 }
 
 // arguments returns the arguments for `miructl backup follow`.

@@ -83,7 +83,7 @@ func (d Dir) FinishDeparture(departure Departure) (Result, error) {
 // Has reports whether s already includes the given departure.
 func (s State) Has(d Departure) bool {
 	_, stays := s.Plan.Machine(d.Host)
-	return slices.Contains(s.Unfinished, d) || !stays && slices.Contains(s.Plan.Departures, d)
+	return slices.Contains(s.Unfinished, d) || (!stays && slices.Contains(s.Plan.Departures, d))
 }
 
 // Hosts lists the addresses of all machines that need a bundle. That includes the machines that are still being
@@ -164,7 +164,7 @@ func (p *Plan) retire(at int) error {
 	leaving, survived := p.Machines[at], p.SurvivesZone()
 	p.Machines = slices.Delete(p.Machines, at, at+1)
 	successor := p.nextDriver()
-	if len(p.Machines) < drivers || leaving.Driver != "" && successor == nil {
+	if len(p.Machines) < drivers || (leaving.Driver != "" && successor == nil) {
 		return fmt.Errorf("the cluster cannot spare %s, because too few machines would remain: first run miructl cluster add-machine", leaving.Host)
 	}
 	if leaving.Driver != "" {

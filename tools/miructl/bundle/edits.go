@@ -54,7 +54,7 @@ func (in *installation) withEdits(f file) (string, error) {
 	if digest(v.base) != delivered {
 		v.base = ""
 	}
-	damaged := installed == "" || f.path == caFile && len(in.certificates(caFile)) == 0
+	damaged := installed == "" || (f.path == caFile && len(in.certificates(caFile)) == 0)
 	switch {
 	case err != nil, damaged, digest(installed) == delivered, strings.TrimSpace(installed) == strings.TrimSpace(f.text):
 		return f.text, err

@@ -36,7 +36,7 @@ func (in *installation) newConfig() (string, error) {
 func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 	plan := &in.bundle.Plan
 	members := each(plan.drivers(), Machine.member)
-	sameDrivers := slices.Equal(in.record.Drivers, members) || in.record.Drivers == nil && len(plan.Departures) == 0
+	sameDrivers := slices.Equal(in.record.Drivers, members) || (in.record.Drivers == nil && len(plan.Departures) == 0)
 	if sameDrivers && !in.moves() && !in.adopting && !in.switches {
 		return string(in.keptConfig), nil
 	}

@@ -44,7 +44,7 @@ type ModeState struct {
 // An unfinished move is always resumed. A new move begins only if "planned" has changed since the last installation.
 // So repeating an installation does not undo a move that an administrator has made by hand.
 func (s ModeState) Switches(planned Mode) bool {
-	return s.Unfinished || planned != "" && planned != s.Delivered && planned != s.Configured
+	return s.Unfinished || (planned != "" && planned != s.Delivered && planned != s.Configured)
 }
 
 // Switch sets whether the given machines run the router in the store's process or separately. It saves the choice in

@@ -73,7 +73,7 @@ func (t *Target) storeMemory(config *yamledit.File, to Mode) (input.Memory, erro
 		sign, least = -1, memory.MinStore
 	}
 	result := input.Memory{Size: store.Of(t.Memory) + sign*router.Of(t.Memory)}
-	if result.Size < least || to == Combined && result.Size > t.Memory {
+	if result.Size < least || (to == Combined && result.Size > t.Memory) {
 		return store, fmt.Errorf("the store's process would get %v, but it needs %v and the machine has %v: correct the keys memory in %s",
 			result.Size, least, t.Memory, configFile)
 	}

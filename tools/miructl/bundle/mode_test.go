@@ -79,7 +79,7 @@ func TestAnInterruptedSwitchCanBeFinishedOrUndone(t *testing.T) {
 			m := installed(t, dir, "10.0.0.1")
 			left, storeRoutes, enabled := step, m.isCombined(), !m.isCombined()
 			m.Systemctl = func(ctx context.Context, args ...string) (string, error) {
-				if storeRoutes && m.running["miruvor-router"] || !enabled && !m.isCombined() {
+				if (storeRoutes && m.running["miruvor-router"]) || (!enabled && !m.isCombined()) {
 					t.Fatalf("%v, step %d: before %v, two routers run, or a reboot would start none", modes, step, args)
 				}
 				if args[0] == "show" {

@@ -86,7 +86,7 @@ func (d Dir) rotate(s *State, from authority.Dir) error {
 // very beginning.
 func (d Dir) HasNewCA(r Rotation) bool {
 	signer, err := authority.Dir(d).Signer()
-	return r.Stage != TrustBoth || err == nil && !slices.ContainsFunc(r.former(), signer.Equal)
+	return r.Stage != TrustBoth || (err == nil && !slices.ContainsFunc(r.former(), signer.Equal))
 }
 
 // CompleteStage moves the CA rotation to its next stage, and rewrites the machines' bundles. Call it once all machines

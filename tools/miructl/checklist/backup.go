@@ -32,7 +32,7 @@ const (
 // location, only the backup to that location counts. Problems of other backups are left to `cluster health`.
 func checkBackup(f Facts) Result {
 	backups := slices.DeleteFunc(slices.Clone(f.Status.Backups), func(b *pdpb.BackupStatus) bool {
-		return b.Standby || f.Plan.Location != "" && b.Location != f.Plan.Location
+		return b.Standby || (f.Plan.Location != "" && b.Location != f.Plan.Location)
 	})
 	switch {
 	case len(backups) == 0 && f.Plan.Location != "":

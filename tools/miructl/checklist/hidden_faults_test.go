@@ -129,7 +129,7 @@ func TestASoundClusterOnlyAwaitsReportsWhenTheCheckBegins(t *testing.T) {
 	s.Began = s.Status
 	report := checklist.Judge(s.Facts, nil)
 	for _, got := range report.Checks {
-		if report.Passed || !got.OK() && !got.AwaitsReport {
+		if report.Passed || (!got.OK() && !got.AwaitsReport) {
 			t.Errorf("got %+v, and passed is %v", got, report.Passed)
 		}
 	}

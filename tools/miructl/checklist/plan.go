@@ -108,7 +108,7 @@ func checkRotation(f Facts) Result {
 // advise corrects the remedy of a check that misses a daemon. During a departure, that daemon may be meant to stay
 // down.
 func (p *MachinePlan) advise(r Result) Result {
-	missesDaemon := r.Verdict == Unknown || r.Verdict == Failed && slices.Contains([]string{"health", "zones", "drivers", "routers", "backup"}, r.Name)
+	missesDaemon := r.Verdict == Unknown || (r.Verdict == Failed && slices.Contains([]string{"health", "zones", "drivers", "routers", "backup"}, r.Name))
 	if len(p.Unfinished) == 0 || !missesDaemon {
 		return r
 	}

@@ -68,7 +68,7 @@ func parsePrintedTime(text string, now time.Time) (time.Time, error) {
 // current year, or to the previous year if the month is still to come.
 func withNumericDate(text string, now time.Time) string {
 	parts := namedMonth.FindStringSubmatch(text)
-	if parts == nil || parts[2] != "" && parts[4] != "" {
+	if parts == nil || (parts[2] != "" && parts[4] != "") {
 		return text
 	}
 	date, err := time.Parse("Jan 2", parts[1])

@@ -57,7 +57,7 @@ func TestMomentsAreReadAsPeopleWriteThemOrRefused(t *testing.T) {
 		"@NaN":                            "seconds since 1970",
 	} {
 		at, err := parseMoment(text, now)
-		if got := at.UTC().Format(time.RFC3339Nano); err == nil && got != want || err != nil && !strings.Contains(fmt.Sprint(err), want) {
+		if got := at.UTC().Format(time.RFC3339Nano); (err == nil && got != want) || (err != nil && !strings.Contains(fmt.Sprint(err), want)) {
 			t.Errorf("%q gives %s, %v; want %s", text, got, err, want)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // usableDataDir returns the given directory if it can be written, and otherwise a directory in the user's home.
 func usableDataDir(dir string) string {
 	home, err := os.UserHomeDir()
-	if err != nil || os.MkdirAll(dir, 0o755) == nil && unix.Access(dir, unix.W_OK) == nil {
+	if err != nil || (os.MkdirAll(dir, 0o755) == nil && unix.Access(dir, unix.W_OK) == nil) {
 		return dir
 	}
 	return filepath.Join(home, ".local", "state", "miruvor", "playground")

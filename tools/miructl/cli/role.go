@@ -168,7 +168,7 @@ func warnOfRemaining(cmd *cobra.Command, holder string, remaining []*pdpb.Grant,
 
 // givesAny reports whether the first grant gives any of the rights that are set in the second grant.
 func givesAny(g, named *pdpb.Grant) bool {
-	return g.Admin || g.Read && named.Read || g.Write && named.Write
+	return g.Admin || (g.Read && named.Read) || (g.Write && named.Write)
 }
 
 // covers treats inner.Prefix as the name of a single key or channel. It reports whether the grant "outer" applies to

@@ -222,7 +222,7 @@ func hasLayout(route *pdpb.Route, layout string) bool {
 	voters := strings.Fields(layout)
 	return len(voters) == len(route.GetPeers()) && !slices.ContainsFunc(route.GetPeers(), func(p *metapb.Peer) bool {
 		store := fmt.Sprint(p.Store)
-		listed := slices.Contains(voters, store) || p.Id == route.Leader && slices.Contains(voters, store+"*")
+		listed := slices.Contains(voters, store) || (p.Id == route.Leader && slices.Contains(voters, store+"*"))
 		return !listed || p.Role != metapb.PeerRole_PEER_ROLE_VOTER
 	})
 }

@@ -71,7 +71,7 @@ func (s shardView) leaderText() string {
 func (s shardView) othersText() string {
 	runs := make(map[uint64]bool)
 	for _, r := range s.Replicas {
-		runs[r.Store] = runs[r.Store] || r.Connected && r.State == "running"
+		runs[r.Store] = runs[r.Store] || (r.Connected && r.State == "running")
 	}
 	var words []string
 	for _, store := range s.Stores {

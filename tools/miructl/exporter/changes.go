@@ -85,7 +85,7 @@ func (s *Snapshot) fieldsDiffer(ctx context.Context, e entry) (bool, error) {
 	latest := time.Now().Add(clockTolerance)
 	had, has := bulk.Digest{}, bulk.Digest{Type: e.Type}
 	for p, err := range s.source.Cluster.Dump(ctx, e.Key, client.Source{NoTouch: true}) {
-		if errors.Is(err, client.ErrWrongType) || err == nil && expiryMs(p.Expiry) != e.ExpiryMs {
+		if errors.Is(err, client.ErrWrongType) || (err == nil && expiryMs(p.Expiry) != e.ExpiryMs) {
 			return true, nil
 		}
 		if err != nil {

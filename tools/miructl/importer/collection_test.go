@@ -45,7 +45,7 @@ func importInto(t *testing.T, target Target, from taken) (kept int64, found []bu
 	var written, compared Progress
 	kept = check[int64](t)(target.Write(t.Context(), from.Snapshot, &written))
 	found = check[[]bulk.Difference](t)(target.Compare(t.Context(), from.Snapshot, &compared))
-	if all := from.Keys + from.Elements; written.Done() != all || len(found) == 0 && compared.Done() != all {
+	if all := from.Keys + from.Elements; written.Done() != all || (len(found) == 0 && compared.Done() != all) {
 		t.Errorf("the progress ends at %d and %d of %d", written.Done(), compared.Done(), all)
 	}
 	return kept, found

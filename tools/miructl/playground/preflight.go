@@ -36,7 +36,7 @@ func (p plan) checkBinaries() error {
 	dir := filepath.Dir(p.pd.spec.Path)
 	for _, n := range p.nodes() {
 		name := filepath.Base(n.spec.Path)
-		if info, err := os.Stat(n.spec.Path); err == nil && info.Mode()&0o111 != 0 || slices.Contains(names, name) {
+		if info, err := os.Stat(n.spec.Path); (err == nil && info.Mode()&0o111 != 0) || slices.Contains(names, name) {
 			continue
 		}
 		names = append(names, name)

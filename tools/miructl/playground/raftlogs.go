@@ -64,7 +64,7 @@ func sweep(memory string) {
 			continue
 		}
 		named, err := os.ReadFile(filepath.Join(strings.TrimSpace(string(owner)), placeFile))
-		if os.IsNotExist(err) || err == nil && strings.TrimSpace(string(named)) != place {
+		if os.IsNotExist(err) || (err == nil && strings.TrimSpace(string(named)) != place) {
 			_ = os.RemoveAll(place)
 		}
 	}

@@ -85,7 +85,7 @@ func (f *filter) message(text string) string {
 	positions := decimal.FindAllString(strings.Join(position.FindAllString(text, -1), " "), -1)
 	text = wordPattern.ReplaceAllStringFunc(text, func(word string) string {
 		host, _, _ := net.SplitHostPort(word)
-		isAddress := f.hosts[word] || f.hosts[host] && plainAddress.MatchString(word)
+		isAddress := f.hosts[word] || (f.hosts[host] && plainAddress.MatchString(word))
 		if f.words[word] || quantity.MatchString(word) || slices.Contains(positions, word) || isAddress {
 			return word
 		}

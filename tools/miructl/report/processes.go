@@ -116,7 +116,7 @@ func (c *collector) findProcesses(ctx context.Context, answered []string, state 
 	}
 	c.findRelays(ctx, answered)
 	for _, addr := range c.config.Endpoints {
-		if !slices.Contains(answered, addr) || !listed && len(c.relays) == 0 {
+		if !slices.Contains(answered, addr) || (!listed && len(c.relays) == 0) {
 			c.add(process{role: roleUnknown, addr: addr})
 		}
 	}

@@ -16,7 +16,7 @@ func (r *Rollout) finishDepartures(ctx context.Context, o *Outcome) error {
 	c, err := r.cluster(o.State)
 	unfinished := slices.DeleteFunc(slices.Clone(o.Unfinished), func(d bundle.Departure) bool {
 		_, answered := r.described[d.Host]
-		return r.skipped[d.To] != nil || d.Kind == bundle.Retire && answered && r.skipped[d.Host] != nil
+		return r.skipped[d.To] != nil || (d.Kind == bundle.Retire && answered && r.skipped[d.Host] != nil)
 	})
 	if err != nil || len(unfinished) == 0 {
 		return err
@@ -76,7 +76,7 @@ func (r *Rollout) removeFormer(ctx context.Context, c Cluster, v View, p bundle.
 	_, inUse := p.Machine(d.Host)
 	// The code below removes every stopped store at the old machine's address. But a new machine may have taken over
 	// that address. So first make sure that the new store is running, or it would be removed too.
-	if err := checkFollowed(v, p, d); err != nil || inUse && d.Kind == bundle.Move {
+	if err := checkFollowed(v, p, d); err != nil || (inUse && d.Kind == bundle.Move) {
 		return err
 	}
 	_, silent := v.storesOf(old)

@@ -136,7 +136,7 @@ func (r *Rollout) takesSeat(p bundle.Plan, m bundle.Machine) bool {
 func (r *Rollout) checkSpare(ctx context.Context, s bundle.State, host string, retired bool) error {
 	d := r.described[host]
 	movesWhileServing := d.Cluster == s.Plan.ID && d.Host != host && d.HasHost
-	stopsDriver := movesWhileServing || retired && d.HasDriver
+	stopsDriver := movesWhileServing || (retired && d.HasDriver)
 	m, _ := s.Plan.Machine(host)
 	switches := d.Cluster == s.Plan.ID && d.Host == host && !retired && d.Mode.Switches(m.Mode)
 	if !stopsDriver && !switches {

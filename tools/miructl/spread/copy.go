@@ -165,7 +165,7 @@ func (c *copier) readChanges(w *writer, cut client.Cut) error {
 			return err
 		}
 		for _, r := range page.Records {
-			if !bytes.HasPrefix(r.Key, c.oldPrefix) || !c.complete && bytes.Compare(r.Key, c.next) >= 0 {
+			if !bytes.HasPrefix(r.Key, c.oldPrefix) || (!c.complete && bytes.Compare(r.Key, c.next) >= 0) {
 				continue
 			}
 			if c.touched[string(r.Key)] {

@@ -94,7 +94,7 @@ func (p *Plan) addGrants(owner string, grants []*pdpb.Grant) {
 	old := []byte(p.OldPrefix)
 	for i, text := range access.DescribeGrants(grants) {
 		g := grants[i]
-		if access.RightsOf(g) != 0 && (bytes.HasPrefix(g.Prefix, old) || keyspace.InOneShard(g.Prefix) && bytes.HasPrefix(old, g.Prefix)) {
+		if access.RightsOf(g) != 0 && (bytes.HasPrefix(g.Prefix, old) || (keyspace.InOneShard(g.Prefix) && bytes.HasPrefix(old, g.Prefix))) {
 			p.FullKeyGrants = append(p.FullKeyGrants, owner+": "+text)
 		}
 	}

@@ -99,7 +99,7 @@ func (c Config) chosen() (all []contender, missing []string) {
 	}
 	for _, one := range contenders(c) {
 		one.loads = c.Loads
-		if len(one.jobs()) == 0 || len(c.Only) > 0 && !slices.Contains(c.Only, one.name) {
+		if len(one.jobs()) == 0 || (len(c.Only) > 0 && !slices.Contains(c.Only, one.name)) {
 			continue
 		}
 		if _, err := exec.LookPath(binaries[one.name]); err != nil {

@@ -121,7 +121,7 @@ func (l *ledger) endRead(index uint64, before readStart, value []byte, found boo
 	switch {
 	case !ok && floor > 0:
 		l.wrong("key %d: %d bytes that no client wrote", index, len(value))
-	case !ok || s.run != l.run && floor == 0:
+	case !ok || (s.run != l.run && floor == 0):
 		l.count(func(v *result.Verify) { v.Unverified++ })
 	case s.run != l.run:
 		l.wrong("key %d: the value of an earlier run, though write %d was acknowledged or seen before", index, floor)

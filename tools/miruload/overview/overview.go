@@ -51,7 +51,7 @@ var ycsb = []struct{ mix, label string }{
 // each measured with one client and with chartCallers concurrent clients.
 func ChartLoads() []bench.Load {
 	return slices.DeleteFunc(Loads(), func(l bench.Load) bool {
-		return l.Callers != chartCallers && l.Callers != 1 || !slices.Contains(works, l.Work)
+		return (l.Callers != chartCallers && l.Callers != 1) || !slices.Contains(works, l.Work)
 	})
 }
 

@@ -78,7 +78,7 @@ func chartOf(c result.Chart) chart {
 	for _, l := range c.Lines {
 		drawn := line{name: l.Name}
 		for _, p := range l.Points {
-			if c.LogX && p.X <= 0 || c.LogY && p.Y <= 0 {
+			if (c.LogX && p.X <= 0) || (c.LogY && p.Y <= 0) {
 				continue // Skip the point, because a logarithmic axis can show only positive values.
 			}
 			drawn.points = append(drawn.points, plotter.XY(p))

@@ -74,7 +74,7 @@ func (s Study) Measure(ctx context.Context, r *Runner) (*result.Study, error) {
 	if err == nil {
 		err = s.addTables(ctx, r, report)
 	}
-	if report == nil || err != nil && len(report.Tables) == 0 {
+	if report == nil || (err != nil && len(report.Tables) == 0) {
 		return nil, err
 	}
 	report.Stamp(r.Began)

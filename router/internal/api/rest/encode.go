@@ -56,7 +56,7 @@ func (e *partEncoder) object(v reflect.Value) {
 	comma := ""
 	for field, value := range v.Fields() {
 		name, optional := strings.CutSuffix(field.Tag.Get("json"), ",omitempty")
-		if !field.IsExported() || optional && value.IsZero() {
+		if !field.IsExported() || (optional && value.IsZero()) {
 			continue
 		}
 		e.print(comma + `"` + name + `":`)

@@ -54,7 +54,7 @@ func TestEveryRouteIsChargedForItsLargestRequestAndResponse(t *testing.T) {
 			w := &probedWriter{statusOnly{header: http.Header{}}, kv.probe}
 			h.ServeHTTP(w, httptest.NewRequest(route.method, form.path, strings.NewReader(form.body)))
 			kv.probe.Check(t, 1<<20)
-			if w.status != http.StatusOK && w.status != http.StatusPreconditionFailed || h.budget.Used() != 0 {
+			if (w.status != http.StatusOK && w.status != http.StatusPreconditionFailed) || h.budget.Used() != 0 {
 				t.Errorf("status %d, and %d bytes remain charged", w.status, h.budget.Used())
 			}
 		})

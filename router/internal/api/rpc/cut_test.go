@@ -73,7 +73,7 @@ func (f *fakePins) page(name string, ask *kvpb.ScanPageRequest) *kvpb.Response {
 	}
 	page := &kvpb.ScanPageResponse{}
 	for _, r := range all {
-		if bytes.Compare(r.Key, ask.Start) < 0 || len(ask.End) > 0 && bytes.Compare(r.Key, ask.End) >= 0 {
+		if bytes.Compare(r.Key, ask.Start) < 0 || (len(ask.End) > 0 && bytes.Compare(r.Key, ask.End) >= 0) {
 			continue
 		}
 		if page.More = len(page.Records) == 3; page.More {

@@ -91,7 +91,7 @@ func (d *diagnostics) authorize(ctx context.Context, page diagpb.Page) error {
 	}
 	// With authentication off, every client passes the check above. So admit an anonymous caller only if
 	// Config.AdminActions is set. If that caller asks for a profile, require a verified certificate too.
-	if caller.Standing().Identified || d.config.AdminActions && (!page.IsProfile() || tlsconfig.PeerFrom(ctx).Verified) {
+	if caller.Standing().Identified || (d.config.AdminActions && (!page.IsProfile() || tlsconfig.PeerFrom(ctx).Verified)) {
 		return nil
 	}
 	const cause = "this page needs the login of an administrator, or a node certificate"

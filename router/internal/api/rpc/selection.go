@@ -43,7 +43,7 @@ func (s describedServices) GetServiceInfo() map[string]grpc.ServiceInfo {
 func selectKeyspace(caller *guard.Caller, call *tap.Info) {
 	namespace, database := call.Header[plainkeys.NamespaceHeader], call.Header[plainkeys.DatabaseHeader]
 	isPlainKV := strings.HasPrefix(call.FullMethodName, "/"+plainkeys.Service+"/")
-	if isPlainKV || len(namespace)+len(database) > 0 && strings.HasPrefix(call.FullMethodName, kvMethods) {
+	if isPlainKV || (len(namespace)+len(database) > 0 && strings.HasPrefix(call.FullMethodName, kvMethods)) {
 		caller.Select(namespace, database, call.Header[plainkeys.PrefixHeader])
 	}
 }

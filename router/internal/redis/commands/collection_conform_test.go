@@ -78,7 +78,7 @@ func compareCollections(t *testing.T) {
 	}
 	for _, name := range collectionCommands(t, addr) {
 		for _, way := range []string{"plain", "exec", "eval"} {
-			exempt := strings.HasSuffix(name, "|help") || slices.Contains(resptest.FieldExpiryCommands, name) || way == "eval" && slices.Contains(notInScripts, name)
+			exempt := strings.HasSuffix(name, "|help") || slices.Contains(resptest.FieldExpiryCommands, name) || (way == "eval" && slices.Contains(notInScripts, name))
 			if !exempt && !compared[[2]string{name, way}] {
 				t.Errorf("no generator has drawn a %s that succeeds (%s)", name, way)
 			}

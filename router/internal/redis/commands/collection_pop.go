@@ -38,7 +38,7 @@ func (p *Planner) popFirst(keys [][]byte, pop collection.Op, found popReply) Rep
 	})
 }
 
-func isEmptyPop(v collection.Value) bool { return v.IsNull() || v.Kind.IsAggregate() && v.Len == 0 }
+func isEmptyPop(v collection.Value) bool { return v.IsNull() || (v.Kind.IsAggregate() && v.Len == 0) }
 
 // planBlockingPop plans one attempt at a command like "BLPOP key [key ...] timeout". The attempt itself never waits.
 // If it finds nothing, the connection waits and tries again.

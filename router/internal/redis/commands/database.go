@@ -55,7 +55,7 @@ func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_
 			return nil, RefusalText(refusal)
 		}
 	}
-	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || n > 0 && caller != nil), ""
+	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || (n > 0 && caller != nil)), ""
 }
 
 // IsDatabase reports whether Redis would accept the argument as a database number. Database.Select may still refuse

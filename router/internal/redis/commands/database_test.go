@@ -30,7 +30,7 @@ func TestEveryKindOfKeyspaceMatchesRedis(t *testing.T) {
 					for _, c := range []*redistest.Conn{theirs, ours} {
 						resptest.Run(c, fmt.Sprintf("hello %d; flushall; select %d", 2+seed%2, k.DB))
 					}
-					if steps = redistest.InDatabase(k.DB, steps); (i+n+int(seed))%2 == 0 || k.Namespace.OneShard() && seed == 0 {
+					if steps = redistest.InDatabase(k.DB, steps); (i+n+int(seed))%2 == 0 || (k.Namespace.OneShard() && seed == 0) {
 						redistest.RunPipelined(t, theirs, ours, steps)
 					} else {
 						redistest.Run(t, theirs, ours, steps)

@@ -166,7 +166,7 @@ func TestAValueThatRedisMigratesHereReturnsUnchanged(t *testing.T) {
 			}
 			expectReply(t, theirs, "+OK", "migrate", host, port, "k", "3", "60000", "copy", "replace")
 			isOlder := versionOf(dumpOf(t, theirs, "k")) < 14
-			if isValkey && strings.Contains(name, "expiries") || (isValkey || isOlder) && strings.Contains(name, "two trailers") {
+			if (isValkey && strings.Contains(name, "expiries")) || ((isValkey || isOlder) && strings.Contains(name, "two trailers")) {
 				expectReply(t, theirs, "-ERR", "restore", "back", "0", dumpOf(t, ours, "k"))
 				return
 			}

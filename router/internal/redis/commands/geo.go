@@ -47,7 +47,7 @@ func planGeoAdd(p *Planner, args [][]byte) Reply {
 		}
 		op.Flags |= flag
 	}
-	if len(triples) == 0 || len(triples)%3 != 0 || op.Has(collection.ZIfAbsent) && op.Has(collection.ZIfPresent) {
+	if len(triples) == 0 || len(triples)%3 != 0 || (op.Has(collection.ZIfAbsent) && op.Has(collection.ZIfPresent)) {
 		return Fails(ErrSyntax)
 	}
 	op.Ints, op.Args = make([]int64, 0, len(triples)/3), make([][]byte, 0, len(triples)/3)

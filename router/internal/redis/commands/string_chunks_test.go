@@ -90,7 +90,7 @@ func TestWatchesSeeTheSameChangesOfSmallAndLargeStrings(t *testing.T) {
 		var got []any
 		for page := (keys.Page{Bytes: store.Data.Do(feed).GetFeedPage().Changes}); len(page.Bytes) > 0; {
 			var change keys.Change
-			if err := page.Next(&change); err != nil || change.Type != 0 || change.Op != 0 || !change.Deleted && change.Length != length {
+			if err := page.Next(&change); err != nil || change.Type != 0 || change.Op != 0 || (!change.Deleted && change.Length != length) {
 				t.Fatalf("got %+v, %v", change, err)
 			}
 			if !change.Deleted {

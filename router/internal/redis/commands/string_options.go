@@ -37,7 +37,7 @@ func parseSet(name string, args [][]byte) (setOptions, string) {
 			}
 		case "ifeq", "ifne":
 			i++
-			if i == len(args) || o.test != "" && o.test != option {
+			if i == len(args) || (o.test != "" && o.test != option) {
 				return o, ErrSyntax
 			}
 			o.test = option

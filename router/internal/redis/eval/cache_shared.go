@@ -72,7 +72,7 @@ func (c *sharedScripts) compile(s cachedScript) (*Script, error) {
 // exists reports whether any router has a script. During a SCRIPT FLUSH it checks only this router's cache.
 func (c *sharedScripts) exists(sha string) bool {
 	_, found := c.get(sha)
-	return found || !c.flushing() && c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_HAS_SCRIPT, Name: []byte(sha)}).Count > 0
+	return found || (!c.flushing() && c.mesh.Do(&relaypb.Op{Verb: relaypb.Verb_VERB_HAS_SCRIPT, Name: []byte(sha)}).Count > 0)
 }
 
 // fetch copies a script from another router into the cache, after it has checked the source against the SHA-1.

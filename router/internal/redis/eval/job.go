@@ -216,7 +216,7 @@ func (j *Job) Err() error { return j.err }
 
 // discarded reports whether a job that has ended is known to have had no effect.
 func (j *Job) discarded() bool {
-	return errors.As(j.err, new(script.Error)) || j.err != nil && kvpb.DetailOf(j.err).GetKind() == kvpb.Kind_KIND_REFUSED
+	return errors.As(j.err, new(script.Error)) || (j.err != nil && kvpb.DetailOf(j.err).GetKind() == kvpb.Kind_KIND_REFUSED)
 }
 
 // Hold reserves n bytes of the memory budget for data that the job keeps, such as a reply. The bytes are released

@@ -56,7 +56,7 @@ func newLargeScene(t *testing.T, store resp.Store, routerMiB memory.Size) largeS
 func (s largeScene) expect(want any, args ...any) {
 	s.t.Helper()
 	got, err := s.Do(s.t.Context(), args...).Result()
-	if err != nil && !strings.HasPrefix(err.Error(), fmt.Sprint(want)) || err == nil && fmt.Sprint(got) != fmt.Sprint(want) {
+	if (err != nil && !strings.HasPrefix(err.Error(), fmt.Sprint(want))) || (err == nil && fmt.Sprint(got) != fmt.Sprint(want)) {
 		s.t.Errorf("%.60s: got %.80s, %v, want %.80s", fmt.Sprint(args[:2]), fmt.Sprint(got), err, fmt.Sprint(want))
 	}
 }
@@ -239,7 +239,7 @@ func TestATransactionReturnsMoreThanAStoreCan(t *testing.T) {
 				last = multi.Get(t.Context(), fmt.Sprint(i%2))
 			}
 			_, err := multi.Exec(t.Context())
-			if test.fits && last.Val() != value || !test.fits && !strings.Contains(fmt.Sprint(err), "would return more than") {
+			if (test.fits && last.Val() != value) || (!test.fits && !strings.Contains(fmt.Sprint(err), "would return more than")) {
 				t.Errorf("%+v: got %d bytes, %v", test, len(last.Val()), err)
 			}
 			s.expect(1, "get", "n")

@@ -91,7 +91,7 @@ func (j *Job) checkReplies(bytes, limit int) error {
 // prefetch reads the keys of a multi-key command in one round trip. It leaves out the keys that the command only
 // overwrites, as MSET does.
 func (j *Job) prefetch(requests []commands.KeyRequest) error {
-	if len(requests) == 0 || len(requests) == 1 && requests[0].Request.GetBatchWrite() == nil {
+	if len(requests) == 0 || (len(requests) == 1 && requests[0].Request.GetBatchWrite() == nil) {
 		return nil
 	}
 	var keys [][]byte

@@ -96,7 +96,7 @@ func TestManyEditsOfALargeStringSucceedInAPipelineOrTransaction(t *testing.T) {
 				replies.WriteString(c.Answer())
 			}
 		})
-		if set := strings.Count(replies.String(), ":0\r\n"); set != 250 || scene.offset > 0 && copies > 200 {
+		if set := strings.Count(replies.String(), ":0\r\n"); set != 250 || (scene.offset > 0 && copies > 200) {
 			t.Errorf("%v: %d bits were set with %d copies", scene, set, copies)
 		}
 		resptest.Exchange(t, c, "bitcount k", ":250")

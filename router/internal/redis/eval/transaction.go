@@ -93,7 +93,7 @@ func (t *Transaction) MayPartlyFail() bool {
 	var effectsBefore, limitBefore bool
 	for i := range t.Steps {
 		effects, limit := t.Steps[i].hasEffects(), t.Steps[i].mayExceedLimits()
-		if effects && limitBefore || limit && effectsBefore {
+		if (effects && limitBefore) || (limit && effectsBefore) {
 			return true
 		}
 		effectsBefore = effectsBefore || effects

@@ -117,7 +117,7 @@ func (ch *chain) wrap(index int, l *Link, original *optimistic.Job, ended func()
 		// If this command has failed, keep the later commands from running. Let them run, however, if the error is
 		// only a script's own error reply. Such an error has no ErrorDetail, so d is nil.
 		d := kvpb.DetailOf(err)
-		if d != nil || err != nil && l.Function == nil {
+		if d != nil || (err != nil && l.Function == nil) {
 			ch.breakAt(index)
 		}
 		l.Ran = d == nil || !chained.leadsTo(perCommand, kvpb.ErrorResponse(d))

@@ -28,7 +28,7 @@ var errTooManyConflicts = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "other writes kep
 //   - It changes collections, or has keys with several hashes.
 func (x *execution) writesQueuedKeys() bool {
 	runner, txn := x.executor.config.Runner, x.request.GetTxn()
-	if runner.Jobs() == 0 && !runner.HasClaims() || x.request.GetGet() != nil || txn != nil && !write.TxnWrites(txn) {
+	if (runner.Jobs() == 0 && !runner.HasClaims()) || x.request.GetGet() != nil || (txn != nil && !write.TxnWrites(txn)) {
 		return false
 	}
 	keys, _ := keysOf(x.request)

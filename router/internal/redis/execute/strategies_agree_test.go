@@ -133,8 +133,8 @@ func (s *scene) await(strategy execute.Strategy, r *kvpb.Request) *kvpb.Response
 
 func (s *scene) singly(strategy execute.Strategy, requests []*kvpb.Request) (responses []*kvpb.Response) {
 	if slices.ContainsFunc(requests, func(r *kvpb.Request) bool {
-		return strategy == execute.LongRead && r.GetGet().GetOp() == nil ||
-			strategy == execute.Located && !collection.CodeOf(r.GetGeneric().GetValue()).Searches()
+		return (strategy == execute.LongRead && r.GetGet().GetOp() == nil) ||
+			(strategy == execute.Located && !collection.CodeOf(r.GetGeneric().GetValue()).Searches())
 	}) {
 		return nil
 	}

@@ -57,7 +57,7 @@ func isSketch(value []byte) bool {
 	if len(value) < headerBytes || string(value[:len(magic)]) != magic {
 		return false
 	}
-	return value[encodingAt] == encodingSparse || value[encodingAt] == encodingDense && len(value) == denseBytes
+	return value[encodingAt] == encodingSparse || (value[encodingAt] == encodingDense && len(value) == denseBytes)
 }
 
 func (s *Sketch) mergeSparse(runs []byte) error {

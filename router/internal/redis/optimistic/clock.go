@@ -102,7 +102,7 @@ func expiryAt(ms uint64) *kvpb.Expiry {
 // needsTime reports whether a command needs the shard's current time to compute or compare TTLs. A read needs the
 // time only if it omits the key's value, because commands such as PTTL are sent that way.
 func needsTime(c *command.Command) bool {
-	return c.Kind == command.Read && !c.ReturnPrevious || c.When != command.Always || c.Expiry.Lifetime == command.Until ||
+	return (c.Kind == command.Read && !c.ReturnPrevious) || c.When != command.Always || c.Expiry.Lifetime == command.Until ||
 		slices.ContainsFunc(c.Writes, func(part command.Command) bool { return needsTime(&part) })
 }
 

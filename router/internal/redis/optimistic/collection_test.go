@@ -128,7 +128,7 @@ func compareRoundsWithShard(t *testing.T, keys []string, perJob int, drawOne fun
 						return err
 					}
 					for i, request := range kept {
-						if response, err := tx.Do(request); err != nil || !fails && resultText(response) != want[i] {
+						if response, err := tx.Do(request); err != nil || (!fails && resultText(response) != want[i]) {
 							t.Errorf("round %d: %v, got %.200s, want %.200s", round, err, resultText(response), want)
 						}
 					}

@@ -62,7 +62,7 @@ func (tx *Tx) commitRequest() commit {
 	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
 	c.opWork = tx.accepted.opWork
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
-	c.small = c.small || tx.speculative && len(writes) > 0 && c.oneHash
+	c.small = c.small || (tx.speculative && len(writes) > 0 && c.oneHash)
 	if c.ops || len(c.txn.Compare)+len(c.txn.ThenOps)+len(c.txn.ElseOps) > command.MaxBatch {
 		c.small, c.txn.ElseOps = false, nil
 	}
@@ -99,7 +99,7 @@ func (tx *Tx) comparison() commit {
 	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}}
 	seen, several, heads := false, false, false
 	for key, e := range tx.entries {
-		several = several || seen && e.hash != c.hash
+		several = several || (seen && e.hash != c.hash)
 		seen, c.hash = true, e.hash
 		if !e.blind {
 			c.txn.Compare = append(c.txn.Compare, Unchanged(e.key, tx.reads[key].GetResponse))

@@ -94,7 +94,7 @@ func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	for _, key := range keys {
 		_, asked := tx.reads[string(key)]
 		_, used := tx.entries[string(key)]
-		if asked || used || command.CheckKey(key) != nil || tx.failed != nil && tx.failed[partition.Of(key)] != nil || tx.speculate(j, key) {
+		if asked || used || command.CheckKey(key) != nil || (tx.failed != nil && tx.failed[partition.Of(key)] != nil) || tx.speculate(j, key) {
 			continue
 		}
 		tx.mu.Lock()

@@ -80,7 +80,7 @@ func TestEveryKindHasAnExample(t *testing.T) {
 		}
 		_, isWrite := writeExamples[kind]
 		_, isShards := shardExamples[kind]
-		if isWrite != kind.IsWrite() || !isWrite && !isShards && !slices.Contains(slices.Concat(compositeKinds, stepKinds), kind) {
+		if isWrite != kind.IsWrite() || (!isWrite && !isShards && !slices.Contains(slices.Concat(compositeKinds, stepKinds), kind)) {
 			t.Errorf("kind %d (%q) has no example in the right table of this file", kind, kind.Name())
 		}
 	}
@@ -207,7 +207,7 @@ func TestOnlyTheShardExecutesItsOwnCommands(t *testing.T) {
 		}
 		runJob(t, fsmtest.New(), func(tx *Tx) error {
 			out, err := tx.evaluate(&c)
-			if out.Applied || !kind.IsRemoval() && out.Refusal != effect.Unsupported { // a job has nothing to reap
+			if out.Applied || (!kind.IsRemoval() && out.Refusal != effect.Unsupported) { // a job has nothing to reap
 				t.Errorf("kind %d in a job: %+v", kind, out)
 			}
 			return err

@@ -12,7 +12,7 @@ import (
 
 // checkOrUsePieces is like Tx.check, but changes to a commit in pieces where that lifts the limit (X34).
 func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
-	if keys > MaxWideKeys || keys > tx.limit.keys && !tx.wide {
+	if keys > MaxWideKeys || (keys > tx.limit.keys && !tx.wide) {
 		return tx.check(keys, s)
 	}
 	if !tx.large.inPieces {

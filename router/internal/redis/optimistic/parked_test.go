@@ -80,7 +80,7 @@ func TestAJobThatWaitsForAShardDelaysOnlyItsOwnClient(t *testing.T) {
 				if got, next := <-waiter, <-after; got != want || next != (outcome{ok, want.took}) || (<-later).reason != ok {
 					t.Errorf("the job that waits: %v, want %v; the next of its client: %v", got, want, next)
 				}
-				order = slices.DeleteFunc(order, func(name string) bool { return name == "bob" || name == "ann1" && want.reason != ok })
+				order = slices.DeleteFunc(order, func(name string) bool { return name == "bob" || (name == "ann1" && want.reason != ok) })
 				if !slices.IsSorted(order) {
 					t.Errorf("safety violation: the order is %s", order)
 				}

@@ -67,7 +67,7 @@ func (all *assignments) add(j *Job) {
 	for _, hash := range j.heldHashes() {
 		id := userHash{j.User, hash}
 		a := all.byUser[id]
-		if a.jobs == 0 || a.ordered == 0 && j.queue.serial < a.queue.serial {
+		if a.jobs == 0 || (a.ordered == 0 && j.queue.serial < a.queue.serial) {
 			a.queue = j.queue
 		}
 		a.jobs++

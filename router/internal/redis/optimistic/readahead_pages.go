@@ -76,7 +76,7 @@ func (p *pageReader) shouldUse(tx *Tx, key []byte) bool {
 //
 // A job with more than MaxKeys keys always scans, because its commit must check whole key ranges for changes.
 func (p *pageReader) replacePrefetch(tx *Tx, keys [][]byte) bool {
-	return len(keys) > 0 && p.shouldUse(tx, keys[0]) && (tx.wide || len(keys) < readahead.RecordsPerKey && p.nextLimit(tx) > 0)
+	return len(keys) > 0 && p.shouldUse(tx, keys[0]) && (tx.wide || (len(keys) < readahead.RecordsPerKey && p.nextLimit(tx) > 0))
 }
 
 // load tries to get a key's record from a range scan, and adds the record to tx.reads. It sends a new scan if no

@@ -224,7 +224,7 @@ func (r *round) removeJobsOfShard(tx *Tx, err error) (removed bool) {
 			others = append(others, j)
 		}
 	}
-	if len(affected) == 0 || leaderlessShard(err) == 0 && (len(others) == 0 || tx.late()) {
+	if len(affected) == 0 || (leaderlessShard(err) == 0 && (len(others) == 0 || tx.late())) {
 		return false
 	}
 	for _, j := range affected {
@@ -265,7 +265,7 @@ func (r *round) runJobs(tx *Tx) error {
 		if r.parkBehindEarlierJob(j) {
 			continue
 		}
-		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone || r.jobs[0].uncontested && !j.uncontested) {
+		if len(r.jobs) > 0 && (j.alone || r.jobs[0].alone || (r.jobs[0].uncontested && !j.uncontested)) {
 			break
 		}
 		if last != nil && tx.waits > waits && !j.alone {
@@ -301,7 +301,7 @@ func (r *round) runJobs(tx *Tx) error {
 			break
 		}
 		err = tx.validateFailure(err)
-		if isConflict(err) || errors.Is(err, errLate) || tx.late() && hadNoEffect(err) || r.failedForOthers(tx, err) {
+		if isConflict(err) || errors.Is(err, errLate) || (tx.late() && hadNoEffect(err)) || r.failedForOthers(tx, err) {
 			r.jobs = append(r.jobs, rest...)
 			return err
 		}

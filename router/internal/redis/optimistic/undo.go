@@ -153,7 +153,7 @@ func (tx *Tx) returnToSavepoint() error {
 		}
 	}
 	// The keys that the command has read stay, and may need pieces by themselves.
-	tx.large.inPieces = tx.savepoint.inPieces || tx.large.inPieces && tx.check(len(tx.entries), tx.size) != nil
+	tx.large.inPieces = tx.savepoint.inPieces || (tx.large.inPieces && tx.check(len(tx.entries), tx.size) != nil)
 	return nil
 }
 

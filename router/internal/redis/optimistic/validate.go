@@ -110,7 +110,7 @@ func (tx *Tx) validateNewReads(ctx context.Context) error {
 	tx.mu.Lock()
 	// Skip the validation if the job's run has ended, or if its reads are known to be valid. Also skip it for a job
 	// with very many keys (tx.wide). Validating that job's key ranges would hold up the shard's other log entries.
-	if ctx.Err() != nil || tx.wide || tx.consistent() && (!tx.newlyClaimed || tx.compared == 0) {
+	if ctx.Err() != nil || tx.wide || (tx.consistent() && (!tx.newlyClaimed || tx.compared == 0)) {
 		tx.mu.Unlock()
 		return nil
 	}
@@ -146,7 +146,7 @@ func (tx *Tx) needsNoComparison() bool { return tx.consistent() && (!tx.wide || 
 //   - Only one key was read, from a leader that confirmed its leadership.
 //   - All the records came in one response: the shard's rejection of the previous commit.
 func (tx *Tx) consistent() bool {
-	if tx.compared <= tx.validated || tx.compared == 1 && !tx.unconfirmed && !tx.speculative {
+	if tx.compared <= tx.validated || (tx.compared == 1 && !tx.unconfirmed && !tx.speculative) {
 		return true
 	}
 	for key, e := range tx.entries {

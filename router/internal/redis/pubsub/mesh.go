@@ -203,7 +203,7 @@ func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
 	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
 	for _, p := range m.peers {
-		if !p.servesRedis && op.Verb != relaypb.Verb_VERB_CLAIM_TURN || !chosen(p.id) {
+		if (!p.servesRedis && op.Verb != relaypb.Verb_VERB_CLAIM_TURN) || !chosen(p.id) {
 			continue
 		}
 		if part, awaited := p.enqueue(op); awaited {

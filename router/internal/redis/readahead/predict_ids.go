@@ -120,7 +120,7 @@ func words(text []byte) iter.Seq2[int, []byte] {
 }
 
 func inWord(b byte) bool {
-	return 'a' <= b && b <= 'z' || 'A' <= b && b <= 'Z' || '0' <= b && b <= '9' || b == '-' || b == '_' || b == '.'
+	return ('a' <= b && b <= 'z') || ('A' <= b && b <= 'Z') || ('0' <= b && b <= '9') || b == '-' || b == '_' || b == '.'
 }
 
 // nthWord returns the word with index n of a text, or nil if the text has fewer words.

@@ -41,7 +41,7 @@ func (c *Cache) Speculate(r Reader, key []byte, nowMs uint64) *kvpb.GetResponse 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	record, score := c.candidate(r, shape, key, nowMs)
-	if *score < 0 || record == Absent && *score < AbsentAfterReads {
+	if *score < 0 || (record == Absent && *score < AbsentAfterReads) {
 		return nil
 	}
 	return record
@@ -66,7 +66,7 @@ func (c *Cache) Score(r Reader, key []byte, nowMs uint64, actual *kvpb.GetRespon
 // the even slots for cached records. The caller holds c.mu.
 func (c *Cache) candidate(r Reader, shape uint64, key []byte, nowMs uint64) (record *kvpb.GetResponse, score *int8) {
 	found := c.find(string(key))
-	if found == nil || found.namespace != r.Namespace || found.record.ExpiryMs != 0 && found.record.ExpiryMs <= nowMs {
+	if found == nil || found.namespace != r.Namespace || (found.record.ExpiryMs != 0 && found.record.ExpiryMs <= nowMs) {
 		return Absent, &c.scores[shape%scoreSlots|1]
 	}
 	return found.record, &c.scores[shape%scoreSlots&^1]

@@ -165,7 +165,7 @@ func (m *meter) fail(text string) {
 	plain := !strings.ContainsFunc(code, func(r rune) bool { return r <= ' ' || r > '~' || r == ':' || r == '#' })
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !plain || code == "" || len(code) > maxErrorCodeBytes || m.errors[code] == 0 && len(m.errors) >= maxErrorCodes {
+	if !plain || code == "" || len(code) > maxErrorCodeBytes || (m.errors[code] == 0 && len(m.errors) >= maxErrorCodes) {
 		code = "ERR"
 	}
 	m.failure = strings.Clone(code) // Copy the code, so that it does not keep the whole error text in memory.

@@ -159,7 +159,7 @@ func (s *ruleSet) limit(p *pdpb.Grant) *pdpb.Grant {
 	g := scopeOf(p)
 	g.Read = p.Read && s.allowed&read != 0
 	g.Write = p.Write && s.allowed&write != 0
-	g.Admin = g.Read && g.Write && (p.Admin || coversAllKeys(p) && s.allowed&adminCategory != 0)
+	g.Admin = g.Read && g.Write && (p.Admin || (coversAllKeys(p) && s.allowed&adminCategory != 0))
 	return g
 }
 

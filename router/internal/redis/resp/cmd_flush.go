@@ -32,7 +32,7 @@ type flushed interface {
 // It replies only when the deletion is complete, even with the option ASYNC. If it replied sooner, other routers
 // would still show the keys, and the ongoing deletion could remove what the client writes next.
 func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
-	if len(args) > 2 || len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync" {
+	if len(args) > 2 || (len(args) == 2 && wire.Lower(args[1]) != "async" && wire.Lower(args[1]) != "sync") {
 		w.Fail(commands.ErrSyntax)
 		return
 	}

@@ -81,7 +81,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		x.Steps = append(x.Steps, x.planStep(c, in))
 	}
 	x.local = x.local || x.database.DB != c.database.DB
-	x.needJob = x.needJob || !c.server.config.SplitMulti && x.RereadsString()
+	x.needJob = x.needJob || (!c.server.config.SplitMulti && x.RereadsString())
 	form := c.server.executor.FormOfExec(execute.Exec{
 		Keys: x.Keys, Bytes: x.requestBytes, Watches: len(x.Watched) > 0, NeedsFunction: x.needJob, MayPartlyFail: x.MayPartlyFail(),
 	})
@@ -193,13 +193,13 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 				txn.ThenOps = append(txn.ThenOps, write.ToTxn(req.Request))
 				txns[n].Write = txns[n].Write || req.Write
 				txns[n].Ops = txns[n].Ops || req.Ops
-				txns[n].MayReturnMuch = txns[n].MayReturnMuch || (!req.Write || req.HasPrevious) && x.fitsJob()
+				txns[n].MayReturnMuch = txns[n].MayReturnMuch || ((!req.Write || req.HasPrevious) && x.fitsJob())
 			}
 		}
 	}
 	r := func(w *wire.Writer, results []*kvpb.Response) {
 		d := commands.Failure(results)
-		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].Ops) {
+		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || (reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].Ops)) {
 			w.Fail(errCrossSlot(x.Keys, len(x.Watched) == 0))
 			return
 		}

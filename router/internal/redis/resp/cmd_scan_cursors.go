@@ -76,7 +76,7 @@ func (c *cursors) add(owner string, p position) uint64 {
 	weight := max(1, len(p.after), c.maxBytes/c.max)
 	c.byID[p.id] = c.order.Push(owner, p, weight)
 	c.bytes += len(p.after)
-	for len(c.byID) > c.max || c.bytes > c.maxBytes && len(c.byID) > 1 {
+	for len(c.byID) > c.max || (c.bytes > c.maxBytes && len(c.byID) > 1) {
 		victim := c.order.Victim()
 		c.order.Remove(victim)
 		delete(c.byID, victim.Value.id)

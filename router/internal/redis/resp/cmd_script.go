@@ -165,7 +165,7 @@ func runScriptExists(c *conn, w *wire.Writer, args [][]byte) {
 }
 
 func runScriptFlush(c *conn, w *wire.Writer, args [][]byte) {
-	if len(args) > 3 || len(args) == 3 && wire.Lower(args[2]) != "async" && wire.Lower(args[2]) != "sync" {
+	if len(args) > 3 || (len(args) == 3 && wire.Lower(args[2]) != "async" && wire.Lower(args[2]) != "sync") {
 		w.Fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
 		return
 	}

@@ -160,7 +160,7 @@ func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) (errText 
 		return "ERR OPTIN and OPTOUT are not compatible with BCAST"
 	case mode.optIn && mode.optOut:
 		return "ERR You can't specify both OPTIN mode and OPTOUT mode"
-	case t != nil && (mode.optIn && t.optOut || mode.optOut && t.optIn):
+	case t != nil && ((mode.optIn && t.optOut) || (mode.optOut && t.optIn)):
 		return "ERR You can't switch OPTIN/OPTOUT mode" + beforeSwitching
 	case len(existing)+len(prefixes) > maxPrefixes:
 		return errTooManyPrefixes

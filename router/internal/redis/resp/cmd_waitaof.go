@@ -26,7 +26,7 @@ func waitAOFCommand() command {
 func runWaitAOF(c *conn, w *wire.Writer, args [][]byte) {
 	needsLocal, errText := parseWaitAOF(args)
 	disks := c.server.syncedDisks()
-	if errText != "" || needsLocal && disks == 0 {
+	if errText != "" || (needsLocal && disks == 0) {
 		w.Fail(cmp.Or(errText, errNotSynced))
 		return
 	}

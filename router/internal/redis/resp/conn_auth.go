@@ -39,8 +39,8 @@ func (c *command) classify() {
 	usesData := c.HasFlag("write") || c.HasFlag("readonly") || c.Group == "scripting"
 	c.needs = needs{
 		public:    c.HasFlag("no_auth"),
-		admin:     c.adminOnly || c.HasFlag("admin") && !c.anyUser,
-		metered:   c.metered || usesData && !c.adminOnly,
+		admin:     c.adminOnly || (c.HasFlag("admin") && !c.anyUser),
+		metered:   c.metered || (usesData && !c.adminOnly),
 		onlyReads: c.HasFlag("readonly"),
 	}
 	for i := range c.subs {
@@ -254,7 +254,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 			return commands.RefusalText(d)
 		}
 	}
-	namesUser := credentials.User != "" && credentials.User != access.DefaultUser || access.IsToken(credentials.Secret)
+	namesUser := (credentials.User != "" && credentials.User != access.DefaultUser) || access.IsToken(credentials.Secret)
 	if namesUser && p != nil && p.Record().UsersWithheld {
 		return errUsersWithheld
 	}
@@ -273,7 +273,7 @@ func (s *Server) ignores(wrong access.Credentials) bool {
 		return false
 	}
 	u := p.User(access.DefaultUser)
-	return !p.Enabled() || u != nil && u.Record().Anonymous && !u.Record().Disabled
+	return !p.Enabled() || (u != nil && u.Record().Anonymous && !u.Record().Disabled)
 }
 
 // greet authenticates HELLO, whose credentials are optional.

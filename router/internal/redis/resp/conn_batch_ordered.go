@@ -81,7 +81,7 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	case len(p.requests) == 0:
 		fits = true
 	case p.job != nil:
-		fits = b.used == 0 && !o.closed || b.used > 0 && b.followsJobs(&p)
+		fits = (b.used == 0 && !o.closed) || (b.used > 0 && b.followsJobs(&p))
 	default:
 		fits = !o.closed && (b.used == 0 || shares)
 	}
@@ -94,7 +94,7 @@ func (b *batch) addInOrder(p commandPlan, c call) bool {
 	// If a PUBLISH comes before the batch's first store request, close the batch to store requests. Otherwise the
 	// message would have to wait until those later requests commit.
 	leads := c.publishes && b.used+len(p.requests) == 0
-	o.closed = o.closed || leads || len(p.requests) > 0 && !shares
+	o.closed = o.closed || leads || (len(p.requests) > 0 && !shares)
 	// Reserve memory for the requests, and ignore a failure. The first command of a batch must run even if memory is
 	// short. For every later command, b.hasRoom has already made the reservation.
 	b.reserve(min(len(p.requests), maxBatchRequests))
@@ -194,7 +194,7 @@ func (o *totalOrder) extend(p *commandPlan, needsVersions bool) (r run, ok bool)
 			return r, false
 		}
 	}
-	return r, !r.manyHashes || !needsVersions && !o.confined()
+	return r, !r.manyHashes || (!needsVersions && !o.confined())
 }
 
 // addTxn tries to add an EXEC to r, a series of pipelined commands that will share one Txn request. It returns false

@@ -177,7 +177,7 @@ func TestReadersThatFindNothingDoNotWakeEachOther(t *testing.T) {
 		return response
 	}))
 	redistest.Dial(t, s.addr).Send(resptest.Commands("xreadgroup group h c block 0 streams s >"))
-	s.until("the second reader has woken the first", func() bool { return s.store.tries.Load() >= 3 && s.server.Turns() == 0 || writes.Load() > 2 })
+	s.until("the second reader has woken the first", func() bool { return (s.store.tries.Load() >= 3 && s.server.Turns() == 0) || writes.Load() > 2 })
 	if writes.Load() > 2 {
 		t.Fatal("safety violation: tries that find nothing write to the stream")
 	}

@@ -66,7 +66,7 @@ func (c *conn) chargeKeys(held *int, keys int) string {
 // reserves any memory that the command's requests need. The caller must then add the command, because only running
 // the batch releases this memory.
 func (b *batch) takesWhole(keys int) bool {
-	return keys <= ownRequests || keys <= maxBatchRequests && b.reserve(keys)
+	return keys <= ownRequests || (keys <= maxBatchRequests && b.reserve(keys))
 }
 
 // reserve tries to reserve memory for the given number of further requests, and reports whether it could. The memory

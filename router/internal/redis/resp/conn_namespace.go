@@ -111,5 +111,5 @@ func (c *conn) inNamespace() bool {
 
 // sees reports whether the connection may see information about the clients of the namespace with the given ID.
 func (c *conn) sees(namespace uint64) bool {
-	return namespace == c.namespace.ID || c.namespace.IsRoot() && c.caller.Administers()
+	return namespace == c.namespace.ID || (c.namespace.IsRoot() && c.caller.Administers())
 }

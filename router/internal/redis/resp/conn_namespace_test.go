@@ -90,7 +90,7 @@ func formsOfEveryRow(names []string, withAdministration bool) (forms [][]string)
 	for _, command := range resp.CommandNames() {
 		words := strings.Split(command, "|")
 		at := slices.IndexFunc(rows, func(row resp.Row) bool { return row.Name == command })
-		if command == "client|reply" || !withAdministration && (words[0] == "acl" || command == "client|kill") {
+		if command == "client|reply" || (!withAdministration && (words[0] == "acl" || command == "client|kill")) {
 			continue
 		}
 		forms = append(forms, words, append(slices.Clone(words), "0"))

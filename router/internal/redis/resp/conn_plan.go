@@ -28,7 +28,7 @@ func (c *conn) addReply(r commands.Reply, held int) { c.addPlan(commandPlan{repl
 // queued, the queued commands are executed first.
 func (c *conn) addPlan(p commandPlan, held int) {
 	next := call{cmd: c.last.Load(), reply: p.reply, refs: len(p.requests), held: held, publishes: p.publishes, delay: c.quotaDelay.take()}
-	if c.chain.collecting && c.chain.add(p, next) || c.batch.add(p, next) {
+	if (c.chain.collecting && c.chain.add(p, next)) || c.batch.add(p, next) {
 		return
 	}
 	chains := c.chain.follows(&p)

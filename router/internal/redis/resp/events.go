@@ -166,7 +166,7 @@ func (f family) getsEvents(name []byte) bool {
 		return false
 	}
 	return slices.ContainsFunc([]string{keyspacePrefix, keyeventPrefix}, func(prefix string) bool {
-		return bytes.HasPrefix(literal, []byte(prefix)) || len(literal) < len(name) && bytes.HasPrefix([]byte(prefix), literal)
+		return bytes.HasPrefix(literal, []byte(prefix)) || (len(literal) < len(name) && bytes.HasPrefix([]byte(prefix), literal))
 	})
 }
 

@@ -118,7 +118,7 @@ func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 	stamp, value := binary.BigEndian.Uint64(encoded), eventClasses(binary.BigEndian.Uint16(encoded[8:]))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if stamp == 0 || stamp < s.stamp || stamp == s.stamp && value <= s.value {
+	if stamp == 0 || stamp < s.stamp || (stamp == s.stamp && value <= s.value) {
 		return false
 	}
 	missed = value&^s.value != 0 && time.Since(time.Unix(0, int64(stamp))).Abs() > maxSettingDelay

@@ -21,7 +21,7 @@ type namespace struct {
 // has one.
 func (n namespace) owns(full []byte) bool {
 	_, ok := n.Cut(full)
-	return ok || n.IsRoot() && !n.guard.HasKeyspaces()
+	return ok || (n.IsRoot() && !n.guard.HasKeyspaces())
 }
 
 // reservesName reports whether a key or channel name is forbidden because it begins with another namespace's prefix.

@@ -137,7 +137,7 @@ func (t table) find(args [][]byte) (cmd *command, errText string) {
 }
 
 func (c *command) accepts(args int) bool {
-	return c.Arity > 0 && args == c.Arity || c.Arity < 0 && args >= -c.Arity
+	return (c.Arity > 0 && args == c.Arity) || (c.Arity < 0 && args >= -c.Arity)
 }
 
 // lookup finds a command whatever the case of its name, without allocating.

@@ -63,7 +63,7 @@ func TestDocsListEveryAbsentCommand(t *testing.T) {
 	absent := slices.DeleteFunc(strings.Fields(known), func(name string) bool {
 		parent, _, isSub := strings.Cut(name, "|")
 		top := served.byName[parent]
-		return served.named([]byte(name)) != nil || isSub && (top == nil || top.subs == nil) // the parent's entry covers those
+		return served.named([]byte(name)) != nil || (isSub && (top == nil || top.subs == nil)) // the parent's entry covers those
 	})
 	_, section, _ := strings.Cut(readText(t, referencePage), "\n## Absent commands\n")
 	section, _, _ = strings.Cut(section, "\n## ")

@@ -84,7 +84,7 @@ func beginKeySpec(w *wire.Writer, c *command) {
 	switch {
 	case c.Group == "pubsub":
 		w.Words([]string{"not_key"})
-	case c.HasFlag("write") || c.runsScript && !c.HasFlag("readonly"):
+	case c.HasFlag("write") || (c.runsScript && !c.HasFlag("readonly")):
 		w.Words([]string{"RW", "access", "update"})
 	default:
 		w.Words([]string{"RO", "access"})

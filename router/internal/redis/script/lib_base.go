@@ -107,7 +107,7 @@ func baseXpcall(c call) int {
 }
 
 func baseGetMetatable(c call) int {
-	if t, ok := c.value(1).(*lua.LTable); ok && t.Metatable == readOnly || c.GetMetatable(c.Get(1)) == scalarMetatable {
+	if t, ok := c.value(1).(*lua.LTable); (ok && t.Metatable == readOnly) || c.GetMetatable(c.Get(1)) == scalarMetatable {
 		return c.results(lua.LNil)
 	}
 	return c.results(c.GetMetatable(c.Get(1)))

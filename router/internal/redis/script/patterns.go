@@ -261,7 +261,7 @@ func inClass(b, class byte) bool {
 	case 'w':
 		in = letter || digit
 	case 'x':
-		in = digit || letter && b|lower <= 'f'
+		in = digit || (letter && b|lower <= 'f')
 	case 'z':
 		in = b == 0
 	default:

@@ -91,7 +91,7 @@ func (c *conn) run(q wire.Command) {
 	case !known:
 		c.writer.Fail(fmt.Sprintf("ERR unknown command '%s': this is a Sentinel port, which only names a router; send other commands to the Redis port",
 			commands.Shown([]byte(name), 128)))
-	case len(q.Args) < cmd.minArgs || cmd.maxArgs > 0 && len(q.Args) > cmd.maxArgs:
+	case len(q.Args) < cmd.minArgs || (cmd.maxArgs > 0 && len(q.Args) > cmd.maxArgs):
 		c.writer.Fail(commands.ErrArity(name))
 	case c.subscriptions() > 0 && c.writer.Proto < 3 && !cmd.whileSubscribed:
 		c.writer.Fail("ERR Can't execute '" + name + "': only (P)SUBSCRIBE / (P)UNSUBSCRIBE / PING / QUIT are allowed in this context")

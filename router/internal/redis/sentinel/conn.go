@@ -128,7 +128,7 @@ func (c *conn) await() bool {
 	}
 	err := c.reader.Fill()
 	timedOut := !deadline.IsZero() && time.Now().After(deadline)
-	return err == nil || errors.Is(err, os.ErrDeadlineExceeded) && !timedOut
+	return err == nil || (errors.Is(err, os.ErrDeadlineExceeded) && !timedOut)
 }
 
 // wake interrupts the connection's wait for input. Any goroutine may call it.

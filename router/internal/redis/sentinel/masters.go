@@ -26,7 +26,7 @@ func (c *conn) names() []name {
 	if !known && !c.isGuest() {
 		return nil
 	}
-	seesAll := c.isGuest() || own.IsRoot() && c.caller.Monitors()
+	seesAll := c.isGuest() || (own.IsRoot() && c.caller.Monitors())
 	home := cmp.Or(own.Name, c.server.config.Self.Namespace)
 	// Routers can have an extra Redis port for Sentinel's clients (--sentinel-master-addr). Send authenticated
 	// clients there, unless their namespace is in Redis Cluster mode. In that mode, the port would redirect them with

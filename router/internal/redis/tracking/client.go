@@ -246,7 +246,7 @@ func (c *Client) Take() (stale []string, all bool, looked int) {
 		//   - An ordinary client needs the entry until the key is invalidated.
 		//   - In broadcast mode, the entry is kept only to suppress an invalidation for the client's own write. It
 		//     can go once the store has reported that write, whose version is e.own.
-		if c.broadcast && e.own <= e.newest || !c.broadcast && isStale {
+		if (c.broadcast && e.own <= e.newest) || (!c.broadcast && isStale) {
 			t.remove(e)
 		}
 	}
@@ -321,5 +321,5 @@ func (e *Entry) mark() {
 
 func (e *Entry) stale() bool {
 	onlyOwn := e.changes == 1 && e.newest == e.own
-	return e.forced > e.shown || e.changes > 0 && e.newest > e.shown && !onlyOwn
+	return e.forced > e.shown || (e.changes > 0 && e.newest > e.shown && !onlyOwn)
 }

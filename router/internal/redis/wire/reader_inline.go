@@ -22,7 +22,7 @@ func splitWords(line []byte) (words [][]byte, ok bool) {
 	}
 }
 
-func blank(c byte) bool { return c == ' ' || c >= '\t' && c <= '\r' }
+func blank(c byte) bool { return c == ' ' || (c >= '\t' && c <= '\r') }
 
 // firstWord takes one word, which may have quoted parts.
 func firstWord(line []byte) (word, rest []byte, ok bool) {
@@ -33,7 +33,7 @@ func firstWord(line []byte) (word, rest []byte, ok bool) {
 			return word, nil, true // Redis treats a zero byte as the end of the line
 		case '"', '\'':
 			word, rest, ok = quoted(word, line[1:], line[0])
-			if !ok || len(rest) > 0 && !blank(rest[0]) {
+			if !ok || (len(rest) > 0 && !blank(rest[0])) {
 				return nil, nil, false
 			}
 			return word, rest, true

@@ -54,9 +54,9 @@ func TestRetryTable(t *testing.T) {
 	for _, row := range kvpb.Rows() {
 		for _, write := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s write=%v", row.Name(), write), func(t *testing.T) {
-				again := row.Retry == kvpb.RouterRetries || row.Retry == kvpb.ReadsOnly && !write || row.Retry == kvpb.InSession ||
+				again := row.Retry == kvpb.RouterRetries || (row.Retry == kvpb.ReadsOnly && !write) || row.Retry == kvpb.InSession ||
 					row.Reason == kvpb.Reason_REASON_NO_QUORUM || row.Reason == kvpb.Reason_REASON_NOT_READY ||
-					row.Reason == kvpb.Reason_REASON_CLOCK_SKEW && write // the router's own stamp
+					(row.Reason == kvpb.Reason_REASON_CLOCK_SKEW && write) // the router's own stamp
 				failOnce(h, row.Reason)
 				key := []byte(t.Name())
 				var err error
@@ -188,7 +188,7 @@ func TestARouterWhoseClockLagsIsCorrected(t *testing.T) {
 			return routertest.Refuse(d), true
 		})
 		_, err := h.kv.Increment(within(t, 5*time.Second), &kvpb.IncrementRequest{Key: []byte("k"), Delta: 1})
-		if doubt != (err != nil) || doubt && reasonOf(t, err) != kvpb.Reason_REASON_SESSION_EXPIRED {
+		if doubt != (err != nil) || (doubt && reasonOf(t, err) != kvpb.Reason_REASON_SESSION_EXPIRED) {
 			t.Errorf("an attempt was open: %v; %v", doubt, err)
 		}
 	}

@@ -77,7 +77,7 @@ func TestAnAtomicBatchAcrossASplit(t *testing.T) {
 				h.split(1)
 			}
 			got, err := h.kv.BatchWrite(within(t, 10*time.Second), manyPuts(c.keys, true))
-			if kvpb.DetailOf(err).GetReason() != c.want || got.GetApplied() != (err == nil) || err != nil && !strings.Contains(err.Error(), "{tag}") {
+			if kvpb.DetailOf(err).GetReason() != c.want || got.GetApplied() != (err == nil) || (err != nil && !strings.Contains(err.Error(), "{tag}")) {
 				t.Errorf("%v, %v", got, err)
 			}
 			if n := h.Applied(fmt.Sprintf(c.keys, 3)); n != c.applied {

@@ -86,7 +86,7 @@ type permit struct {
 // Concurrent writes with the same user, op and key share one rewrite. So the result is zero if the write has only one
 // target operation, and has joined such writes in flight (x.joined).
 func (x *permit) createdBytes() (bytes int64) {
-	if x == nil || x.joined && len(x.targets) == 1 {
+	if x == nil || (x.joined && len(x.targets) == 1) {
 		return 0
 	}
 	for _, target := range x.targets {
@@ -164,7 +164,7 @@ func (t *throttle) reserve(x *permit, now, deadline time.Time) place {
 		x.startAt = later(x.startAt, t.freeAt[l])
 	}
 	wait := x.startAt.Sub(now)
-	if wait > 0 && x.startAt.Add(x.reserved).After(deadline) || wait > maxFurtherWait && t.waiting[x.user] > 0 {
+	if (wait > 0 && x.startAt.Add(x.reserved).After(deadline)) || (wait > maxFurtherWait && t.waiting[x.user] > 0) {
 		return turnedAway
 	}
 	for _, l := range x.lanes() {

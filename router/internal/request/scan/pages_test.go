@@ -34,7 +34,7 @@ func TestPagesMissNoStableKey(t *testing.T) {
 		for more := true; more; more = len(r.PageToken) > 0 {
 			r.Limit = rapid.SampledFrom([]uint64{30, 100, 0}).Draw(rt, "limit")
 			page, next, err := h.ScanPage(t, r)
-			if err != nil || r.Limit > 0 && len(page) > int(r.Limit) {
+			if err != nil || (r.Limit > 0 && len(page) > int(r.Limit)) {
 				rt.Fatalf("a page of %d has %d records, %v", r.Limit, len(page), err)
 			}
 			got, r.PageToken = append(got, page...), next

@@ -39,7 +39,7 @@ func (p position) message() *kvpb.FeedPosition {
 }
 
 func later(a, b position) position {
-	if a.version > b.version || a.version == b.version && a.generation > b.generation {
+	if a.version > b.version || (a.version == b.version && a.generation > b.generation) {
 		return a
 	}
 	return b

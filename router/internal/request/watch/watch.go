@@ -297,7 +297,7 @@ func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
 	if w.incomplete {
 		return !w.hasTarget
 	}
-	return w.tokenDue || w.err != nil || hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery)
+	return w.tokenDue || w.err != nil || (hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery))
 }
 
 // These pools hold the buffers in which watches build resume tokens and messages. With the pools, thousands of

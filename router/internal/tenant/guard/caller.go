@@ -160,7 +160,7 @@ func (c *Caller) Name() string {
 
 func (c *Caller) current() *view {
 	v := c.view.Load()
-	if c.guard == nil || v != nil && v.state == c.guard.state.Load() && v.inForce(c.guard.now) {
+	if c.guard == nil || (v != nil && v.state == c.guard.state.Load() && v.inForce(c.guard.now)) {
 		return v
 	}
 	c.mu.Lock()

@@ -249,5 +249,5 @@ func (a amount) minus(b amount) amount { return amount{a.keys - b.keys, a.bytes 
 
 // exceeds reports whether the amount is above one of the limits that are set.
 func (a amount) exceeds(limit amount) bool {
-	return limit.keys > 0 && a.keys > limit.keys || limit.bytes > 0 && a.bytes > limit.bytes
+	return (limit.keys > 0 && a.keys > limit.keys) || (limit.bytes > 0 && a.bytes > limit.bytes)
 }

@@ -102,10 +102,10 @@ func (r *countRounds) await(w *Wait, after, limit time.Time) bool {
 	ended := r.next
 	recent := !after.IsZero() && r.lastBegan.After(after)
 	overdue := !r.began.IsZero() && time.Since(r.began) >= maxCountWait
-	hopeless := ended == nil || overdue || r.last.err != nil || r.last.scanned && r.last.took > maxAwaitedScan
+	hopeless := ended == nil || overdue || r.last.err != nil || (r.last.scanned && r.last.took > maxAwaitedScan)
 	if !recent {
 		r.needed.raise()
 	}
 	r.mu.Unlock()
-	return recent || !hopeless && w.receive(ended, limit)
+	return recent || (!hopeless && w.receive(ended, limit))
 }

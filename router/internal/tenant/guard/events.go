@@ -40,7 +40,7 @@ func (c *Caller) AuthorizeKeyspaceEvents(action string) *kvpb.ErrorDetail {
 
 func (v *view) setsEvents() bool {
 	return v.allows(func(u *access.User) bool {
-		return u.Administers() || v.hasOwnEvents() && u.Prefix(access.Write, access.NamespaceOf(v.namespace).Prefix())
+		return u.Administers() || (v.hasOwnEvents() && u.Prefix(access.Write, access.NamespaceOf(v.namespace).Prefix()))
 	})
 }
 

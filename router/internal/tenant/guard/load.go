@@ -34,7 +34,7 @@ func (v Viewer) SeesAllUsers() bool { return v.user == nil || v.user.Administers
 
 // SeesUser reports whether the viewer may see a user's name, addresses and quota.
 func (v Viewer) SeesUser(name string) bool {
-	return v.SeesAllUsers() || v.user.Name() == name && !v.user.ConfinedByToken()
+	return v.SeesAllUsers() || (v.user.Name() == name && !v.user.ConfinedByToken())
 }
 
 // SeesRequestsOf reports whether the viewer may see the named user's requests in a load report. Even then, the user's

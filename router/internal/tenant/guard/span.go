@@ -87,7 +87,7 @@ func spansOf(u *access.User, right access.Right) []Span {
 	joined := spans[:0]
 	for _, s := range spans {
 		switch last := len(joined) - 1; {
-		case last < 0 || len(joined[last].End) > 0 && bytes.Compare(joined[last].End, s.Start) < 0:
+		case last < 0 || (len(joined[last].End) > 0 && bytes.Compare(joined[last].End, s.Start) < 0):
 			joined = append(joined, s)
 		case joined[last].endsBefore(s):
 			joined[last].End = s.End

@@ -119,7 +119,7 @@ func (v *view) endOfWatch(s Span) *kvpb.ErrorDetail {
 	}
 	layout, _, _ := keyspace.NamespaceOf(s.Start)
 	switch n := v.state.policy.Namespace(layout.Name); {
-	case !hasLeft(n, s.Start) || v.namespace != nil && v.namespace.Id != n.Id:
+	case !hasLeft(n, s.Start) || (v.namespace != nil && v.namespace.Id != n.Id):
 		return nil
 	case v.keys == nil:
 		return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "namespace %s was spread: watch the prefix %s", n.Name, access.NamespaceOf(n).Prefix())

@@ -17,7 +17,7 @@ func TestDepsAcceptsTheSupportedVersionsOfRocksDB(t *testing.T) {
 		prefix := t.TempDir()
 		imitateRocksDB(t, prefix, version)
 		out, err := run("ROCKSDB="+prefix, "deps")
-		if (err == nil) != supported || !supported && !strings.Contains(out, "found RocksDB "+version) {
+		if (err == nil) != supported || (!supported && !strings.Contains(out, "found RocksDB "+version)) {
 			t.Errorf("%s: %v: %s", version, err, out)
 		}
 	}
@@ -57,7 +57,7 @@ func TestDistWarnsOfVersionsThatNoReleaseHas(t *testing.T) {
 		t.Setenv("ROCKSDB", dir)
 		write(t, filepath.Join(dir, "go"), "#!/bin/sh\necho "+c.goVersion)
 		out, err := run("PATH="+dir+":"+os.Getenv("PATH"), "dist-warnings", "1.26.10", "11.8.1")
-		if err != nil || !strings.Contains(out, c.want) || c.want == "" && out != "" {
+		if err != nil || !strings.Contains(out, c.want) || (c.want == "" && out != "") {
 			t.Errorf("%+v: %v: %s", c, err, out)
 		}
 	}

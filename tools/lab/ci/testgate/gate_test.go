@@ -37,7 +37,7 @@ func TestOnlyAListedTestThatOnlyTimedOutRunsAgain(t *testing.T) {
 		}
 		listed := slices.DeleteFunc(strings.Split(tests, "|"), func(test string) bool { return test == "TestUnlistedTimeout" })
 		err = parseResults(events).finalFailures(map[string][]string{"p": listed})
-		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: got %v, want %q\n%s", tests, err, want, events)
 		}
 	}

@@ -114,13 +114,13 @@ func (r records) get(req *pb.RangeRequest) *pb.RangeResponse {
 		slices.Reverse(all)
 	}
 	return &pb.RangeResponse{Count: int64(len(all)), Kvs: slices.DeleteFunc(all, func(kv *mvccpb.KeyValue) bool {
-		return kv.ModRevision < req.MinModRevision || req.MaxCreateRevision > 0 && kv.CreateRevision > req.MaxCreateRevision
+		return kv.ModRevision < req.MinModRevision || (req.MaxCreateRevision > 0 && kv.CreateRevision > req.MaxCreateRevision)
 	})}
 }
 
 func (r records) within(key, end []byte) (found []*mvccpb.KeyValue) {
 	for k, kv := range r {
-		if k == string(key) || k > string(key) && k < string(end) {
+		if k == string(key) || (k > string(key) && k < string(end)) {
 			found = append(found, kv)
 		}
 	}

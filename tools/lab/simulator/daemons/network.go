@@ -35,11 +35,11 @@ func (n *network) attach(life context.Context, m *machine) *endpoint { return &e
 
 func (e *endpoint) reaches(other *endpoint) bool {
 	a, b := e.machine, other.machine
-	return a == nil || b == nil || !a.isCutOffFrom(b) && !b.isCutOffFrom(a)
+	return a == nil || b == nil || (!a.isCutOffFrom(b) && !b.isCutOffFrom(a))
 }
 
 func (m *machine) isCutOffFrom(other *machine) bool {
-	return m.has(pairs.CutOff) || m.has(pairs.NoDrivers) && other.etcd != nil
+	return m.has(pairs.CutOff) || (m.has(pairs.NoDrivers) && other.etcd != nil)
 }
 
 func (e *endpoint) listen(addr string) (net.Listener, error) {

@@ -253,7 +253,7 @@ func (a *attempt) retry(d *kvpb.ErrorDetail) {
 		w.fail("%v: %s", o, d.Message)
 	}
 	lacksLevel := d.GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED && o.call != nil
-	if w.now-o.began > o.retryTimeout() || c.stopped || lacksLevel || o.kind == scan && !w.pd.records[a.to-1].Serves() {
+	if w.now-o.began > o.retryTimeout() || c.stopped || lacksLevel || (o.kind == scan && !w.pd.records[a.to-1].Serves()) {
 		if a.open {
 			a.end(unknown)
 			return

@@ -197,7 +197,7 @@ func (w *World) mixCollections(p scenario) scenario {
 // stores refuse them.
 func (c *client) useCollections(o *operation) bool {
 	w := c.world
-	if w.collections == nil || !w.collections.mixed || !w.odds(0.4) || w.releases.level < level.Collections && w.odds(0.9) {
+	if w.collections == nil || !w.collections.mixed || !w.odds(0.4) || (w.releases.level < level.Collections && w.odds(0.9)) {
 		return false
 	}
 	o.call = w.collections.drawCall()

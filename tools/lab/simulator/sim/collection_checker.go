@@ -81,7 +81,7 @@ func (k *callCheck) index(key string) {
 		}
 		previous = e
 		goesOn := c != nil && i+1 < len(changes) && changes[i+1].contents.call == c
-		if goesOn || c != nil && e.deleted && !first.contents.found {
+		if goesOn || (c != nil && e.deleted && !first.contents.found) {
 			continue
 		}
 		state := &effect{key: key, deleted: e.deleted, expiry: e.expiry, version: e.version, at: e.at}
@@ -125,7 +125,7 @@ func (k *callCheck) stepsOf(c *bankCall) []*step {
 	}
 	known := c.outcome == answered && !c.excused
 	switch {
-	case c.outcome == refused || known && (!c.answer.Succeeded || !c.answer.Applied):
+	case c.outcome == refused || (known && (!c.answer.Succeeded || !c.answer.Applied)):
 		if tookEffect {
 			k.fail("%v took effect, and was refused or answered with %v", c, c.answer)
 		}
@@ -210,7 +210,7 @@ func (k *callCheck) follow(s *step, index int, hasAnswer bool, found map[string]
 // checkEffectAnswer checks that the answer to an operation matches e, the write that the operation has made.
 func (k *callCheck) checkEffectAnswer(c *bankCall, index int, e *effect) {
 	result := write.ResultOf(c.answer.Answers[index].GetWrite())
-	versioned := e.deleted || result.Version == e.version || result.Version == 0 && c.kind == transaction
+	versioned := e.deleted || result.Version == e.version || (result.Version == 0 && c.kind == transaction)
 	reply := string(e.contents.reply)
 	// Expect an empty reply if the request's Number field is set. That field holds the checksum of the reply that the
 	// client expects, so the store does not send the reply itself.

@@ -189,7 +189,7 @@ func (x *collections) replay(before, e *effect) {
 	case e.deleted:
 	case e.expiry != 0:
 		c.call, c.found = x.expiries[e.expiry], true
-		if c.call == nil || before.deleted || before.value != e.value && e.typ != collection.Chunked || before.typ.Visible() != e.typ.Visible() {
+		if c.call == nil || before.deleted || (before.value != e.value && e.typ != collection.Chunked) || before.typ.Visible() != e.typ.Visible() {
 			x.fail("%q gets the expiry %d, and no call has asked for just that", e.key, e.expiry)
 			return
 		}

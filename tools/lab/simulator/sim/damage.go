@@ -93,7 +93,7 @@ func (v damageableView) fails() bool {
 }
 
 func (v damageableView) Get(key []byte) ([]byte, bool, error) {
-	if v.fails() || v.node.badBlocks[v.Space()].state && bytes.Equal(key, keys.State) {
+	if v.fails() || (v.node.badBlocks[v.Space()].state && bytes.Equal(key, keys.State)) {
 		return nil, false, errBadBlock
 	}
 	return v.View.Get(key)

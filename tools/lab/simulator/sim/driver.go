@@ -142,7 +142,7 @@ func (d *driver) write(next *metapb.Shard, children ...*metapb.Shard) bool {
 		w.after(w.between(millisecond, 200*millisecond), d.pd.ensureLeader)
 		return false
 	}
-	if !d.pd.replace(next, was.revision, children...) || w.quorumLoss() && w.odds(0.05) {
+	if !d.pd.replace(next, was.revision, children...) || (w.quorumLoss() && w.odds(0.05)) {
 		d.read()
 		return false
 	}

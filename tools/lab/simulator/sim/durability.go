@@ -19,7 +19,7 @@ import (
 // on disk, the run may cut the power of any number of machines at once.
 func (s *shape) drawDurability(w *World) {
 	s.disk = w.odds(0.35)
-	s.largeValues = s.largeValues || s.disk && w.odds(0.2)
+	s.largeValues = s.largeValues || (s.disk && w.odds(0.2))
 	s.sync = pick(w, store.SyncInterval, store.SyncInterval, store.SyncAlways, store.SyncNever)
 	s.syncDelay = pick(w, 200*microsecond, 2*millisecond, 10*millisecond)
 }
@@ -137,7 +137,7 @@ func (n *node) checkRestart() {
 	is := n.raftState()
 	for peer, was := range n.stoppedAt {
 		now, ok := is[peer]
-		if !ok || now.left && n.lost {
+		if !ok || (now.left && n.lost) {
 			continue
 		}
 		// Check that the restart has set back neither the term nor the commit index. There are two exceptions for the
@@ -146,7 +146,7 @@ func (n *node) checkRestart() {
 		//     reason is that a change of the commit index alone is not persisted (R29).
 		//   - It is not checked for a removed or damaged replica.
 		mayForgetCommit := now.left || was.suspended || len(n.badBlocks) > 0
-		if now.term < was.term || now.commit < min(was.commit, was.applicable) && !mayForgetCommit {
+		if now.term < was.term || (now.commit < min(was.commit, was.applicable) && !mayForgetCommit) {
 			n.world.fail("store %v stopped with %v at %+v and starts at %+v", n.id, peer, was, now)
 		}
 	}

@@ -44,7 +44,7 @@ func (w *World) certain() *metapb.Durability {
 // promisesNoLoss reports whether the current durability settings guarantee that acknowledged writes survive a power
 // failure.
 func (w *World) promisesNoLoss() bool {
-	return w.certain().WalSync == metapb.WalSync_WAL_SYNC_ALWAYS || w.durability.enabled && w.certain().LogOnDisk()
+	return w.certain().WalSync == metapb.WalSync_WAL_SYNC_ALWAYS || (w.durability.enabled && w.certain().LogOnDisk())
 }
 
 // writeDurability saves the progress of a change of the durability settings in the simulated etcd, if this driver

@@ -131,7 +131,7 @@ func (p *injector) restartSome() {
 // loseLog makes a simulated store lose its Raft log, and restarts the store later. It either cuts the machine's
 // power, or kills the process and deletes the log.
 func (p *injector) loseLog(n *node) {
-	if !n.up() || !p.world.canLoseLog(n) && !p.world.quorumLoss() {
+	if !n.up() || (!p.world.canLoseLog(n) && !p.world.quorumLoss()) {
 		return
 	}
 	if p.world.odds(0.5) {

@@ -110,7 +110,7 @@ func leaseAfterTransfer(w *World) {
 	w.renewLease(leader, w.between(20*millisecond, 60*millisecond))
 	asked := false
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
-		asked = asked || m.Shard == targetShard && m.Message.Type == raftpb.MsgTimeoutNow
+		asked = asked || (m.Shard == targetShard && m.Message.Type == raftpb.MsgTimeoutNow)
 		if asked && l.to == leader.id {
 			return drop
 		}

@@ -29,7 +29,7 @@ type confOf struct {
 }
 
 func (c confOf) after(other confOf) bool {
-	return c.generation > other.generation || c.generation == other.generation && c.Index > other.Index
+	return c.generation > other.generation || (c.generation == other.generation && c.Index > other.Index)
 }
 
 // departure is the log index at which a replica was removed.

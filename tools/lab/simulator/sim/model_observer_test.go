@@ -131,7 +131,7 @@ func (o *modelObserver) observeStore(n *node) {
 		sealed = row.Seal.GetGeneration()
 	}
 	switch {
-	case p.generation == 0 && (s.generation != 0 || sealed == 0 && s.sealed != 0 && s.sealed < o.newestRecord().Generation):
+	case p.generation == 0 && (s.generation != 0 || (sealed == 0 && s.sealed != 0 && s.sealed < o.newestRecord().Generation)):
 		o.flush(n.id)
 		o.trace.add("DISCARD", number(n.id-1))
 		*s = observedStore{powerLosses: s.powerLosses}

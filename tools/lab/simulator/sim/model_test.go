@@ -26,7 +26,7 @@ func TestModelAllowsTheRecoveriesOfRuns(t *testing.T) {
 	unseen := func(name string) bool { return seen[name] == 0 }
 	// Any change of the messages changes all runs, so it goes on until the rare steps have occurred.
 	const maxFurtherRuns = 200
-	for seed := uint64(1); runs > 0 || runs > -maxFurtherRuns && slices.ContainsFunc(needed, unseen); seed++ {
+	for seed := uint64(1); runs > 0 || (runs > -maxFurtherRuns && slices.ContainsFunc(needed, unseen)); seed++ {
 		trace := traceOf(t, seed)
 		if trace == nil {
 			continue

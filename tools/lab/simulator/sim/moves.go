@@ -133,7 +133,7 @@ func (d *driver) stepShard(id ident.ShardID) {
 func (d *driver) beginMove(s *state) {
 	w := d.pd.world
 	// Runs with splits begin fewer moves, because a shard cannot split while one of its replicas moves.
-	if d.pd.settling || !w.odds(0.2) || w.shape.splits && w.odds(0.8) {
+	if d.pd.settling || !w.odds(0.2) || (w.shape.splits && w.odds(0.8)) {
 		return
 	}
 	delete(d.moves, s.id)
@@ -197,7 +197,7 @@ func (d *driver) promote(s *state) {
 		return f.Peer == s.learner.Id && f.Match+20 >= s.leader.Commit
 	})
 	switch {
-	case w.odds(0.03) || d.pd.settling && len(s.voters) >= w.shape.replicas:
+	case w.odds(0.03) || (d.pd.settling && len(s.voters) >= w.shape.replicas):
 		d.change(s, single(pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE, s.learner.Id))
 	case near || w.odds(0.02):
 		d.addVoter(s, s.learner.Id)

@@ -94,7 +94,7 @@ func (n *network) route(p packet) {
 		case deliver:
 		}
 	}
-	if n.cut[p.link] || n.faulty && w.odds(w.shape.loss) {
+	if n.cut[p.link] || (n.faulty && w.odds(w.shape.loss)) {
 		n.reportUnreachable(p.link)
 		return
 	}

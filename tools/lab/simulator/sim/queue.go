@@ -20,7 +20,7 @@ type event struct {
 type queue []event
 
 func (q queue) before(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].order < q[j].order
+	return q[i].at < q[j].at || (q[i].at == q[j].at && q[i].order < q[j].order)
 }
 
 func (q *queue) push(e event) {

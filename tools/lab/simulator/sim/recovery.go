@@ -13,7 +13,7 @@ import (
 // then need recoveries, which may lose recent writes. A write that a client has seen may be lost in only one case:
 // the responding store lost power before syncing that write.
 func (s *shape) drawQuorumLoss(w *World) {
-	s.quorumLoss = w.odds(0.3) || s.moves && w.odds(0.4)
+	s.quorumLoss = w.odds(0.3) || (s.moves && w.odds(0.4))
 	if s.quorumLoss && !s.moves && w.odds(0.15) {
 		s.replicas = 1
 		for i := range s.members {
@@ -70,7 +70,7 @@ func (n *node) mayHaveLost(id ident.ShardID, sequence uint64, since Time) bool {
 // from the replica on the store f.Source. So the new generation's history of writes starts as a copy of that
 // replica's history, up to f.BaseIndex.
 func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
-	if x.splitLineage.children[id] != nil || f.BaseIndex == 0 && x.splitLineage.origins[id] != nil {
+	if x.splitLineage.children[id] != nil || (f.BaseIndex == 0 && x.splitLineage.origins[id] != nil) {
 		x.world.fail("shard %v is recovered at %d, although it has split or is a child", id, f.BaseIndex)
 	}
 	newest := x.history(id)
@@ -128,7 +128,8 @@ func (x *Checker) checkTruncation(id ident.ShardID, h *history, end uint64) (los
 			// Exempt this pending operation from the checks if its store has responded, and then lost unsynced writes
 			// in a power failure. The response may still reach the client. It could report a key as absent although
 			// the recovery has undone the key's deletion.
-			o.lossAllowed = o.lossAllowed || o.returned.by != nil && o.returned.by.mayHaveLost(id, uint64(len(h.effects)), o.returned.at) && uint64(len(h.effects)) > end
+			o.lossAllowed = o.lossAllowed ||
+				(o.returned.by != nil && o.returned.by.mayHaveLost(id, uint64(len(h.effects)), o.returned.at) && uint64(len(h.effects)) > end)
 		}
 		if o.effect > end {
 			o.effect = 0

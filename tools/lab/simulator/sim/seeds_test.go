@@ -82,7 +82,7 @@ func candidateWithShorterLog(w *World) bool {
 	rejected := false
 	w.network.filter = func(l link, m *transport.Envelope) verdict {
 		isRejection := m.Shard == targetShard && m.Message.Type == raftpb.MsgPreVoteResp && m.Message.Reject
-		rejected = rejected || isRejection && l == link{voter.id, candidate.id}
+		rejected = rejected || (isRejection && l == link{voter.id, candidate.id})
 		return deliver
 	}
 	w.advance(400 * millisecond)

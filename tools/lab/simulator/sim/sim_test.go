@@ -195,7 +195,7 @@ func runCases(t *testing.T, cases []checkerCase) {
 		t.Run(c.what, func(t *testing.T) {
 			x := newFixture()
 			c.build(x)
-			if c.want == "" && x.w.failure != "" || !strings.Contains(x.w.failure, c.want) {
+			if (c.want == "" && x.w.failure != "") || !strings.Contains(x.w.failure, c.want) {
 				t.Fatalf("found %q, want %q", x.w.failure, c.want)
 			}
 		})

@@ -80,7 +80,7 @@ func (s *snapshotStream) next(step func()) {
 		if w.network.faulty && w.odds(0.01) {
 			pick(w, s.from, s.to).crash()
 		}
-		if !s.senderUp() || s.reception != nil && !s.receiverUp() || !s.connected() {
+		if !s.senderUp() || (s.reception != nil && !s.receiverUp()) || !s.connected() {
 			s.fail(errLost)
 			return
 		}

@@ -71,7 +71,7 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 	h := b.(*tappedBatch)
 	staged := t.node.fault
 	err := t.Engine.Commit(h.Batch, sync)
-	if err == nil || staged != nil && t.node.fault == nil && staged.Applied {
+	if err == nil || (staged != nil && t.node.fault == nil && staged.Applied) {
 		for _, row := range h.rows {
 			t.node.noteRow(ident.ShardID(row.Shard.Id), row)
 		}
@@ -85,7 +85,7 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 			t.node.world.checker.committed(t.node, &h.touched[i])
 		}
 		for _, row := range h.rows {
-			hasData := row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING || row.Shard.Parent != 0 && row.Space != 0
+			hasData := row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING || (row.Shard.Parent != 0 && row.Space != 0)
 			if hasData && !t.node.rowsInDoubt {
 				t.node.checkInstalled(row)
 			}

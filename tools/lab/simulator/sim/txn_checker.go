@@ -33,8 +33,8 @@ func (w *World) excuse(calls []*bankCall, id ident.ShardID, f *metapb.Formation)
 	for _, c := range calls {
 		for _, r := range c.unsynced {
 			lostPower := slices.ContainsFunc(r.by.powerLosses, func(l powerLoss) bool { return l.at >= r.at })
-			mayLose := c.kind == staleRead || lostPower && w.shape.sync != store.SyncAlways
-			c.excused = c.excused || mayLose && r.shard == id && r.index > f.BaseIndex
+			mayLose := c.kind == staleRead || (lostPower && w.shape.sync != store.SyncAlways)
+			c.excused = c.excused || (mayLose && r.shard == id && r.index > f.BaseIndex)
 		}
 	}
 }

@@ -116,7 +116,7 @@ func (a *callRun) receive(sent int, response *kvpb.Response) {
 	switch {
 	case d == nil && c.outcome == answered:
 		again := c.asTxn(response)
-		c.answersDiffer = c.answersDiffer || c.writes() && (again.Succeeded != c.answer.Succeeded || again.Applied != c.answer.Applied)
+		c.answersDiffer = c.answersDiffer || (c.writes() && (again.Succeeded != c.answer.Succeeded || again.Applied != c.answer.Applied))
 	case d == nil:
 		c.answer = c.asTxn(response)
 		a.end(answered)
@@ -136,7 +136,7 @@ func (a *callRun) receive(sent int, response *kvpb.Response) {
 //   - The call only reads, and is neither a scan nor a backup.
 func (a *callRun) retry() {
 	b, c := a.bank, a.call
-	safe := a.open == 0 || c.session != nil || !c.writes() && c.kind != keyScan && c.kind != backupCut
+	safe := a.open == 0 || c.session != nil || (!c.writes() && c.kind != keyScan && c.kind != backupCut)
 	switch {
 	case c.outcome != pending:
 	case safe && b.now-c.began < b.callTimeout() && !b.closed:
@@ -275,7 +275,7 @@ func (r *router) servePage(c *bankCall, respond func(*kvpb.Response)) {
 		}
 		next := string(response.GetDeletePage().GetNext())
 		c.txn.ThenOps = slices.DeleteFunc(c.txn.ThenOps, func(op *kvpb.TxnOp) bool {
-			return !route.Range.Contains(partition.Of(op.GetGet().Key)) || next != "" && string(op.GetGet().Key) >= next
+			return !route.Range.Contains(partition.Of(op.GetGet().Key)) || (next != "" && string(op.GetGet().Key) >= next)
 		})
 		respond(c.answerFrom(response.GetScanPage().GetRecords()))
 	}

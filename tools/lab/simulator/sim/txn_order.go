@@ -163,7 +163,7 @@ func (o *serialOrder) claim(s *step, write keyWrite) {
 		return
 	}
 	e := states[at].effect
-	if write.version != 0 && write.version != e.version || write.expiry != 0 && write.expiry != e.expiry {
+	if (write.version != 0 && write.version != e.version) || (write.expiry != 0 && write.expiry != e.expiry) {
 		o.world.fail("%v was told %+v, and the record has version %d and expiry %d", s, write, e.version, e.expiry)
 	}
 	states[at].writer = s
@@ -248,7 +248,7 @@ func (o *serialOrder) orderRead(s *step, r keyRead) {
 		return
 	}
 	states, at := o.states[r.key], o.find(r.key, r.value)
-	if at < 0 || r.version != 0 && r.version != states[at].effect.version {
+	if at < 0 || (r.version != 0 && r.version != states[at].effect.version) {
 		o.world.fail("%v read %+v, which the key never had", s, r)
 		return
 	}

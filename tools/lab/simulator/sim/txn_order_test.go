@@ -110,7 +110,7 @@ func TestTheSerialOrderFindsAnomalies(t *testing.T) {
 			w, l := &World{now: second}, &ledger{changes: map[string][]*effect{}}
 			c.build(l)
 			w.checkSerialOrder(l.steps, []string{"a", "b"}, func(key string) []*effect { return l.changes[key] }, func(*effect) bool { return false })
-			if c.want == "" && w.failure != "" || !strings.Contains(w.failure, c.want) {
+			if (c.want == "" && w.failure != "") || !strings.Contains(w.failure, c.want) {
 				t.Fatalf("found %q, want %q", w.failure, c.want)
 			}
 		})

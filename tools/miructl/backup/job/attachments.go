@@ -60,7 +60,7 @@ func readSettings(ctx context.Context, c *admin.Cluster, pd *pdclient.Client) (b
 // namespace's setting for keyspace events. It returns nil if there is neither.
 func saveNamespaces(ctx context.Context, c *admin.Cluster) ([]byte, error) {
 	listed, err := c.ListNamespaces(ctx)
-	if err != nil || len(listed.Namespaces) == 0 && listed.RootKeyspaceEvents == nil {
+	if err != nil || (len(listed.Namespaces) == 0 && listed.RootKeyspaceEvents == nil) {
 		return nil, err
 	}
 	policy := &pdpb.AccessPolicy{KeyspaceEvents: listed.RootKeyspaceEvents}

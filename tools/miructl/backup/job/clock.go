@@ -53,12 +53,14 @@ func (w *clockWatch) check(ctx context.Context, cluster *admin.Cluster) error {
 	now := time.Now()
 	if !w.trusted.IsZero() && !w.suspect {
 		// Round drops the monotonic reading, so the difference is how far the wall clock has stepped.
-		if w.suspect = now.Round(0).Sub(w.trusted)-now.Sub(w.trusted) > maxClockAhead; !w.suspect {
+		w.suspect = now.Round(0).Sub(w.trusted)-now.Sub(w.trusted) > maxClockAhead
+		if !w.suspect {
 			return nil
 		}
 	}
 	err := compareClock(ctx, cluster)
-	if w.suspect = errors.Is(err, errClockAhead) || w.suspect && err != nil; w.suspect {
+	w.suspect = errors.Is(err, errClockAhead) || (w.suspect && err != nil)
+	if w.suspect {
 		return fmt.Errorf("keys could expire early, so check the clocks: %w", err)
 	}
 	w.trusted = now

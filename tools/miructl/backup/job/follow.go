@@ -129,7 +129,7 @@ func (r *Follow) attachments(ctx context.Context) backup.Attachments {
 	// up to this revision.
 	revision, err := r.Cluster.AccessRevision(ctx)
 	attached := readAttachments(ctx, r.Cluster, r.Options.Users, func(name string, err error) {
-		namespacesKnown = namespacesKnown || name == backup.NamespacesAttachment && err == nil
+		namespacesKnown = namespacesKnown || (name == backup.NamespacesAttachment && err == nil)
 		r.warnOnce("the deltas lack changes to the "+name, err)
 		if err != nil {
 			r.unread = fmt.Errorf("the deltas lack changes to the %s: %w", name, err)

@@ -108,7 +108,7 @@ func (r *Restore) takeCensus(ctx context.Context) (err error) {
 // mean to undo any write.
 func (r *Restore) checkUnchanged(ctx context.Context, kv *client.Client) error {
 	n, saved := r.Scope.present.Namespace, r.Scope.saved
-	foreign := r.Scope.Namespace != n.Name || saved != nil && saved.Id != n.Id
+	foreign := r.Scope.Namespace != n.Name || (saved != nil && saved.Id != n.Id)
 	if foreign || n.Spread == r.Options.Selection.To.Spread || r.At != backup.Latest || n.Restoring != 0 {
 		return nil
 	}
@@ -133,7 +133,7 @@ func (r *Restore) describeReplacement(ctx context.Context) {
 		r.Terminal.Warnf("the namespace was in use just now, with %.1f writes/s", rate)
 	}
 	keys, bytes := n.Quota.GetKeys(), n.Quota.GetStorageBytes()
-	if keys > 0 && uint64(census.Written) > keys || bytes > 0 && uint64(census.Bytes) > bytes {
+	if (keys > 0 && uint64(census.Written) > keys) || (bytes > 0 && uint64(census.Bytes) > bytes) {
 		r.Terminal.Warnf("the keys exceed the namespace's quota, so it will refuse writes or evict: see miructl quota set --namespace %s", n.Name)
 	}
 	from, to := access.NamespaceOf(n), r.Options.Selection.To

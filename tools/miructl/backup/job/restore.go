@@ -108,7 +108,7 @@ func (r *Restore) Run(ctx context.Context) (Restored, error) {
 		r.reportLeftBehind(ctx)
 	}
 	r.result.Seconds = time.Since(begin).Seconds()
-	return r.result, exit.AfterEffect(err, !r.Options.DryRun && r.result.Written > 0 || r.result.HasApplied())
+	return r.result, exit.AfterEffect(err, (!r.Options.DryRun && r.result.Written > 0) || r.result.HasApplied())
 }
 
 // CheckComplete fails if Run could not restore something, such as a setting or a role. It does not fail if the

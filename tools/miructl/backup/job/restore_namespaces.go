@@ -222,7 +222,7 @@ func (r *Restore) planUnrecorded(ctx context.Context) {
 // namespace then simply had no keys.
 func (r *Restore) checkNothingSelected() error {
 	saved, _ := r.savedNamespaces() // planNamespaces has already handled this error
-	if r.Scope.Prefix != "" || r.Scope.Namespace != "" && len(saved) == 0 {
+	if r.Scope.Prefix != "" || (r.Scope.Namespace != "" && len(saved) == 0) {
 		return exit.Negative(errors.New("nothing was restored: the backup has no key with this --prefix or --namespace"))
 	}
 	return nil
@@ -261,7 +261,7 @@ func (r *Restore) restoreNamespaces(ctx context.Context) error {
 func (s *Scope) addMissing(p *pdpb.AccessPolicy) error {
 	for _, n := range s.missing {
 		existing := access.Find(p.Namespaces, n.Name)
-		if s.obstacle != "" || existing != nil && existing.Spread == n.Spread && !existing.Removing {
+		if s.obstacle != "" || (existing != nil && existing.Spread == n.Spread && !existing.Removing) {
 			continue
 		}
 		if err := admin.AddNamespace(proto.CloneOf(n))(p); err != nil {

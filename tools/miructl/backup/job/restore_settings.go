@@ -49,7 +49,7 @@ func (r *Restore) restoreSettings(ctx context.Context) error {
 		}
 		return nil
 	})
-	if err == nil || r.appliesSettings() && r.Settings != nil {
+	if err == nil || (r.appliesSettings() && r.Settings != nil) {
 		return err
 	}
 	r.reportSetting(backup.Change{What: "settings", Outcome: backup.NotApplied, Note: err.Error()})

@@ -130,7 +130,7 @@ func (r *Standby) report(ctx context.Context, s backup.StandbyStatus) {
 func (r *Standby) logStatus(s backup.StandbyStatus) {
 	same := (s.Err == nil) == (r.last.Err == nil) && (s.Delta == 0) == (r.last.Delta == 0)
 	r.last = s
-	if s.Stopped || same && time.Since(r.logged) < time.Minute {
+	if s.Stopped || (same && time.Since(r.logged) < time.Minute) {
 		return
 	}
 	r.logged = time.Now()

@@ -101,7 +101,7 @@ func parseEndpoint(text string) (*url.URL, error) {
 		text = "https://" + text
 	}
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
-	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.Path+u.RawQuery+u.Fragment != "" {
+	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || u.User != nil || u.Path+u.RawQuery+u.Fragment != "" {
 		return nil, errors.New("write the S3 endpoint as https://HOST[:PORT] or http://HOST[:PORT], without credentials or a bucket")
 	}
 	return u, nil

@@ -47,7 +47,7 @@ func (p *Prefix) retry(ctx context.Context, verb, name string, request func() er
 		if attempt == 1 {
 			firstFailure = time.Now()
 		}
-		exhausted := time.Since(firstFailure) > p.patience || attempt >= firstAttempts && !p.answered.Load()
+		exhausted := time.Since(firstFailure) > p.patience || (attempt >= firstAttempts && !p.answered.Load())
 		if ctx.Err() == nil && (exhausted || !temporary(err)) {
 			return fmt.Errorf("%s %s/%s: %w", verb, p, name, p.explain(err))
 		}

@@ -294,7 +294,7 @@ func (r *run) look(ctx context.Context) (map[ident.ShardID]known, error) {
 func agreed(replicas []*pdpb.ReplicaStatus) (leader ident.PeerID) {
 	for _, r := range replicas {
 		named := ident.PeerID(r.GetReport().GetLeader())
-		if !r.GetConnected() || named == 0 || leader != 0 && named != leader {
+		if !r.GetConnected() || named == 0 || (leader != 0 && named != leader) {
 			return 0
 		}
 		leader = named

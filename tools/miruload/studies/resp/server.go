@@ -102,7 +102,7 @@ func (s *server) anyKey() string { return key(rand.N(s.keys)) }
 
 func (s *server) checkValue(reply *redis.StringCmd) error {
 	got, err := reply.Result()
-	if errors.Is(err, redis.Nil) || err == nil && got != s.value {
+	if errors.Is(err, redis.Nil) || (err == nil && got != s.value) {
 		return fmt.Errorf("safety violation: %v returned %q, not what was written", reply.Args(), got)
 	}
 	return err
