@@ -19,6 +19,7 @@ func main() {
 	flag.Uint64Var(&c.From, "from", 1, "the first `seed`")
 	fresh := flag.Bool("fresh", false, "start at a random seed instead of -from")
 	flag.Uint64Var(&c.Seeds, "seeds", 200, "how `many` seeds to run")
+	flag.IntVar(&c.MaxFailures, "failures", 20, "stop when this `many` seeds have failed")
 	flag.BoolVar(&c.Splits, "splits", false, "run only seeds in which shards split")
 	flag.BoolVar(&c.Transactions, "transactions", false, "run only seeds with transactions over shards")
 	flag.BoolVar(&c.Collections, "collections", false, "run only seeds with collections")

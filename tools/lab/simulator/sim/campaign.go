@@ -9,10 +9,12 @@ import (
 	"github.com/miruvor/miruvor/internal/text/plural"
 )
 
-// Campaign runs many seeds, one after another, until one fails.
+// Campaign runs many seeds, one after another.
 type Campaign struct {
 	From, Seeds    uint64
 	Verbose, Trace bool
+	// MaxFailures is the number of failed seeds at which the campaign stops.
+	MaxFailures int
 	// Splits limits the simulator to runs that split shards. Such runs have their own range of seeds, which begins at
 	// SplitSeeds. Campaign.From is then an offset into that range.
 	Splits bool
@@ -40,9 +42,10 @@ const (
 	porcupineBudget = 20 * time.Millisecond
 )
 
-// Run simulates one seed after another, and stops at the first failure. The error includes the command that replays
-// that seed.
-func (c *Campaign) Run() error {
+// Run simulates the seeds. It prints each failure at once, with the command that replays it.
+func (c *Campaign) Run() error { return c.run(Run) }
+
+func (c *Campaign) run(simulate func(uint64, Options) Result) error {
 	dir, err := os.MkdirTemp(c.Dir, "miruvor-simulator-")
 	if err != nil {
 		return err
@@ -50,22 +53,30 @@ func (c *Campaign) Run() error {
 	defer os.RemoveAll(dir)
 	began := time.Now()
 	var sum Result
+	var failed []uint64
 	seeds := c.seeds()
 	for i, seed := range seeds {
-		r := Run(seed, c.options(dir))
+		r := simulate(seed, c.options(dir))
 		if c.Verbose {
 			c.printResult(&r)
 		}
 		if r.Failure == "" && i%repeatEvery == 0 {
-			again := Run(seed, Options{Dir: dir})
+			again := simulate(seed, Options{Dir: dir})
 			if again.Hash != r.Hash || again.Failure != "" {
 				r.Failure = fmt.Sprintf("two runs of the seed differ: %016x and %016x %s", r.Hash, again.Hash, again.Failure)
 			}
 		}
 		if r.Failure != "" {
-			return fmt.Errorf("seed %d (%s) fails: %s\nreplay: go run ./tools/lab/simulator -from %d -seeds 1 -trace", seed, r.Scenario, r.Failure, seed)
+			fmt.Fprintf(c.Out, "seed %d (%s) fails: %s\nreplay: go run ./tools/lab/simulator -from %d -seeds 1 -trace\n", seed, r.Scenario, r.Failure, seed)
+			failed = append(failed, seed)
+			if len(failed) >= c.MaxFailures {
+				return fmt.Errorf("stopped after %d of %s, because these fail: %v", i+1, plural.Of(len(seeds), "seed"), failed)
+			}
 		}
 		sum.add(&r)
+	}
+	if len(failed) > 0 {
+		return fmt.Errorf("of %s, these fail: %v", plural.Of(len(seeds), "seed"), failed)
 	}
 	took := time.Since(began)
 	fmt.Fprintf(c.Out, "%s in %.1f s (%.1f/s): %d operations answered, %d unknown, %d refused; "+

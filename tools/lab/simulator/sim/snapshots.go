@@ -396,7 +396,9 @@ func snapshotUnderLoad(w *World) {
 	w.shape.chunkBytes, w.shape.chunkDelay = 16, 250*millisecond
 	w.network.heal()
 	h, before := w.checker.history(targetShard), w.installed
-	if !w.until(5*second, func() bool { return uint64(len(h.effects)) <= away.reached(targetShard).sequence+10 }) {
+	// The snapshots of the other shards are as slow, and this one may have to wait for them all.
+	limit := Time(w.shape.shards) * 5 * second
+	if !w.until(limit, func() bool { return uint64(len(h.effects)) <= away.reached(targetShard).sequence+10 }) {
 		w.fail("store %v does not catch up with shard %v while it is written to: it is at %d of %d, after %d snapshots",
 			away.id, targetShard, away.reached(targetShard).sequence, len(h.effects), w.installed-before)
 	}
