@@ -12,7 +12,7 @@
 package memtable
 
 /*
-// -fno-rtti is needed because release builds of RocksDB, as from `make rocksdb`, export no type information.
+// -fno-rtti is needed because release builds of RocksDB export no type information.
 #cgo CXXFLAGS: -std=c++20 -Wall -fno-rtti
 #cgo LDFLAGS: -lrocksdb
 #include <stdint.h>
