@@ -39,7 +39,9 @@ func TestTablesPinLittleOfTheCacheForEachKey(t *testing.T) {
 		d := newDataset(t, t.TempDir(), 1, keys, 8<<20)
 		e := d.open(t, 8<<20)
 		defer closed(t, e)
-		d.read(t, e, 100, absent) // opens every table
+		// Level 0 pins whole filters, but its size has a bound.
+		e.spaces[d.spaces[0]].compact(grocksdb.Range{}, grocksdb.KForceOptimized)
+		d.read(t, e, 100, absent)
 		return float64(e.options.cache.GetPinnedUsage())
 	}
 	const few, many = 20_000, 220_000
