@@ -15,8 +15,11 @@ import (
 )
 
 // runChaos checks that miruchaos finds a planted bug. It builds the daemons with the bug, and runs miruchaos on a real
-// cluster of them. It returns an error unless miruchaos reports a violation.
+// cluster of them. It returns an error unless miruchaos reports the violation that the patch names.
 func (m *mutant) runChaos(overlay string, files []string) error {
+	if m.report == nil {
+		return errors.New("its description needs a line \"Reported as `EXPRESSION`.\" that matches the violation")
+	}
 	began := time.Now()
 	bin := filepath.Join(m.dir, "bin")
 	if err := m.binaries(bin, overlay, files); err != nil {
@@ -28,21 +31,42 @@ func (m *mutant) runChaos(overlay string, files []string) error {
 	flags = append(flags, "--wal-sync=interval", "--bin", bin, "--rounds", fmt.Sprint(m.rounds))
 	out, err := exec.Command(filepath.Join(bin, "miruchaos"), flags...).CombinedOutput()
 	var exit *exec.ExitError
-	broken := violation.FindSubmatch(out)
-	if !errors.As(err, &exit) || exit.ExitCode() != codeFound || broken == nil {
+	if !errors.As(err, &exit) || exit.ExitCode() != codeFound {
 		if err == nil {
 			err = errors.New("exit code 0")
 		}
 		return fmt.Errorf("miruchaos found nothing in %s: %w\n%s", plural.Of(m.rounds, "round"), err, out[max(0, len(out)-300):])
 	}
-	fmt.Fprintf(m.out, "%-32s round %s  %4.1f s  %s\n", m.name(), broken[1], time.Since(began).Seconds(), broken[2])
+	round, report, err := m.findReport(string(out))
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(m.out, "%-32s round %s  %4.1f s  %s\n", m.name(), round, time.Since(began).Seconds(), report)
 	return nil
+}
+
+// findReport returns the line of miruchaos's final error that shows this bug. A busy machine causes violations too,
+// such as a cluster that is not healthy in time, and these prove nothing about the checks.
+func (m *mutant) findReport(out string) (round, report string, _ error) {
+	broken := violation.FindStringSubmatch(out)
+	if broken == nil {
+		return "", "", fmt.Errorf("miruchaos failed outside a round:\n%s", out[max(0, len(out)-300):])
+	}
+	for line := range strings.SplitSeq(broken[2], "\n") {
+		if m.report.MatchString(line) {
+			return broken[1], line, nil
+		}
+	}
+	return "", "", fmt.Errorf("miruchaos reported something other than `%s`: %.600s", m.report, broken[2])
 }
 
 // codeFound is miruchaos's exit code for a violated guarantee.
 const codeFound = 6
 
-var violation = regexp.MustCompile(`miruchaos: round (\d+), (.*)`)
+var (
+	violation  = regexp.MustCompile(`(?s)miruchaos: round (\d+), (.*)`)
+	reportedAs = regexp.MustCompile("(?m)^Reported as `(.+)`\\.$")
+)
 
 // Each patch file plants one bug, which the tests must find. Some bugs need the real router or RocksDB, so the
 // simulator cannot find them. inRealCluster matches the line that marks such a patch. The line may also give flags for

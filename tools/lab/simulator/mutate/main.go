@@ -8,6 +8,7 @@
 //   - "Found by the seeds with splits.": the simulator runs with -splits. The same works for transactions and
 //     collections.
 //   - "Found by miruchaos.": the bug must show in a real cluster. Without the flag -chaos, the patch is only built.
+//   - "Reported as `EXPRESSION`.": what miruchaos must say. Any other violation, such as a timeout, does not count.
 //
 // mutate fails if a patch does not apply, does not build or is not caught. Arguments after the flags select patches
 // by their exact names, without ".patch".
@@ -26,9 +27,14 @@ func main() {
 	flag.StringVar(&r.only, "only", "", "run only the patches whose names begin with one of these comma-separated `prefixes`")
 	flag.StringVar(&r.chaos, "chaos", "", "run miruchaos on a real cluster, with the binaries in this `directory`")
 	flag.IntVar(&r.rounds, "rounds", 30, "how many `rounds` of miruchaos a mutant may survive")
+	plant := flag.Bool("plant", false, "only apply the named patches to the checkout")
 	flag.Parse()
 	r.names = flag.Args()
-	if err := r.run(); err != nil {
+	run := r.run
+	if *plant {
+		run = r.plant
+	}
+	if err := run(); err != nil {
 		fmt.Fprintln(os.Stderr, "mutate:", err)
 		os.Exit(1)
 	}

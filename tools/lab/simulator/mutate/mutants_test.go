@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -23,6 +24,9 @@ func TestEveryPatchDescribesItsBug(t *testing.T) {
 		description, _, _ := strings.Cut(header, "\n")
 		if !strings.HasSuffix(description, ".") || strings.HasPrefix(description, "Found by") {
 			t.Errorf("%s must begin with a line that describes its bug in whole sentences, not with %q", path, description)
+		}
+		if inRealCluster.MatchString(header) && !reportedAs.MatchString(header) {
+			t.Errorf("%s must say what miruchaos reports", path)
 		}
 		for line := range strings.Lines(header) {
 			known := directedLine.MatchString(line) || bySomeSeeds.MatchString(line) || byRouterSeeds.MatchString(line) || inRealCluster.MatchString(line)
@@ -55,5 +59,20 @@ func TestOnlyALineOfItsOwnNamesATest(t *testing.T) {
 	}
 	if got := directedBy([]byte("A bug that is Found by TestX in ./a/b.\n")); got != nil {
 		t.Errorf("%+v", got)
+	}
+}
+
+func TestOnlyTheNamedViolationCountsAsAFind(t *testing.T) {
+	m := mutant{report: regexp.MustCompile("is not linearizable")}
+	for out, found := range map[string]bool{
+		"miruchaos: round 2, kill: the history of a is not linearizable":                           true,
+		"miruchaos: round 2, kill: the check of a timed out\nthe history of b is not linearizable": true,
+		"miruchaos: round 2, kill: the cluster does not recover: context deadline exceeded":        false,
+		"a log says: is not linearizable\nmiruchaos: round 2, kill: context deadline exceeded":     false,
+		"miruchaos: the cluster does not start":                                                    false,
+	} {
+		if _, _, err := m.findReport(out); (err == nil) != found {
+			t.Errorf("%q: %v", out, err)
+		}
 	}
 }

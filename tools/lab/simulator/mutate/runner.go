@@ -5,11 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -47,6 +48,22 @@ func (r *runner) run() error {
 	return errors.Join(failures...)
 }
 
+// plant applies the named patches to the checkout itself.
+func (r *runner) plant() error {
+	if len(r.names) == 0 {
+		return errors.New("name the mutant to plant")
+	}
+	for _, name := range r.names {
+		m := mutant{patch: filepath.Join(r.patches, name+".patch"), dir: "."}
+		files, err := m.apply()
+		if err != nil {
+			return err
+		}
+		fmt.Fprintln(r.out, "planted", name, "in", strings.Join(files, " "))
+	}
+	return nil
+}
+
 func (r *runner) selectPatches() ([]string, error) {
 	patterns := r.names
 	if len(patterns) == 0 {
@@ -81,8 +98,10 @@ type mutant struct {
 	real bool
 	// chaosFlags holds the command-line flags that miruchaos needs to find this planted bug.
 	chaosFlags string
-	dir        string // a temporary directory for the patched files
-	out        io.Writer
+	// report matches what miruchaos must say about this bug.
+	report *regexp.Regexp
+	dir    string // a temporary directory for the patched files
+	out    io.Writer
 }
 
 func (m *mutant) name() string { return strings.TrimSuffix(filepath.Base(m.patch), ".patch") }
@@ -120,14 +139,11 @@ func (m *mutant) check() error {
 	return m.runSimulator()
 }
 
-var patched = regexp.MustCompile(`(?m)^\+\+\+ b/(\S+)`)
-
 // Some bugs show only in one kind of run, such as runs with splits. bySomeSeeds matches the line in the patch that
 // names this kind.
 var bySomeSeeds = regexp.MustCompile(`(?m)^Found by the seeds with (splits|transactions|collections)\.$`)
 
-// apply copies the source files that the patch changes into m.dir, and applies the patch to the copies. It returns
-// the files' names.
+// apply writes the patched source files into m.dir, and returns their names.
 func (m *mutant) apply() ([]string, error) {
 	patch, err := os.ReadFile(m.patch)
 	if err != nil {
@@ -141,36 +157,22 @@ func (m *mutant) apply() ([]string, error) {
 	if match := inRealCluster.FindSubmatch(patch); match != nil {
 		m.real, m.chaosFlags = m.test == nil, string(match[1])
 	}
-	var files []string
-	for _, match := range patched.FindAllSubmatch(patch, -1) {
-		files = append(files, string(match[1]))
-		if err := copyFile(string(match[1]), filepath.Join(m.dir, string(match[1]))); err != nil {
+	if match := reportedAs.FindSubmatch(patch); match != nil {
+		if m.report, err = regexp.Compile(string(match[1])); err != nil {
 			return nil, err
 		}
 	}
-	path, err := filepath.Abs(m.patch)
+	sources, err := patchedSources(string(patch))
 	if err != nil {
 		return nil, err
 	}
-	// GIT_CEILING_DIRECTORIES stops git from treating the copied files as part of a repository.
-	apply := exec.Command("git", "apply", "--whitespace=nowarn", path)
-	apply.Dir = m.dir
-	apply.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(m.dir))
-	if out, err := apply.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("it no longer applies; renew it against the source: %s", out)
+	for file, source := range sources {
+		path := filepath.Join(m.dir, file)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(source), 0o600)); err != nil {
+			return nil, err
+		}
 	}
-	return files, nil
-}
-
-func copyFile(from, to string) error {
-	data, err := os.ReadFile(from)
-	if err != nil {
-		return err
-	}
-	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
-		return err
-	}
-	return os.WriteFile(to, data, fs.FileMode(0o600))
+	return slices.Sorted(maps.Keys(sources)), nil
 }
 
 // overlay writes the file for go build -overlay and returns its path.
@@ -219,7 +221,7 @@ var found = regexp.MustCompile(`seed (\d+) \(([^)]+)\) fails: (.*)`)
 // bug.
 func (m *mutant) runSimulator() error {
 	began := time.Now()
-	args := append(strings.Fields(m.seedFlag), "-seeds", fmt.Sprint(m.seeds))
+	args := append(strings.Fields(m.seedFlag), "-failures=1", "-seeds", fmt.Sprint(m.seeds))
 	out, err := exec.Command(m.binary(), args...).CombinedOutput()
 	find := found.FindSubmatch(out)
 	if err == nil || find == nil {
