@@ -54,12 +54,11 @@ func TestApplicationsShareAClusterAndSurviveFaults(t *testing.T) {
 	sidekiq.start("sidekiq", "-r", "./with_sidekiq.rb", "-c", "1")
 	celery.start("/usr/bin/python3", "-m", "celery", "--app=with_celery", "worker", "--pool=solo", "--without-gossip", "--without-mingle", "--without-heartbeat")
 	// Laravel runs under a supervisor. Predis never asks a Sentinel again that has failed once.
-	const supervised = `while :; do php laravel/artisan "$@"; sleep 1; done`
-	laravel.start("sh", "-c", supervised, "sh", "queue:work", "--tries=100", "--sleep=0")
+	laravel.supervise("php", "laravel/artisan", "queue:work", "--tries=100", "--sleep=0")
 	bull.start("node", programs.Sentinel())
 	stopProducers := []func(){
 		sidekiq.start("ruby", "with_sidekiq.rb"), celery.start("/usr/bin/python3", "with_celery.py"),
-		laravel.start("sh", "-c", supervised, "sh", "produce"), c.startRspamd(rspamd),
+		laravel.supervise("php", "laravel/artisan", "produce"), c.startRspamd(rspamd),
 	}
 	awaitNewJobs(t, "the start", all)
 
@@ -144,6 +143,13 @@ func (a *application) start(args ...string) (stop func()) {
 		}
 	})
 	return stop
+}
+
+// supervise starts a process again whenever it ends, as systemd would, and adds "quit PID" to the ledger. Some workers
+// quit at any error that they do not know, such as TRYAGAIN.
+func (a *application) supervise(args ...string) (stop func()) {
+	const loop = `while :; do "$@" & wait $!; echo "quit $!" >>"$LEDGER"; sleep 1; done`
+	return a.start(append([]string{"sh", "-c", loop, "sh", tool(a.t, args[0])}, args[1:]...)...)
 }
 
 func (a *application) ledgerFile() string { return filepath.Join(a.dir, "ledger") }

@@ -14,6 +14,9 @@ import (
 // largeJobs is how many jobs of a burst have 1 MB, and fail once. They come first. The others have 1 KB, and are delayed.
 const largeJobs = 3
 
+// burstWorkers overlap their waits for commits, of which a job of rq has several in turn.
+const burstWorkers = 4
+
 // With the argument "add", each program adds a burst of jobs. They are all due when it is started with "work". Its
 // environment has:
 //
@@ -21,7 +24,7 @@ const largeJobs = 3
 //	JOBS, LARGE  the number of all jobs, and largeJobs
 //	LEDGER       a file to which it appends "failed N" and "ran N"
 //
-// E2E_BURSTS adds Laravel and Sidekiq, and raises the number of delayed jobs to 30,000.
+// E2E_BURSTS sets the number of delayed jobs, and adds Laravel and Sidekiq.
 func TestEndToEndLargeJobsAndABurstSurviveALeader(t *testing.T) {
 	t.Parallel()
 	programs := map[string]func(*testing.T) []string{
@@ -36,7 +39,7 @@ func TestEndToEndLargeJobsAndABurstSurviveALeader(t *testing.T) {
 	}
 	delayed := 500
 	if os.Getenv("E2E_BURSTS") != "" {
-		delayed = 30_000
+		delayed = positiveVariable(t, "E2E_BURSTS")
 		programs["laravel"] = func(*testing.T) []string { return []string{"php", "burst_laravel.php"} }
 		programs["sidekiq"] = func(*testing.T) []string { return []string{"ruby", "burst_sidekiq.rb"} }
 	}
@@ -64,8 +67,8 @@ func runBurst(t *testing.T, jobs int, program []string) {
 	}
 
 	leader := c.awaitLeaderOf("any")
-	for range 2 {
-		a.start(append(program, "work")...)
+	for range burstWorkers {
+		a.supervise(append(program, "work")...)
 	}
 	a.awaitRuns(1)
 	leader.kill()
@@ -76,6 +79,7 @@ func runBurst(t *testing.T, jobs int, program []string) {
 	if failed := a.jobs("failed"); len(failed) != largeJobs {
 		t.Errorf("the jobs %v have failed, want the first %d", failed, largeJobs)
 	}
+	t.Logf("%d workers quit and were started again", len(a.jobs("quit")))
 	c.awaitHealthy()
 }
 
