@@ -190,7 +190,10 @@ func TestACommitInPiecesIsWholeOrNothing(t *testing.T) {
 				return nil
 			}), 768)
 			s.expect(test.reply, "eval", writeMiB, 0, 9)
-			s.expect(test.exists, "exists", 1, 9, "n")
+			// The router closes the first connection after UNKNOWN, and the client may not have noticed yet.
+			other := largeScene{t, redis.NewClient(&redis.Options{Addr: s.Options().Addr, ReadTimeout: time.Minute})}
+			defer other.Close()
+			other.expect(test.exists, "exists", 1, 9, "n")
 		})
 	}
 }
