@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -20,6 +21,7 @@ import (
 
 // The driver crashes after it persists a request and before it sends any instruction.
 func TestTheNextDriverCompletesAnAdminRequest(t *testing.T) {
+	slowtest.Skip(t)
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
 	m := startObedient(t, config)
@@ -146,6 +148,7 @@ func startObedient(t *testing.T, config Config) *moving {
 // The driver crashes between two steps: a learner has joined, an outgoing leader has
 // transferred leadership, or a store has left the group but still has its data.
 func TestTheNextDriverCompletesAPartialOperation(t *testing.T) {
+	slowtest.Skip(t)
 	t.Parallel()
 	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
 	m := startObedient(t, config)

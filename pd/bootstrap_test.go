@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
@@ -138,6 +139,7 @@ func checkShards(t *testing.T, c *client.Client, n int, stores map[string]*fakeS
 // The driver crashes before or after each of its writes to etcd. The next driver completes the
 // bootstrap.
 func TestBootstrapSurvivesACrashAtEveryWrite(t *testing.T) {
+	slowtest.Skip(t)
 	for _, takesEffect := range []bool{false, true} {
 		for n, last := 1, false; !last; n++ {
 			name := fmt.Sprintf("write %d, takes effect %v", n, takesEffect)

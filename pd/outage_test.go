@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -24,6 +25,7 @@ var hurried = cluster.Timing{
 // All stores lose their logs, and the driver crashes before or after each later write. The
 // next driver must form every shard's second generation once, from the newest state.
 func TestRecoverySurvivesACrashAtEveryWrite(t *testing.T) {
+	slowtest.Skip(t)
 	for _, takesEffect := range []bool{false, true} {
 		for n, last := 1, false; !last; n++ {
 			name := fmt.Sprintf("write %d, takes effect %v", n, takesEffect)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
@@ -103,6 +104,7 @@ func (m *moving) rests(ids ...uint64) {
 }
 
 func TestReplicasMoveToANewStoreAndOffADrainedOne(t *testing.T) {
+	slowtest.Skip(t)
 	p := startOn(t, member.Client(t), Config{Shards: 8})
 	m := startMoving(t, p.Addr(), 3, 8)
 	waitRunning(t, m.client, 8)

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
@@ -126,6 +127,7 @@ func splitInvalidations(answers []string) (all []string) {
 }
 
 func TestInvalidationsMatchRedis(t *testing.T) {
+	slowtest.Skip(t)
 	redis := redistest.Redis70(t)
 	first, second := twoRedisRouters(t)
 	type server struct{ cache, target, sync, writer *redistest.Conn }
@@ -170,6 +172,7 @@ func TestInvalidationsMatchRedis(t *testing.T) {
 }
 
 func TestTrackingOptionsAndTheSettingMatchRedis(t *testing.T) {
+	slowtest.Skip(t)
 	conns := []*redistest.Conn{redistest.Dial(t, redistest.Redis70(t)), redistest.Dial(t, livetest.Open(t, 1, router.Config{}).Router.RedisAddr())}
 	random := chooser{rand.New(rand.NewPCG(1, 0))}
 	flags := regexp.MustCompile(` flags=\w+| redir=-?\d+`)

@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestWatchesAndSubscribersGetEachWriteThatSharesACommit(t *testing.T) {
+	slowtest.Skip(t)
 	const clients, calls = 8, 25
 	for name, test := range map[string]struct {
 		commands string

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -20,8 +21,10 @@ var rules = map[string]func([]Package) []Violation{
 	"conditions": Conditions,
 }
 
+var loadModule = sync.OnceValues(func() ([]Package, error) { return Load("../..") })
+
 func TestTheModuleFollowsEveryRule(t *testing.T) {
-	packages, err := Load("../..")
+	packages, err := loadModule()
 	if err != nil {
 		t.Fatal(err)
 	}

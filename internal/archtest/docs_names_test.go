@@ -32,7 +32,7 @@ func (r repository) missingNames() (missing []string) {
 		}
 		for _, m := range inlineCode.FindAllStringSubmatch(text, -1) {
 			name := m[1]
-			if (sourcePath.MatchString(name) && !r.resolves(path.Clean(name))) || (testName.MatchString(name) && !tests[name]) {
+			if (sourcePath.MatchString(name) && !r.resolves(path.Clean(name), map[string][]string{})) || (testName.MatchString(name) && !tests[name]) {
 				missing = append(missing, page+": "+name)
 			}
 		}

@@ -48,23 +48,30 @@ func readRepository(t *testing.T, root fs.FS) repository {
 }
 
 // resolves reports whether the file exists and, given an anchor, has that heading.
-func (r repository) resolves(target string) bool {
+func (r repository) resolves(target string, anchors map[string][]string) bool {
 	file, anchor, _ := strings.Cut(target, "#")
 	text, exists := r[file]
 	if anchor == "" {
 		return exists
 	}
-	headings := heading.FindAllStringSubmatch(fencedCode.ReplaceAllString(text, ""), -1)
-	return slices.ContainsFunc(headings, func(m []string) bool {
-		return anchor == strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")
-	})
+	if anchors[file] == nil {
+		for _, m := range heading.FindAllStringSubmatch(fencedCode.ReplaceAllString(text, ""), -1) {
+			anchors[file] = append(anchors[file], strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-"))
+		}
+	}
+	return slices.Contains(anchors[file], anchor)
 }
 
 // links returns the relative links of a page, or the pages that another file
 // names, as paths from the root.
 func (r repository) links(name string) (targets []string) {
 	if path.Ext(name) != ".md" {
-		return pagePath.FindAllString(r[name], -1)
+		for line := range strings.Lines(r[name]) {
+			if strings.Contains(line, "docs/") { // the expression alone would take seconds
+				targets = append(targets, pagePath.FindAllString(line, -1)...)
+			}
+		}
+		return targets
 	}
 	prose := inlineCode.ReplaceAllString(fencedCode.ReplaceAllString(r[name], ""), "")
 	for _, m := range linkTarget.FindAllStringSubmatch(prose, -1) {
@@ -78,12 +85,13 @@ func (r repository) links(name string) (targets []string) {
 }
 
 func (r repository) brokenLinks() (broken []string) {
+	anchors := map[string][]string{} // of the pages read so far
 	for name := range r {
 		if strings.HasSuffix(name, "_test.go") {
 			continue // tests may invent pages
 		}
 		for _, target := range r.links(name) {
-			if !r.resolves(target) {
+			if !r.resolves(target, anchors) {
 				broken = append(broken, name+": "+target)
 			}
 		}

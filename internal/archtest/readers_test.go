@@ -3,7 +3,7 @@ package archtest
 import "testing"
 
 func TestInputIsReadInOnePlace(t *testing.T) {
-	packages, err := Load("../..")
+	packages, err := loadModule()
 	if err != nil {
 		t.Fatal(err)
 	}

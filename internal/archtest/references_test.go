@@ -19,7 +19,7 @@ func TestEveryRuleCitedInACommentIsDocumented(t *testing.T) {
 		}
 		pages = append(pages, page...)
 	}
-	packages, err := Load("../..")
+	packages, err := loadModule()
 	if err != nil {
 		t.Fatal(err)
 	}

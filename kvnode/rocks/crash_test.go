@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/rocks"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -19,6 +20,7 @@ var kills = flag.Int("rocks.kills", 20, "how often the writer is killed in TestK
 // A writer is killed repeatedly at random times. The store must hold exactly the acknowledged
 // batches, or one more, and never reuse a serial.
 func TestKilledWriter(t *testing.T) {
+	slowtest.Skip(t)
 	dir := t.TempDir()
 	committed, newest := 0, 0
 	for round := range *kills {

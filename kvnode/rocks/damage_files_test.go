@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -22,6 +23,7 @@ const (
 )
 
 func TestEveryFaultInEveryFileIsHarmlessOrNoticed(t *testing.T) {
+	slowtest.Skip(t)
 	faults := []struct {
 		name   string
 		change func([]byte) []byte // nil deletes the file

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/rocks"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -167,6 +168,7 @@ func TestTheSequenceNumberOfAnImportIsNoGap(t *testing.T) {
 }
 
 func TestANewManifestChangesNoVerdict(t *testing.T) {
+	slowtest.Skip(t)
 	whole, short := t.TempDir(), t.TempDir()
 	older := switchedStore(t, whole, (*rocks.Engine).RollManifest)
 	noError(t, os.CopyFS(short, os.DirFS(whole)))

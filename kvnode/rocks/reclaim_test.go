@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 )
 
 // modelDisk has a capacity from which only table files and the ballast take space.
@@ -60,6 +61,7 @@ func halfDeleted(t *testing.T) (*Engine, *family) {
 }
 
 func TestScatteredDeletionsFreeAFamilyFarLargerThanTheFreeSpace(t *testing.T) {
+	slowtest.Skip(t)
 	e, f := halfDeleted(t)
 	(&reclaimer{engine: e}).step()
 	if used := usedIn(e.config.Dir); used > modelKeys*modelValueBytes*11/20 {
@@ -71,6 +73,7 @@ func TestScatteredDeletionsFreeAFamilyFarLargerThanTheFreeSpace(t *testing.T) {
 }
 
 func TestACompactionEndsAtTheFloorAndCanBeRepeated(t *testing.T) {
+	slowtest.Skip(t)
 	e, f := halfDeleted(t)
 	usual, looks := e.config.measure, 0
 	e.config.measure = func(dir string) (diskspace.Space, error) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -23,6 +24,7 @@ func TestTheLogFollowsMemoryAndDisk(t *testing.T) {
 }
 
 func TestBytesWrittenDoNotGrowWithTheShards(t *testing.T) {
+	slowtest.Skip(t)
 	const budget, data = 512 << 10, 16 << 20
 	few, many := overwrite(t, budget, data, 4), overwrite(t, budget, data, 16)
 	t.Logf("a byte put writes %.1f bytes in 4 shards and %.1f in 16", few, many)

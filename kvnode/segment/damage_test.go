@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/shard/raftlog"
 )
 
@@ -111,6 +112,7 @@ func TestTruncatedFileInvalidatesTheSequence(t *testing.T) {
 
 // Each byte of each file is corrupted twice: in all bits, and in one bit.
 func TestFlippedByteIsDetected(t *testing.T) {
+	slowtest.Skip(t)
 	s, want := killedStore(t)
 	s.start()
 	for _, path := range s.files() {

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -37,6 +38,7 @@ func TestAShardWithoutRoomOnAMajorityRefusesDataAndReplicatesDeletions(t *testin
 }
 
 func TestAFollowerWithScarceSpaceTakesNoDataButGetsTheDeletions(t *testing.T) {
+	slowtest.Skip(t)
 	c, followers := newSteadyCluster(t)
 	full := c.stores[followers[0]]
 	full.SetDiskRoom(roomScarce)

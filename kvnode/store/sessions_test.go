@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
@@ -12,6 +13,7 @@ import (
 // Many writes of a session are sent at once, and each returns what was there before.
 // None of them was sent before, so none can have been forgotten.
 func TestConcurrentSessionWritesMayReturnLargeResults(t *testing.T) {
+	slowtest.Skip(t)
 	const writes = 6000
 	c := newClusterWith(t, 1, func(c *cluster) {
 		c.budgetBytes, c.config = 256<<20, func(s *Config) { s.TickEvery = steadyTick }

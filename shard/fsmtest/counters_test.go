@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -60,6 +61,7 @@ func uncountedScene(t *testing.T) *scene {
 
 // R54, R55 and R38. The leader is checked against a scan after each entry.
 func TestCountersEqualAScanWhereverBatchesEnd(t *testing.T) {
+	slowtest.Skip(t)
 	complete := 0
 	for seed := range uint64(30) {
 		leader, follower := uncountedScene(t), uncountedScene(t)

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -19,7 +20,15 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/rerun"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+// Without binaries the end-to-end tests do not even begin, because many install or build their clients first.
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if os.Getenv("MIRUVOR_BIN") == "" {
+		fmt.Println("The end-to-end tests are left out, because they need the built binaries: make e2e")
+		flag.Set("test.skip", strings.TrimSuffix("^TestEndToEnd|"+flag.Lookup("test.skip").Value.String(), "|"))
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // cluster is a placement driver, stores and a router, each a process.
 type cluster struct {

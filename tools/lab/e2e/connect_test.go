@@ -17,6 +17,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/miruvor/miruvor/internal/net/hop"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	pdclient "github.com/miruvor/miruvor/pd/client"
@@ -76,6 +77,7 @@ func serveAllClients(t *testing.T, creds secured) string {
 }
 
 func TestEveryClientSurvivesASlowHandshake(t *testing.T) {
+	slowtest.Skip(t)
 	config := tlstest.Certificate(t)
 	slow := config.Clone()
 	slow.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
@@ -100,6 +102,7 @@ func TestEveryClientSurvivesASlowHandshake(t *testing.T) {
 }
 
 func TestEveryClientExplainsMismatchedTLS(t *testing.T) {
+	slowtest.Skip(t)
 	config := tlstest.Certificate(t)
 	plain, full := insecure.NewCredentials(), credentials.NewTLS(config)
 	for hint, sides := range map[string]struct{ server, client secured }{

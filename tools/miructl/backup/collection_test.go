@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -222,6 +223,7 @@ func TestCollectionsRoundTripDespiteABrokenDump(t *testing.T) {
 }
 
 func TestSmallCollectionsTakeNoCallOfTheirOwn(t *testing.T) {
+	slowtest.Skip(t)
 	const keys, probes = 600, 64
 	from := newTroubled(t)
 	for i := range keys / 3 {

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -170,6 +171,7 @@ func TestTheManifestOfAHugeBackupStaysReadable(t *testing.T) {
 }
 
 func TestABackupFailsIfARestoreCouldNotReadItsManifest(t *testing.T) {
+	slowtest.Skip(t)
 	to := Directory(t.TempDir())
 	_, err := createWith(t.Context(), to, Options{}, new(bulk.Progress), func(c *creation) error {
 		c.manifest.Excluded = Excluded{strings.Repeat("n", maxManifestBytes)}

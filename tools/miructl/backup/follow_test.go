@@ -16,6 +16,7 @@ import (
 	"filippo.io/age"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -191,6 +192,7 @@ func TestAManifestWithAnUnknownOutcomeIsNotWrittenAgain(t *testing.T) {
 }
 
 func TestASecondFollowerWaitsUntilTheFirstHasStopped(t *testing.T) {
+	slowtest.Skip(t)
 	x := newFollowed(t)
 	start := func() (deltas *atomic.Int64, stop func()) {
 		ctx, cancel := context.WithCancel(t.Context())

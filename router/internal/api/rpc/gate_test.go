@@ -25,6 +25,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/testutil/heaptest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -162,6 +163,7 @@ func beginCall(ctx context.Context, h *livetest.Fixture, method string, beginnin
 }
 
 func TestEveryMethodIsChargedForAnUnfinishedMessage(t *testing.T) {
+	slowtest.Skip(t)
 	h, beginning := livetest.Open(t, 1, smallest), make([]byte, callstream.MaxMessageBytes-1)
 	for _, method := range methods(t, h) {
 		t.Run(method, func(t *testing.T) {

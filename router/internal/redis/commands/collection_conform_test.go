@@ -54,9 +54,9 @@ func compareCollections(t *testing.T) {
 	if strings.Contains(redistest.Dial(t, redis).Do("command", "info", "blpop"), "noscript") {
 		notInScripts = resptest.NotInScriptsOfRedis70
 	}
-	seeds := 4
+	seeds, length := 4, 400
 	if testing.Short() {
-		seeds = 2
+		seeds, length = 2, 100
 	}
 	compared, finished := comparedCommands{}, 0
 	for name, newGenerator := range generators {
@@ -67,7 +67,7 @@ func compareCollections(t *testing.T) {
 				proto := fmt.Sprint(2 + seed%2)
 				theirs.Do("hello", proto)
 				ours.Do("hello", proto)
-				steps := redistest.ThreeWays(seed, 400, g.keys, g.draw, notInScripts...)
+				steps := redistest.ThreeWays(seed, length, g.keys, g.draw, notInScripts...)
 				compared.add(steps, redistest.Run(t, theirs, ours, steps))
 			}
 			finished++

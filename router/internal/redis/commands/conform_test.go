@@ -18,7 +18,7 @@ func compareReplies(t *testing.T) {
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	seeds, steps := 40, 500
 	if testing.Short() {
-		seeds = 5
+		seeds = 2
 	}
 	for seed := range uint64(seeds) {
 		t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) {

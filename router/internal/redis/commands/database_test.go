@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
@@ -15,6 +16,7 @@ import (
 // The sequences that compare database 0 with Redis also run in the other kinds of keyspaces, and in
 // pipelines. The guard has no users, so only the translation keeps the commands in their namespace.
 func TestEveryKindOfKeyspaceMatchesRedis(t *testing.T) {
+	slowtest.Skip(t)
 	redis := redistest.Redis70(t)
 	seeds := 2
 	if testing.Short() {

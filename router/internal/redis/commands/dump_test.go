@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -69,6 +70,7 @@ func TestDumpAndRestoreWorkInScriptsTransactionsAndDatabases(t *testing.T) {
 }
 
 func TestARefusedRestoreWritesNothing(t *testing.T) {
+	slowtest.Skip(t)
 	c := resptest.Dial(t, resptest.NewStore(), nil)
 	resptest.Run(c, "rpush k "+resptest.Numbered("e", 5000)+" e0")
 	list := dumpOf(t, c, "k")

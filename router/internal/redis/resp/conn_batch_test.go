@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -222,6 +223,7 @@ func TestAMultiKeyCommandRunsInChunks(t *testing.T) {
 
 // Libraries send a whole pipeline before they read the first answer.
 func TestAPipelineIsSentBeforeItsAnswersAreRead(t *testing.T) {
+	slowtest.Skip(t)
 	certified := httptest.NewTLSServer(http.NotFoundHandler())
 	defer certified.Close()
 	for name, secure := range map[string]bool{"plain": false, "TLS": true} {

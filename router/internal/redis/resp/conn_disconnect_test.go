@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -35,6 +36,7 @@ func (e *endless) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*kvp
 
 // A client that times out and reconnects must not leak one of the router's few scan slots.
 func TestAScanEndsWhenItsClientDisconnects(t *testing.T) {
+	slowtest.Skip(t)
 	m := &endless{Store: resptest.NewStore(), release: make(chan struct{})}
 	s, addr := resptest.Serve(t, m, nil)
 	for _, command := range []string{"keys *", "scan 0", "dbsize", "randomkey"} {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -65,6 +66,7 @@ func TestAnOversizedCommandIsSkippedAndRefused(t *testing.T) {
 }
 
 func TestTotalClientMemoryIsBounded(t *testing.T) {
+	slowtest.Skip(t)
 	m := resptest.NewStore()
 	_, addr := resptest.Serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	value := strings.Repeat("v", 4<<20)
@@ -200,6 +202,7 @@ func TestAPartialCommandTimesOut(t *testing.T) {
 
 // A client is served as long as it makes progress.
 func TestASlowClientIsServed(t *testing.T) {
+	slowtest.Skip(t)
 	t.Parallel()
 	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 3 * time.Second })
 	c := redistest.Dial(t, addr)
@@ -328,6 +331,7 @@ func (forgetful) Start(_ context.Context, r *kvpb.Request, respond func(*kvpb.Re
 
 // Pooled connections are mostly idle, so they must release the memory of their last command.
 func TestAnIdleClientHoldsNoBuffers(t *testing.T) {
+	slowtest.Skip(t)
 	const clients = 20
 	_, addr := resptest.Serve(t, forgetful{resptest.NewStore()}, nil)
 	var keys []string

@@ -11,10 +11,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/heaptest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -77,13 +79,15 @@ var largestForms = map[string]string{
 func TestEveryCommandIsChargedForItsLargestForm(t *testing.T) {
 	missing := resp.CommandNames()
 	for form, names := range largestForms {
-		count, arguments := expand(form)
+		expanded := sync.OnceValues(func() (int, string) { return expand(form) })
 		for name := range strings.FieldsSeq(names) {
 			if !slices.Contains(missing, name) {
 				t.Errorf("%s is no command, or has two forms", name)
 			}
 			missing = slices.DeleteFunc(missing, func(other string) bool { return other == name })
 			t.Run(name, func(t *testing.T) {
+				slowtest.Skip(t)
+				count, arguments := expanded()
 				words := strings.Split(name, "|")
 				_, head, _ := strings.Cut(redistest.Encode(words...), "\r\n")
 				checkCharges(t, "*"+strconv.Itoa(len(words)+count)+"\r\n"+head, arguments)
@@ -122,6 +126,7 @@ func checkDerivedForm(t *testing.T, row resp.Row) {
 
 // The largest forms of these are refused before they are planned.
 func TestPlansThatFitAreCharged(t *testing.T) {
+	slowtest.Skip(t)
 	keys := resptest.Numbered("{t}", 20_000)
 	for name, commands := range map[string]string{
 		"watch":         resptest.Commands("watch " + keys),

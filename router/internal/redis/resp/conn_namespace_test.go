@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -55,6 +56,7 @@ func (s *tenants) dial(user string) *redistest.Conn {
 // Every row of the table runs alone, in MULTI and in a script, with names that point at the neighbours.
 // While authentication is off, no check of rights hides a key that was not translated.
 func TestNoCommandCrossesTheBorderOfItsNamespace(t *testing.T) {
+	slowtest.Skip(t)
 	for n, enabled := range map[keyspace.Namespace]bool{resptest.Shop: false, resptest.Wiki: true} {
 		t.Run(fmt.Sprintf("%s, authentication %v", n.Name, enabled), func(t *testing.T) {
 			s := serveTenants(t, enabled)

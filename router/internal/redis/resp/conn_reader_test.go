@@ -7,6 +7,7 @@ import (
 	"testing/iotest"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
@@ -51,6 +52,7 @@ func repliesOf(t *testing.T, addr, input string) string {
 }
 
 func TestRepliesMatchRedisForAnyInputSplit(t *testing.T) {
+	slowtest.Skip(t)
 	redis := redistest.Redis70(t)
 	for _, commands := range []string{
 		"multi; set a 1; discard; get a",

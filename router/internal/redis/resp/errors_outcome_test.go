@@ -2,6 +2,7 @@ package resp_test
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -40,19 +41,22 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 	}
 	for _, row := range append(kvpb.Rows(), kvpb.Row{Reason: 999, Kind: kvpb.Kind_KIND_UNKNOWN}) {
 		for _, mode := range []string{resp.MultiKeyAtomic, resp.MultiKeyPerKey} {
-			store := newFailingWrites(row.Reason)
-			resptest.Exchange(t, resptest.Dial(t, store.Store, nil), "set s 1; rpush l a b", "+OK :2")
-			c := resptest.Dial(t, store, func(c *resp.Config) { c.MultiKey = mode })
-			for _, commands := range writes {
-				c.Send(resptest.Commands(commands))
-				var got string
-				for range strings.SplitSeq(commands, "; ") {
-					got = c.Answer()
+			t.Run(fmt.Sprint(row.Reason, " ", mode), func(t *testing.T) {
+				t.Parallel() // some reasons are retried after a pause
+				store := newFailingWrites(row.Reason)
+				resptest.Exchange(t, resptest.Dial(t, store.Store, nil), "set s 1; rpush l a b", "+OK :2")
+				c := resptest.Dial(t, store, func(c *resp.Config) { c.MultiKey = mode })
+				for _, commands := range writes {
+					c.Send(resptest.Commands(commands))
+					var got string
+					for range strings.SplitSeq(commands, "; ") {
+						got = c.Answer()
+					}
+					if got[0] != '-' || strings.HasPrefix(got, "-UNKNOWN ") == (row.Kind == kvpb.Kind_KIND_REFUSED) {
+						t.Errorf("%s: %q", commands, got)
+					}
 				}
-				if got[0] != '-' || strings.HasPrefix(got, "-UNKNOWN ") == (row.Kind == kvpb.Kind_KIND_REFUSED) {
-					t.Errorf("%s, %s after %v: %q", mode, commands, row.Reason, got)
-				}
-			}
+			})
 		}
 	}
 }

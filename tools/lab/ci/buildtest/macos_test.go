@@ -12,11 +12,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 )
 
 // Checking the types of all sources takes seconds, and compiling them for another system takes minutes.
 // Only make release finds what the assembler or the linker refuses.
 func TestTheClientsTypeCheckForMacOS(t *testing.T) {
+	slowtest.Skip(t)
 	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,Standard", "./tools/miructl", "./router/client", "./router/coord")
 	list.Dir, list.Stderr = "../../../..", t.Output()
 	list.Env = append(list.Environ(), "GOOS=darwin", "GOARCH=arm64", "CGO_ENABLED=0")

@@ -8,11 +8,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 )
 
 const failures = "./testdata/failures"
 
 func TestOnlyAListedTestThatOnlyTimedOutRunsAgain(t *testing.T) {
+	slowtest.Skip(t)
 	binary := filepath.Join(t.TempDir(), "failures")
 	if out, err := exec.Command("go", "test", "-c", "-o", binary, failures).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -53,6 +56,7 @@ func TestAFailureOutsideTheTestsIsFinal(t *testing.T) {
 }
 
 func TestOnlyASecondRunThatPassesCountsAsFlaky(t *testing.T) {
+	slowtest.Skip(t)
 	report := filepath.Join(t.TempDir(), "flaky")
 	for test, final := range map[string]bool{"TestPasses": false, "TestSkips": true, "TestWrongData": true} {
 		if _, err := run(report, []string{"-test.run=^" + test + "$", failures}, io.Discard); (err != nil) != final {

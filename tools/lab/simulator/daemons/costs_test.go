@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
@@ -43,6 +44,7 @@ type sample struct {
 }
 
 func TestCommandsCostWhatRedisDocuments(t *testing.T) {
+	slowtest.Skip(t)
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := &survey{t: t}
 		s.meter, s.conn = startMetered(t)

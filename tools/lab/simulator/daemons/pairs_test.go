@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/internal/pairs"
 )
@@ -49,12 +50,14 @@ func TestPairs(t *testing.T) {
 		runHere(t, c)
 	}
 	if c.Only == "" {
+		slowtest.Skip(t)
 		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, noFault, twoJobs)
 	}
 	run(t, c)
 }
 
 func TestVolumesThatReturnAfterARestoreAreKept(t *testing.T) {
+	slowtest.Skip(t)
 	run(t, pairs.Campaign{Only: volumesReturn, From: 1, Seeds: 2})
 }
 
@@ -65,6 +68,7 @@ func TestHealthNamesARemedyIfEveryStoreHasAnOldVolume(t *testing.T) {
 
 // With most seeds the victim leads a shard, and only its disk has the last write.
 func TestTheLastDiskOfAWriteOutlivesAForcedRecovery(t *testing.T) {
+	slowtest.Skip(t)
 	run(t, pairs.Campaign{Only: lastDisk, From: 1, Seeds: 4})
 }
 
@@ -94,10 +98,12 @@ func TestASecondJobTakesOverASpreading(t *testing.T) {
 
 // make pairs interrupts every step in each of these ways.
 func TestANamespaceServesAgainIfItsSpreadingIsKilled(t *testing.T) {
+	slowtest.Skip(t)
 	run(t, pairs.Campaign{Only: "spread-(sealed|committed),job-killed", From: 1, Seeds: 1})
 }
 
 func TestSpreadingOutlastsAPowerFailure(t *testing.T) {
+	slowtest.Skip(t)
 	run(t, pairs.Campaign{Only: "(unsynced-spread-copied|spread-committed),power-loss-all", From: 1, Seeds: 1})
 }
 

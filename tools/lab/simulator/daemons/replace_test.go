@@ -12,12 +12,14 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/tools/miructl/cli"
 )
 
 // Each run changes the layout. All machines lose power at one of the command's messages, or just after the last. The flags
 // -from and -seeds choose other messages, and more of them.
 func TestAReplacementOutlastsAPowerFailure(t *testing.T) {
+	slowtest.Skip(t)
 	for _, unsynced := range []bool{false, true} {
 		withGrowingShop(t, func(s *growingShop) {
 			ctx, dir, random := s.t.Context(), s.t.TempDir(), rand.New(rand.NewPCG(*from, 0))

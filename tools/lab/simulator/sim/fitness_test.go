@@ -5,6 +5,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -12,6 +13,7 @@ import (
 
 // Such a replica ignores the request, and its leader refuses writes for an election timeout.
 func TestNoTransferGoesToAReplicaThatAvoidsLeading(t *testing.T) {
+	slowtest.Skip(t)
 	flaws := map[string]func(damageScene){
 		"a skewed clock":   func(s damageScene) { s.second.setClock(-5000) },
 		"a suspended copy": func(s damageScene) { s.suspend(s.second, false) },

@@ -3,6 +3,7 @@ package sim
 import (
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/pd/health"
 )
 
@@ -31,6 +32,7 @@ func (s damageScene) awaitOtherCopy(former uint32) {
 }
 
 func TestACopyMakesRoomForItsRebuildDespiteASecondFault(t *testing.T) {
+	slowtest.Skip(t)
 	steps := map[string]func(damageScene) bool{
 		"sealed": func(s damageScene) bool { return s.second.rows[targetShard].Seal != nil },
 		"empty":  func(s damageScene) bool { return s.second.reached(targetShard).index == 0 },

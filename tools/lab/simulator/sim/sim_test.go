@@ -7,6 +7,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -20,6 +21,7 @@ func TestAFewSeeds(t *testing.T) {
 }
 
 func TestTwoRunsOfASeedAreTheSame(t *testing.T) {
+	slowtest.Skip(t)
 	for seed := uint64(1); seed <= 5; seed++ {
 		first := Run(seed, Options{Dir: t.TempDir()})
 		second := Run(seed, Options{Dir: t.TempDir()})
