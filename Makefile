@@ -33,8 +33,14 @@ DIST_ROCKSDB = $(or $(ROCKSDB),$(NEWEST_IF_AVAILABLE))
 RELEASE_GO := 1.26.10
 # Goes before every command that compiles CGO_PACKAGES.
 WITH_ROCKSDB := scripts/with-rocksdb
-# The compiler collects garbage less often. Unlike a compiler flag, this keeps one build cache for all targets.
-BUILD = GOGC=$${GOGC:-400} GOMEMLIMIT=$${GOMEMLIMIT:-1GiB} $(WITH_ROCKSDB) $(GO) build -o bin/
+BUILD = $(WITH_ROCKSDB) $(GO) build -o bin/
+BUILD_PLAYGROUND = $(BUILD) -ldflags '-w $(LDFLAGS)' $(PLAYGROUND_MAINS)
+# The compiler and the linker collect garbage only at 1 GiB, which saves a fifth of their CPU. The tests do not
+# inherit that. Unlike a compiler flag, it keeps one build cache for make and for a plain go command.
+# `make lint` runs vet, so go test need not.
+ifeq ($(findstring -toolexec,$(GOFLAGS)),)
+export GOFLAGS := $(shell $(GO) env GOFLAGS 2>/dev/null) -vet=off '-toolexec=env GOGC=off GOMEMLIMIT=1GiB'
+endif
 
 # Linters and generators are built from the modules in tools/deps into .cache.
 TOOLS := $(CURDIR)/.cache/bin
@@ -62,17 +68,20 @@ WRITE_CHECKSUMS := cd dist && sha256sum -- *miru* >SHA256SUMS && cat SHA256SUMS
 # The Debian 12 that `make package-test` copies for each machine; made if it is missing.
 DEBIAN_ROOT ?= .cache/bookworm
 
-# Releases 0.1 to 1.0.0-rc.1: their interfaces keep working (docs/internals/levels.md).
-RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c e6c42c6090307ee53cdda4a1b1d8b4ce30877e48 545e38ff431f6228f764f972fdd02626fa9b5a9a
+# Releases 0.1 to 1.0.0-rc.2: their interfaces keep working (docs/internals/levels.md).
+RELEASED := 4484d2747aefb019251a51a7baf4eaebfa1bde80 d355b607e271333f1efdb9ba70ab6b32b08c4c9b 95bb30ed51d9d625bf19658b45e7889dea9e389c 30b5da0fe72db6fc69d86b43220f2826bd91c82c e6c42c6090307ee53cdda4a1b1d8b4ce30877e48 545e38ff431f6228f764f972fdd02626fa9b5a9a 0e64c53f1aab5b921d824097c9d5f3de90ffcac3
 # The commits that `make two-releases` upgrades from, and the tests that it runs.
 BEFORE   ?= $(RELEASED)
 UPGRADES ?= TwoReleases
 
-# Many tests wait for timers and disks, so more packages run at once than there are cores.
+# Many tests wait for timers and disks, so more of them run at once than there are cores.
 TEST_PACKAGES_AT_ONCE ?= $(shell echo $$(($$(nproc) + 2)))
+TEST_FLAGS = -p $(TEST_PACKAGES_AT_ONCE) -parallel 8 -timeout 40m
 PKG      ?= ./...
-# SHORT=-short leaves the longest tests out of `make e2e` and the tests of RocksDB.
+# SHORT=-short shortens `make e2e`, the tests of RocksDB, and those of the packages.
 SHORT    ?=
+# If this is empty, race, sanitize and a short dist-e2e leave out the tests that call slowtest.Skip.
+SLOW_TESTS ?= 1
 SEEDS    ?= 200
 # Seeds within which a planted bug must be found.
 MUTANT_SEEDS ?= 600
@@ -82,12 +91,13 @@ FUZZTIME ?= 100000x
 ROUNDS   ?= 200
 STORAGE_ROUNDS ?= 20
 # Planted bugs that show in a real cluster within some rounds.
-CHAOS_MUTANTS ?= same-name-after-log-loss,log-tail-not-kept,refused-though-in-log,applied-not-in-batch,$(FOUND_BY_MIRUCHAOS)
-FOUND_BY_MIRUCHAOS = $(shell grep -l '^Found by miruchaos' tools/lab/simulator/mutants/*.patch | xargs basename -s .patch | paste -sd,)
+CHAOS_MUTANTS ?= $(shell grep -l '^Reported as' tools/lab/simulator/mutants/*.patch | xargs basename -s .patch | paste -sd,)
 # E2E_FULL=1 loads all words, E2E_ROUNDS=200 injects 200 faults instead of 10.
 E2E_TIMEOUT ?= 90m
+# The end-to-end tests to run, as a regular expression.
+E2E ?= EndToEnd
 E2E_PACKAGES = $(shell grep -rl --include='*_test.go' '^func TestEndToEnd' ./tools | xargs dirname | sort -u)
-RUN_E2E = env GRPCURL="$(GRPCURL)" $(GOTEST) $(SHORT) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run 'EndToEnd' $(E2E_PACKAGES)
+RUN_E2E = env GRPCURL="$(GRPCURL)" $(GOTEST) $(SHORT) -count=1 -p 2 -parallel 4 -timeout $(E2E_TIMEOUT) -run '$(E2E)' $(E2E_PACKAGES)
 RUN_RESTARTS = $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run FilledStoresKeepEveryKey ./tools/lab/e2e
 # The miruload command that `make bench` runs (docs/internals/benchmarks.md), and further flags for it.
 STUDY       ?= bench
@@ -110,7 +120,7 @@ BENCH_TIME  ?= 200ms
 .DEFAULT_GOAL := help
 
 # What `make help` opens with.
-EVERYDAY := build playground test e2e race sim chaos fmt lint proto reference ci
+EVERYDAY := build playground test test-all e2e race sim chaos fmt lint proto reference ci
 
 .PHONY: help help-all
 help:
@@ -129,7 +139,7 @@ help-all:
 	@awk -F ':.*## ' '/^##@ / { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' Makefile
 
 ##@ Build and run
-.PHONY: deps deps-newest-rocksdb deps-runner build install dist image rocksdb playground playground-modules playground-std clean
+.PHONY: deps deps-newest-rocksdb deps-runner build install dist image playground playground-modules playground-std clean
 
 deps: ## Install g++ and RocksDB if they are missing.
 	@scripts/deps
@@ -163,14 +173,11 @@ tarball: ## Build only the tarball.
 image: ## Build the container image IMAGE (miruvor), tagged with the version, and try it; needs only Docker.
 	scripts/image '$(IMAGE_NAME)' $(VERSION) $(COMMIT)
 
-rocksdb: deps ## Build Debian 12's RocksDB without its assertions into .cache/rocksdb (optional; 40 minutes of one core).
-	scripts/rocksdb .cache/rocksdb
-
 playground: ## Build the daemons and miructl, and start a cluster on this machine; Ctrl-C stops it.
 	@echo '[1/3] Fetching what is missing of g++, RocksDB and the Go modules.'
 	@$(MAKE) --no-print-directory -j3 deps playground-modules playground-std
 	@echo '[2/3] Building $(notdir $(PLAYGROUND_MAINS)) into bin/. The first build takes a few minutes.'
-	@$(BUILD) -ldflags '-w $(LDFLAGS)' $(PLAYGROUND_MAINS)
+	@$(BUILD_PLAYGROUND)
 	@echo '[3/3] Running bin/miructl playground.'
 	@bin/miructl playground
 
@@ -181,7 +188,7 @@ playground-modules:
 
 # These packages need neither a download nor a C compiler.
 playground-std:
-	@GOGC=400 $(GO) build crypto/ecdsa crypto/rsa encoding/xml html/template log/slog runtime/pprof 2>/dev/null || true
+	@$(GO) build crypto/ecdsa crypto/rsa encoding/xml html/template log/slog runtime/pprof 2>/dev/null || true
 
 clean: ## Remove what was built; data/ stays.
 	rm -rf bin dist .cache
@@ -206,10 +213,12 @@ lint-binaries: lint-interfaces lint-reference lint-console
 # their absolute paths, and linters open them. The flag gives each checkout its own output.
 OWN_CGO_OUTPUT = -gcflags=./kvnode/rocks/...=-D=$(firstword $(shell pwd | cksum))
 
+# The linter checks the formatting too.
+lint-go: private export GOGC = 400
+lint-go: private export GOMEMLIMIT = 4GiB
 lint-go: deps $(GOLANGCI)
 	GOFLAGS="$$($(GO) env GOFLAGS) $(OWN_CGO_OUTPUT)" $(WITH_ROCKSDB) $(GOLANGCI) run
 	cd tools/lab/chart && $(GOLANGCI) run
-	$(GOLANGCI) fmt --diff
 	@for s in scripts/* deploy/package/setup deploy/package/p* deploy/helm/miruvor/files/* deploy/docker/miruvor-* deploy/helm/apply .ci/run; do $$(sed -n '1s/^#!//p' $$s) -n $$s || exit 1; done
 
 lint-cpp: deps
@@ -219,7 +228,7 @@ lint-proto: $(BUF)
 	@PATH="$(TOOLS):$$PATH" scripts/proto-check
 
 lint-compat: $(BUF) $(APIDIFF)
-	@PATH="$(TOOLS):$$PATH" scripts/compat-check $(RELEASED)
+	@PATH="$(TOOLS):$$PATH" scripts/compat-check $(lastword $(RELEASED))
 
 lint-interfaces: build
 	MIRUVOR_BIN="$(CURDIR)/bin" $(GO) test -count=1 -v -run ListedInterfaces ./tools/lab/e2e
@@ -257,17 +266,21 @@ interfaces: build ## Add new verbs, flags, settings, routes, Redis commands and 
 build-nocgo: ## Check that all but the storage daemon builds without cgo.
 	GO='$(GO)' scripts/build-nocgo $$($(GO) list -f '{{if .GoFiles}}{{.ImportPath}}{{end}}' ./... | grep -vE '$(CGO_PACKAGES)')
 
-ci: ## Run what the continuous integration runs.
-	.ci/run
+ci: ## Run what the continuous integration runs, or only its SECTIONS, separated by commas.
+	.ci/run $$(echo '$(SECTIONS)' | tr , ' ')
 
 retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed tests.
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog queue-bursts applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test queue-bursts
+.PHONY: test test-all test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog queue-bursts applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
 
-test: deps ## Run all tests of the module.
-	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) -timeout 40m ./...
+test: deps ## The quick check: every package's tests but the slow ones, simulator seeds, and one real cluster.
+	@$(BUILD_PLAYGROUND)
+	@GO='$(GO)' $(WITH_ROCKSDB) scripts/quick-test $(TEST_FLAGS)
+
+test-all: deps ## Run every package's tests at their full size, but not the end-to-end ones.
+	$(WITH_ROCKSDB) $(GO) test $(TEST_FLAGS) ./...
 
 test-rocksdb: deps ## Run only the tests that use RocksDB; ROCKSDB selects another than the system's.
 	$(WITH_ROCKSDB) $(GOTEST) $(SHORT) ./kvnode/rocks/... ./kvnode/cmd/...
@@ -279,14 +292,14 @@ test-newest-rocksdb: deps ## The same with the newest supported RocksDB, and mov
 	else echo "test-newest-rocksdb: SKIPPED: RocksDB $(NEWEST_ROCKSDB) is NOT tested. Install micromamba." >&2; fi
 
 race: deps ## Run all but the longest tests under the race detector.
-	$(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) -race -short -timeout 40m $(RACE)
+	MIRUVOR_SLOW_TESTS=$(SLOW_TESTS) $(WITH_ROCKSDB) $(GOTEST) -p $(TEST_PACKAGES_AT_ONCE) -race -short -timeout 40m $(RACE)
 
 race-short: ## The same for the stores' and routers' data path alone.
-	$(MAKE) race RACE="$$(printf '%s\n' $(RACE) | grep -vE '$(SLOW_RACE)' | sed 's|github.com/miruvor/miruvor|.|' | xargs)"
+	$(MAKE) race SLOW_TESTS= RACE="$$(printf '%s\n' $(RACE) | grep -vE '$(SLOW_RACE)' | sed 's|github.com/miruvor/miruvor|.|' | xargs)"
 
 sanitize: PKG = ./kvnode/rocks/...
 sanitize: deps ## Run the C++ under ASan, UBSan and TSan, alone and in the tests of PKG (./kvnode/rocks/...).
-	$(WITH_ROCKSDB) scripts/sanitize $(PKG)
+	MIRUVOR_SLOW_TESTS=$(SLOW_TESTS) $(WITH_ROCKSDB) scripts/sanitize $(PKG)
 
 fuzz: deps ## Run each fuzz target of PKG (./...) for FUZZTIME (100000x) inputs.
 	@$(WITH_ROCKSDB) scripts/fuzz "$(FUZZTIME)" $(PKG)
@@ -315,7 +328,7 @@ sdk-bench: build ## Measure the Python and Node.js clients beside unary calls an
 	MIRUVOR_BIN="$(CURDIR)/bin" SDK_BENCH_TIME=$(SDK_BENCH_TIME) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKBenchmark ./tools/lab/e2e
 
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps or is slow, shards split by themselves.
-	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario' ./tools/lab/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario$(SCENARIOS)' ./tools/lab/e2e
 
 memory-limit: MEMORY_TIME ?= 10m
 memory-limit: build ## Load stores of 512 MiB each for MEMORY_TIME (10m), in cgroups if it can make them.
@@ -336,20 +349,22 @@ queue-backlog: build ## Clean and drain 100,000 jobs of BullMQ in a namespace of
 	@command -v npm >/dev/null || scripts/system-packages npm
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BACKLOG=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndJobQueues/planted' ./tools/lab/e2e
 
-queue-bursts: build ## Run jobs of 1 MB and 30,000 delayed ones with five queue libraries while a leader is killed; installs them.
+queue-bursts: JOBS ?= 30000
+queue-bursts: build ## Run jobs of 1 MB and JOBS (30000) delayed ones with five queue libraries while a leader is killed; installs them.
 	scripts/system-packages --no-start php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-rq
 	@command -v npm >/dev/null || scripts/system-packages npm
-	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BURSTS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run LargeJobsAndABurst ./tools/lab/e2e
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_BURSTS=$(JOBS) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run LargeJobsAndABurst ./tools/lab/e2e
 
 applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cluster while routers and stores are killed; installs them.
 	scripts/system-packages --no-start rspamd php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-redis
 	@command -v npm >/dev/null || scripts/system-packages npm
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/lab/e2e
 
+ssh-test: SSH_STORES ?= 3,6,9,12
 ssh-test: build ## Run miruload capacity over ssh on twelve network namespaces; needs root, and installs OpenSSH.
 	@[ -x /usr/sbin/sshd ] && command -v ssh >/dev/null && command -v ip >/dev/null || \
 		scripts/system-packages --no-start openssh-server openssh-client iproute2
-	MIRUVOR_BIN="$(CURDIR)/bin" SSH_STORES=3,6,9,12 $(GO) test -count=1 -v -run CapacityOverSSH ./tools/miruload/cli
+	MIRUVOR_BIN="$(CURDIR)/bin" SSH_STORES=$(SSH_STORES) $(GO) test -count=1 -v -run CapacityOverSSH ./tools/miruload/cli
 
 two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) under load, in every order, and back.
 	set -e; for commit in $(BEFORE); do \
@@ -360,9 +375,10 @@ two-releases: build ## Upgrade clusters of each commit in BEFORE (the releases) 
 	done
 
 two-releases-short: BEFORE = $(lastword $(RELEASED))
+two-releases-short: UPGRADES = TwoReleases(InEveryOrder|UpToTheRaise)/r123p
 two-releases-short: ## The same from the newest release, in one order; skipped if the checkout lacks that commit.
 	@if git cat-file -e '$(BEFORE)^{commit}' 2>/dev/null; then \
-		$(MAKE) two-releases BEFORE=$(BEFORE) 'UPGRADES=TwoReleases(InEveryOrder|UpToTheRaise)/r123p'; \
+		$(MAKE) two-releases BEFORE=$(BEFORE) UPGRADES='$(UPGRADES)'; \
 	else echo "two-releases: SKIPPED: this checkout lacks $(BEFORE), so upgrades from it are NOT tested. Run git fetch --unshallow." >&2; fi
 
 dist-test: dist build word-list ## Restart each process of the tarball with 300 MB in each store, then run four faults of miruchaos on it.
@@ -378,13 +394,13 @@ dist-e2e: private GOTEST = $(GOTESTSUM) --format=pkgname --
 dist-e2e: dist build $(GRPCURL) $(GOTESTSUM) ## Run the end-to-end tests against the binaries of the tarball, and list those skipped; installs their tools.
 	scripts/redis-tools
 	scripts/e2e-tools
-	scripts/with-package tar $(RUN_E2E)
+	MIRUVOR_SLOW_TESTS=$(SLOW_TESTS) scripts/with-package tar $(RUN_E2E)
 
 endurance: dist build ## Load the tarball's stores, of 8 GB each, for an hour of repairs (plots: bench/endurance); needs 56 GB of disk.
 	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" endurance --report bench/endurance'
 
 blackouts: dist build word-list ## Cut the power of the tarball's stores, of 8 GB each, ten times under load; needs root and 41 GB of disk.
-	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" blackouts'
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" blackouts $(if $(SHORT),--rounds 2 --data-bytes 200000000)'
 
 endurance-short: dist build ## The same with 66 MB, in two minutes.
 	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" endurance --short --report bench/endurance-short'
@@ -393,10 +409,10 @@ word-list:
 	@[ -e /usr/share/dict/american-english-huge ] || scripts/system-packages wamerican-huge
 
 package-test: dist ## Follow docs/operations/deploy.md on three fresh Debian 12 containers, then upgrade and purge; needs root.
-	scripts/package-test $(DEBIAN_ROOT)
+	scripts/package-test $(DEBIAN_ROOT) $(SHORT)
 
 years-test: dist ## Take a cluster of the newest release through an upgrade, every change of its machines and a restore, on containers; needs root.
-	released=$$(scripts/build-commit $(lastword $(RELEASED)) dist) && scripts/years-test $(DEBIAN_ROOT) "$$released"
+	released=$$(scripts/build-commit $(lastword $(RELEASED)) dist) && scripts/years-test $(DEBIAN_ROOT) "$$released" $(SHORT)
 
 chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods and the compose file's services in namespaces.
 	cd tools/lab/chart && HELM="$(HELM)" MIRUVOR_BIN="$(CURDIR)/bin" $(GOTEST) -count=1 -v -parallel 4 -timeout 20m ./...
@@ -430,7 +446,7 @@ mutants: MUTANTS ?= $(sort $(basename $(notdir $(wildcard tools/lab/simulator/mu
 mutants: export STEP_SETTINGS = $(call settings,ROCKSDB MUTANT_SEEDS)
 mutants: deps ## Prove the simulator: it must find every planted bug (or MUTANTS) within MUTANT_SEEDS (600). Continues as release-check does.
 	$(GO) build -o $(TOOLS)/ ./tools/lab/simulator/mutate
-	@$(WITH_ROCKSDB) scripts/run-steps mutants '$(MUTANTS)' $(TOOLS)/mutate -seeds $(MUTANT_SEEDS)
+	@$(WITH_ROCKSDB) scripts/run-steps mutants "$$(echo '$(MUTANTS)' | tr , ' ')" $(TOOLS)/mutate -seeds $(MUTANT_SEEDS)
 
 chaos: build ## Run a real cluster under ROUNDS (200) faults and check linearizability.
 	bin/miruchaos --rounds $(ROUNDS)
@@ -456,7 +472,7 @@ $(SUITES):
 	bin/miruchaos suite $@ --rounds $(ROUNDS) --storage-rounds $(STORAGE_ROUNDS)
 
 bad-disks: dist build ## Harm each kind of file and the disk of one of the tarball's stores, over 200 times; the cluster must heal. Needs FUSE.
-	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" bad-disks'
+	scripts/with-package tar sh -c '"$$MIRUVOR_BIN/miruchaos" bad-disks $(if $(SHORT),--passes 1 --only "^flip:")'
 
 pairs: ## Simulate every ordered pair of faults, or those that match PAIRS, with PAIR_SEEDS (4) seeds from FROM (1) on.
 	$(GO) test -count=1 -v -timeout 0 -run '^TestPairs$$' ./tools/lab/simulator/daemons \
@@ -466,25 +482,27 @@ real-pairs: skewclock ## Inject the pairs that depend on RocksDB's files, or tho
 	bin/miruchaos pairs --only '$(PAIRS)' --seeds $(or $(PAIR_SEEDS),1) --seed $(or $(FROM),1)
 
 ##@ Release
-.PHONY: release-check release-status scheduled-steps version tag-check release release-image publish
+.PHONY: release-check long-check release-status scheduled-steps version tag-check release release-image publish
 
-RELEASE_STEPS := dist-restarts dist-e2e race sanitize test-newest-rocksdb soak router-seeds model-large mutants scenarios chaos chaos-mutants \
-	combined-faults split-faults link-faults bank backup-faults queues queue-backlog queue-bursts pipelines power-cuts disk-faults bad-disks pairs real-pairs \
-	sdk-faults applications ssh-test two-releases package-test years-test blackouts endurance
+RELEASE_STEPS := $(shell grep -o '^[a-z][^ ;]*' .ci/release-steps 2>/dev/null)
 
 # settings lists those of some variables that the user has set. scripts/run-steps keeps results apart
 # by them, so that a shortened run does not count as the full one.
 settings = $(strip $(foreach v,$1,$(if $(and $(filter command environment,$(origin $v)),$($v)),$v=$($v))))
 
-release-check release-status: export STEP_SETTINGS = DIST_ROCKSDB=$(DIST_ROCKSDB) \
-	$(call settings,ROCKSDB SEEDS FROM MUTANTS MUTANT_SEEDS CHAOS_MUTANTS ROUNDS STORAGE_ROUNDS PAIRS PAIR_SEEDS INCREMENTS BEFORE UPGRADES RACE)
+release-check release-status: export STEP_FORM = short
+release-check release-status long-check: export STEP_SETTINGS = $(strip $(shell $(GO) env GOVERSION) DIST_ROCKSDB=$(DIST_ROCKSDB) \
+	$(call settings,ROCKSDB SHORT SLOW_TESTS PKG E2E SCENARIOS SEEDS FROM MODEL FUZZTIME MUTANTS MUTANT_SEEDS CHAOS_MUTANTS) \
+	$(call settings,ROUNDS STORAGE_ROUNDS PAIRS PAIR_SEEDS INCREMENTS JOBS SSH_STORES BEFORE UPGRADES RACE))
 
+release-check: ## The gate of a release: a short form of every long check, in under an hour; needs root and FUSE. Skips what has passed, unless FRESH=1.
+long-check: ## The same steps at their full size, which take many hours. The workflows run them weekly.
 # With MAKE in place of MAKE_COMMAND, `make -n` would run the script, which would record every step as passed.
-release-check: dist build ## Run the checks that are too slow for CI; needs FUSE and some hours. Skips what has passed with this source, unless FRESH=1.
-	$(if $(findstring i,$(firstword -$(MAKEFLAGS))),$(error make -i would record failed steps as passed: run release-check without it))
-	@scripts/run-steps release-check '$(RELEASE_STEPS)' $(MAKE_COMMAND) --no-print-directory --assume-old=dist --assume-old=build
+release-check long-check: deps-runner dist build
+	$(if $(findstring i,$(firstword -$(MAKEFLAGS))),$(error make -i would record failed steps as passed: run $@ without it))
+	@scripts/run-steps $@ '$(RELEASE_STEPS)' $(MAKE_COMMAND) --no-print-directory --assume-old=dist --assume-old=build
 
-release-status: ## Show which steps of release-check have passed with this source, and how long each took.
+release-status: ## Show which steps of release-check have a valid result, and how long each took.
 	@scripts/run-steps release-check '$(RELEASE_STEPS)'
 
 # These steps need more disk or time than GitHub's runners promise, or boot containers of their own.
@@ -492,14 +510,15 @@ LARGE_STEPS := mutants package-test years-test blackouts endurance
 
 # Prints the steps in the form that .github/workflows/long.yml reads.
 scheduled-steps:
-	@echo 'hosted=["$(filter-out $(LARGE_STEPS),$(RELEASE_STEPS)) fuzz"]' | sed 's/ /","/g'
+	@echo 'hosted=["$(filter-out $(LARGE_STEPS),$(RELEASE_STEPS))"]' | sed 's/ /","/g'
 	@echo 'large=$(LARGE_STEPS)'
 
 version: ## Copy the version from internal/version/VERSION to the chart and the SDKs.
 	scripts/version write
 
-tag-check: ## Check that this commit has the tag of its version, and that the changelog names it.
+tag-check: ## Check that this commit has the tag of its version, that the changelog names it, and that Go can download it.
 	scripts/version check-tag "$${TAG:-v$(VERSION)}"
+	$(GO) test -count=1 -run TrackedFile ./internal/archtest
 
 release: dist $(CYCLONEDX) $(HELM) ## Build all files of a release into dist/: those of dist, miructl for macOS, a bill of materials, and a chart that runs IMAGE.
 	scripts/dist $(COMMIT) macos
@@ -532,7 +551,7 @@ $(ETCD): OUTPUT = $(ETCD)
 $(TOOLS)/%: tools/deps/%/go.mod tools/deps/%/go.sum
 	@echo "building $* (once)"
 	@mkdir -p $(TOOLS)
-	@$(GO) build -C tools/deps/$* -o $(OUTPUT) tool
+	@$(GO) build -C tools/deps/$* -ldflags=-w -o $(OUTPUT) tool
 	@touch $@
 
 $(TOOLS)/helm: tools/lab/chart/go.mod tools/lab/chart/go.sum

@@ -1,4 +1,4 @@
-# Runs the steps of `make release-check` and the fuzz tests. The Makefile has the lists.
+# Runs the steps of .ci/release-steps at their full size.
 name: Long checks
 
 on:
@@ -34,7 +34,7 @@ jobs:
         step: ${{ fromJSON(needs.list.outputs.hosted) }}
     uses: ./.github/workflows/make.yml
     with:
-      arguments: release-check RELEASE_STEPS=${{ matrix.step }}
+      arguments: long-check RELEASE_STEPS=${{ matrix.step }}
       minutes: 360
       artifact: ${{ matrix.step }}
       keep: |
@@ -54,6 +54,6 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
-      - run: make deps-runner release-check RELEASE_STEPS="$STEPS"
+      - run: make deps-runner long-check RELEASE_STEPS="$STEPS"
         env:
           STEPS: ${{ needs.list.outputs.large }}

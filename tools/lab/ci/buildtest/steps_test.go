@@ -42,7 +42,7 @@ func (c checkout) expect(stepB, wantRan string, wantPassed bool, env ...string) 
 	write(c.t, trace, "")
 	cmd := exec.Command(script, "check", "a b c", "sh", "-c", `printf %s "$1" >>"$0"; [ "$1" != b ] || `+stepB, trace)
 	cmd.Dir = c.dir
-	cmd.Env = append(append(os.Environ(), "FRESH=", "STEP_SETTINGS="), env...)
+	cmd.Env = append(append(os.Environ(), "FRESH=", "STEP_SETTINGS=", "STEP_FORM="), env...)
 	out, err := cmd.CombinedOutput()
 	if ran, _ := os.ReadFile(trace); string(ran) != wantRan || (err == nil) != wantPassed {
 		c.t.Fatalf("ran %q with the result %v, want %q and passed=%v:\n%s", ran, err, wantRan, wantPassed, out)
@@ -96,4 +96,25 @@ func TestResultsOfStepsCountOnlyForTheSameSourceAndSettings(t *testing.T) {
 		c.expect("true", "abc", true)
 	}
 	c.expect("echo three >tracked", "ab", false, "FRESH=1")
+}
+
+func TestAResultStaysValidUntilTheProductOrItsStepChanges(t *testing.T) {
+	c := newCheckout(t)
+	write(t, filepath.Join(c.dir, ".ci/release-steps"), "# c has no row.\na ; A ; tools/lab/a docs/a.md\nb ; B ; b/*_test.go\n")
+	c.expect("true", "ABc", true, "STEP_FORM=short")
+	for _, change := range []struct{ command, outdates string }{
+		{"mkdir -p docs b tools/lab; touch README.md docs/other.md", ""},
+		{"touch docs/a.md", "A"},
+		{"touch tools/lab/a", "Ac"},
+		{"touch b/b_test.go", "Bc"},
+		{"git config user.name t; git config user.email t@example.com; commit 01", ""},
+		{"sed -i s/B/X/ .ci/release-steps", "X"},
+		{"touch b/b.go", "AXc"},
+		{"rm tracked", "AXc"},
+		{"commit 02", ""},
+	} {
+		c.must(change.command)
+		c.expect("true", change.outdates, true, "STEP_FORM=short")
+	}
+	c.expect("true", "ab", true) // a short form does not count as the long one
 }
