@@ -22,6 +22,10 @@ type clockStatus struct {
 	agreed int64
 	// disputed is set if two clocks differ, and nothing tells which is right. The lower one then counts.
 	disputed bool
+	// awaitedUntil is a tick while the own clock has jumped ahead and the others have not followed, and otherwise zero.
+	// That clock may be wrong. But the machine may also have been suspended, which stops the monotonic clock, and so
+	// outdates all samples. By that tick, each live store has sent a new one.
+	awaitedUntil uint64
 	// trusted is the last clock that was found right, or nil. It is not the agreed time, which can be nearer to a skewed
 	// clock than to the median.
 	trusted *int64
@@ -167,10 +171,24 @@ func (w *worker) updateClockStatus() {
 	}
 	switch last := s.clocks.Load(); {
 	case len(others) > 0:
-		s.clocks.Store(compareClocks(s.ownClock(), others, last, s.config.MaxClockSkew.Milliseconds()))
+		t := compareClocks(s.ownClock(), others, last, s.config.MaxClockSkew.Milliseconds())
+		switch {
+		case last == nil, !t.skewed:
+		case s.hasJumped(last, t.own):
+			t.awaitedUntil = w.ticks + uint64(s.config.Raft.ElectionTicks) + heartbeatEvery
+		case w.ticks < last.awaitedUntil:
+			t.awaitedUntil = last.awaitedUntil
+		}
+		s.clocks.Store(t)
 	case last != nil && !last.isolated:
-		s.clocks.Store(&clockStatus{agreed: last.agreed, disputed: last.disputed, trusted: last.trusted, isolated: true})
+		s.clocks.Store(&clockStatus{
+			own: last.own, median: last.own, agreed: last.agreed, disputed: last.disputed, awaitedUntil: last.awaitedUntil, trusted: last.trusted, isolated: true,
+		})
 	}
+}
+
+func (s *Store) hasJumped(since *clockStatus, own int64) bool {
+	return own-since.own > s.config.MaxClockSkew.Milliseconds()
 }
 
 // carriesClock reports whether a Raft message is sent with the store's clock. A store can win an election before it has
@@ -186,7 +204,7 @@ func (s *Store) noteVotersClock(m *transport.Envelope) {
 	maxSkew, voter := s.config.MaxClockSkew.Milliseconds(), &clockSamples{}
 	voter.note(m, s.config.Raft.Elapsed(), 0, maxSkew)
 	t := compareClocks(s.ownClock(), map[ident.StoreID]*clockSamples{m.From.Store(): voter}, nil, maxSkew)
-	s.clocks.CompareAndSwap(nil, &clockStatus{agreed: t.agreed, disputed: t.disputed, trusted: t.trusted})
+	s.clocks.CompareAndSwap(nil, &clockStatus{own: t.own, median: t.own, agreed: t.agreed, disputed: t.disputed, trusted: t.trusted})
 }
 
 func (s *Store) ownClock() int64 {
@@ -213,10 +231,14 @@ func (s *Store) clocksToSend() (clock, agreed uint64) {
 	return s.config.Raft.Clock(), agreed
 }
 
-// timeIsDisputed reports whether agreedTime returns the lower of two clocks, of which either may be right.
+// timeIsDisputed reports whether agreedTime may be behind: it is the lower of two clocks of which either may be
+// right, or it may lack the time for which the machine was suspended.
 func (s *Store) timeIsDisputed(soleVoter bool) bool {
 	t := s.clocks.Load()
-	return t != nil && t.disputed && (!soleVoter || !t.isolated)
+	if t == nil || (soleVoter && t.isolated) {
+		return false
+	}
+	return t.disputed || t.awaitedUntil != 0 || s.hasJumped(t, s.ownClock())
 }
 
 func (s *Store) skewed() bool {

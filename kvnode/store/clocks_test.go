@@ -231,3 +231,35 @@ func TestALateFirstHeartbeatShortensNoTTL(t *testing.T) {
 		t.Errorf("got %+v after a timely heartbeat, want the store's own clock", *got)
 	}
 }
+
+// A suspension looks like a step of all wall clocks, of which a store sees its own first.
+func TestNoTTLIsSetByTheTimeBeforeASuspension(t *testing.T) {
+	const jumpMs = 8000
+	for name, peersJumpMs := range map[string]uint64{"a suspension": jumpMs, "one wrong clock": 0} {
+		t.Run(name, func(t *testing.T) {
+			x := newTxnRig(t)
+			hear := func(aheadMs uint64, d time.Duration) {
+				for range d / x.config.TickEvery {
+					for _, peer := range x.workers[0].liveness.peers {
+						peer.silent = 0
+						peer.clock.note(&transport.Envelope{Clock: x.nowMs + aheadMs}, x.nowMs, x.workers[0].ticks, 500)
+					}
+					x.pass(x.config.TickEvery)
+				}
+			}
+			x.workers[0].liveness.peers = []*peerStore{{store: 2}, {store: 3}}
+			hear(0, time.Second)
+			x.config.Raft.Clock = func() uint64 { return x.nowMs + jumpMs }
+			for range 3 * heartbeatEvery {
+				x.wantRefusal(x.send(putWithTTL("lock", 4*time.Second)), kvpb.Reason_REASON_BUSY, "confirms the clock")
+				x.must(putCall("plain", "v"))
+				hear(0, x.config.TickEvery) // these have waited in a socket
+			}
+			hear(peersJumpMs, time.Second)
+			x.must(putWithTTL("lock", 4*time.Second))
+			if got, want := x.must(getCall("lock")).GetGet().ExpiryMs, x.nowMs+peersJumpMs+4000; got != want {
+				t.Errorf("the lock ends at %d, want %d", got, want)
+			}
+		})
+	}
+}
