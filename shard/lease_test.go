@@ -118,9 +118,9 @@ func TestLeaseStartsWhenTheRoundIsSent(t *testing.T) {
 	if len(x.served) != 2 || q.Lease == nil {
 		t.Fatal("a read under a lease waits")
 	}
-	// Nine ticks, less a tenth.
-	if end := sent + Instant(8100*time.Millisecond); !q.Lease.Holds(end-10) || q.Lease.Holds(end) {
-		t.Errorf("the lease does not end 8.1 s after the sending")
+	// Nine ticks, less a fifth.
+	if end := sent + Instant(7200*time.Millisecond); !q.Lease.Holds(end-10) || q.Lease.Holds(end) {
+		t.Errorf("the lease does not end 7.2 s after the sending")
 	}
 	x.now = sent + Instant(9*time.Second)
 	if q, _ = x.read(); q.Lease != nil || len(x.served) != 2 {

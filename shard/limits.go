@@ -50,7 +50,8 @@ const (
 // This limit is for read leases (lease.go).
 const (
 	// driftParts sets the clock drift that leases tolerate: the stores' clocks may differ in speed by 1/driftParts.
-	driftParts = 10
+	// chrony corrects a clock by up to a twelfth, so two clocks can differ by 18 %.
+	driftParts = 5
 )
 
 // These limits configure the Raft library (replica.go).

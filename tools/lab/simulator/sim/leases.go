@@ -12,10 +12,7 @@ import (
 // drift returns by how many percent the simulated machine's clock runs slow. A negative value means that it runs
 // fast.
 func (n *node) drift() Time {
-	most := 10
-	if n.world.shape.leases || n.world.durability.changesLeases {
-		most = 5
-	}
+	const most = 10
 	return Time(int(uint64(n.id)*37+n.world.seed)%(2*most+1) - most)
 }
 
