@@ -71,7 +71,7 @@ func (c *check) findRestoring() (all []Issue) {
 	for _, n := range c.in.Namespaces().Records {
 		if n.Restoring != 0 && !n.Removing {
 			issue := issuef("namespace %s refuses its clients, because a restore replaces its keys", n.Name).
-				do("if that command has ended, run `miructl backup restore LOCATION --namespace %s --replace` again", n.Name)
+				do("if that `miructl backup restore --replace` has ended, run it again with the same arguments")
 			issue.Kind = pdpb.FindingNamespaceRestoring
 			all = append(all, issue)
 		}

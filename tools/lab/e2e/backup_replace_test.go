@@ -140,7 +140,7 @@ func TestEndToEndANamespaceGoesBackInTime(t *testing.T) {
 		s.expectReply(line, "LOADING")
 	}
 	s.expect("kv put {__ns:shop__}0:full 1 --timeout 2s", 3, "being restored")
-	s.expect("cluster health", 6, "--namespace shop --replace` again")
+	s.expect("cluster health", 6, "run it again with the same arguments")
 	s.run("kv put post 2 --namespace blog")
 	copied.expectReply("get key/199", "LOADING")
 	s.expect(replace+"--yes"+s.source(), 6, "choose an earlier or a later one")

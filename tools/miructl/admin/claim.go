@@ -39,7 +39,7 @@ func (c *Claim) Change(ctx context.Context, edit func(n *pdpb.Namespace, revisio
 		var n *pdpb.Namespace
 		changed, err := c.Cluster.ChangeAccess(ctx, pd, func(p *pdpb.AccessPolicy) error {
 			n = access.Find(p.Namespaces, c.Record.Name)
-			if n.GetId() != c.Record.Id || n.Removing || !c.Holds(n) {
+			if !c.owns(n) {
 				return ErrSuperseded
 			}
 			return edit(n, p.Revision+1)
@@ -50,6 +50,16 @@ func (c *Claim) Change(ctx context.Context, edit func(n *pdpb.Namespace, revisio
 		return err
 	})
 	return unconfirmed, err
+}
+
+// IsSuperseded returns false if it cannot read the namespace.
+func (c *Claim) IsSuperseded(ctx context.Context) bool {
+	listed, err := c.Cluster.ListNamespaces(ctx)
+	return err == nil && !c.owns(FindNamespace(listed, c.Record.Name).GetNamespace())
+}
+
+func (c *Claim) owns(n *pdpb.Namespace) bool {
+	return n.GetId() == c.Record.Id && !n.Removing && c.Holds(n)
 }
 
 // NextGate returns a request for a gate whose epoch is above all that this run has used.

@@ -52,7 +52,22 @@ type gatedPrefix struct {
 	answer *kvpb.SetGateResponse
 }
 
+// run returns admin.ErrSuperseded if another run has taken over, however this one has noticed. The advice to repeat it
+// would delete that run's keys.
 func (r *replacement) run(ctx context.Context, load func(ctx context.Context, epoch uint64) error) error {
+	before := r.Record
+	err := r.exchangeKeys(ctx, load)
+	if err == nil {
+		return r.change(ctx, "may still refuse the namespace's clients", func(n *pdpb.Namespace, _ uint64) { n.Restoring = 0 })
+	}
+	// If the record is unchanged, the outcome of the mark is unknown, and a stored one may be this run's.
+	if r.Record != before && r.IsSuperseded(ctx) {
+		return admin.ErrSuperseded
+	}
+	return err
+}
+
+func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Context, epoch uint64) error) error {
 	r.Send = r.gates.SetGate
 	r.Holds = func(n *pdpb.Namespace) bool { return n.Spread == r.Record.Spread && n.Restoring == r.Record.Restoring }
 	target := prefixOf(r.to, kvpb.GateKind_GATE_KIND_LOADING)
@@ -81,10 +96,7 @@ func (r *replacement) run(ctx context.Context, load func(ctx context.Context, ep
 		return err
 	}
 	target.gate.Kind = kvpb.GateKind_GATE_KIND_OPEN
-	if err := r.fence(ctx, target); err != nil {
-		return err
-	}
-	return r.change(ctx, "may still refuse the namespace's clients", func(n *pdpb.Namespace, _ uint64) { n.Restoring = 0 })
+	return r.fence(ctx, target)
 }
 
 func prefixOf(layout keyspace.Namespace, kind kvpb.GateKind) *gatedPrefix {

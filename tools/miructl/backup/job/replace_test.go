@@ -158,7 +158,7 @@ func TestAReplacementThatWasTakenOverChangesNothingMore(t *testing.T) {
 		if kept == nil {
 			return
 		}
-		if s.expectOnly("second", false); err == nil || !maps.Equal(kept, s.shards[false].keys) {
+		if s.expectOnly("second", false); !errors.Is(err, admin.ErrSuperseded) || !maps.Equal(kept, s.shards[false].keys) {
 			t.Errorf("the run that was taken over at step %d has ended with %v", step, err)
 		}
 	}
