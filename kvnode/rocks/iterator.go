@@ -26,6 +26,8 @@ type iterator struct {
 	valid  bool
 	row    row // the key and value at the iterator's position
 
+	progress engine.Progress
+
 	// The fields below decide whether the iterator can be reused (see keptIterators).
 	// commits is the column family's commit count from just before the iterator was opened. The iterator is outdated
 	// once that count changes.
@@ -38,7 +40,7 @@ var _ engine.Iterator = (*iterator)(nil)
 func newIterator(f *family, lower, upper []byte) *iterator {
 	it := unopened(f)
 	it.bound(lower, upper)
-	return it.open()
+	return it.openInSteps()
 }
 
 // newExport returns an iterator over a whole column family. The iterator does not fill the block cache.
@@ -58,6 +60,15 @@ func unopened(f *family) *iterator {
 	// read that level's next file.
 	it.read.SetIgnoreRangeDeletions(true)
 	return it
+}
+
+// openInSteps makes RocksDB interrupt a move over many dead entries; see [iterator.resume]. The iterators of
+// background work do without that, because no request waits for them.
+func (it *iterator) openInSteps() *iterator {
+	if canResume() {
+		it.read.SetMaxSkippableInternalKeys(maxSkipped)
+	}
+	return it.open()
 }
 
 func (it *iterator) open() *iterator {
@@ -131,11 +142,20 @@ func (it *iterator) Next() bool { return it.valid && it.move(toNext, nil) }
 func (it *iterator) Prev() bool { return it.valid && it.move(toPrev, nil) }
 
 func (it *iterator) move(how movement, key []byte) bool {
+	if it.empty {
+		return false
+	}
+	it.progress.Err = nil
 	it.row = moveIterator(it.native, how, key)
-	it.valid = !it.empty && it.row.valid
+	if it.row.failed {
+		it.resume(how)
+	}
+	it.valid = it.row.valid && it.progress.Arrive(it.row.key)
 	it.readBytes += len(it.row.value)
 	return it.valid
 }
+
+func (it *iterator) OnProgress(report func(at []byte) error) { it.progress.Func = report }
 
 func (it *iterator) Valid() bool { return it.valid }
 
@@ -154,8 +174,8 @@ func (it *iterator) mustBeValid() {
 }
 
 func (it *iterator) Err() error {
-	if !it.row.failed {
-		return nil
+	if !it.row.failed || it.progress.Err != nil {
+		return it.progress.Err
 	}
 	return it.family.readFault("iterate", it.walk.Err())
 }

@@ -3,6 +3,8 @@ package rocks
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // keptIterators is a column family's pool of idle iterators over user data. Later scans reuse them. This speeds up
@@ -37,6 +39,7 @@ func (l *lentIterator) Close() {
 		return
 	}
 	l.iterator = nil
+	it.progress = engine.Progress{}
 	f := it.family
 	if !f.keep(it) {
 		it.destroy()

@@ -37,6 +37,9 @@ const (
 const (
 	// exportReadahead is how many bytes RocksDB reads ahead when Export iterates over a whole space.
 	exportReadahead = 2 << 20
+	// maxSkipped is how many tombstones and old versions RocksDB passes before an iterator reports its progress. Each
+	// report costs a seek. It must be over 20, which is the most entries of one key that RocksDB visits.
+	maxSkipped = 64
 )
 
 // Constants of the iterator that counts tombstones (iterator_counting.go).

@@ -44,7 +44,7 @@ func (s *snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	it.read.SetSnapshot(s.at)
 	it.read.SetFillCache(false)
 	it.bound(lower, upper)
-	return it.open(), nil
+	return it.openInSteps(), nil
 }
 
 func (s *snapshot) Retain() {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
@@ -115,10 +116,17 @@ type progress struct {
 	// states has one element for each work item that has been applied to the current batch: states[i] is the state
 	// machine's state after jobs[i].
 	states []fsm.State
+	// searching is the replica whose data a task reads in [applier.search], or nil.
+	searching *replicaHandle
 }
 
-// applying returns the replica whose state machine is currently applying entries.
-func (p *progress) applying() *replicaHandle { return p.jobs[len(p.states)].replica }
+// applying returns the replica whose state machine is at work.
+func (p *progress) applying() *replicaHandle {
+	if p.searching != nil {
+		return p.searching
+	}
+	return p.jobs[len(p.states)].replica
+}
 
 // runsOf finds a replica's runs in the batch that is being filled. The runs are adjacent, at p.jobs[first:end].
 func (p *progress) runsOf(h *replicaHandle) (first, end int) {
@@ -138,6 +146,7 @@ func (a *applier) execute(jobs []job) {
 		a.step.Begin()
 		if a.pauses.depth == 0 {
 			clear(a.pauses.counts)
+			a.pauses.since = time.Time{}
 		}
 		if !a.executeNext(p) {
 			break

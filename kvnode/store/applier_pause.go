@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // pauses holds the state with which the applier pauses a slow shard, so that other shards can overtake it.
@@ -39,6 +40,8 @@ type pauses struct {
 	// inRealTime is true in a real store, and false in the simulator. Only if it is true may the applier sleep to
 	// give other goroutines the CPU (see shareCore).
 	inRealTime bool
+	// since is the time of the first call of PauseIfDue after the last pause, or zero.
+	since time.Time
 }
 
 var errFaultInPause = errors.New("the store has failed during a pause")
@@ -48,15 +51,21 @@ var errFaultInPause = errors.New("the store has failed during a pause")
 func (a *applier) Pause() error {
 	p := &a.progress[a.pauses.depth]
 	a.pauses.counts[p.applying().shard]++
+	a.pauses.since = time.Time{}
 	a.step.Advance()
 	a.pauses.shareCore()
 	if a.pauses.depth == maxPaused {
 		return nil
 	}
-	if !a.isolate(p) {
+	switch {
+	case p.searching != nil:
+		a.postpone(p.jobs)
+		p.jobs = nil
+	case a.isolate(p):
+		a.leaveQueue(&p.jobs[len(p.states)])
+	default:
 		return errFaultInPause
 	}
-	a.leaveQueue(&p.jobs[len(p.states)])
 	passing := a.takePassing()
 	a.pauses.depth++
 	a.execute(passing)
@@ -65,6 +74,27 @@ func (a *applier) Pause() error {
 		return errFaultInPause
 	}
 	return nil
+}
+
+// PauseIfDue implements fsm.Pauser. In the simulator every call pauses, because work takes no time there.
+func (a *applier) PauseIfDue() error {
+	switch p := &a.pauses; {
+	case !p.inRealTime:
+	case p.since.IsZero():
+		p.since = time.Now()
+		return nil
+	case time.Since(p.since) < pauseInterval:
+		return nil
+	}
+	return a.Pause()
+}
+
+// search runs the part of a task that reads a replica's data. Other shards overtake it as they do a slow op.
+func (a *applier) search(h *replicaHandle, read func(*fsm.Machine) error) error {
+	p := &a.progress[a.pauses.depth]
+	p.searching = h
+	defer func() { p.searching = nil }()
+	return h.machine.Search(a, read)
 }
 
 // shareCore keeps a slow op from monopolizing a store that has only one core. It sleeps briefly, so that other

@@ -183,3 +183,45 @@ func TestAFaultDuringAPauseAnswersEveryRunOnce(t *testing.T) {
 		t.Errorf("answered %q; faults: %v", x.done, x.faults)
 	}
 }
+
+func TestOtherShardsPassEveryLongReadOfTheApplier(t *testing.T) {
+	const count = 2 * engine.MovesPerReport
+	batchOf := func(c command.Command) *command.Command {
+		batch := &command.Command{Kind: command.Batch}
+		for i := range count {
+			c.Key = fmt.Append(nil, "key", i)
+			batch.Writes = append(batch.Writes, c)
+		}
+		return batch
+	}
+	for name, c := range map[string]struct {
+		command *command.Command
+		search  func(*fsm.Machine) error
+	}{
+		"a range deletion":          {command: &command.Command{Kind: command.DeleteRange, Key: []byte("key"), Number: count}},
+		"deletions of large values": {command: batchOf(command.Command{Kind: command.Delete})},
+		"the search for expired keys": {search: func(m *fsm.Machine) error {
+			_, err := m.Due(2000, 1)
+			return err
+		}},
+		"the search for keys to evict": {search: func(m *fsm.Machine) error {
+			return m.VisitCache([]byte("key"), nil, nil, func(*fsm.CachedKey) bool { return true })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newPauseRig(t)
+			x.post(x.run(2, "fill", batchOf(command.Command{Kind: command.Put, Value: make([]byte, 64<<10), Expiry: command.Expiry{Lifetime: command.Until, Ms: 1000}})))
+			x.want(t, "fill")
+			if h := x.replicas[2]; c.search != nil {
+				x.post(job{replica: h, task: upkeepSearch{replica: h, search: func(m *fsm.Machine) error {
+					defer func() { x.done = append(x.done, "read") }()
+					return c.search(m)
+				}}})
+			} else {
+				x.post(x.run(2, "read", c.command))
+			}
+			x.post(x.short(2), x.short(3))
+			x.want(t, "fill", "short 3", "read", "short 2")
+		})
+	}
+}

@@ -78,10 +78,25 @@ func lookupInView(view engine.View) lookup {
 	}
 }
 
+var errAbsent = errors.New("the seek has passed its key")
+
+// lookupInIterator replaces the iterator's function for progress, so that the seek for an absent key ends among the
+// deleted keys behind it.
 func lookupInIterator(it engine.Iterator) lookup {
+	var wanted []byte
+	it.OnProgress(func(at []byte) error {
+		if !bytes.Equal(at, wanted) {
+			return errAbsent
+		}
+		return nil
+	})
 	return func(key []byte) ([]byte, bool, error) {
+		wanted = key
 		if !it.SeekGE(key) || !bytes.Equal(it.Key(), key) {
-			return nil, false, it.Err()
+			if err := it.Err(); !errors.Is(err, errAbsent) {
+				return nil, false, err
+			}
+			return nil, false, nil
 		}
 		return bytes.Clone(it.Value()), true, nil
 	}

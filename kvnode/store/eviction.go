@@ -128,7 +128,7 @@ func (s *cacheSweep) coldKeys(nowMs uint64) *kvpb.ColdKeys {
 
 func (s *evictionStep) execute(a *applier) bool {
 	h := s.replica
-	s.err = s.choose(h.machine)
+	s.err = a.search(h, s.choose)
 	err := s.err // Copy the error now, because the worker owns s once it is posted.
 	a.worker.inbox.post(s)
 	return err == nil || a.failReplica(h, "choose the keys to evict", err)

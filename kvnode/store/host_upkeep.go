@@ -1,6 +1,8 @@
 package store
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/fitness"
@@ -46,7 +48,7 @@ type upkeepSearch struct {
 
 func (t upkeepSearch) execute(a *applier) bool {
 	h := t.replica
-	if err := t.search(h.machine); err != nil {
+	if err := a.search(h, t.search); err != nil {
 		return a.failReplica(h, t.doing, err)
 	}
 	h.nextDue.Store(h.machine.NextDue()) // The search may have updated the time at which the next record expires.
@@ -77,11 +79,18 @@ func (s *Store) garbageAge() (age time.Duration) {
 	return age
 }
 
-func (s *Store) garbageProblem() *pdpb.StoreProblem {
+func (s *Store) expiredAge() (age time.Duration) {
 	for _, w := range s.workers {
-		if p := w.upkeep.GarbageProblem(); p != nil {
-			return p
-		}
+		age = max(age, w.upkeep.ExpiredAge())
 	}
-	return nil
+	return age
+}
+
+// upkeepProblems returns at most one problem of each kind.
+func (s *Store) upkeepProblems() []*pdpb.StoreProblem {
+	var garbage, expiry *pdpb.StoreProblem
+	for _, w := range s.workers {
+		garbage, expiry = cmp.Or(garbage, w.upkeep.GarbageProblem()), cmp.Or(expiry, w.upkeep.ExpiryProblem())
+	}
+	return slices.DeleteFunc([]*pdpb.StoreProblem{garbage, expiry}, func(p *pdpb.StoreProblem) bool { return p == nil })
 }

@@ -20,6 +20,8 @@ const (
 	// read pauseBatches*TurnBytes bytes of its collection, which is about every 5 ms. Each pause may need an extra
 	// engine commit, which is cheap in comparison.
 	pauseBatches = 2
+	// pauseInterval is the same for work that cannot be counted in bytes, such as passing deleted keys.
+	pauseInterval = 5 * time.Millisecond
 	// maxPaused is the most ops that one applier may have paused at the same time. It bounds the memory of these
 	// unfinished ops. At the limit, the next slow op runs without a pause.
 	maxPaused = 2
@@ -147,6 +149,8 @@ const (
 	maxPageBytes   = 4 << 20
 	maxPageRecords = 64 << 10
 	maxPageRows    = 128 << 10
+	// maxPageMs ends a page that is slow, as it is among many deleted keys. The scan continues behind them.
+	maxPageMs = 200
 	// A scan can ask for only the sizes of values, but the store must still read each value. To bound that work, a
 	// value of n bytes uses up n/sizedPerPageByte bytes of the page's size limit.
 	sizedPerPageByte = 16

@@ -59,6 +59,9 @@ func newCollectionMetrics(s *Store) collectionMetrics {
 	f.NewGaugeFunc(prometheus.GaugeOpts(named("garbage_age_seconds",
 		"Age of the oldest deleted part of a collection whose nodes are still stored, in the shards that this store leads.")),
 		func() float64 { return s.garbageAge().Seconds() })
+	f.NewGaugeFunc(prometheus.GaugeOpts(named("expired_age_seconds",
+		"Time since the oldest key that still awaits its removal has expired, in the shards that this store leads.")),
+		func() float64 { return s.expiredAge().Seconds() })
 	f.NewGaugeFunc(prometheus.GaugeOpts(named("collection_cache_bytes", "Heads and nodes of collections that are kept in memory for further writes.")),
 		func() float64 { return float64(s.collections.Bytes()) })
 	return collectionMetrics{

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -44,7 +45,7 @@ func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at r
 		return nil, err
 	}
 	b, r.reservation.used = r.newPageBuilder(ask), 0
-	b.chunks = &rowsWithChunks{it, lower, upper}
+	b.chunks = &rowsWithChunks{Iterator: it, lower: lower, upper: upper}
 	return b.read(b.chunks, at)
 }
 
@@ -52,6 +53,7 @@ func (r *Request) readPage(from engine.Snapshot, ask *kvpb.ScanPageRequest, at r
 func (b *pageBuilder) read(it engine.Iterator, at readTime) (*kvpb.ScanPageResponse, error) {
 	defer it.Close()
 	ask := b.ask
+	it.OnProgress(b.endIfLate)
 	for ok := seekStart(it, ask.Reverse); ok; ok = stepOn(it, ask.Reverse) {
 		if b.full() || !b.reserveRow(it.Key(), it.Value()) {
 			b.page.More = true
@@ -64,13 +66,41 @@ func (b *pageBuilder) read(it engine.Iterator, at readTime) (*kvpb.ScanPageRespo
 	if b.page.More && b.rows == 0 {
 		return nil, errReplyBudgetFull
 	}
-	if it.Err() != nil && b.rows > 0 {
+	if it.Err() != nil && len(b.page.Last) > 0 {
 		// Return the records read so far, and leave the error to the request for the next page. A scan thus yields
-		// every record that precedes a damaged block.
+		// every record that precedes a damaged block. A late page ends here too.
 		b.page.More = true
 		return b.page, nil
 	}
 	return b.page, it.Err()
+}
+
+var errPageLate = errors.New("the page has used its time")
+
+// endIfLate follows the iterator's progress, and ends a late page once that has passed a key. The reported key may be
+// live, so it counts as passed only at the next report.
+func (b *pageBuilder) endIfLate(at []byte) error {
+	switch {
+	case !b.isLate():
+		return nil
+	case b.rows > 0:
+		return errPageLate
+	case b.reported == nil || bytes.Equal(at, b.reported):
+		b.reported = bytes.Clone(at)
+		return nil
+	}
+	b.page.Last = keys.UserKey(b.reported)
+	return errPageLate
+}
+
+// isLate also tells the watchdog that the disk works.
+func (b *pageBuilder) isLate() bool {
+	b.request.reader.Advance()
+	now := b.request.store.config.Raft.Elapsed()
+	if b.untilMs == 0 {
+		b.untilMs = now + maxPageMs
+	}
+	return now >= b.untilMs
 }
 
 func seekStart(it engine.Iterator, reverse bool) bool {
@@ -97,6 +127,10 @@ type pageBuilder struct {
 	rows    int
 	// chunks is nil unless the iterator reaches the chunks of strings.
 	chunks *rowsWithChunks
+
+	untilMs uint64 // zero before the iterator's first report
+	// reported is the first key that the iterator has reported after that time.
+	reported []byte
 }
 
 func (r *Request) newPageBuilder(ask *kvpb.ScanPageRequest) pageBuilder {

@@ -106,9 +106,7 @@ func (s *Store) Problems() []*pdpb.StoreProblem {
 	if p := s.DiskProblem(); p != nil {
 		all = append(all, p)
 	}
-	if p := s.garbageProblem(); p != nil {
-		all = append(all, p)
-	}
+	all = append(all, s.upkeepProblems()...)
 	if t := s.clocks.Load(); t != nil && t.skewed {
 		all = append(all, &pdpb.StoreProblem{
 			Kind: pdpb.ProblemClockSkew,

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"container/heap"
+	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -36,7 +37,7 @@ func (r *Request) serveMergedPage() {
 //
 // The page omits a shard in these cases, and the router then asks that shard separately:
 //
-//   - Reading the shard fails, or needs the chunks of a string.
+//   - Reading the shard fails, takes too long, or needs the chunks of a string.
 //   - The engine's cache is too full for another iterator. Each open iterator holds a block, which can be large.
 //   - A transaction has locked keys in the range, or a key's expiry is not committed yet.
 //
@@ -45,6 +46,12 @@ func (r *Request) serveMergedPage() {
 func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageResponse {
 	ask := b.ask
 	h := &shardHeap{reverse: ask.Reverse, cursors: make([]partCursor, 0, len(m.shards))}
+	h.report = func([]byte) error {
+		if b.isLate() {
+			return errPageLate
+		}
+		return nil
+	}
 	defer h.close()
 	lower, upper := keys.DataBounds(ask.Start, ask.End)
 	for i := range m.shards {
@@ -75,6 +82,9 @@ func (m *mergedPage) read(b pageBuilder, cacheFull func() bool) *kvpb.ScanPageRe
 		if err != nil {
 			c.one.leaveOut()
 		}
+		if errors.Is(err, errPageLate) {
+			break // The records of the other shards stay.
+		}
 	}
 	if len(h.cursors) > 0 && b.rows == 0 {
 		return nil
@@ -98,6 +108,7 @@ func withoutLeftOut(records []*kvpb.Record, owners []*pageShard) []*kvpb.Record 
 type shardHeap struct {
 	reverse bool
 	cursors []partCursor
+	report  func(at []byte) error
 }
 
 type partCursor struct {
@@ -113,6 +124,7 @@ func (h *shardHeap) open(one *pageShard, lower, upper []byte) error {
 	if err != nil {
 		return err
 	}
+	it.OnProgress(h.report)
 	one.at.leader = max(one.at.leader, one.replica.time.Load())
 	if !seekStart(it, h.reverse) {
 		defer it.Close()

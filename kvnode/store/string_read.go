@@ -64,22 +64,49 @@ func (r *Request) readWhole(key []byte, read func(*keyReader) error) error {
 type rowsWithChunks struct {
 	engine.Iterator
 	lower, upper []byte
+	// report is the iterator's function for progress between rows.
+	report func(at []byte) error
 }
 
-// First, Last, Next and Prev stay within the bounds.
-func (r *rowsWithChunks) First() bool { return r.SeekGE(r.lower) && r.inBounds() }
-func (r *rowsWithChunks) Last() bool  { return r.SeekLT(r.upper) && r.inBounds() }
-func (r *rowsWithChunks) Next() bool  { return r.Iterator.Next() && r.inBounds() }
-func (r *rowsWithChunks) Prev() bool  { return r.Iterator.Prev() && r.inBounds() }
+var errOutOfBounds = errors.New("the iterator has left its range")
 
-func (r *rowsWithChunks) inBounds() bool {
-	return bytes.Compare(r.lower, r.Key()) <= 0 && bytes.Compare(r.Key(), r.upper) < 0
+// First, Last, Next and Prev stay within the bounds.
+func (r *rowsWithChunks) First() bool { return r.SeekGE(r.lower) && r.holds(r.Key()) }
+func (r *rowsWithChunks) Last() bool  { return r.SeekLT(r.upper) && r.holds(r.Key()) }
+func (r *rowsWithChunks) Next() bool  { return r.Iterator.Next() && r.holds(r.Key()) }
+func (r *rowsWithChunks) Prev() bool  { return r.Iterator.Prev() && r.holds(r.Key()) }
+
+// OnProgress also ends a move among the deleted keys beyond the bounds.
+func (r *rowsWithChunks) OnProgress(report func(at []byte) error) {
+	r.report = func(at []byte) error {
+		if bytes.Equal(at, r.upper) { // a backward move begins here
+			return nil
+		}
+		if !r.holds(at) {
+			return errOutOfBounds
+		}
+		return report(at)
+	}
+	r.Iterator.OnProgress(r.report)
+}
+
+func (r *rowsWithChunks) Err() error {
+	if err := r.Iterator.Err(); !errors.Is(err, errOutOfBounds) {
+		return err
+	}
+	return nil
+}
+
+func (r *rowsWithChunks) holds(key []byte) bool {
+	return bytes.Compare(r.lower, key) <= 0 && bytes.Compare(key, r.upper) < 0
 }
 
 // value reads the chunked string of the current row, and returns to that row.
 func (r *rowsWithChunks) value(head keys.Record) ([]byte, error) {
 	row := bytes.Clone(r.Key())
 	whole, err := head.Assemble(keys.StoredNodes{Get: lookupInIterator(r.Iterator), Key: keys.UserKey(row), ID: head.Collection})
+	r.Iterator.OnProgress(nil)
 	r.SeekGE(row)
+	r.Iterator.OnProgress(r.report)
 	return whole.Value, cmp.Or(err, r.Err())
 }

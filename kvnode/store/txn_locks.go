@@ -90,8 +90,8 @@ func (r *Request) blockers() (found []fsm.Blocker) {
 type loadLocks struct{ request *Request }
 
 func (t loadLocks) execute(a *applier) bool {
-	if err := t.request.replica.machine.Load(); err != nil {
-		h := t.request.replica
+	h := t.request.replica
+	if err := a.search(h, (*fsm.Machine).Load); err != nil {
 		t.request.refuse(h.suspendedRefusal(err.Error()))
 		return a.failReplica(h, "read the locks of transactions", err)
 	}

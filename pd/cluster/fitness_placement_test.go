@@ -16,6 +16,7 @@ func TestTheBalancerGivesNoLeaderToAStoreThatCannotLead(t *testing.T) {
 		pdpb.ProblemLogMissing:    "log",
 		pdpb.ProblemSummaryError:  "",
 		pdpb.ProblemGarbageStuck:  "",
+		pdpb.ProblemExpiryBehind:  "",
 	} {
 		pc := placement.NewPlanContext(cluster.SnapshotWithProblem(t, kind), placement.Rules{}.WithDefaults())
 		filters := map[int]string{3: "no verdict"}

@@ -19,6 +19,7 @@ const (
 	ProblemWritesStalled = "writes_stalled"
 	ProblemClockSkew     = "clock_skew"
 	ProblemGarbageStuck  = "garbage_stuck"
+	ProblemExpiryBehind  = "expiry_behind"
 	ProblemConflict      = "conflict"
 	ProblemFailed        = "failed"
 )
@@ -28,7 +29,7 @@ func ProblemKinds() []string {
 	return []string{
 		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow, ProblemDiskHung, ProblemDiskSlow,
 		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemSummaryError, ProblemNoCompactions,
-		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemConflict, ProblemFailed,
+		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemExpiryBehind, ProblemConflict, ProblemFailed,
 	}
 }
 

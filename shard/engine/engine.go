@@ -178,5 +178,12 @@ type Iterator interface {
 	// Err returns the error that made the iterator invalid, or nil if it has merely reached the end. An iterator
 	// stops with an error at unreadable data, and never skips such data.
 	Err() error
+	// OnProgress sets a function that the iterator calls after each bounded amount of work, also within a move, since
+	// any number of deleted keys can lie between two live ones. The move has passed all keys before "at", in its
+	// direction, and found none. That key itself may be live, and is valid only during the call.
+	//
+	// If the function returns an error, the iterator is invalid with that error until its next seek. Replicas keep
+	// different amounts of deleted data, so no applied result may depend on these calls.
+	OnProgress(report func(at []byte) error)
 	Close()
 }

@@ -48,6 +48,9 @@ func (m *Machine) TakeGarbage() bool {
 	return flushed
 }
 
+// NodesWritten counts the writes of nodes. It is local to this machine.
+func (m *Machine) NodesWritten() uint64 { return m.trees.written }
+
 // Reclaim builds a command that deletes the unused B+tree nodes of collections. The shard stores lists of such nodes,
 // and "garbage" holds the engine keys of the lists to process, in order. It must hold at least one key, and at most
 // command.MaxReclaim. The command's outcome counts the deleted nodes and the finished lists.

@@ -36,6 +36,7 @@ type trees struct {
 	// newGarbage means that a cleanup is needed, because Flush has stored a new list of unused B+tree nodes.
 	// Machine.TakeGarbage reads and resets the flag.
 	newGarbage bool
+	written    uint64 // see [Machine.NodesWritten]
 }
 
 // treeChange is a write or deletion of a tree node, or of a garbage record.
@@ -136,6 +137,7 @@ func (m *Machine) flushTrees(b engine.Batch) {
 			value := m.scratchFor(len(c.data))
 			*value = keys.AppendNode((*value)[:0], c.version, c.data)
 			b.Put(space, c.key[:], *value)
+			t.written++
 		default:
 			b.Put(space, c.key[:], c.data)
 			t.newGarbage = t.newGarbage || keys.Garbage.Has(c.key[:])

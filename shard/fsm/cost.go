@@ -1,5 +1,7 @@
 package fsm
 
+import "github.com/miruvor/miruvor/shard/engine"
+
 // Cost is the work that applying a command took. It is not part of the stored outcome, because a retry that is
 // answered from the session costs nothing.
 type Cost struct {
@@ -28,6 +30,9 @@ func (m *Machine) cost(workBefore int) Cost {
 // that has called it. If Pause returns an error, that state machine stops applying its entries.
 type Pauser interface {
 	Pause() error
+	// PauseIfDue follows work whose cost the machine cannot know, such as passing deleted keys. It may be called every
+	// few microseconds.
+	PauseIfDue() error
 	// AwaitJoin pauses until the store has the memory to join and run a transaction in pieces (X35). The machine may
 	// use that memory until Machine.Apply returns.
 	AwaitJoin() error
@@ -53,4 +58,35 @@ func (p *pauses) count(node []byte) error {
 	}
 	p.readBytes = 0
 	return p.pauser.Pause()
+}
+
+// afterValue pauses between large values, of which a small command can read hundreds, for example to delete them.
+func (p *pauses) afterValue(bytes int) error {
+	if bytes < largeValueBytes {
+		return nil
+	}
+	return p.ifDue()
+}
+
+func (p *pauses) ifDue() error {
+	if p.pauser == nil {
+		return nil
+	}
+	return p.pauser.PauseIfDue()
+}
+
+// Search calls a function that reads the machine's data, and lets other shards work while it iterates.
+func (m *Machine) Search(pauser Pauser, search func(*Machine) error) error {
+	m.pauses = pauses{pauser: pauser}
+	defer func() { m.pauses = pauses{} }()
+	return search(m)
+}
+
+// Iterate returns an iterator over the committed data that pauses. The machine opens no other kind.
+func (m *Machine) Iterate(lower, upper []byte) (engine.Iterator, error) {
+	it, err := m.view.Iterate(lower, upper)
+	if err == nil {
+		it.OnProgress(func([]byte) error { return m.pauses.ifDue() })
+	}
+	return it, err
 }

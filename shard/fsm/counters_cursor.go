@@ -167,7 +167,7 @@ type keyWalk struct {
 // walkKeys starts an iteration over the engine keys in [lower, upper). It includes the user keys and collection nodes
 // that the current batch has written. The caller must close keyWalk.stored.
 func (m *Machine) walkKeys(lower, upper []byte) (*keyWalk, error) {
-	it, err := m.view.Iterate(lower, upper)
+	it, err := m.Iterate(lower, upper)
 	if err != nil {
 		return nil, err
 	}

@@ -75,7 +75,7 @@ func (f *foundRecord) stringBytes() int {
 // result may lack records behind the first one that follows "bytesLeft" bytes of strings.
 func (m *Machine) first(start, end []byte, limit, bytesLeft int) ([]foundRecord, error) {
 	found := m.overlaid(start, end)
-	it, err := m.view.Iterate(keys.DataBounds(start, end))
+	it, err := m.Iterate(keys.DataBounds(start, end))
 	if err != nil {
 		return nil, err
 	}

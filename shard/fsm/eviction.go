@@ -36,7 +36,7 @@ func (m *Machine) VisitCache(prefix, from, to []byte, visit func(*CachedKey) boo
 	if to == nil {
 		to = kvpb.PrefixEnd(prefix)
 	}
-	it, err := m.view.Iterate(keys.DataBounds(from, to))
+	it, err := m.Iterate(keys.DataBounds(from, to))
 	if err != nil {
 		return err
 	}

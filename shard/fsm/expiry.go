@@ -2,9 +2,12 @@ package fsm
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/command"
@@ -25,9 +28,19 @@ type expiries struct {
 	// look for an old index entry to remove.
 	indexed uint64
 	stored  uint64 // the value of "indexed" that was last written to the engine
-	// due is a lower bound on the next expiry time. The search for expired keys starts there. It is only a local
-	// hint, and no replicated state depends on it.
-	due uint64
+	// The search for expired keys starts at the time "due", and there at dueKey. No entry lies before that place. It is
+	// only a local hint, and no replicated state depends on it.
+	due    uint64
+	dueKey []byte
+	// written counts the entries that clients have added since the machine began.
+	written uint64
+}
+
+// rewind makes the next search include all entries of a time.
+func (e *expiries) rewind(ms uint64) {
+	if ms <= e.due {
+		e.due, e.dueKey = ms, nil
+	}
 }
 
 func (e *expiries) count(w *write) {
@@ -52,7 +65,10 @@ func (m *Machine) flushExpiry(b engine.Batch, w *write) {
 	m.key = keys.AppendExpiry(m.key[:0], due, w.key)
 	m.value = binary.LittleEndian.AppendUint64(m.value[:0], w.record.Version)
 	b.Put(m.view.Space(), m.key, m.value)
-	m.expiry.due = min(m.expiry.due, due)
+	m.expiry.rewind(due)
+	if w.cause.kind != command.Reap {
+		m.expiry.written++
+	}
 }
 
 // flushExpiryCount writes the number of entries in the expiry index, if that number has changed.
@@ -92,6 +108,9 @@ func loadExpiryCount(view engine.View) (uint64, error) {
 // Expiries returns the number of records that will expire. It is valid only after the first call of Apply.
 func (m *Machine) Expiries() uint64 { return m.expiry.indexed }
 
+// ExpiriesWritten counts the writes of records that will expire. It is local to this machine.
+func (m *Machine) ExpiriesWritten() uint64 { return m.expiry.written }
+
 // NoneDue is the result of Machine.NextDue if no record is waiting to expire.
 const NoneDue = math.MaxUint64
 
@@ -113,45 +132,80 @@ func Reap(key []byte, version uint64) command.Command {
 	return command.Command{Kind: command.Reap, Key: bytes.Clone(key), Condition: command.Condition{Guard: command.IfVersion, Version: version}}
 }
 
-// Due finds up to MaxReap keys that have expired by the given time, and returns a command to remove them. It returns
-// nil if it finds none. Call it only when all applied writes have been committed to the engine.
-func (m *Machine) Due(now uint64) (*command.Command, error) {
+// Expired is the result of a search for expired keys.
+type Expired struct {
+	// Each of the Commands removes up to MaxReap keys.
+	Commands []command.Command
+	// OldestMs is the expiry of the first key, or zero.
+	OldestMs uint64
+	// More says that further keys have expired.
+	More bool
+}
+
+var errNotDue = errors.New("the search has reached the future")
+
+// Due finds the keys that have expired by the given time, as far as they fit a number of commands. Call it only when
+// all applied writes have been committed to the engine.
+func (m *Machine) Due(now uint64, commands int) (Expired, error) {
 	if err := m.Load(); err != nil || m.conf.End != nil {
-		return nil, err
+		return Expired{}, err
 	}
 	if m.nextLapse() <= now {
-		return &command.Command{Kind: command.Tick}, nil
+		return Expired{Commands: []command.Command{{Kind: command.Tick}}}, nil
 	}
+	var found Expired
+	var reaps []command.Command
+	keyBytes := 0
+	err := m.visitDue(now, func(expiry uint64, key []byte, version uint64) bool {
+		found.More = len(reaps) == commands*MaxReap || keyBytes >= maxReapedKeyBytes
+		if !found.More && !m.skipsLocked(key, expiry) {
+			found.OldestMs = cmp.Or(found.OldestMs, expiry)
+			reaps = append(reaps, Reap(key, version))
+			keyBytes += len(key)
+		}
+		return !found.More
+	})
+	if err != nil || len(reaps) == 0 {
+		return Expired{}, err
+	}
+	// If the commands are never applied, the next search must find the same keys again.
+	m.expiry.due, m.expiry.dueKey = found.OldestMs, bytes.Clone(reaps[0].Key)
+	for batch := range slices.Chunk(reaps, MaxReap) {
+		found.Commands = append(found.Commands, command.Command{Kind: command.Batch, Writes: batch})
+	}
+	return found, nil
+}
+
+// visitDue walks the index up to a time, and sets the start of the next search to where it ends. It does not go on to the
+// next live entry, because each renewal of a TTL leaves a deleted one in the future.
+func (m *Machine) visitDue(now uint64, visit func(expiry uint64, key []byte, version uint64) bool) error {
 	_, end := keys.Expiry.Bounds()
-	it, err := m.view.Iterate(keys.AppendExpiry(nil, m.expiry.due, nil), end)
+	it, err := m.Iterate(keys.AppendExpiry(nil, m.expiry.due, m.expiry.dueKey), end)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer it.Close()
-	c, first := &command.Command{Kind: command.Batch}, uint64(0)
-	m.expiry.due = NoneDue
+	next := uint64(NoneDue)
+	it.OnProgress(func(at []byte) error {
+		if ms := keys.TimeOfExpiry(at); ms > now {
+			next = ms
+			return errNotDue
+		}
+		return m.pauses.ifDue()
+	})
 	for ok := it.First(); ok; ok = it.Next() {
 		expiry, key, version, err := keys.ParseExpiry(it.Key(), it.Value())
 		if err != nil {
-			return nil, err
+			return err
 		}
-		if expiry > now || len(c.Writes) == MaxReap {
-			m.expiry.due = expiry
+		if expiry > now || !visit(expiry, key, version) {
+			next = expiry
 			break
 		}
-		if m.skipsLocked(key, expiry) {
-			continue
-		}
-		if len(c.Writes) == 0 {
-			first = expiry
-		}
-		c.Writes = append(c.Writes, Reap(key, version))
 	}
-	if len(c.Writes) == 0 {
-		return nil, it.Err()
+	if err := it.Err(); err != nil && !errors.Is(err, errNotDue) {
+		return err
 	}
-	// Rewind the search to the first key in the returned command. If that command is never applied, the next call of
-	// Due must find the same keys again.
-	m.expiry.due = first
-	return c, it.Err()
+	m.expiry.due, m.expiry.dueKey = next, nil
+	return nil
 }

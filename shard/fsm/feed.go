@@ -259,7 +259,7 @@ func (m *Machine) loadFeed() error {
 		return nil
 	}
 	_, end := keys.History.Bounds()
-	it, err := m.view.Iterate(keys.AppendHistory(nil, f.First), end)
+	it, err := m.Iterate(keys.AppendHistory(nil, f.First), end)
 	if err != nil {
 		return err
 	}

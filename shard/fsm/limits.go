@@ -61,10 +61,12 @@ const (
 	maxTalliedNamespaces = 2 << 10
 )
 
-// This limit applies to the removal of expired keys (expiry.go).
+// These limits apply to the removal of expired keys (expiry.go).
 const (
 	// MaxReap is the most expired records that one command removes.
 	MaxReap = 256
+	// maxReapedKeyBytes bounds the keys that one search returns.
+	maxReapedKeyBytes = 4 << 20
 )
 
 // This limit applies to the recent writes that are kept in memory for watches (feed_recent.go).
@@ -166,6 +168,6 @@ const maxUploads = 16
 // uploadIdleMs is how long an upload waits for its next piece. It outlasts an election, and another large commit.
 var uploadIdleMs = threshold.Size{Normal: 30_000, Tiny: 300}
 
-// maxDeletedBytes ends a step of a job's range deletion. The step reads each string that it removes, and the writes of other
-// shards wait for that. All replicas must use the same value.
+// maxDeletedBytes ends a step of a job's range deletion. The step reads each string that it removes, and the shard's other
+// writes wait for that. All replicas must use the same value.
 const maxDeletedBytes = 1 << 20

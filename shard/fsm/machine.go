@@ -128,10 +128,11 @@ func (m *Machine) Stopped() error { return m.stopped }
 // Apply executes the commands in a series of committed entries, and sets the outcomes of their proposals. It may be
 // called several times for one engine batch; call Flush after the last time.
 func (m *Machine) Apply(run *Run) error {
+	m.pauses = pauses{pauser: run.Pauser, everyBytes: run.PauseBytes}
+	defer func() { m.pauses = pauses{} }()
 	if err := m.Load(); err != nil {
 		return fmt.Errorf("shard %v: %w", m.shard, err)
 	}
-	m.pauses = pauses{pauser: run.Pauser, everyBytes: run.PauseBytes}
 	m.cached.cache = cmp.Or(m.cached.cache, run.Cache)
 	bound := run.Bound
 	for i := range run.Entries {

@@ -32,7 +32,7 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	if err != nil || r == nil {
 		return nil, false, err
 	}
-	return r, r.Expired(s.Now()), nil
+	return r, r.Expired(s.Now()), s.m.pauses.afterValue(len(r.Value))
 }
 
 // glance implements effect.Evaluator.Glance. It drops the value of a buffered record too, because replicas buffer
@@ -52,14 +52,16 @@ func (s records) glance(key []byte) (r *keys.Record, expired bool, err error) {
 		return r, expired, nil
 	}
 	s.m.key = keys.AppendData(s.m.key[:0], key)
+	size := 0
 	unread := s.m.view.GetMany([][]byte{s.m.key}, func(_ int, value []byte, ok bool) {
 		if ok {
+			size = len(value)
 			var stored keys.Record
 			stored, err = keys.ParseRecord(value)
 			own(&stored)
 		}
 	})
-	return r, expired, cmp.Or(unread, err)
+	return r, expired, cmp.Or(unread, err, s.m.pauses.afterValue(size))
 }
 
 // AllowsBlindWrites reports whether a key may be written without reading its old record. The read is needed in three

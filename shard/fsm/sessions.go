@@ -395,7 +395,7 @@ func (m *Machine) loadSessions() error {
 	if ok {
 		s.floor = binary.LittleEndian.Uint64(floor)
 	}
-	it, err := m.view.Iterate(keys.Session.Bounds())
+	it, err := m.Iterate(keys.Session.Bounds())
 	if err != nil {
 		return err
 	}

@@ -108,7 +108,7 @@ func TestNothingCountsAfterTheEnd(t *testing.T) {
 	if want.Applied.Index += 3; state != want {
 		t.Errorf("got %+v, want %+v", state, want)
 	}
-	if c, err := h.machine.Due(h.now); c != nil || err != nil || h.machine.NextDue() != NoneDue {
+	if c, err := h.due(); c != nil || err != nil || h.machine.NextDue() != NoneDue {
 		t.Errorf("it would reap %+v: %v", c, err)
 	}
 }

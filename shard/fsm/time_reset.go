@@ -59,7 +59,7 @@ func (m *Machine) holdsExpired() (bool, error) {
 	if slices.ContainsFunc(m.overlaid(nil, nil), isDue) {
 		return true, nil
 	}
-	it, err := m.view.Iterate(keys.AppendExpiry(nil, 0, nil), keys.AppendExpiry(nil, m.state.Time+1, nil))
+	it, err := m.Iterate(keys.AppendExpiry(nil, 0, nil), keys.AppendExpiry(nil, m.state.Time+1, nil))
 	if err != nil {
 		return false, err
 	}
@@ -101,7 +101,7 @@ func (m *Machine) PlanRedating(cursor []byte) (c *command.Command, next []byte, 
 	if cursor == nil {
 		cursor = keys.AppendExpiry(nil, reset.FromMs+1, nil)
 	}
-	it, err := m.view.Iterate(cursor, keys.AppendExpiry(nil, reset.lastRedatedMs()+1, nil))
+	it, err := m.Iterate(cursor, keys.AppendExpiry(nil, reset.lastRedatedMs()+1, nil))
 	if err != nil {
 		return nil, nil, err
 	}

@@ -168,7 +168,7 @@ func (m *Machine) loadTxns() error {
 // readTxns reads the shard's transaction records from the engine. It adds the commit and abort decisions to the
 // in-memory table, and returns the prepared transactions, still encoded.
 func (m *Machine) readTxns() (parts [][]byte, err error) {
-	it, err := m.view.Iterate(keys.Txn.Bounds())
+	it, err := m.Iterate(keys.Txn.Bounds())
 	if err != nil {
 		return nil, err
 	}

@@ -87,7 +87,7 @@ func TestALockedKeyIsReapedOnlyAfterItsRelease(t *testing.T) {
 	h := stepHarness(t)
 	reap := func(want string) *command.Command {
 		h.commit()
-		c, err := h.machine.Due(h.now)
+		c, err := h.due()
 		if err != nil || c == nil || len(c.Writes) != 1 || string(c.Writes[0].Key) != want {
 			t.Fatalf("%+v, want only %s: %v", c, want, err)
 		}
@@ -101,7 +101,7 @@ func TestALockedKeyIsReapedOnlyAfterItsRelease(t *testing.T) {
 	h.now += 10
 	h.expect(0, *reap("free"))
 	h.commit()
-	if c, err := h.machine.Due(h.now); c != nil || err != nil || h.machine.NextDue() != NoneDue {
+	if c, err := h.due(); c != nil || err != nil || h.machine.NextDue() != NoneDue {
 		t.Fatalf("%+v is due at %d: %v", c, h.machine.NextDue(), err)
 	}
 	h.applyAlone(finishOf(1, false))

@@ -139,7 +139,7 @@ func (m *Machine) loadUploads() error {
 	if m.state.Level < command.TxnPiece.Level() {
 		return nil
 	}
-	it, err := m.view.Iterate(keys.Pieces.Bounds())
+	it, err := m.Iterate(keys.Pieces.Bounds())
 	if err != nil {
 		return err
 	}

@@ -132,11 +132,11 @@ func TestAbandonedPiecesAreBoundedAndLapseInAnIdleShard(t *testing.T) {
 	another := inSession(piecesOf(maxUploads, plainPut("a"))[0], 1)
 	h.expect(effect.TxnsFull, another)
 	h.restart()
-	if c, err := h.machine.Due(h.now); c != nil || err != nil || h.machine.NextDue() != h.now+uint64(uploadIdleMs.Get()) {
+	if c, err := h.due(); c != nil || err != nil || h.machine.NextDue() != h.now+uint64(uploadIdleMs.Get()) {
 		t.Fatalf("%v is due now, and the next at %d: %v", c, h.machine.NextDue(), err)
 	}
 	h.now = h.machine.NextDue()
-	tick, err := h.machine.Due(h.now)
+	tick, err := h.due()
 	h.must(err)
 	h.expectApplied(*tick)
 	h.expectPieces(0)

@@ -54,7 +54,7 @@ func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
 // buffered writes are skipped, so the caller must add those. The scan stops early once the count exceeds the expected
 // count, c.Number.
 func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
-	it, err := m.view.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
+	it, err := m.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
 	if err != nil {
 		return sum, err
 	}

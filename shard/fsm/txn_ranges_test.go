@@ -98,6 +98,8 @@ type pauseCounter int
 
 func (*pauseCounter) AwaitJoin() error { return nil }
 
+func (*pauseCounter) PauseIfDue() error { return nil }
+
 func (n *pauseCounter) Pause() error {
 	*n++
 	return nil

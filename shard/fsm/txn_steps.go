@@ -348,7 +348,7 @@ func (m *Machine) releaseParts() {
 	clear(t.flushed)
 	t.flushed = t.flushed[:0]
 	if t.firstSkipped != 0 {
-		m.expiry.due = min(m.expiry.due, t.firstSkipped)
+		m.expiry.rewind(t.firstSkipped)
 		t.firstSkipped = 0
 	}
 }

@@ -87,7 +87,7 @@ func TestNoFieldIsReapedUnderASharedLock(t *testing.T) {
 			}
 		}
 		s.apply(command.Command{Kind: command.TxnFinish, Step: &command.Step{Attempt: attempt, Commit: true}})
-		if due, err := s.machine.Due(s.nowMs); due == nil {
+		if due, err := s.machine.Due(s.nowMs, 1); due.Commands == nil {
 			t.Errorf("nothing is due after the lock: %v", err)
 		}
 	}

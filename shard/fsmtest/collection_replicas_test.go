@@ -71,8 +71,8 @@ func (w *workload) next() command.Command {
 		}
 		return command.Command{Kind: command.Tick}
 	case 1:
-		if due, _ := w.leader.machine.Due(w.leader.nowMs); due != nil {
-			return *due
+		if due, _ := w.leader.machine.Due(w.leader.nowMs, 1); due.Commands != nil {
+			return due.Commands[0]
 		}
 		c = command.Command{Kind: command.DeleteRange, Key: []byte(w.key()), Number: 1}
 	case 2:

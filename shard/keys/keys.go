@@ -109,6 +109,14 @@ func AppendExpiry(b []byte, expiry uint64, key []byte) []byte {
 	return append(binary.BigEndian.AppendUint64(append(b, byte(Expiry)), expiry), key...)
 }
 
+// TimeOfExpiry returns the time in a key of the expiry index, or zero if the key is too short.
+func TimeOfExpiry(key []byte) uint64 {
+	if len(key) < 9 {
+		return 0
+	}
+	return binary.BigEndian.Uint64(key[1:])
+}
+
 // ParseExpiry decodes an entry of the expiry index. The returned user key points into the engine key.
 func ParseExpiry(key, value []byte) (expiry uint64, user []byte, version uint64, err error) {
 	if len(key) < 10 || len(value) != 8 {

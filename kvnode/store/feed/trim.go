@@ -36,12 +36,12 @@ func (t *trim) Begin() upkeep.Search {
 	}
 }
 
-func (t *trim) Command() *command.Command {
+func (t *trim) Commands() []command.Command {
 	if t.plan.Below == 0 {
 		t.scheduleNext()
 		return nil
 	}
-	return &command.Command{Kind: command.FeedTrim, Number: int64(t.plan.Below)}
+	return []command.Command{{Kind: command.FeedTrim, Number: int64(t.plan.Below)}}
 }
 
 // Done is called when a command to delete old changes has ended. It returns true if more changes remain to be

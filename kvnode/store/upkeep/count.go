@@ -27,8 +27,8 @@ func (c *count) Due() bool { return c.incomplete }
 
 func (c *count) Begin() Search { return nil }
 
-func (c *count) Command() *command.Command {
-	return &command.Command{Kind: command.Count, Number: c.stepBytes}
+func (c *count) Commands() []command.Command {
+	return []command.Command{{Kind: command.Count, Number: c.stepBytes}}
 }
 
 // Done is called after each Count command. It returns true if all keys of this shard are now counted, which usually

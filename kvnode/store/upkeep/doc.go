@@ -12,7 +12,8 @@
 //	to change                                    edit
 //	which replicas may work; the order of steps  replica.go; internal/fitness/table.go
 //	how often work starts, and how much at once  runner.go, limits.go
-//	the pace of expiry; the keys per entry       expiry.go; shard/fsm/limits.go (MaxReap)
+//	keeping up with writers; reports of delays   backlog.go
+//	expiry; the keys per command                 expiry.go; shard/fsm/limits.go (MaxReap)
 //	when the nodes of deleted collections go     reclaim.go
 //	counting the keys of older shards            count.go
 //	when a shard follows the cluster's level     raise.go

@@ -18,8 +18,8 @@ func (r raise) Due() bool {
 
 func (r raise) Begin() Search { return nil }
 
-func (r raise) Command() *command.Command {
-	return &command.Command{Kind: command.RaiseLevel, Number: int64(r.runner.targetLevel)}
+func (r raise) Commands() []command.Command {
+	return []command.Command{{Kind: command.RaiseLevel, Number: int64(r.runner.targetLevel)}}
 }
 
 func (r raise) Done(*fsm.Proposal) (again bool) { return false }

@@ -9,18 +9,18 @@ import (
 )
 
 // Task is one kind of background work at one replica, such as removing expired keys. A task works in steps, and
-// proposes one command per step. In each step, the worker calls the methods below in order. Steps never overlap, so
+// proposes commands in each. The worker calls the methods below in order. Steps never overlap, so
 // the task's fields can safely hold the state of the current step.
 type Task interface {
 	// Due reports whether there may be work. It must be cheap and change nothing.
 	Due() bool
 	// Begin starts a step of the task. It returns a function that searches the shard's data for work. That search runs
-	// before Command is called. Begin returns nil if the task needs no search.
+	// before Commands is called. Begin returns nil if the task needs no search.
 	Begin() Search
-	// Command returns the task's next command to propose, or nil if there is nothing to do.
-	Command() *command.Command
-	// Done is called when the task's command has been applied or has failed. It reports whether the task should go on
-	// with its next command at once.
+	// Commands returns what the step proposes, which is nothing if there is no work.
+	Commands() []command.Command
+	// Done is called for each command that has been applied or has failed. It reports whether the next step should
+	// follow at once.
 	Done(p *fsm.Proposal) (again bool)
 }
 
@@ -103,23 +103,23 @@ type Replica struct {
 	runner *Runner
 	id     ident.ShardID
 	host   Host
+	shard  Shard
 	tasks  [kinds]Task
 	busy   [kinds]bool // true while the task prepares a command or waits for its result
 
-	reclaim reclaim
-	count   count
+	backlogs [kinds]backlog
+	reclaim  reclaim
+	count    count
 }
 
 // NewReplica creates the background tasks of a replica that begins to run. The caller supplies one of them: the task
 // that trims the replica's history of key changes.
 func (u *Runner) NewReplica(id ident.ShardID, host Host, shard Shard, trim Task) *Replica {
-	r := &Replica{
-		runner: u, id: id, host: host,
-		reclaim: reclaim{config: &u.config, shard: shard}, count: count{stepBytes: u.config.CountStepBytes},
-	}
+	r := &Replica{runner: u, id: id, host: host, shard: shard, count: count{stepBytes: u.config.CountStepBytes}}
+	r.reclaim = reclaim{config: &u.config, shard: shard, backlog: &r.backlogs[reclaiming]}
 	r.tasks = [kinds]Task{
-		expiring: &expiry{shard: shard}, reclaiming: &r.reclaim, trimming: trim, counting: &r.count, raising: raise{u, shard},
-		resetting: reset{shard}, redating: &redate{shard: shard},
+		expiring: &expiry{config: &u.config, shard: shard, backlog: &r.backlogs[expiring]}, reclaiming: &r.reclaim, trimming: trim,
+		counting: &r.count, raising: raise{u, shard}, resetting: reset{shard}, redating: &redate{shard: shard},
 	}
 	return r
 }
@@ -172,24 +172,33 @@ func (r *Replica) start(k kind) bool {
 	return true
 }
 
-// propose proposes the next command of a background task, if the replica is still a healthy leader. The replica may
+// propose proposes the commands of a step, if the replica is still a healthy leader. The replica may
 // have lost its leadership or its health while the task was reading the shard's data.
 func (r *Replica) propose(k kind) {
-	c := r.tasks[k].Command()
-	if c == nil || !r.isResponsible() || !r.isFit(k) {
+	commands := r.tasks[k].Commands()
+	if len(commands) == 0 || !r.isResponsible() || !r.isFit(k) {
 		r.setBusy(k, false)
 		return
 	}
-	r.host.Propose(*c, func(p *fsm.Proposal) { r.complete(k, p) })
+	left, again, failed := len(commands), false, false
+	for _, c := range commands {
+		r.host.Propose(c, func(p *fsm.Proposal) {
+			wantsMore := r.tasks[k].Done(p)
+			again, failed = again || wantsMore, failed || p.Failure != nil
+			left--
+			// After a failure, the task waits for a later tick. Retrying immediately could become a busy loop, because
+			// every proposal fails instantly during a leadership transfer.
+			if left == 0 {
+				r.complete(k, again && !failed)
+			}
+		})
+	}
 }
 
-// complete handles the result of a background task's command, and may start the next command. After a failure, the
-// task waits for a later tick. Retrying immediately could become a busy loop, because every proposal fails instantly
-// during a leadership transfer.
-func (r *Replica) complete(k kind, p *fsm.Proposal) {
+func (r *Replica) complete(k kind, again bool) {
 	r.setBusy(k, false)
-	switch again := r.tasks[k].Done(p); {
-	case !again || p.Failure != nil:
+	switch {
+	case !again:
 	case rules[k].exclusive:
 		r.runner.sweep(k, 1)
 	default:

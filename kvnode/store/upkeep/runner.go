@@ -3,7 +3,6 @@ package upkeep
 import (
 	"iter"
 	"math"
-	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -39,12 +38,7 @@ type Runner struct {
 	countsDue   bool
 	targetLevel level.Level // the feature level to which shards are raised, cached from Config.TargetLevel
 
-	// garbageAgeMs is how long the oldest deleted collection data has waited to be freed. Any goroutine may read this
-	// field and the next.
-	garbageAgeMs atomic.Uint64
-	// stuckShard is the ID of a shard that has failed to free a deleted collection's disk space within
-	// garbageStuckAfter. Zero means that there is no such shard.
-	stuckShard atomic.Uint64
+	delays [kinds]delay
 }
 
 // NewRunner returns a Runner, which schedules the background tasks of one worker's replicas.
@@ -59,7 +53,8 @@ func (u *Runner) Tick(ticks uint64) {
 		u.sweep(trimming, math.MaxInt)
 		u.sweep(resetting, math.MaxInt)
 		u.sweep(redating, math.MaxInt)
-		u.measureGarbage()
+		u.measure(reclaiming, garbageStuckAfter)
+		u.measure(expiring, expiryBehindAfter)
 	}
 	if u.countsDue && !u.taken[counting] {
 		u.countsDue = u.sweep(counting, 1)

@@ -47,10 +47,10 @@ func (f *fakeReplica) endProposal(failure *kvpb.ErrorDetail) {
 // fakeTask never runs out of work, if it has any.
 type fakeTask struct{ due bool }
 
-func (t fakeTask) Due() bool               { return t.due }
-func (fakeTask) Begin() Search             { return func(*fsm.Machine) error { return nil } }
-func (fakeTask) Command() *command.Command { return &command.Command{Kind: command.Tick} }
-func (fakeTask) Done(*fsm.Proposal) bool   { return true }
+func (t fakeTask) Due() bool                 { return t.due }
+func (fakeTask) Begin() Search               { return func(*fsm.Machine) error { return nil } }
+func (fakeTask) Commands() []command.Command { return []command.Command{{Kind: command.Tick}} }
+func (fakeTask) Done(*fsm.Proposal) bool     { return true }
 
 func newRunner(replicas int, target level.Level) (*Runner, []*fakeReplica) {
 	all, fakes := make([]*Replica, replicas), make([]*fakeReplica, replicas)

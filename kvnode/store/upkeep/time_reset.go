@@ -12,9 +12,9 @@ func (r reset) Due() bool { return r.shard.ResetTarget() != 0 && r.shard.NextExp
 
 func (r reset) Begin() Search { return nil }
 
-func (r reset) Command() *command.Command {
+func (r reset) Commands() []command.Command {
 	if ms := r.shard.ResetTarget(); ms != 0 {
-		return &command.Command{Kind: command.ResetTime, Number: int64(ms)}
+		return []command.Command{{Kind: command.ResetTime, Number: int64(ms)}}
 	}
 	return nil
 }
@@ -43,13 +43,14 @@ func (r *redate) Begin() Search {
 	}
 }
 
-func (r *redate) Command() *command.Command {
+func (r *redate) Commands() []command.Command {
 	c := r.found
 	if c == nil {
 		r.cursor, r.passing = r.next, r.next != nil
+		return nil
 	}
 	r.found = nil
-	return c
+	return []command.Command{*c}
 }
 
 // Done keeps the cursor after a refusal, such as that of a locked key, so that the next sweep tries again.

@@ -1,6 +1,7 @@
 package enginetest
 
 import (
+	"errors"
 	"bytes"
 	"fmt"
 	"sort"
@@ -27,6 +28,28 @@ func iteratorMoment(t *testing.T, s *store) {
 	}
 	equal(t, "pairs before the commit, backwards", strings.Join(seen, " "), "c1 b1 a1")
 	s.has(t, engine.Local, "a=2 c=1 d=2")
+}
+
+func iteratorProgress(t *testing.T, s *store) {
+	for i := range 2 * engine.MovesPerReport {
+		s.write(t, engine.Local, fmt.Sprintf("%02d=1", i))
+	}
+	v := s.view(t, engine.Local)
+	defer v.Release()
+	it, err := v.Iterate(nil, nil)
+	no(t, err, "iterate")
+	defer it.Close()
+	stop, seen := errors.New("stop"), 0
+	it.OnProgress(func(at []byte) error {
+		equal(t, "the reported key", string(at), fmt.Sprintf("%02d", seen))
+		return stop
+	})
+	for ok := it.First(); ok; ok = it.Next() {
+		seen++
+	}
+	equal(t, "keys before the report", seen, engine.MovesPerReport-1)
+	equal(t, "stays stopped", !it.Next() && errors.Is(it.Err(), stop), true)
+	equal(t, "works after a seek", it.Last() && it.Err() == nil, true)
 }
 
 func iteratorHolds(t *testing.T, s *store) {

@@ -42,6 +42,7 @@ func Run(t *testing.T, empty func(t *testing.T) Opener) {
 		{"an iterator starts nowhere", iteratorNowhere},
 		{"an iterator stays within its bounds", iteratorBounds},
 		{"an iterator walks as the model does", iteratorModel},
+		{"an iterator reports its progress, and can be stopped", iteratorProgress},
 		{"an export is one moment of the whole space", exportMoment},
 		{"a snapshot keeps its moment", snapshotMoment},
 		{"an import makes a space at once", importWhole},

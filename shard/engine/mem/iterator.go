@@ -14,6 +14,7 @@ type iterator struct {
 	lower bound
 	upper bound
 
+	progress   engine.Progress
 	valid      bool
 	closed     bool
 	key, value []byte // the buffers that Key and Value return; valid until the next move
@@ -62,11 +63,11 @@ func (it *iterator) SeekLT(key []byte) bool {
 }
 
 func (it *iterator) Next() bool {
-	return it.land(it.valid && it.walk.Next())
+	return it.valid && it.land(it.walk.Next())
 }
 
 func (it *iterator) Prev() bool {
-	return it.land(it.valid && it.walk.Prev())
+	return it.valid && it.land(it.walk.Prev())
 }
 
 func (it *iterator) Valid() bool   { return it.valid }
@@ -77,8 +78,10 @@ func (it *iterator) Err() error {
 	if it.view.engine.dead.Load() {
 		return engine.ErrClosed
 	}
-	return nil
+	return it.progress.Err
 }
+
+func (it *iterator) OnProgress(report func(at []byte) error) { it.progress.Func = report }
 
 func (it *iterator) Close() {
 	if it.closed {
@@ -104,10 +107,12 @@ func (it *iterator) land(arrived bool) bool {
 	invariant.True(!it.closed, "engine: iterator used after Close")
 	scribble(it.key)
 	scribble(it.value)
+	it.progress.Err = nil
 	it.valid = arrived && it.within(it.walk.Key()) && !it.view.engine.dead.Load()
 	if it.valid {
 		it.key = append(it.key[:0], it.walk.Key()...)
 		it.value = append(it.value[:0], it.walk.Value()...)
+		it.valid = it.progress.Arrive(it.key)
 	}
 	return it.valid
 }
