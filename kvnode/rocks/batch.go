@@ -63,21 +63,12 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 // note remembers a written key for the commit.
 func (b *batch) note(f *family, key []byte, deleted bool) {
 	b.counted = append(b.counted, b.engine.hot.counter(f.space, key))
-	switch config := &b.engine.config; {
-	case f.space == engine.Local:
-	case config.isData(key):
-		b.changes = append(b.changes, keyChange{f, keyHash(key), deleted})
-		if deleted {
-			b.sample(&f.tombstones, key)
-		}
-	case deleted && config.isNode(key):
-		b.sample(&f.nodeTombstones, key)
+	if f.space == engine.Local || !b.engine.config.isData(key) {
+		return
 	}
-}
-
-func (b *batch) sample(among *tombstones, key []byte) {
-	if rand.IntN(suspectEvery) == 0 {
-		b.suspects = append(b.suspects, deletedKey{among, bytes.Clone(key)})
+	b.changes = append(b.changes, keyChange{f, keyHash(key), deleted})
+	if deleted && rand.IntN(suspectEvery) == 0 {
+		b.suspects = append(b.suspects, deletedKey{&f.tombstones, bytes.Clone(key)})
 	}
 }
 

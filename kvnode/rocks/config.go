@@ -28,10 +28,6 @@ type Config struct {
 	// applies to every space except engine.Local. The engine counts these keys and keeps scans of them fast. The
 	// default is all keys below 0xff.
 	DataLower, DataUpper []byte
-	// NodeLower and NodeUpper bound the keys that store the parts (nodes) of collections: NodeLower <= key < NodeUpper.
-	// When many adjacent keys in this range are deleted, the engine starts a compaction to free their disk space. By
-	// default the range is empty.
-	NodeLower, NodeUpper []byte
 
 	// BlockCacheBytes is the size of the block cache that all column families share, index and filter blocks
 	// included. Zero means 256 MiB. The daemon derives this field, HotBytes and DBWriteBufferBytes from --memory
@@ -100,14 +96,6 @@ func (c *Config) isData(key []byte) bool {
 
 func (c *Config) dataRange() grocksdb.Range {
 	return grocksdb.Range{Start: c.DataLower, Limit: c.DataUpper}
-}
-
-func (c *Config) isNode(key []byte) bool {
-	return string(key) < string(c.NodeUpper) && string(key) >= string(c.NodeLower)
-}
-
-func (c *Config) nodeRange() grocksdb.Range {
-	return grocksdb.Range{Start: c.NodeLower, Limit: c.NodeUpper}
 }
 
 // Check returns the errors that Open would find in the settings.

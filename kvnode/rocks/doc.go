@@ -39,6 +39,8 @@
 //	the read cache; the count of keys            hot.go; keycount.go, keycount_scan.go
 //	iterators that are kept for the next scan    iterator_kept.go
 //	the compaction of deleted keys               tombstones.go, rangedeletions.go
+//	when dead values return their space          deadbytes.go, deadbytes_weigh.go
+//	how far one move of an iterator goes         iterator_stop.go, limits.go
 //	detecting a write stall; ending an idle one  health.go; stall.go
 //	damaged tables; writes lost in a power cut   damage.go; gaps.go, mark.go
 //	reading the journal; how long it is kept     journal.go; journal_archive.go

@@ -63,14 +63,14 @@ type Engine struct {
 
 	// imports counts the calls of Import. The count gives each call a unique name for its temporary directory.
 	imports atomic.Uint64
-	// runsCompacted counts the compactions that were made to remove a long stretch (run) of tombstones.
+	// runsCompacted counts the compactions that were made to remove a long stretch (run) of tombstones or dead bytes.
 	runsCompacted  atomic.Uint64
 	compactionNeed atomic.Uint64 // disk space that the largest pending compactions need together
 
 	held   atomic.Int64          // views, iterators and batches not yet released
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
 
-	snapshots atomic.Int64 // the number of snapshots that are not yet released
+	snapshots openSnapshots
 
 	kept atomic.Int64 // iterators kept for reuse, in all families
 	// keptOver counts the bytes written while idle iterators are kept for reuse. Such iterators hold old memtables in

@@ -23,10 +23,9 @@ type family struct {
 	// dropped is set when the family's space is dropped. A batch with writes to that space then fails to commit.
 	dropped atomic.Bool
 
-	keys           keyCount
-	kept           keptIterators
-	tombstones     tombstones // tracks the deleted user keys
-	nodeTombstones tombstones
+	keys       keyCount
+	kept       keptIterators
+	tombstones tombstones // tracks the deleted user keys
 
 	// When the disk is nearly full, the engine compacts column families to free space. It starts with the family that
 	// has the most deleted keys (f.deletions). It skips a family while f.reclaimed is true. That flag is set by the
@@ -39,8 +38,6 @@ var _ engine.View = (*family)(nil)
 
 func newFamily(e *Engine, number uint32, h *grocksdb.ColumnFamilyHandle) *family {
 	f := &family{engine: e, number: number, handle: h}
-	f.tombstones.within = e.config.dataRange()
-	f.nodeTombstones.within = e.config.nodeRange()
 	f.refs.Store(1)
 	return f
 }

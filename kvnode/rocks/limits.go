@@ -188,9 +188,6 @@ const (
 	//
 	// RocksDB compacts only after many writes, so a background loop finds and compacts such ranges. It looks for them
 	// around a sample of the deleted keys.
-	//
-	// The loop also compacts the deleted parts of collections to free disk space. For collections it waits until the
-	// deletions pause, because a busy collection triggers RocksDB's own compactions.
 	longRun = 1000
 	// One in every suspectEvery deleted keys is remembered as a "suspect": a place where the engine later looks for
 	// tombstones to compact. The chance that this sampling misses a stretch of longRun tombstones is 1 in 2,500.
@@ -201,6 +198,22 @@ const (
 	// while clients are still deleting keys. It is short, because a compacted range soon fills with new tombstones.
 	// quietBurst applies once the deletions have ended.
 	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
+)
+
+// Limits for returning the space of dead values (deadbytes.go, deadbytes_weigh.go).
+const (
+	// minDeadBytes is the smallest gain that is worth a compaction, which also rewrites level 0.
+	minDeadBytes = 8 << 20
+	// A probe reads between minWeighedBytes and maxWeighedBytes in each direction.
+	minWeighedBytes, maxWeighedBytes = 256 << 10, 128 << 20
+	// tableEntryBytes is what a table needs for a record beside its key and value.
+	tableEntryBytes = 16
+	// maxProbeKeyBytes bounds the search for a key. Among keys with a longer common prefix, a probe begins at the first.
+	maxProbeKeyBytes = 512
+	// recentProbes is the number of probes over which the growth of a space is summed up.
+	recentProbes = 60
+	// A store without writes stops probing after maxMisses. It has then found 19 of 20 ranges that hold 1 % of its bytes.
+	maxMisses = 300
 )
 
 // Limits of the background loops (upkeep.go).

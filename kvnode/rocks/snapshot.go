@@ -1,6 +1,8 @@
 package rocks
 
 import (
+	"slices"
+	"sync"
 	"sync/atomic"
 
 	"github.com/linxGnu/grocksdb"
@@ -16,6 +18,7 @@ import (
 // It holds a reference to its family, so the data stays readable even if the space is dropped.
 type snapshot struct {
 	family  *family
+	number  uint64
 	at      *grocksdb.Snapshot
 	read    *grocksdb.ReadOptions
 	holders atomic.Int64
@@ -27,10 +30,9 @@ func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{family: f, at: e.db.NewSnapshot(), read: grocksdb.NewDefaultReadOptions()}
+	s := &snapshot{family: f, number: e.snapshots.add(), at: e.db.NewSnapshot(), read: grocksdb.NewDefaultReadOptions()}
 	s.read.SetSnapshot(s.at)
 	s.holders.Store(1)
-	e.snapshots.Add(1)
 	return s, nil
 }
 
@@ -60,6 +62,41 @@ func (s *snapshot) Release() {
 	e := s.family.engine
 	s.read.Destroy()
 	e.db.ReleaseSnapshot(s.at)
-	e.snapshots.Add(-1)
+	e.snapshots.remove(s.number)
 	s.family.Release()
+}
+
+// openSnapshots numbers the snapshots in the order of their creation. A compaction of dead data waits only for those
+// that are older than its death, so snapshots that keep overlapping do not stop it for good.
+type openSnapshots struct {
+	mu      sync.Mutex
+	next    uint64
+	numbers []uint64 // ascending
+}
+
+func (o *openSnapshots) add() uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.numbers = append(o.numbers, o.next)
+	o.next++
+	return o.next - 1
+}
+
+func (o *openSnapshots) remove(number uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.numbers = slices.DeleteFunc(o.numbers, func(n uint64) bool { return n == number })
+}
+
+func (o *openSnapshots) nextNumber() uint64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.next
+}
+
+// releasedBefore reports whether all snapshots with lower numbers are released.
+func (o *openSnapshots) releasedBefore(number uint64) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return len(o.numbers) == 0 || o.numbers[0] >= number
 }

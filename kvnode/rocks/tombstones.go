@@ -11,10 +11,9 @@ import (
 	"github.com/linxGnu/grocksdb"
 )
 
-// tombstones remembers where keys were deleted within one key range of a column family. A background loop uses this
+// tombstones remembers where user keys of a column family were deleted. A background loop uses this
 // to find long stretches of tombstones and compact them.
 type tombstones struct {
-	within   grocksdb.Range
 	deleting atomic.Bool // keys were deleted since compactTombstones last ran
 
 	mu sync.Mutex
@@ -24,11 +23,14 @@ type tombstones struct {
 
 	// wasDeleting lets the loop that compacts tombstones notice the end of a mass deletion. The loop sets it while
 	// keys are being deleted. When the deletions stop, the loop clears it, and compacts the recently compacted ranges
-	// once more to remove their last tombstones. Only that loop uses this field and the next.
+	// once more to remove their last tombstones. Only that loop uses this field and the next ones.
 	wasDeleting bool
 	// unfinished holds one key from each range whose tombstones were recently compacted. Clients may still be
 	// deleting keys there. Once they stop, each range is compacted one more time.
 	unfinished [][]byte
+	// waiting holds suspects until the snapshots before the number waitsFor are released.
+	waiting  [][]byte
+	waitsFor uint64
 }
 
 // suspect adds a key to the random sample t.suspects. The key is not copied, so the caller must not change it.
@@ -43,33 +45,29 @@ func (t *tombstones) suspect(key []byte) {
 	}
 }
 
-func (t *tombstones) takeSuspects() [][]byte {
+// takeSuspects returns deleted keys that no snapshot sees any more.
+func (t *tombstones) takeSuspects(open *openSnapshots) (keys [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	keys := t.suspects
-	t.suspects, t.offered = nil, 0
+	if t.waiting == nil {
+		t.waiting, t.waitsFor = t.suspects, open.nextNumber()
+		t.suspects, t.offered = nil, 0
+	}
+	if open.releasedBefore(t.waitsFor) {
+		keys, t.waiting = t.waiting, nil
+	}
 	return keys
 }
 
 func (e *Engine) compactTombstones(b *budget) {
-	if e.snapshots.Load() > 0 {
-		// Try again later. While a RocksDB snapshot exists, no column family can drop tombstones that are newer than
-		// the snapshot.
-		return
-	}
-	e.eachSpace(func(f *family) {
-		f.compactData(b)
-		if t := &f.nodeTombstones; !t.deleting.Swap(false) {
-			f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
-		}
-	})
+	e.eachSpace(func(f *family) { f.compactData(b) })
 }
 
 func (f *family) compactData(b *budget) {
 	t := &f.tombstones
 	if t.deleting.Swap(false) {
 		t.wasDeleting = true
-		f.compactRuns(t, t.takeSuspects(), longRun, b, busyBurst)
+		f.compactRuns(t, t.takeSuspects(&f.engine.snapshots), longRun, b, busyBurst)
 		return
 	}
 	if t.wasDeleting && b.allows(quietBurst) {
@@ -77,7 +75,7 @@ func (f *family) compactData(b *budget) {
 		t.wasDeleting, t.unfinished = false, nil
 		f.compactRuns(t, keys, 1, b, quietBurst)
 	}
-	f.compactRuns(t, t.takeSuspects(), longRun, b, quietBurst)
+	f.compactRuns(t, t.takeSuspects(&f.engine.snapshots), longRun, b, quietBurst)
 }
 
 // compactRuns takes a sample of deleted keys, and compacts the stretch of tombstones (the run) around each one. It
@@ -99,7 +97,7 @@ func (f *family) compactRuns(t *tombstones, keys [][]byte, atLeast uint64, b *bu
 			continue
 		}
 		began := time.Now()
-		run, n := f.runAround(key, t.within)
+		run, n := f.runAround(key, f.engine.config.dataRange())
 		if n >= atLeast && f.mayCompact() {
 			f.compactRun(t, key, run, n)
 		}

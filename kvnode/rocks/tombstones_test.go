@@ -78,26 +78,6 @@ func TestOtherDeletionsCauseNoCompaction(t *testing.T) {
 	wantTombstones(t, f, runKeys/2)
 }
 
-func TestDeletedNodesReturnTheirDiskSpaceOnceDeletionsPause(t *testing.T) {
-	e, f := withSpace(t)
-	var nodes [][]byte
-	for _, key := range between(0, runKeys) {
-		nodes = append(nodes, append([]byte("n"), key...))
-	}
-	putKeys(t, f, nodes)
-	flushed(t, f)
-	before := f.property("rocksdb.live-sst-files-size")
-	deleteKeys(t, f, nodes)
-	e.compactTombstones(&budget{})
-	if f.property("rocksdb.live-sst-files-size") < before {
-		t.Fatal("the nodes were compacted amid their deletion")
-	}
-	e.compactTombstones(&budget{})
-	if left := f.property("rocksdb.live-sst-files-size"); left > before/10 {
-		t.Errorf("%d of %d bytes of tables are left", left, before)
-	}
-}
-
 // BenchmarkFirstKeyAfterDeletions reports what the first key behind 200,000
 // deleted ones costs, as a multiple of a first key elsewhere in the space: before
 // the engine's loops run, and after. An expiry also deletes an entry of an index.
@@ -151,7 +131,7 @@ func firstKey(b *testing.B, f *family, lower, upper []byte) (seconds float64) {
 }
 
 func tombstonesSeen(t *testing.T, f *family) (keys, tombstones uint64) {
-	s := newCountingIterator(f, f.tombstones.within)
+	s := newCountingIterator(f, f.engine.config.dataRange())
 	defer s.Close()
 	s.First()
 	for more := true; more; more = s.Valid() {

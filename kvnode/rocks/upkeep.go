@@ -15,6 +15,7 @@ func (e *Engine) startUpkeep() {
 	var counting, compacting budget
 	e.every(time.Second, func() { e.countKeys(&counting) })
 	e.every(time.Second, func() { e.compactTombstones(&compacting) })
+	e.every(time.Second, (&deadBytes{engine: e}).step)
 	e.every(recordManifestEvery, e.recordManifest)
 	e.every(walCheckEvery, e.fitWALToDisk)
 	e.every(walCheckEvery, func() { e.archive.prune(time.Now()) })

@@ -62,7 +62,7 @@ func TestCloseDoesNotCollideWithUpkeep(t *testing.T) {
 }
 
 func dataConfig(t testing.TB) Config {
-	return Config{Dir: t.TempDir(), SpareFamilies: 1, DataLower: []byte("d"), DataUpper: []byte("e"), NodeLower: []byte("n"), NodeUpper: []byte("o")}
+	return Config{Dir: t.TempDir(), SpareFamilies: 1, DataLower: []byte("d"), DataUpper: []byte("e")}
 }
 
 // withSpace returns an engine whose loops do not run, and its one space.

@@ -37,7 +37,6 @@ func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.
 	o.rocks.Log = o.config.Log
 	o.rocks.Quarantine = quarantine.In(o.config.DataDir, o.config.Log)
 	o.rocks.DataLower, o.rocks.DataUpper = keys.DataBounds(nil, nil)
-	o.rocks.NodeLower, o.rocks.NodeUpper = keys.Nodes.Bounds()
 	e, err := rocks.Open(o.rocks)
 	if err != nil {
 		return nil, err

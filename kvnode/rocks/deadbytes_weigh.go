@@ -1,0 +1,91 @@
+package rocks
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"sort"
+
+	"github.com/linxGnu/grocksdb"
+)
+
+// No key of a space lies outside these.
+const firstOfAll, lastOfAll = "\x00", "\xff"
+
+// storedBytes estimates the size of a key range in the table files, from their indexes.
+func (f *family) storedBytes(start, limit []byte) uint64 {
+	if bytes.Compare(start, limit) >= 0 {
+		return 0
+	}
+	sizes, err := f.engine.db.GetApproximateSizesCF(f.handle, []grocksdb.Range{{Start: start, Limit: limit}})
+	if err != nil {
+		return 0
+	}
+	return sizes[0]
+}
+
+// keyAt returns a key before which about this many bytes are stored. It finds one byte of the key after another.
+func (f *family) keyAt(offset uint64) (key []byte) {
+	before := func(next int) uint64 { return f.storedBytes([]byte(firstOfAll), append(slices.Clip(key), byte(next))) }
+	for len(key) < maxProbeKeyBytes {
+		above := sort.Search(256, func(next int) bool { return before(next) > offset })
+		if above == 0 {
+			break
+		}
+		near := before(above-1)+minWeighedBytes >= offset
+		key = append(key, byte(above-1))
+		if near {
+			break
+		}
+	}
+	return key
+}
+
+// deadAround returns the range around a key whose compaction has the highest gain. The gain is the bytes that it frees,
+// less the live ones that it must write again. Those count uncompressed, so the gain is underestimated.
+func (f *family) deadAround(key []byte) (keys grocksdb.Range, gain uint64) {
+	limit, after := f.weigh(key, false)
+	if after == 0 {
+		return grocksdb.Range{}, 0
+	}
+	start, before := f.weigh(key, true)
+	return grocksdb.Range{Start: start, Limit: limit}, before + after
+}
+
+var errWeighed = errors.New("the range gains no more")
+
+// weigh walks from a key in one direction, until the gain has clearly fallen. It returns where the gain was highest.
+func (f *family) weigh(from []byte, backwards bool) (end []byte, gain uint64) {
+	it := unopened(f)
+	it.read.SetFillCache(false)
+	defer it.openInSteps().Close()
+	seek, next, last := it.SeekGE, it.Next, lastOfAll
+	if backwards {
+		seek, next, last = it.SeekLT, it.Prev, firstOfAll
+	}
+	end = from
+	var live uint64
+	reach := func(at []byte) error {
+		stored := f.storedBytes(from, at) + f.storedBytes(at, from)
+		if stored > 2*live+gain {
+			end, gain = bytes.Clone(at), stored-2*live
+		}
+		allowedFall := min(max(gain, minWeighedBytes), minDeadBytes)
+		if stored >= maxWeighedBytes || 2*live+gain > stored+allowedFall {
+			return errWeighed
+		}
+		return nil
+	}
+	it.OnProgress(reach)
+	for ok := seek(from); ok; ok = next() {
+		// A few large values can end the walk long before the next report.
+		if len(it.Value()) >= largeBytes && reach(it.Key()) != nil {
+			return end, gain
+		}
+		live += uint64(len(it.Key()) + len(it.Value()) + tableEntryBytes)
+	}
+	if it.Err() == nil {
+		_ = reach([]byte(last))
+	}
+	return end, gain
+}
