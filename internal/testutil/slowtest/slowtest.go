@@ -1,4 +1,5 @@
-// Package slowtest keeps slow tests out of the quick check, `make test`. Only tests import it.
+// Package slowtest keeps slow tests out of the quick check, `make test`, and slow end-to-end tests out of CI. Only
+// tests import it.
 package slowtest
 
 import (
@@ -7,10 +8,10 @@ import (
 )
 
 // Skip marks a test that computes for over a second, or waits for over five. It is skipped under -short, unless
-// MIRUVOR_SLOW_TESTS is set. The race detector and the sanitizers need that, because they cannot do without -short.
+// MIRUVOR_SLOW_TESTS is set. The release checks set that where they need -short for other reasons.
 func Skip(t testing.TB) {
 	t.Helper()
 	if testing.Short() && os.Getenv("MIRUVOR_SLOW_TESTS") == "" {
-		t.Skip("slow: make test-all runs it")
+		t.Skip("slow: run it without -short")
 	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/tools/internal/bullmq"
 )
 
@@ -25,6 +26,7 @@ import (
 // and workers on two. The programs run on Redis too, so that a mistake in one is not taken for a
 // fault of the cluster. Then stores die and shards split under a BullMQ queue.
 func TestEndToEndJobQueues(t *testing.T) {
+	slowtest.Skip(t)
 	t.Parallel()
 	c := startCluster(t, 3, 4)
 	routers := []string{c.router.redis, c.startSecondRedisRouter().redis}

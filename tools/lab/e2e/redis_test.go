@@ -13,11 +13,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 )
 
 // TestEndToEndRepliesMatchRedis runs random sequences of commands on a
 // redis-server and on a cluster, and compares the answers.
 func TestEndToEndRepliesMatchRedis(t *testing.T) {
+	slowtest.Skip(t)
 	t.Parallel()
 	theirs := redistest.Redis70(t)
 	c := startCluster(t, 3, 8)

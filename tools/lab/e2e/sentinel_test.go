@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 )
 
@@ -103,6 +104,7 @@ func (c *sentinelCluster) masterOf(name string, sentinels ...string) (index int)
 
 // During the failovers the placement driver is down. One router hangs, the next is killed, and the third stops.
 func TestEndToEndClientsFollowSentinelToAnotherRouter(t *testing.T) {
+	slowtest.Skip(t)
 	c := startSentinelCluster(t, 1, 4, fewConnections...)
 	c.checkTenants()
 	o := c.options("")

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
@@ -23,8 +24,11 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 	for _, build := range storedBuilds(t) {
 		t.Run(build, func(t *testing.T) {
 			commit, raftLog, _ := strings.Cut(build, "-")
-			if !slices.Contains(releases(t), commit) {
+			switch released := releases(t); {
+			case !slices.Contains(released, commit):
 				skipIfShort(t)
+			case raftLog == "memory" && commit != released[0] && commit != released[len(released)-1]:
+				slowtest.Skip(t)
 			}
 			t.Parallel()
 			c := planWithLog(t, 4, raftLog)
