@@ -109,7 +109,18 @@ func (tx *Tx) run(fn func(*Tx) error) (conflict bool, err error) {
 	if failed != nil {
 		return false, tx.withConflicts(failed)
 	}
+	if result.Succeeded && !result.Applied && len(tx.commit.Then) > 0 {
+		return false, rollbackCause(result)
+	}
 	return !result.Succeeded, err
+}
+
+// rollbackCause returns the refusal of the write that has rolled a commit back.
+func rollbackCause(r TxnResult) error {
+	if r.FailedOp < len(r.Outcomes) && r.Outcomes[r.FailedOp].Err != nil {
+		return r.Outcomes[r.FailedOp].Err
+	}
+	return failure(nil, kvpb.Reason_REASON_FAULT, "the router's response names no cause for the rollback of the transaction")
 }
 
 // withConflicts adds the number of conflicts to the error of a Transact call that has run out of time. The original

@@ -111,3 +111,21 @@ func TestANestedTransactDoesNotWaitForItsCallerForever(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestTransactReturnsTheRefusalOfAWrite(t *testing.T) {
+	f := start(t, newData())
+	kv := open(t, client.Options{}, f)
+	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+		refused := &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the key holds a hash")}}
+		rolledBack := &kvpb.TxnResponse{Succeeded: true, FailedOp: 1, Answers: []*kvpb.TxnAnswer{{}, refused}}
+		return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: rolledBack}}, r.GetTxn() != nil
+	})
+	err := kv.Transact(t.Context(), func(tx *client.Tx) error {
+		tx.Put([]byte("string"), nil)
+		tx.Put([]byte("hash"), nil, client.ReturnPrevious())
+		return nil
+	})
+	if !errors.Is(err, client.ErrRefused) || !strings.Contains(err.Error(), "holds a hash") {
+		t.Errorf("nothing was written, and the result is %v", err)
+	}
+}
