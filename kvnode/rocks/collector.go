@@ -42,7 +42,8 @@ func (e *Engine) Collector() prometheus.Collector {
 	c.metrics = append(c.metrics, metric{
 		describe("writes_total", "Writes since the database was created."), prometheus.CounterValue, e.db.GetLatestSequenceNumber,
 	}, metric{
-		describe("tombstone_compactions_total", "Compactions of ranges with many deleted keys, or many deleted or overwritten bytes."), prometheus.CounterValue, e.runsCompacted.Load,
+		describe("tombstone_compactions_total", "Compactions of ranges with many deleted keys, or many deleted or overwritten bytes."),
+		prometheus.CounterValue, e.runsCompacted.Load,
 	})
 	return c
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/keys"
 )
 
 // pauseRig is an applier whose shards 1 to 5 each have a list of about 100 nodes.
@@ -224,4 +225,17 @@ func TestOtherShardsPassEveryLongReadOfTheApplier(t *testing.T) {
 			x.want(t, "fill", "short 3", "read", "short 2")
 		})
 	}
+}
+
+func TestOtherShardsPassTheReclaimingOfNodes(t *testing.T) {
+	x := newPauseRig(t)
+	x.post(x.run(2, "delete", &command.Command{Kind: command.Delete, Key: []byte("list")}))
+	x.runOnce()
+	garbage, err := x.replicas[2].view.Iterate(keys.Garbage.Bounds())
+	if err != nil || !garbage.First() {
+		t.Fatalf("no garbage: %v", err)
+	}
+	defer garbage.Close()
+	x.post(x.run(2, "reclaim", new(fsm.Reclaim([]keys.TreeKey{keys.TreeKey(garbage.Key())}))), x.short(3))
+	x.want(t, "delete", "short 3", "reclaim")
 }

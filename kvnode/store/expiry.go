@@ -156,7 +156,7 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 	at := h.time.Load()
 	switch age := w.age(at); {
 	case age <= uint64(stale.MaxAgeMs) && !h.locks.Loaded():
-		w.applier.jobs.post(job{task: loadLocks{r}})
+		w.applier.jobs.post(job{replica: h, task: loadLocks{r}})
 	case age <= uint64(stale.MaxAgeMs):
 		r.at = readTime{shard: at, leader: at}
 		w.confirm(&r.read)

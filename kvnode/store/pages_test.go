@@ -22,11 +22,16 @@ type amongTombstones struct {
 func (it *amongTombstones) OnProgress(report func([]byte) error) { it.progress.Func = report }
 func (it *amongTombstones) Err() error                           { return it.progress.Err }
 func (it *amongTombstones) First() bool                          { return it.skip(it.Iterator.First(), false) }
-func (it *amongTombstones) Next() bool                           { return it.skip(it.Iterator.Next(), false) }
-func (it *amongTombstones) SeekGE(key []byte) bool               { return it.skip(it.Iterator.SeekGE(key), false) }
-func (it *amongTombstones) Last() bool                           { return it.skip(it.Iterator.Last(), true) }
-func (it *amongTombstones) Prev() bool                           { return it.skip(it.Iterator.Prev(), true) }
-func (it *amongTombstones) SeekLT(key []byte) bool               { return it.skip(it.Iterator.SeekLT(key), true) }
+
+func (it *amongTombstones) Next() bool { return it.skip(it.Iterator.Next(), false) }
+
+func (it *amongTombstones) SeekGE(key []byte) bool { return it.skip(it.Iterator.SeekGE(key), false) }
+
+func (it *amongTombstones) Last() bool { return it.skip(it.Iterator.Last(), true) }
+
+func (it *amongTombstones) Prev() bool { return it.skip(it.Iterator.Prev(), true) }
+
+func (it *amongTombstones) SeekLT(key []byte) bool { return it.skip(it.Iterator.SeekLT(key), true) }
 
 func (it *amongTombstones) skip(ok, reverse bool) bool {
 	for it.progress.Err = nil; ok; ok = stepOn(it.Iterator, reverse) {

@@ -130,6 +130,9 @@ func (m *Machine) deleteNode(hash partition.Hash, id, number uint64, counted *ui
 	if err != nil || !found {
 		return nil, err
 	}
+	if err := m.pauses.count(data); err != nil {
+		return nil, err
+	}
 	if m.counters.cursor.HasPassed(key) {
 		// The error can be ignored, because tree.Children below also fails on a malformed node.
 		bytes, _ := collection.NodeBytes(number, data)

@@ -1,8 +1,8 @@
 package enginetest
 
 import (
-	"errors"
 	"bytes"
+	"errors"
 	"fmt"
 	"sort"
 	"strings"

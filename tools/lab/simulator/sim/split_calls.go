@@ -251,7 +251,7 @@ func (c *call) scan(prefix string, want []string) {
 				case r == nil:
 					read(piece.Hashes, start)
 				case r.GetScanPage().More:
-					read(piece.Hashes, append(slices.Clone(records[len(records)-1].Key), 0))
+					read(piece.Hashes, append(slices.Clone(r.GetScanPage().Last), 0))
 				}
 				for _, record := range piece.Own(records) {
 					got = append(got, string(record.Key))
