@@ -42,8 +42,10 @@ type replacement struct {
 	// floor is the version above which the new keys begin.
 	floor uint64
 
-	marked  bool // the policy may have this run's mark
-	deleted atomic.Int64
+	marked bool // the policy may have this run's mark
+	// knowsMark is set if the latest mark is confirmed. Otherwise one that looks like a successor's may be this run's.
+	knowsMark bool
+	deleted   atomic.Int64
 }
 
 // gatedPrefix is a prefix with the last gate that a [replacement] has given it.
@@ -55,13 +57,11 @@ type gatedPrefix struct {
 // run returns admin.ErrSuperseded if another run has taken over, however this one has noticed. The advice to repeat it
 // would delete that run's keys.
 func (r *replacement) run(ctx context.Context, load func(ctx context.Context, epoch uint64) error) error {
-	before := r.Record
 	err := r.exchangeKeys(ctx, load)
 	if err == nil {
 		return r.change(ctx, "may still refuse the namespace's clients", func(n *pdpb.Namespace, _ uint64) { n.Restoring = 0 })
 	}
-	// If the record is unchanged, the outcome of the mark is unknown, and a stored one may be this run's.
-	if r.Record != before && r.IsSuperseded(ctx) {
+	if r.knowsMark && r.IsSuperseded(ctx) {
 		return admin.ErrSuperseded
 	}
 	return err
@@ -111,6 +111,7 @@ func (r *replacement) mark(ctx context.Context) error {
 			n.Spread, n.SpreadAtMs = r.to.Spread, 0
 		}
 	})
+	r.knowsMark = err == nil
 	r.marked = r.marked || err == nil || ctx.Err() != nil || exit.CodeOf(ctx, err) == exit.CodeUnknown
 	return err
 }
