@@ -79,7 +79,7 @@ func checkInstalled(t *testing.T, err error) {
 	}
 	for _, offline := range []string{"ENOTFOUND", "EAI_AGAIN", "ECONNREFUSED", "ENETUNREACH", "ETIMEDOUT", "dial tcp", "GOPROXY=off"} {
 		if strings.Contains(err.Error(), offline) {
-			t.Skipf("the registry is unreachable: %v", err)
+			t.Skipf("this library is NOT tested, because its registry is unreachable: %v", err)
 		}
 	}
 	t.Fatal(err)

@@ -63,7 +63,9 @@ func TestStepsContinueAfterAFailureAndRememberIt(t *testing.T) {
 }
 
 func TestAStepThatLeavesOutWorkHasNotPassed(t *testing.T) {
-	for _, notice := range []string{"b: SKIPPED: a tool is missing", "backups are NOT tested", "THE DASHBOARD IS NOT TESTED"} {
+	for _, notice := range []string{
+		"b: SKIPPED: a tool is missing", "backups are NOT tested", "THE DASHBOARD IS NOT TESTED", "--- SKIP: TestA", "testing: warning: no tests to run",
+	} {
 		c := newCheckout(t)
 		if out := c.expect("echo "+notice+" >&2", "abc", false); !strings.Contains(out, "2 passed, 0 failed, 1 incomplete, 0 not run") {
 			t.Error(out)
