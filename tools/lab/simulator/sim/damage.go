@@ -3,8 +3,10 @@ package sim
 import (
 	"bytes"
 	"fmt"
+	"strings"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -49,6 +51,11 @@ func (p *injector) damageSomeCopy() {
 		n.smallDisk.on = w.shape.quorumLoss && w.seed%2 == 0
 		n.damageCopy(pick(w, w.shardIDs()...), badBlocks{odds: pick(w, 0.02, 0.2, 1)})
 	}
+}
+
+// isDamageOfOnlyCopy reports whether a fault is the right answer to a bad block, because no other replica could serve.
+func (w *World) isDamageOfOnlyCopy(d *kvpb.ErrorDetail) bool {
+	return w.shape.replicas == 1 && strings.Contains(d.Message, errBadBlock.Error())
 }
 
 // endDamage makes the store's simulated bad disk blocks readable again.

@@ -120,7 +120,7 @@ func (a *callRun) receive(sent int, response *kvpb.Response) {
 	case d == nil:
 		c.answer = c.asTxn(response)
 		a.end(answered)
-	case d.Kind == kvpb.Kind_KIND_FAULT, d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT:
+	case d.Kind == kvpb.Kind_KIND_FAULT && !a.bank.isDamageOfOnlyCopy(d), d.Reason == kvpb.Reason_REASON_INVALID_ARGUMENT:
 		a.bank.fail("%v: %v", c, d)
 	case d.ResultNotKept && c.outcome != answered, c.outcome == unknown && a.open == 0:
 		a.end(refused)
