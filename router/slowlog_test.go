@@ -163,6 +163,7 @@ func TestTopListsAWriteThatWaitsForItsQuota(t *testing.T) {
 			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Quota: &pdpb.Quota{StorageBytes: 1000}}},
 		},
 	}})
+	waittest.UntilNil(t, "the router is ready", h.Router.Ready)
 	h.Put(t, "{__ns:shop__}0:large", strings.Repeat("x", 2000))
 	c := redistest.Dial(t, h.Router.RedisAddr())
 	waittest.Until(t, "a refused write is listed", func() bool {
