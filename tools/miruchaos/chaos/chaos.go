@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -71,7 +72,7 @@ func runWorkload(ctx context.Context, cluster *cluster, r *rand.Rand) error {
 		return runPipelines(ctx, cluster, r)
 	}
 	sum := counts{}
-	for n := range c.Rounds {
+	for n := range cluster.rounds(ctx) {
 		next := c.nextFault(n, r)
 		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1, fault: next.do}
 		if err := errors.Join(round.run(ctx, r), cluster.promise.violation()); err != nil {
@@ -99,10 +100,28 @@ func runWorkload(ctx context.Context, cluster *cluster, r *rand.Rand) error {
 	return nil
 }
 
-// runRounds calls the given function Config.Rounds times, each time with the next fault to test. It prints the
+// maxRoundsForASplit is the length up to which a run is extended until a split has ended.
+const maxRoundsForASplit = 10
+
+// rounds counts up to Config.Rounds. Faults can cancel every split of a short run, so it raises that number while no
+// split has ended.
+func (c *cluster) rounds(ctx context.Context) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for n := 0; n < c.config.Rounds && yield(n); n++ {
+			if !c.config.Splits || n+1 < c.config.Rounds || c.config.Rounds >= maxRoundsForASplit {
+				continue
+			}
+			if routes, err := c.routes(ctx); err != nil || len(routes) == c.config.Shards {
+				c.config.Rounds++
+			}
+		}
+	}
+}
+
+// runRounds calls the given function in each round, with the next fault to test. It prints the
 // description that each call returns, and stops at the first error.
 func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.Context, namedFault, *rand.Rand) (said string, _ error)) error {
-	for n := range c.config.Rounds {
+	for n := range c.rounds(ctx) {
 		c.round = n + 1
 		next := c.config.nextFault(n, r)
 		said, err := run(ctx, next, r)
