@@ -70,8 +70,13 @@ const (
 	// Spread adds the gates with which a namespace is spread over all shards while it serves.
 	Spread Level = 13
 
+	// Pruning lets the removal of stale names from a sorted set keep the version of its key.
+	Pruning Level = 14
+	// TimeJumps lets a shard record a jump of its time, so that a reset knows which expiry times to set back.
+	TimeJumps Level = 14
+
 	// Newest is the highest level that this build reads and writes.
-	Newest = Spread
+	Newest = TimeJumps
 )
 
 // Of converts a received or stored number to a feature level. Zero becomes First, because a process that reports no

@@ -39,7 +39,7 @@ import (
 // Format 1 supports only Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the number of the newest log entry format.
-	Format = 14
+	Format = 15
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
