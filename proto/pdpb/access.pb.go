@@ -1640,8 +1640,10 @@ type ListNamespacesResponse struct {
 	Obstacle string `protobuf:"bytes,2,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	// AccessPolicy.keyspace_events, for a caller that may view the cluster.
 	RootKeyspaceEvents *string `protobuf:"bytes,55,opt,name=root_keyspace_events,json=rootKeyspaceEvents,proto3,oneof" json:"root_keyspace_events,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Of the policy. Zero from an older placement driver.
+	Revision      uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListNamespacesResponse) Reset() {
@@ -1695,6 +1697,13 @@ func (x *ListNamespacesResponse) GetRootKeyspaceEvents() string {
 	return ""
 }
 
+func (x *ListNamespacesResponse) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type NamespaceStatus struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Namespace *Namespace             `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
@@ -1705,7 +1714,10 @@ type NamespaceStatus struct {
 	Users  uint32 `protobuf:"varint,4,opt,name=users,proto3" json:"users,omitempty"`
 	Tokens uint32 `protobuf:"varint,5,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	// The range of its shard, if splits have left it alone there and no further split is possible.
-	IsolatedIn    *metapb.HashRange `protobuf:"bytes,50,opt,name=isolated_in,json=isolatedIn,proto3" json:"isolated_in,omitempty"`
+	IsolatedIn *metapb.HashRange `protobuf:"bytes,50,opt,name=isolated_in,json=isolatedIn,proto3" json:"isolated_in,omitempty"`
+	// No restore has begun to replace its keys after this revision of the policy. A placement driver knows that only for
+	// the time in which it has led.
+	ReplacedUntil uint64 `protobuf:"varint,6,opt,name=replaced_until,json=replacedUntil,proto3" json:"replaced_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1780,6 +1792,13 @@ func (x *NamespaceStatus) GetIsolatedIn() *metapb.HashRange {
 		return x.IsolatedIn
 	}
 	return nil
+}
+
+func (x *NamespaceStatus) GetReplacedUntil() uint64 {
+	if x != nil {
+		return x.ReplacedUntil
+	}
+	return 0
 }
 
 // NamespaceUsage is what one router, or all together, know of a namespace.
@@ -2052,14 +2071,15 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\bpassword\x18\x01 \x01(\v2\x15.miruvor.pd.v1.SecretR\bpassword\"Y\n" +
 	"\x13SetPasswordResponse\x12B\n" +
 	"\vunconfirmed\x18\x01 \x03(\v2 .miruvor.pd.v1.UnconfirmedRouterR\vunconfirmed\"\x17\n" +
-	"\x15ListNamespacesRequest\"\xc4\x01\n" +
+	"\x15ListNamespacesRequest\"\xe0\x01\n" +
 	"\x16ListNamespacesResponse\x12>\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\v2\x1e.miruvor.pd.v1.NamespaceStatusR\n" +
 	"namespaces\x12\x1a\n" +
 	"\bobstacle\x18\x02 \x01(\tR\bobstacle\x125\n" +
-	"\x14root_keyspace_events\x187 \x01(\tH\x00R\x12rootKeyspaceEvents\x88\x01\x01B\x17\n" +
-	"\x15_root_keyspace_events\"\xff\x01\n" +
+	"\x14root_keyspace_events\x187 \x01(\tH\x00R\x12rootKeyspaceEvents\x88\x01\x01\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevisionB\x17\n" +
+	"\x15_root_keyspace_events\"\xa6\x02\n" +
 	"\x0fNamespaceStatus\x126\n" +
 	"\tnamespace\x18\x01 \x01(\v2\x18.miruvor.pd.v1.NamespaceR\tnamespace\x123\n" +
 	"\x05usage\x18\x02 \x01(\v2\x1d.miruvor.pd.v1.NamespaceUsageR\x05usage\x12\x14\n" +
@@ -2067,7 +2087,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x05users\x18\x04 \x01(\rR\x05users\x12\x16\n" +
 	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
 	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
-	"isolatedIn\"\xd4\x03\n" +
+	"isolatedIn\x12%\n" +
+	"\x0ereplaced_until\x18\x06 \x01(\x04R\rreplacedUntil\"\xd4\x03\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
