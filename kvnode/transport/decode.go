@@ -75,6 +75,10 @@ func readEnvelope(from []byte, e *Envelope) error {
 			e.Clock = v.number
 		case envelopeAgreedTime:
 			e.AgreedTime = v.number
+		case envelopeStamp:
+			e.Stamp = v.number
+		case envelopeEcho:
+			e.Echo = v.number
 		case envelopeTermCheck:
 			e.TermCheck = &peerpb.TermCheck{}
 			return readTermCheck(v.bytes, e.TermCheck)

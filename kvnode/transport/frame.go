@@ -35,6 +35,8 @@ const (
 const (
 	envelopeRoom       = 16<<3 | uint64(protowire.VarintType)
 	envelopeAgreedTime = 34<<3 | uint64(protowire.VarintType)
+	envelopeStamp      = 35<<3 | uint64(protowire.VarintType)
+	envelopeEcho       = 36<<3 | uint64(protowire.VarintType)
 	envelopeJournal    = 20<<3 | uint64(protowire.BytesType)
 )
 
@@ -95,14 +97,10 @@ func putEnvelope(to []byte, end int, e *Envelope) (start int, err error) {
 	if e.ChecksTerms {
 		at = putNumber(to, at, envelopeChecksTerms, 1)
 	}
-	if e.AgreedTime != 0 {
-		at = protohelpers.EncodeVarint(to, at, e.AgreedTime)
-		at = protohelpers.EncodeVarint(to, at, envelopeAgreedTime)
-	}
-	if e.Room != 0 {
-		at = protohelpers.EncodeVarint(to, at, uint64(e.Room))
-		at = protohelpers.EncodeVarint(to, at, envelopeRoom)
-	}
+	at = putWideNumber(to, at, envelopeEcho, e.Echo)
+	at = putWideNumber(to, at, envelopeStamp, e.Stamp)
+	at = putWideNumber(to, at, envelopeAgreedTime, e.AgreedTime)
+	at = putWideNumber(to, at, envelopeRoom, uint64(e.Room))
 	if e.Journal != nil {
 		n, err := e.Journal.MarshalToSizedBufferVT(to[:at])
 		if err != nil {
@@ -154,6 +152,14 @@ func putNumber(to []byte, end int, tag, v uint64) int {
 	return putTag(to, protohelpers.EncodeVarint(to, end, v), tag)
 }
 
+// putWideNumber is putNumber for a tag of two bytes.
+func putWideNumber(to []byte, end int, tag, v uint64) int {
+	if v == 0 {
+		return end
+	}
+	return protohelpers.EncodeVarint(to, protohelpers.EncodeVarint(to, end, v), tag)
+}
+
 // putTag writes a tag of one byte.
 func putTag(to []byte, end int, tag uint64) int {
 	to[end-1] = byte(tag)
@@ -174,12 +180,7 @@ func sizeOf(e *Envelope) int {
 	if e.Quiesce {
 		inner += sizeNumber(1)
 	}
-	if e.AgreedTime != 0 {
-		inner += sizeVarint(envelopeAgreedTime) + sizeVarint(e.AgreedTime)
-	}
-	if e.Room != 0 {
-		inner += sizeVarint(envelopeRoom) + sizeVarint(uint64(e.Room))
-	}
+	inner += sizeWideNumber(e.Echo) + sizeWideNumber(e.Stamp) + sizeWideNumber(e.AgreedTime) + sizeWideNumber(uint64(e.Room))
 	for _, store := range e.Dead {
 		inner += sizeNumber(uint64(store))
 	}
@@ -199,6 +200,13 @@ func sizeNumber(v uint64) int {
 		return 0
 	}
 	return 1 + sizeVarint(v)
+}
+
+func sizeWideNumber(v uint64) int {
+	if v == 0 {
+		return 0
+	}
+	return 2 + sizeVarint(v)
 }
 
 func sizeVarint(v uint64) int { return (bits.Len64(v|1) + 6) / 7 }

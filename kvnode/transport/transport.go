@@ -45,6 +45,9 @@ type Envelope struct {
 	// Clock is the sender's wall clock, and AgreedTime the time on which it has seen clocks agree, if any (R85). Heartbeats
 	// and votes carry them, in ms since 1970.
 	Clock, AgreedTime uint64
+	// Stamp and Echo measure the round trip of heartbeats. Stamp is from the sender's monotonic clock. Echo is the last
+	// Stamp from the receiver, plus the ms since it arrived, or zero. An older release sets neither.
+	Stamp, Echo uint64
 	// Room is set in a heartbeat. It says whether the sender's data disk is running out of space.
 	Room peerpb.DiskRoom
 	// Want is set if the sender asks for a snapshot, for example because it lacks the initial data of a new

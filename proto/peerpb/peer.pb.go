@@ -498,6 +498,10 @@ type Envelope struct {
 	Clock uint64 `protobuf:"varint,11,opt,name=clock,proto3" json:"clock,omitempty"`
 	// With clock: the time on which the sender has seen the stores' clocks agree; zero if it has not.
 	AgreedTime uint64 `protobuf:"varint,34,opt,name=agreed_time,json=agreedTime,proto3" json:"agreed_time,omitempty"`
+	// With nonce: the sender's monotonic clock in ms, plus 1. Unset by an older store.
+	Stamp uint64 `protobuf:"varint,35,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// With stamp: the last stamp from the receiver, plus the ms since it arrived. Unset if none has arrived lately.
+	Echo uint64 `protobuf:"varint,36,opt,name=echo,proto3" json:"echo,omitempty"`
 	// Instead of a message: a question about many replicas, or its answer. Of `from` and `to` only
 	// the stores count. `shard` is one of those in the question.
 	TermCheck *TermCheck `protobuf:"bytes,12,opt,name=term_check,json=termCheck,proto3" json:"term_check,omitempty"`
@@ -625,6 +629,20 @@ func (x *Envelope) GetClock() uint64 {
 func (x *Envelope) GetAgreedTime() uint64 {
 	if x != nil {
 		return x.AgreedTime
+	}
+	return 0
+}
+
+func (x *Envelope) GetStamp() uint64 {
+	if x != nil {
+		return x.Stamp
+	}
+	return 0
+}
+
+func (x *Envelope) GetEcho() uint64 {
+	if x != nil {
+		return x.Echo
 	}
 	return 0
 }
@@ -1218,7 +1236,7 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	"\aRefused\x122\n" +
 	"\arefusal\x18\x01 \x01(\x0e2\x18.miruvor.peer.v1.RefusalR\arefusal\x123\n" +
 	"\bold_copy\x18\x02 \x01(\v2\x18.miruvor.meta.v1.OldCopyR\aoldCopy\x122\n" +
-	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\xbb\x04\n" +
+	"\awitness\x18\x03 \x01(\v2\x18.miruvor.peer.v1.WelcomeR\awitness\"\xe5\x04\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -1235,7 +1253,9 @@ const file_peerpb_peer_proto_rawDesc = "" +
 	" \x01(\bR\x04want\x12\x14\n" +
 	"\x05clock\x18\v \x01(\x04R\x05clock\x12\x1f\n" +
 	"\vagreed_time\x18\" \x01(\x04R\n" +
-	"agreedTime\x129\n" +
+	"agreedTime\x12\x14\n" +
+	"\x05stamp\x18# \x01(\x04R\x05stamp\x12\x12\n" +
+	"\x04echo\x18$ \x01(\x04R\x04echo\x129\n" +
 	"\n" +
 	"term_check\x18\f \x01(\v2\x1a.miruvor.peer.v1.TermCheckR\ttermCheck\x12!\n" +
 	"\fchecks_terms\x18\r \x01(\bR\vchecksTerms\x12'\n" +
