@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
@@ -35,75 +36,50 @@ type clockStatus struct {
 	skewed bool
 	// skewedStores lists the other stores whose clocks are too far from the median.
 	skewedStores []ident.StoreID
+	// unconfirmed is set if neither this store's clock nor a punctual heartbeat is near the median. Delays may then have
+	// put the agreed time behind.
+	unconfirmed bool
+	lateLinks   []lateLink
 }
 
-// clockSamples holds the latest readings of another store's clock, one per tick.
-type clockSamples struct {
-	last   [8]int64
-	n      int
-	newest uint64 // the tick of the newest sample
-	sentMs uint64 // the clock in the newest message
-	// trusted is the other store's [clockStatus.trusted], if hasTrusted is set.
-	trusted    int64
-	hasTrusted bool
-}
+// delayHidesClocks reports whether late heartbeats are the reason for a dispute.
+func (t *clockStatus) delayHidesClocks() bool { return t.disputed && len(t.lateLinks) > 0 }
 
-// note records the clock in a message that has arrived at elapsedMs.
-func (r *clockSamples) note(m *transport.Envelope, elapsedMs, tick uint64, maxSkew int64) {
-	if m.Clock+uint64(maxSkew) < r.sentMs {
-		r.n = 0 // The clock has stepped back, and the earlier samples would hide that.
-	}
-	r.sentMs = m.Clock
-	r.add(int64(m.Clock)-int64(elapsedMs), tick)
-	r.trusted, r.hasTrusted = int64(m.AgreedTime)-int64(elapsedMs), m.AgreedTime != 0
-}
-
-// add records how far another store's clock is ahead, as measured from one heartbeat. A delayed heartbeat gives a
-// value that is too small. So add keeps only the largest value of each tick. Without this rule, one burst of delayed
-// heartbeats could push all good samples out of r.last.
-func (r *clockSamples) add(ahead int64, tick uint64) {
-	if r.n > 0 && r.newest == tick {
-		newest := &r.last[(r.n-1)%len(r.last)]
-		*newest = max(*newest, ahead)
-		return
-	}
-	r.last[r.n%len(r.last)] = ahead
-	r.n++
-	r.newest = tick
-}
-
-// ahead estimates how far the other store's clock is ahead of this store's monotonic clock. It uses the largest
-// sample, because network delay can only make a clock look behind.
-func (r *clockSamples) ahead() (int64, bool) {
-	if r.n == 0 {
-		return 0, false
-	}
-	return slices.Max(r.last[:min(r.n, len(r.last))]), true
+// lateLink is a link to another store whose clock looks behind, as far as the round trip of heartbeats explains.
+type lateLink struct {
+	store       ident.StoreID
+	roundTripMs int64
 }
 
 // compareClocks judges this store's clock and at least one other. "last" is the previous result, or nil.
 func compareClocks(own int64, others map[ident.StoreID]*clockSamples, last *clockStatus, maxSkew int64) *clockStatus {
 	all := []int64{own}
-	t := &clockStatus{own: own, agreed: own}
+	t := &clockStatus{own: own, agreed: own, lateLinks: findLateLinks(own, others, maxSkew)}
 	var earlier []int64
 	if last != nil && last.trusted != nil {
 		t.trusted, earlier = last.trusted, []int64{*last.trusted}
 	}
 	for _, other := range others {
-		ahead, _ := other.ahead()
-		all = append(all, ahead)
+		all = append(all, other.reading(t.trusted))
 		if other.hasTrusted && len(others) == 1 {
 			earlier = append(earlier, other.trusted)
 		}
 	}
 	t.median, t.disputed = medianClock(all, earlier, maxSkew)
-	if t.trusted == nil && own-t.median > maxSkew && mayAllBeLate(others) {
+	t.unconfirmed = distance(own, t.median) > maxSkew && !anyConfirms(others, t.median, maxSkew)
+	if (t.unconfirmed && len(t.lateLinks) > 0) || (t.trusted == nil && own-t.median > maxSkew && mayAllBeLate(others)) {
 		t.disputed = true
 	}
 	if t.disputed {
 		t.agreed = t.median
 		return t
 	}
+	for store, other := range others {
+		if distance(other.reading(t.trusted), t.median) > maxSkew && !other.looksBehindByDelay(t.median, maxSkew) {
+			t.skewedStores = append(t.skewedStores, store)
+		}
+	}
+	slices.Sort(t.skewedStores)
 	t.skewed = distance(own, t.median) > maxSkew
 	t.trusted = new(own)
 	if t.skewed {
@@ -115,13 +91,26 @@ func compareClocks(own int64, others map[ident.StoreID]*clockSamples, last *cloc
 		}
 	}
 	t.agreed = min(max(t.agreed, t.median-maxSkew), t.median+maxSkew)
+	return t
+}
+
+func findLateLinks(own int64, others map[ident.StoreID]*clockSamples, maxSkew int64) (late []lateLink) {
 	for store, other := range others {
-		if ahead, _ := other.ahead(); distance(ahead, t.median) > maxSkew {
-			t.skewedStores = append(t.skewedStores, store)
+		if other.looksBehindByDelay(own, maxSkew) {
+			late = append(late, lateLink{store, other.best().roundTrip})
 		}
 	}
-	slices.Sort(t.skewedStores)
-	return t
+	slices.SortFunc(late, func(a, b lateLink) int { return cmp.Compare(a.store, b.store) })
+	return late
+}
+
+func anyConfirms(others map[ident.StoreID]*clockSamples, clock, maxSkew int64) bool {
+	for _, other := range others {
+		if other.confirms(clock, maxSkew) {
+			return true
+		}
+	}
+	return false
 }
 
 // medianClock returns the middle clock, or the lower of two middle ones. If there are only two and they differ, it takes
@@ -165,7 +154,7 @@ func distance(a, b int64) int64 { return max(a-b, b-a) }
 func (w *worker) updateClockStatus() {
 	s, others := w.store, map[ident.StoreID]*clockSamples{}
 	for _, n := range w.liveness.peers {
-		if _, ok := n.clock.ahead(); ok && w.isLive(n.store) {
+		if n.clock.n > 0 && w.isLive(n.store) {
 			others[n.store] = &n.clock
 		}
 	}
@@ -173,7 +162,7 @@ func (w *worker) updateClockStatus() {
 	case len(others) > 0:
 		t := compareClocks(s.ownClock(), others, last, s.config.MaxClockSkew.Milliseconds())
 		switch {
-		case last == nil, !t.skewed:
+		case last == nil, !t.skewed && !t.disputed:
 		case s.hasJumped(last, t.own):
 			t.awaitedUntil = w.ticks + uint64(s.config.Raft.ElectionTicks) + heartbeatEvery
 		case w.ticks < last.awaitedUntil:
@@ -182,7 +171,8 @@ func (w *worker) updateClockStatus() {
 		s.clocks.Store(t)
 	case last != nil && !last.isolated:
 		s.clocks.Store(&clockStatus{
-			own: last.own, median: last.own, agreed: last.agreed, disputed: last.disputed, awaitedUntil: last.awaitedUntil, trusted: last.trusted, isolated: true,
+			own: last.own, median: last.own, agreed: last.agreed, trusted: last.trusted, isolated: true,
+			disputed: last.disputed, unconfirmed: last.unconfirmed, awaitedUntil: last.awaitedUntil,
 		})
 	}
 }
@@ -204,7 +194,7 @@ func (s *Store) noteVotersClock(m *transport.Envelope) {
 	maxSkew, voter := s.config.MaxClockSkew.Milliseconds(), &clockSamples{}
 	voter.note(m, s.config.Raft.Elapsed(), 0, maxSkew)
 	t := compareClocks(s.ownClock(), map[ident.StoreID]*clockSamples{m.From.Store(): voter}, nil, maxSkew)
-	s.clocks.CompareAndSwap(nil, &clockStatus{own: t.own, median: t.own, agreed: t.agreed, disputed: t.disputed, trusted: t.trusted})
+	s.clocks.CompareAndSwap(nil, &clockStatus{own: t.own, median: t.own, agreed: t.agreed, trusted: t.trusted, disputed: t.disputed, unconfirmed: t.unconfirmed})
 }
 
 func (s *Store) ownClock() int64 {
@@ -232,13 +222,20 @@ func (s *Store) clocksToSend() (clock, agreed uint64) {
 }
 
 // timeIsDisputed reports whether agreedTime may be behind: it is the lower of two clocks of which either may be
-// right, or it may lack the time for which the machine was suspended.
+// right, it rests on heartbeats that may be late, or it may lack the time for which the machine was suspended.
 func (s *Store) timeIsDisputed(soleVoter bool) bool {
 	t := s.clocks.Load()
 	if t == nil || (soleVoter && t.isolated) {
 		return false
 	}
-	return t.disputed || t.awaitedUntil != 0 || s.hasJumped(t, s.ownClock())
+	return t.disputed || t.unconfirmed || s.mayHaveBeenSuspended()
+}
+
+// mayHaveBeenSuspended reports whether the wall clock has jumped ahead, and the other stores have not had the time to
+// confirm or contradict that.
+func (s *Store) mayHaveBeenSuspended() bool {
+	t := s.clocks.Load()
+	return t != nil && (t.awaitedUntil != 0 || s.hasJumped(t, s.ownClock()))
 }
 
 func (s *Store) skewed() bool {
@@ -249,7 +246,7 @@ func (s *Store) skewed() bool {
 // skew returns how far this store's clock is ahead of the median clock of the live stores, in seconds.
 func (s *Store) skew() float64 {
 	t := s.clocks.Load()
-	if t == nil {
+	if t == nil || t.delayHidesClocks() {
 		return 0
 	}
 	return float64(t.own-t.median) / 1000

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 func TestCompareClocksFindsTheSkewedOne(t *testing.T) {
@@ -41,9 +42,9 @@ func TestCompareClocksFindsTheSkewedOne(t *testing.T) {
 func samplesOf(clocks map[ident.StoreID]int64) map[ident.StoreID]*clockSamples {
 	all := map[ident.StoreID]*clockSamples{}
 	for id, ahead := range clocks {
-		all[id] = &clockSamples{}
+		all[id] = &clockSamples{stamp: 1}
 		for tick := range uint64(enoughSamples) {
-			all[id].add(ahead, tick)
+			all[id].add(clockSample{ahead: ahead}, tick)
 		}
 	}
 	return all
@@ -81,30 +82,27 @@ func TestAClockThatStepsBackIsBelievedAtOnce(t *testing.T) {
 	var r clockSamples
 	r.note(&transport.Envelope{Clock: 9000}, 100, 1, 500)
 	r.note(&transport.Envelope{Clock: 200}, 200, 2, 500)
-	if got, _ := r.ahead(); got != 0 {
+	if got := r.best().ahead; got != 0 {
 		t.Errorf("%d ms ahead, want 0", got)
 	}
 }
 
 func TestLateHeartbeatDoesNotMakeAClockSlow(t *testing.T) {
 	var r clockSamples
-	if _, ok := r.ahead(); ok {
-		t.Error("there is a reading")
-	}
 	for tick, ahead := range []int64{100, -400, 90, -2000} {
-		r.add(ahead, uint64(tick))
+		r.add(clockSample{ahead: ahead}, uint64(tick))
 	}
 	for range 2 * len(r.last) {
-		r.add(-6000, 10) // queued while this store was paused
+		r.add(clockSample{ahead: -6000}, 10) // queued while this store was paused
 	}
-	r.add(-5900, 11)
-	if got, _ := r.ahead(); got != 100 {
+	r.add(clockSample{ahead: -5900}, 11)
+	if got := r.best().ahead; got != 100 {
 		t.Errorf("%d ms ahead", got)
 	}
 	for tick := range len(r.last) {
-		r.add(-5000, uint64(20+tick)) // it was set
+		r.add(clockSample{ahead: -5000}, uint64(20+tick)) // it was set
 	}
-	if got, _ := r.ahead(); got != -5000 {
+	if got := r.best().ahead; got != -5000 {
 		t.Errorf("%d ms ahead after it was set", got)
 	}
 }
@@ -237,29 +235,149 @@ func TestNoTTLIsSetByTheTimeBeforeASuspension(t *testing.T) {
 	const jumpMs = 8000
 	for name, peersJumpMs := range map[string]uint64{"a suspension": jumpMs, "one wrong clock": 0} {
 		t.Run(name, func(t *testing.T) {
-			x := newTxnRig(t)
-			hear := func(aheadMs uint64, d time.Duration) {
-				for range d / x.config.TickEvery {
-					for _, peer := range x.workers[0].liveness.peers {
-						peer.silent = 0
-						peer.clock.note(&transport.Envelope{Clock: x.nowMs + aheadMs}, x.nowMs, x.workers[0].ticks, 500)
-					}
-					x.pass(x.config.TickEvery)
-				}
-			}
-			x.workers[0].liveness.peers = []*peerStore{{store: 2}, {store: 3}}
-			hear(0, time.Second)
+			x := newClockRig(t)
 			x.config.Raft.Clock = func() uint64 { return x.nowMs + jumpMs }
 			for range 3 * heartbeatEvery {
 				x.wantRefusal(x.send(putWithTTL("lock", 4*time.Second)), kvpb.Reason_REASON_BUSY, "confirms the clock")
 				x.must(putCall("plain", "v"))
-				hear(0, x.config.TickEvery) // these have waited in a socket
+				x.hear(heartbeats{}, x.config.TickEvery) // these have waited in a socket
 			}
-			hear(peersJumpMs, time.Second)
-			x.must(putWithTTL("lock", 4*time.Second))
-			if got, want := x.must(getCall("lock")).GetGet().ExpiryMs, x.nowMs+peersJumpMs+4000; got != want {
-				t.Errorf("the lock ends at %d, want %d", got, want)
-			}
+			x.hear(heartbeats{aheadMs: peersJumpMs}, time.Second)
+			x.wantLockBy(x.nowMs + peersJumpMs)
 		})
+	}
+}
+
+func TestNoStateCountsAsRecentByTheTimeBeforeASuspension(t *testing.T) {
+	x := newClockRig(t)
+	written := x.nowMs
+	x.config.Raft.Clock = func() uint64 { return x.nowMs + 8000 }
+	for range 2 * x.config.Raft.ElectionTicks {
+		if age := x.workers[0].age(written); age < 8000 {
+			t.Fatalf("a state from before the suspension is %d ms old", age)
+		}
+		x.hear(heartbeats{aheadMs: 8000}, x.config.TickEvery)
+	}
+	if age := x.workers[0].age(x.nowMs + 8000); age != 0 {
+		t.Errorf("a new state is %d ms old", age)
+	}
+}
+
+func TestLateHeartbeatsMoveNoTimeAndAreNoWrongClock(t *testing.T) {
+	x := newClockRig(t)
+	for delayMs := uint64(0); delayMs <= 3000; delayMs += 40 {
+		x.hear(heartbeats{delayMs: delayMs}, x.config.TickEvery)
+		x.wantLockBy(x.nowMs)
+	}
+	x.hear(heartbeats{delayMs: 3000}, time.Second)
+	x.wantProblem(pdpb.ProblemLinkSlow, "3s to store 2, 3s to store 3")
+	if status := x.clocks.Load(); x.skew() != 0 || len(status.skewedStores) > 0 {
+		t.Errorf("a clock is blamed: %+v", *status)
+	}
+	x.hear(heartbeats{}, time.Second)
+	x.wantProblemsAfter(0)
+}
+
+func TestAClockIsWrongIfTheDelayDoesNotExplainIt(t *testing.T) {
+	x := newClockRig(t)
+	x.config.Raft.Clock = func() uint64 { return x.nowMs + 10_000 }
+	x.hear(heartbeats{delayMs: 3000}, 2*time.Second)
+	x.wantProblem(pdpb.ProblemClockSkew, "by 10s")
+	x.wantLockBy(x.nowMs)
+}
+
+func TestNoTTLIsSetByHeartbeatsThatMayBeLate(t *testing.T) {
+	for name, c := range map[string]struct {
+		jumpMs        uint64
+		peers         heartbeats
+		problem, text string
+	}{
+		"after a suspension":    {8000, heartbeats{aheadMs: 8000, delayMs: 3000}, pdpb.ProblemLinkSlow, "refuses writes that set an expiry"},
+		"from an older release": {0, heartbeats{delayMs: 3000, older: true}, pdpb.ProblemClockSkew, "look for delays"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			x := newClockRig(t)
+			x.config.Raft.Clock = func() uint64 { return x.nowMs + c.jumpMs }
+			for range 20 {
+				x.hear(c.peers, heartbeatEvery*x.config.TickEvery)
+				x.wantRefusal(x.send(putWithTTL("lock", 4*time.Second)), kvpb.Reason_REASON_BUSY, "confirms the clock")
+			}
+			x.wantProblem(c.problem, c.text)
+			x.must(putCall("plain", "v"))
+			c.peers.delayMs = 0
+			x.hear(c.peers, time.Second)
+			x.wantLockBy(x.nowMs + c.jumpMs)
+		})
+	}
+}
+
+func TestTheRoundTripLeavesOutTheTimeUntilTheNextHeartbeat(t *testing.T) {
+	var here, there clockSamples
+	there.note(&transport.Envelope{Clock: 1, Stamp: stampAt(100)}, 7000, 1, 500)
+	here.note(&transport.Envelope{Clock: 1, Stamp: stampAt(7090), Echo: there.echo(7090)}, 220, 1, 500)
+	if got := here.best().roundTrip; got != 30 {
+		t.Errorf("got %d ms, want 30", got)
+	}
+	if got := roundTripOf(there.echo(7090), 20); got != unmeasured {
+		t.Errorf("the echo of an earlier boot gives %d ms", got)
+	}
+}
+
+func TestStoresMeasureTheRoundTripOfTheirHeartbeats(t *testing.T) {
+	c, ahead := newSkewableCluster(t, 1)
+	c.write(1)
+	ahead[1].Store(10_000)
+	c.eventually("punctual heartbeats contradict the clock", func() bool {
+		status := c.stores[1].clocks.Load()
+		return status != nil && status.skewed && !status.unconfirmed
+	})
+}
+
+// clockRig is a leader that hears the heartbeats of stores 2 and 3.
+type clockRig struct{ *txnRig }
+
+// heartbeats describes the clocks of those stores, the delay of their messages, and their release.
+type heartbeats struct {
+	aheadMs, delayMs uint64
+	older            bool
+}
+
+func newClockRig(t *testing.T) clockRig {
+	x := clockRig{newTxnRig(t)}
+	x.workers[0].liveness.peers = []*peerStore{{store: 2}, {store: 3}}
+	x.hear(heartbeats{}, time.Second)
+	return x
+}
+
+func (x clockRig) hear(p heartbeats, d time.Duration) {
+	for range d / x.config.TickEvery {
+		sentMs := x.nowMs - p.delayMs
+		m := &transport.Envelope{Clock: sentMs + p.aheadMs}
+		if !p.older {
+			m.Stamp, m.Echo = stampAt(sentMs), stampAt(sentMs)
+		}
+		if w := x.workers[0]; w.ticks%heartbeatEvery == 1 {
+			for _, peer := range w.liveness.peers {
+				peer.silent = 0
+				peer.clock.note(m, x.nowMs, w.ticks, 500)
+			}
+		}
+		x.pass(x.config.TickEvery)
+	}
+}
+
+// wantLockBy takes a lock, and expects its TTL to count from the given time.
+func (x clockRig) wantLockBy(nowMs uint64) {
+	x.t.Helper()
+	x.must(putWithTTL("lock", 4*time.Second))
+	if got := x.must(getCall("lock")).GetGet().ExpiryMs; got != nowMs+4000 {
+		x.t.Fatalf("the lock ends at %d, want %d", got, nowMs+4000)
+	}
+}
+
+func (x clockRig) wantProblem(kind, text string) {
+	x.t.Helper()
+	if got := x.Problems(); len(got) != 1 || got[0].Kind != kind || !strings.Contains(got[0].What+got[0].Todo, text) {
+		x.t.Errorf("got %v, want only %s with %q", got, kind, text)
 	}
 }

@@ -81,7 +81,7 @@
 //	the entries that a recovery fetches             journal_fetch.go, shard/fsm/journal.go
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
-//	the agreed time and clock skew; resets          clocks.go; time_reset.go
+//	the agreed time and clock skew; resets          clocks*.go; time_reset.go
 //	which replicas may lead                         eligibility.go
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go

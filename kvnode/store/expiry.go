@@ -169,10 +169,10 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 }
 
 // age returns how many milliseconds ago a shard had the given time. A time that is ahead does not advance, and so says
-// nothing about the age of the state.
+// nothing about the age of the state. Neither does an agreed time that has stood during a suspension.
 func (w *worker) age(at uint64) uint64 {
 	now := w.store.agreedTime(true)
-	if w.store.leadOf(at, now) > 0 {
+	if w.store.leadOf(at, now) > 0 || w.store.mayHaveBeenSuspended() {
 		return math.MaxUint32 + 1
 	}
 	return now - min(now, at)
@@ -199,5 +199,6 @@ func (s *Store) checkExpiries(h *replicaHandle, c *command.Command) *kvpb.ErrorD
 }
 
 func (s *Store) timeUnknown(h *replicaHandle) *kvpb.ErrorDetail {
-	return busy(h.shard, 50, "no other store confirms the clock of store %v: synchronize the clocks, or start another store", s.config.Store)
+	return busy(h.shard, 50,
+		"no other store confirms the clock of store %v: synchronize the clocks, check the links between the stores, or start another store", s.config.Store)
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -107,19 +106,8 @@ func (s *Store) Problems() []*pdpb.StoreProblem {
 		all = append(all, p)
 	}
 	all = append(all, s.upkeepProblems()...)
-	if t := s.clocks.Load(); t != nil && t.skewed {
-		all = append(all, &pdpb.StoreProblem{
-			Kind: pdpb.ProblemClockSkew,
-			What: fmt.Sprintf("its clock differs from those of the other stores by %v, more than %v, so it avoids leading",
-				time.Duration(t.own-t.median)*time.Millisecond, s.config.MaxClockSkew),
-			Todo: "synchronize its clock (NTP)",
-		})
-	} else if t != nil && t.disputed && !t.isolated {
-		all = append(all, &pdpb.StoreProblem{
-			Kind: pdpb.ProblemClockSkew,
-			What: "its clock differs from that of the only other store that it reaches, so it refuses writes that set an expiry",
-			Todo: "synchronize both clocks (NTP), or start a third store",
-		})
+	if t := s.clocks.Load(); t != nil {
+		all = slices.Concat(all, t.clockProblems(s.config.MaxClockSkew), t.linkProblems())
 	}
 	return all
 }

@@ -292,7 +292,7 @@ func (w *worker) checkLiveness() {
 	}
 	if w.index == 0 && w.ticks%heartbeatEvery == 0 {
 		w.updateClockStatus()
-		w.store.sendHeartbeats()
+		w.sendHeartbeats()
 	}
 	w.eligibility.tick()
 }
@@ -315,7 +315,8 @@ func (w *worker) publishPeerStores() {
 
 // sendHeartbeats sends one heartbeat to each peer store. It sends none while the Raft log cannot be written or a
 // worker is blocked, so that the groups elect other leaders.
-func (s *Store) sendHeartbeats() {
+func (w *worker) sendHeartbeats() {
+	s := w.store
 	if s.logStuck() || s.watchdog.WorkerIsBlocked() {
 		return
 	}
@@ -325,10 +326,16 @@ func (s *Store) sendHeartbeats() {
 	if s.active.Load() {
 		synced = s.config.Engine.SyncedSequence()
 	}
+	now := s.config.Raft.Elapsed()
 	for _, store := range s.PeerStores() {
 		to := ident.NewPeerID(store, 1, 1)
+		var echo uint64
+		if w.isLive(store) { // A silent store may be suspended. The time since its stamp would then hide a delay.
+			echo = w.liveness.of(store).clock.echo(now)
+		}
 		s.config.Network.Send(store, []transport.Envelope{{
 			From: from, To: to, Nonce: s.config.Local.Boot.Nonce, Clock: clock, AgreedTime: agreed, ChecksTerms: true,
+			Stamp: stampAt(now), Echo: echo,
 			Synced:  synced,
 			Disk:    s.watchdog.Warning(),
 			Message: raftpb.Message{From: uint64(from), To: uint64(to)},

@@ -18,6 +18,7 @@ const (
 	ProblemWritesSlow    = "writes_slow"
 	ProblemWritesStalled = "writes_stalled"
 	ProblemClockSkew     = "clock_skew"
+	ProblemLinkSlow      = "link_slow"
 	ProblemGarbageStuck  = "garbage_stuck"
 	ProblemExpiryBehind  = "expiry_behind"
 	ProblemConflict      = "conflict"
@@ -29,7 +30,8 @@ func ProblemKinds() []string {
 	return []string{
 		ProblemLogFull, ProblemLogMissing, ProblemLogError, ProblemLogSpaceLow, ProblemDiskHung, ProblemDiskSlow,
 		ProblemDiskLow, ProblemDataMissing, ProblemDataDamaged, ProblemSummaryError, ProblemNoCompactions,
-		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemGarbageStuck, ProblemExpiryBehind, ProblemConflict, ProblemFailed,
+		ProblemWritesSlow, ProblemWritesStalled, ProblemClockSkew, ProblemLinkSlow, ProblemGarbageStuck, ProblemExpiryBehind,
+		ProblemConflict, ProblemFailed,
 	}
 }
 
