@@ -82,6 +82,8 @@ type Config struct {
 	MaxClockSkew time.Duration
 	// Now replaces the wall clock of the shards, for tests.
 	Now func() time.Time
+	// Suspended simulates suspensions of the machine, for tests. See [store.Config].
+	Suspended func() time.Duration
 	// OSBoot replaces the boot ID of the operating system, for tests.
 	OSBoot string
 	// Listen and Dial replace TCP, for the simulator.

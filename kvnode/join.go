@@ -173,7 +173,7 @@ func (n *Node) openStore() error {
 		Permit: n.summary.observe(n.permit), BeforeCreate: n.summary.addShard,
 		Fault: n.fail, Snapshots: n.snapshots, PeerLevel: n.transport.PeerLevel, RetryRequests: n.drainer.abort,
 		Sync: sync, SyncEvery: syncEvery, Stalled: n.stalled, CacheFull: n.cacheFull, Suspect: n.local.Suspect(),
-		Leases: n.local.Leases(), Now: n.config.Now, QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
+		Leases: n.local.Leases(), Now: n.config.Now, Suspended: n.config.Suspended, QuiesceAfter: n.quiesceAfter(), NoReadBoost: n.config.NoReadBoost,
 		Workers: n.workers(), Readers: n.readers(), RetainBytes: n.config.RetainBytes, MaxClockSkew: n.config.MaxClockSkew,
 		MaxInFlightBytes: n.config.RequestBytes, MaxShardBytes: n.config.RequestBytes / 4, FeedRetain: n.config.FeedRetain,
 		ReplyBytes:  n.config.RequestBytes,

@@ -94,6 +94,9 @@ type Config struct {
 	Leases bool
 	// Now is an optional replacement for time.Now as the store's wall clock. It is ignored if Raft.Clock is set.
 	Now func() time.Time
+	// Suspended is for tests. It returns for how long the machine has been suspended in all. The monotonic clock and
+	// the ticks leave that time out.
+	Suspended func() time.Duration
 	// Boottime is the clock for read leases. It must keep running while the machine is suspended. The default is
 	// CLOCK_BOOTTIME.
 	Boottime func() shard.Instant
@@ -255,13 +258,17 @@ func (c Config) withDefaults() Config {
 	if c.Announce == nil {
 		c.Announce = func(*kvpb.Response) {}
 	}
+	if c.Suspended == nil {
+		c.Suspended = func() time.Duration { return 0 }
+	}
 	if c.Raft.Clock == nil {
-		began, now := time.Now(), c.Now
+		now, suspended := c.Now, c.Suspended
+		began := time.Now().Add(-suspended())
 		c.Raft.Clock = func() uint64 { return uint64(time.Now().UnixMilli()) }
 		if now != nil {
 			c.Raft.Clock = func() uint64 { return uint64(now().UnixMilli()) }
 		}
-		c.Raft.Elapsed = func() uint64 { return uint64(time.Since(began).Milliseconds()) }
+		c.Raft.Elapsed = func() uint64 { return uint64((time.Since(began) - suspended()).Milliseconds()) }
 	}
 	if c.Raft.Elapsed == nil {
 		c.Raft.Elapsed = c.Raft.Clock

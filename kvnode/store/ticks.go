@@ -11,12 +11,16 @@ func (s *Store) tickLoop(ctx context.Context) {
 	// rely on ticks being at least that far apart.
 	t := time.NewTimer(s.config.TickEvery)
 	defer t.Stop()
-	for {
+	for suspended := s.config.Suspended(); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-			s.tick()
+			if total := s.config.Suspended(); total == suspended {
+				s.tick()
+			} else {
+				suspended = total
+			}
 			t.Reset(s.config.TickEvery)
 		}
 	}

@@ -53,12 +53,13 @@ func kinds() []kind {
 		{name: "lost-driver", strike: func(t *trial, _ *host) error { return t.wipe(t.someDrivers(1)...) }},
 		{name: "lost-drivers", strike: loseDrivers},
 
-		// Wrong clocks.
+		// Clocks that are wrong, or stand.
 		{name: "clock-skew", strike: skewClock, stepsClocks: true},
 		clockKind("clock-ahead", clockStep, oneClock),
 		clockKind("clock-back", -clockStep, oneClock),
 		clockKind("clocks-ahead", clockStep, allClocks),
 		clockKind("clocks-back", -clockStep, allClocks),
+		{name: "suspension", strike: suspend, simulatedOnly: true},
 
 		// Mistakes that an administrator can make with data volumes.
 		{name: "old-copy", strike: func(t *trial, h *host) error { return t.restore(h) }, onFiles: true},

@@ -45,6 +45,8 @@ const (
 	longTTL, shortTTL = 24 * time.Hour, 1500 * time.Millisecond
 	// expiryTolerance exceeds the default of --max-clock-skew.
 	expiryTolerance = 600 * time.Millisecond
+	// After a suspension, a TTL is set every wakeUpInterval. wakeUpTakes exceeds an election timeout.
+	wakeUpInterval, wakeUpTakes = 10 * time.Millisecond, time.Second
 
 	// servesWithoutJob is above the 5 s after which the placement driver ends a switch (G7).
 	servesWithoutJob         = 8 * time.Second

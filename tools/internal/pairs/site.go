@@ -65,6 +65,7 @@ const (
 	FullDisk
 	CutOff    // CutOff separates the machine from all others, but not from clients.
 	NoDrivers // NoDrivers separates it only from the placement drivers.
+	Suspended // Suspended stops a store and its monotonic clock. Its wall clock stays right.
 	Troubles  // the number of kinds
 )
 

@@ -43,6 +43,7 @@ type trial struct {
 	application *application
 	spreading   *spreading // nil unless a kind spreads a namespace
 	ledger      ledger
+	wakeUps     wakeUps
 	background  sync.WaitGroup
 
 	strikes     int
@@ -78,7 +79,7 @@ func (c Case) Run(ctx context.Context, site Site, dir string, log io.Writer) (Ou
 	if err == nil {
 		err = inOrder(t.settle, t.finishSpreading, t.survivesFailover)
 	}
-	return t.outcome, cmp.Or(t.siteErr, t.ledger.check(), err, c.judge(t.outcome))
+	return t.outcome, cmp.Or(t.siteErr, t.ledger.check(), t.wakeUps.check(c), err, c.judge(t.outcome))
 }
 
 func (t *trial) strikeBoth(c Case) error {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync"
 	"sync/atomic"
 	"testing/synctest"
 	"time"
@@ -45,6 +46,7 @@ type machine struct {
 	running     atomic.Bool
 	clockOffset atomic.Int64
 	troubles    [pairs.Troubles]atomic.Int32
+	suspension  stopwatch
 }
 
 // layout describes the cluster that a machine belongs to.
@@ -110,7 +112,8 @@ func (m *machine) newStore(life context.Context, discardLog bool) (daemon, error
 	config := kvnode.Config{
 		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: m.driverAddrs, Log: m.log,
 		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: 1, Readers: 2, NoReadBoost: true,
-		StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial, Now: m.now, OSBoot: fmt.Sprint(m.host, "-", m.boots),
+		StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial, Now: m.now, Suspended: m.suspension.total,
+		OSBoot: fmt.Sprint(m.host, "-", m.boots),
 		OpenEngine: func(dir string, _ prometheus.Registerer) (engine.Engine, error) {
 			d, err := m.site.databases.open(dir)
 			if err != nil {
@@ -167,11 +170,39 @@ func (m *machine) withDatabase(do func(*database) error) error {
 }
 
 func (m *machine) Begin(t pairs.Trouble) (end func()) {
-	m.troubles[t].Add(1)
-	return func() { m.troubles[t].Add(-1) }
+	add := func(n int32) {
+		m.troubles[t].Add(n)
+		m.suspension.set(m.has(pairs.Suspended))
+	}
+	add(1)
+	return func() { add(-1) }
 }
 
 func (m *machine) has(t pairs.Trouble) bool { return m.troubles[t].Load() > 0 }
+
+// stopwatch adds up the time for which it runs. It is safe for concurrent use.
+type stopwatch struct {
+	mu      sync.Mutex
+	running bool
+	since   time.Time
+	before  time.Duration
+}
+
+func (s *stopwatch) set(running bool) {
+	total := s.total()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running, s.since, s.before = running, time.Now(), total
+}
+
+func (s *stopwatch) total() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.running {
+		return s.before + time.Since(s.since)
+	}
+	return s.before
+}
 
 // pause waits for d, unless ctx ends first.
 func pause(ctx context.Context, d time.Duration) error {

@@ -35,8 +35,14 @@ func (n *network) attach(life context.Context, m *machine) *endpoint { return &e
 
 func (e *endpoint) reaches(other *endpoint) bool {
 	a, b := e.machine, other.machine
+	// Goroutines cannot be stopped, so two suspended machines stay connected. Each would otherwise time out the other.
+	if a.isSuspended() != b.isSuspended() {
+		return false
+	}
 	return a == nil || b == nil || (!a.isCutOffFrom(b) && !b.isCutOffFrom(a))
 }
+
+func (m *machine) isSuspended() bool { return m != nil && m.has(pairs.Suspended) }
 
 func (m *machine) isCutOffFrom(other *machine) bool {
 	return m.has(pairs.CutOff) || (m.has(pairs.NoDrivers) && other.etcd != nil)

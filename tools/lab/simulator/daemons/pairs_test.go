@@ -39,6 +39,7 @@ const (
 	twoLostMachines = "lost-machine,lost-machine"
 	oneWrongClock   = "kill,clock-ahead"
 	allWrongClocks  = "clocks-ahead,power-loss"
+	suspensions     = "suspension,suspension"
 	noFault         = "leases,split"
 	twoJobs         = "spread,spread"
 )
@@ -51,7 +52,7 @@ func TestPairs(t *testing.T) {
 	}
 	if c.Only == "" {
 		slowtest.Skip(t)
-		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, noFault, twoJobs)
+		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, suspensions, noFault, twoJobs)
 	}
 	run(t, c)
 }
@@ -82,6 +83,10 @@ func TestHealthLeadsOutOfTheLossOfTwoMachines(t *testing.T) {
 
 func TestOneWrongClockEndsNoTTLEarly(t *testing.T) {
 	run(t, pairs.Campaign{Only: oneWrongClock, From: 1, Seeds: 1})
+}
+
+func TestASuspensionEndsNoTTLEarly(t *testing.T) {
+	run(t, pairs.Campaign{Only: suspensions, From: 1, Seeds: 2})
 }
 
 func TestHealthLeadsOutOfTheFuture(t *testing.T) {

@@ -12,8 +12,10 @@ import (
 // clock returns the simulated store's wall clock in ms, including its skew.
 func (n *node) clock() uint64 { return uint64(int64(n.world.clock()) + n.skew) }
 
-// elapsed returns the simulated store's monotonic clock in ms.
-func (n *node) elapsed() uint64 { return uint64(n.world.now / millisecond) }
+// elapsed returns the simulated store's monotonic clock in ms. It stands during a suspension.
+func (n *node) elapsed() uint64 {
+	return uint64((max(n.world.now, n.wakesAt) - n.suspendedFor) / millisecond)
+}
 
 // setClock sets the skew of the wall clock, in ms.
 func (n *node) setClock(skew int64) {

@@ -105,7 +105,7 @@ func (n *node) tickLater(incarnation int) {
 		if n.incarnation != incarnation || !n.up() {
 			return
 		}
-		if !n.ticksPaused {
+		if !n.ticksPaused && w.now >= n.wakesAt {
 			n.ticks++
 			n.stepper.Tick()
 			n.kick()

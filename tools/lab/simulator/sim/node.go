@@ -74,6 +74,9 @@ type node struct {
 	observed map[writeID]*effect
 	reading  bool // set while the simulated store executes a read
 
+	// suspendedFor is the total length of the machine's suspensions, of which the last ends at wakesAt.
+	suspendedFor, wakesAt Time
+
 	newest level.Level // the highest feature level of the release that the store last started with
 
 	// The following fields belong to the simulated store's running process. n.store is nil while that process is

@@ -93,6 +93,9 @@ func (w *World) scenario() scenario {
 		if all := hungDiskScenarios(); w.seed%3 == 1 && !w.shape.early && w.shape.replicas > 1 {
 			return all[w.seed/3%uint64(len(all))]
 		}
+		if w.seed%4 == 3 && !w.shape.early {
+			return scenario{name: "suspension", act: suspendedMachines, chaos: true}
+		}
 		if w.seed%3 == 0 {
 			return scenario{name: "guarded transfers", begin: startTransfers, chaos: true}
 		}
