@@ -27,6 +27,7 @@ func DescribeProcess(name string, share memory.Share, settings flagconfig.Settin
 		RequiresRole:       files.RequireRole,
 		Settings:           &pdpb.DaemonSettings{Values: settings},
 	}
+	report.ClockUnsynchronized = clockIsUnsynchronized()
 	report.Kernel, report.Machine = machineIDs()
 	if tls := files.Report(); tls.Cert != nil {
 		report.CertificateExpiresMs = tls.Cert.NotAfter.UnixMilli()

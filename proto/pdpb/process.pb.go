@@ -102,6 +102,8 @@ type ProcessReport struct {
 	Kernel string `protobuf:"bytes,11,opt,name=kernel,proto3" json:"kernel,omitempty"`
 	// Unset without TLS, and from an older process.
 	Authorities *Authorities `protobuf:"bytes,12,opt,name=authorities,proto3" json:"authorities,omitempty"`
+	// The kernel says that nothing synchronizes its clock. Unset if the process cannot ask, and from an older process.
+	ClockUnsynchronized bool `protobuf:"varint,13,opt,name=clock_unsynchronized,json=clockUnsynchronized,proto3" json:"clock_unsynchronized,omitempty"`
 	// Set by a placement driver once it has tested its connections to the others. An older one leaves it unset.
 	DriverLinks *DriverLinks `protobuf:"bytes,20,opt,name=driver_links,json=driverLinks,proto3" json:"driver_links,omitempty"`
 	// Unset from an older process.
@@ -222,6 +224,13 @@ func (x *ProcessReport) GetAuthorities() *Authorities {
 		return x.Authorities
 	}
 	return nil
+}
+
+func (x *ProcessReport) GetClockUnsynchronized() bool {
+	if x != nil {
+		return x.ClockUnsynchronized
+	}
+	return false
 }
 
 func (x *ProcessReport) GetDriverLinks() *DriverLinks {
@@ -538,7 +547,7 @@ var File_pdpb_process_proto protoreflect.FileDescriptor
 
 const file_pdpb_process_proto_rawDesc = "" +
 	"\n" +
-	"\x12pdpb/process.proto\x12\rmiruvor.pd.v1\"\xbd\x04\n" +
+	"\x12pdpb/process.proto\x12\rmiruvor.pd.v1\"\xf0\x04\n" +
 	"\rProcessReport\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x1b\n" +
@@ -552,7 +561,8 @@ const file_pdpb_process_proto_rawDesc = "" +
 	"\rrequires_role\x18\n" +
 	" \x01(\bR\frequiresRole\x12\x16\n" +
 	"\x06kernel\x18\v \x01(\tR\x06kernel\x12<\n" +
-	"\vauthorities\x18\f \x01(\v2\x1a.miruvor.pd.v1.AuthoritiesR\vauthorities\x12=\n" +
+	"\vauthorities\x18\f \x01(\v2\x1a.miruvor.pd.v1.AuthoritiesR\vauthorities\x121\n" +
+	"\x14clock_unsynchronized\x18\r \x01(\bR\x13clockUnsynchronized\x12=\n" +
 	"\fdriver_links\x18\x14 \x01(\v2\x1a.miruvor.pd.v1.DriverLinksR\vdriverLinks\x129\n" +
 	"\bsettings\x18\x1e \x01(\v2\x1d.miruvor.pd.v1.DaemonSettingsR\bsettings\"\x8e\x01\n" +
 	"\x0eDaemonSettings\x12A\n" +

@@ -163,6 +163,7 @@ var cases = []testCase{
 	{"clocks", "failed", "store 1: it differs", func(s *scene) {
 		s.Stores[0].Stats = &pdpb.StoreStats{Problems: []*pdpb.StoreProblem{{Kind: pdpb.ProblemClockSkew, What: "it differs"}}}
 	}},
+	{"clocks", "passed", "unsynchronized for the store at m2", func(s *scene) { s.report("store at m2").ClockUnsynchronized = true }},
 	{"clocks", "unknown pending", "store at m1", func(s *scene) { s.process("store at m1").ClockAheadMs = nil }},
 
 	{"memory", "failed", "6144 MiB are planned in a machine of 4096 MiB", func(s *scene) { s.report("store at m2").MemoryBytes = 4 * gib }},

@@ -54,6 +54,11 @@ func checkClocks(f Facts) Result {
 		}
 		largest = max(largest, skew)
 	}
+	// This is only a note, because some machines get a right time without telling their kernel, as from a hypervisor.
+	if adrift := f.namesWhere(func(p *pdpb.ProcessStatus) bool { return p.Report.GetClockUnsynchronized() }); len(adrift) > 0 {
+		return pass("all are within %v of the median; note: the kernel calls the clock unsynchronized for the %s, so check that NTP runs there",
+			largest, some(adrift))
+	}
 	return pass("all are within %v of the median", largest)
 }
 
