@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -43,11 +44,11 @@ func (r *Request) fetchNodes(ask *kvpb.FetchNodesRequest) (*kvpb.Response, error
 	return &kvpb.Response{Answer: &kvpb.Response_FetchNodes{FetchNodes: fetched}}, err
 }
 
-func nodeBytes(nodes []*kvpb.CollectionNode) (bytes int) {
+func nodeBytes(nodes []*kvpb.CollectionNode) (size int) {
 	for _, node := range nodes {
-		bytes += len(node.Data)
+		size += len(node.Data)
 	}
-	return bytes
+	return size
 }
 
 // nodeCollector gathers the data that a router needs to run an op on a collection. A large collection is stored as a
@@ -140,8 +141,8 @@ func (c *nodeCollector) addWanted(at readTime) error {
 	return c.unlessOutdated(err, at)
 }
 
-// unlessOutdated drops the error for a node that is missing because the router knows an outdated version of the
-// collection. If a write has changed the collection during this read, the error stays, and the read starts over.
+// unlessOutdated drops the error for a node that is missing because the router knows an outdated head of the
+// collection. If a write or a prune has changed the collection during this read, the error stays, and the read starts over.
 func (c *nodeCollector) unlessOutdated(err error, at readTime) error {
 	if !errors.Is(err, errOvertaken) {
 		return err
@@ -150,7 +151,7 @@ func (c *nodeCollector) unlessOutdated(err error, at readTime) error {
 	if err := again.readHead(at); err != nil {
 		return err
 	}
-	if again.record.Version != c.from.record.Version {
+	if again.record.Version != c.from.record.Version || !bytes.Equal(again.record.Value, c.from.record.Value) {
 		return err
 	}
 	return nil

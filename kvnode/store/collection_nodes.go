@@ -22,7 +22,7 @@ import (
 //
 // Versions reveal such a commit. A write stamps its version on the head and on each node that it changes, and node
 // numbers are never reused. A node that is not newer than the head thus belongs to that head. If a node is newer or
-// missing, a write has intervened, and the read starts over.
+// missing, a write has intervened, and the read starts over. A prune keeps the version, but overwrites no node (C36).
 type keyReader struct {
 	get   lookup
 	key   []byte

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // Replicas of different releases must reply and store the same (C5). If a digest changes, so has the
@@ -21,6 +23,26 @@ func TestOpsReplyAndStoreAsAtLevel7(t *testing.T) {
 		if got := digestOfOps(t, typ); got != want {
 			t.Errorf("%s: the digest is %s, want %s", typ, got, want)
 		}
+	}
+}
+
+// The steps are so far apart that some fall into a burst, and others into a gap.
+func TestPruningStoresAsAtLevel12UntilItKeepsVersions(t *testing.T) {
+	k, digest := newKeyOfUsualNodes(t), sha256.New()
+	k.stored.Level = level.Pruning - 1
+	for batch := range 12 {
+		add := Op{Code: ZAdd}
+		for i := batch * 1000; i < (batch+1)*1000; i++ {
+			add.Ints, add.Args = append(add.Ints, FromFloat(float64(i))), append(add.Args, fmt.Appendf(nil, "%0900d", i))
+		}
+		k.run(add)
+	}
+	for k.run(Op{Code: ZRemRangeByRank, Ints: []int64{0, 5999}}); NextPrune(k.stored.Body) != 0; k.run(Op{Code: ZPrune}) {
+		fmt.Fprintf(digest, "%x %x\n", k.last.Body, k.last.Changes)
+		k.stored.Now = NextPrune(k.stored.Body) + 1500
+	}
+	if got, want := fmt.Sprintf("%x", digest.Sum(nil)[:8]), "54081fee12a462db"; got != want {
+		t.Errorf("the digest is %s, want %s", got, want)
 	}
 }
 

@@ -75,6 +75,8 @@ type Result struct {
 	Work int
 	// LayoutLevel, if set, says that a shard below this level stores other bytes for the op, with the same reply.
 	LayoutLevel level.Level
+	// KeepsVersion says that the op has changed no element and overwritten no node, so the key needs no new version (C36).
+	KeepsVersion bool
 }
 
 // Run executes an op on the stored collection s. It returns errors from s.Nodes and s.Meter unchanged. Any other
@@ -98,6 +100,8 @@ type call struct {
 	level level.Level
 	// layoutLevel becomes Result.LayoutLevel.
 	layoutLevel level.Level
+	// keepsVersion is set by an op that changes no element. It becomes Result.KeepsVersion.
+	keepsVersion bool
 	// An op on a string has a text instead of a tree, and collects its changes as patches.
 	text    *Text
 	patches []Patch
@@ -184,7 +188,11 @@ func (c *call) commit(result *Result, keyExists bool) {
 	}
 	result.LayoutLevel = c.layoutLevel
 	if c.tree.AddedLongKey() {
-		result.LayoutLevel = level.Large
+		result.LayoutLevel = max(result.LayoutLevel, level.Large)
+	}
+	if c.keepsVersion {
+		c.tree.Renumber()
+		result.KeepsVersion = true
 	}
 	var space [96]byte
 	result.Type = c.typ

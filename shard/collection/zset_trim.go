@@ -15,7 +15,7 @@ import (
 // by name it is scattered. So a large removal leaves its entries there behind, as stale names (C31).
 //
 // The index by score decides what the set holds: a name is stale if that index lacks it at its score. Ops ignore stale
-// names, and ZPrune later walks the names in bounded steps to delete them.
+// names, and ZPrune later walks the names in bounded steps to delete them. Such a step is no write (C36).
 
 // These are the counters in the header of a sorted set. All are zero while it has no stale name.
 const (
@@ -28,7 +28,7 @@ const (
 	// other writes.
 	pruneHash
 	pruneSkip
-	burstEndMs // see [pruneBurstMs]
+	burstEndMs // only below level.Pruning; see zset_trim_bursts.go
 )
 
 const (
@@ -50,12 +50,6 @@ var (
 	eagerNames      = threshold.Size{Normal: 2048, Tiny: 1}
 	pruneWork       = threshold.Size{Normal: reapWork, Tiny: 128 << 10}
 	maxPrunePauseMs = threshold.Size{Normal: 10_000, Tiny: 100}
-
-	// Each ZPrune makes WATCH and scripts conflict. So pruning runs in bursts, which end before a job gives up (X32), with
-	// gaps that outlast a script's time limit. Each large removal starts a burst, so that steady ones cannot pile up
-	// stale names in the gaps.
-	pruneBurstMs = threshold.Size{Normal: 4000, Tiny: 200}
-	pruneGapMs   = threshold.Size{Normal: 6000, Tiny: 300}
 )
 
 // NextPrune returns when a sorted set needs its next ZPrune, in ms since 1970, or zero if it needs none.
@@ -131,18 +125,8 @@ func (z zset) addStale(count, lowest, highest uint64) {
 	z.counters[staleNames] += count
 	at := z.endOfPause()
 	z.counters[pruneAtMs] = min(at, cmp.Or(z.counters[pruneAtMs], at))
-	z.counters[burstEndMs] = z.now + uint64(pruneBurstMs.Get())
-	z.layoutLevel = level.Large
-}
-
-func (z zset) scheduleNextPrune() {
-	at, burst := z.endOfPause(), uint64(pruneBurstMs.Get())
-	end := min(z.counters[burstEndMs], z.now+burst) // The time may have been set back.
-	if at > end {
-		at = max(at, z.now+uint64(pruneGapMs.Get()))
-		end = at + burst
-	}
-	z.counters[pruneAtMs], z.counters[burstEndMs] = at, end
+	z.beginBurst()
+	z.layoutLevel = level.Pruning
 }
 
 func (z zset) endOfPause() uint64 {
@@ -169,9 +153,12 @@ func (z zset) isStale(name tree.Entry) bool {
 }
 
 // zsetPrune wraps around at the last name, because a later removal may have left stale names behind its position.
+//
+// It removes only names whose leaves it has read, so it leaves no garbage. A garbage record would need a new version.
 func zsetPrune(c *call, _ *Op) error {
 	z := c.zset()
 	c.reply.Int(0)
+	c.keepsVersion = c.level >= level.Pruning
 	if !z.hasStale() {
 		return nil
 	}
@@ -185,7 +172,8 @@ func zsetPrune(c *call, _ *Op) error {
 		case spent:
 			hash := hashInKey(byName, name.KeyPrefix())
 			z.counters[pruneHash], z.counters[pruneSkip] = hash, next-z.firstWithHash(hash)
-			z.scheduleNextPrune()
+			z.counters[pruneAtMs] = z.endOfPause()
+			z.waitForBurst()
 			return nil
 		case z.isStale(name):
 			z.tree.Remove(next, next+1)

@@ -2,6 +2,7 @@ package collection
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -73,28 +74,26 @@ func TestTrimmingAListOrStreamReadsOnlyTheEdgesOfTheRange(t *testing.T) {
 	stream.expectPlain(Op{Code: XLen}, "1000")
 }
 
-func TestPruningLeavesGapsUnlessTrimsKeepComing(t *testing.T) {
+// C36.
+func TestAPruneOverwritesNoNodeAndLeavesNoGarbageOrGap(t *testing.T) {
 	t.Cleanup(threshold.UseTiny())
-	for _, steady := range []bool{false, true} {
-		k := numberedMembers(t, 8000)
-		k.unchecked = true
-		k.run(Op{Code: ZRemRangeByRank, Ints: []int64{0, 5999}})
-		gaps, burstBegan := 0, k.stored.Now
-		for range 16 {
-			if steady {
-				k.run(Op{Code: ZRemRangeByRank, Ints: []int64{0, 9}})
-			}
-			k.stored.Now = NextPrune(k.stored.Body)
-			if lasted := k.stored.Now - burstBegan; !steady && lasted > uint64(pruneBurstMs.Get()) {
-				t.Fatalf("a burst lasts for %d ms", lasted)
-			}
-			k.run(Op{Code: ZPrune})
-			if next := NextPrune(k.stored.Body); next >= k.stored.Now+uint64(pruneGapMs.Get()) {
-				gaps, burstBegan = gaps+1, next
-			}
+	k := numberedMembers(t, 2000)
+	k.run(Op{Code: ZRemRangeByRank, Ints: []int64{0, 1499}})
+	seen, steps := maps.Clone(k.nodes), 0
+	for ; NextPrune(k.stored.Body) != 0; steps++ {
+		k.stored.Now += 5000
+		k.run(Op{Code: ZPrune})
+		if r := &k.last; !r.KeepsVersion || len(r.Garbage) > 0 || NextPrune(r.Body) > k.stored.Now+uint64(maxPrunePauseMs.Get()) {
+			t.Fatalf("step %d keeps the version: %t, has the garbage %v, and plans the next for %d", steps, r.KeepsVersion, r.Garbage, NextPrune(r.Body))
 		}
-		if steady != (gaps == 0) || gaps > 4 {
-			t.Errorf("16 steps have %d gaps; steady trims: %t", gaps, steady)
+		for _, n := range k.last.Written {
+			if seen[n.Number] != nil {
+				t.Fatalf("step %d overwrites node %d", steps, n.Number)
+			}
+			seen[n.Number] = n.Data
 		}
+	}
+	if steps < 3 {
+		t.Errorf("there were only %d steps", steps)
 	}
 }

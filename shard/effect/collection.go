@@ -1,6 +1,8 @@
 package effect
 
 import (
+	"errors"
+
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -36,8 +38,8 @@ type OpChange struct {
 // writeOp executes a write to a collection, and fills in its outcome (C6). The caller has checked the command's
 // condition. "stored" is the key's current record. "before" is the same record, or nil if it has expired.
 //
-// Every change gives the record under the collection's key a new version, even if the changed elements are stored in
-// separate B+tree nodes. That one version therefore tells whether anything in the collection has changed.
+// Every change of an element gives the record under the collection's key a new version, even if the element is stored in
+// a separate B+tree node. That one version therefore tells whether anything in the collection has changed.
 func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out *Outcome) error {
 	op, invalid := collection.ParseOp(c.Value)
 	if invalid != nil || op.Code.OutsideLog() || e.lacksOp(c, &op) {
@@ -73,7 +75,10 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	e.Work += written
 	change.Op.Work = result.Work + written
 	out.Expiry = change.Record.Expiry
-	out.Version, err = e.Store.Write(change)
+	version, err := e.Store.Write(change)
+	if !change.KeepsVersion {
+		out.Version = version
+	}
 	return err
 }
 
@@ -97,7 +102,7 @@ func (o *Outcome) takeReply(c *command.Command, result *collection.Result) bool 
 // changeOf converts the result of an op into the Change to write for the command's key. The op must have changed
 // something.
 func changeOf(c *command.Command, result *collection.Result, before *keys.Record) Change {
-	change := Change{Key: c.Key, Kind: c.Kind, Deleted: result.Effect == collection.Deleted}
+	change := Change{Key: c.Key, Kind: c.Kind, Deleted: result.Effect == collection.Deleted, KeepsVersion: result.KeepsVersion}
 	change.Op = &OpChange{
 		Encoded: c.Value, Code: collection.CodeOf(c.Value), Created: result.Effect == collection.Created,
 		Reply: result.Reply, Changes: result.Changes, Edit: result.Edit, LayoutLevel: result.LayoutLevel,
@@ -155,9 +160,23 @@ func (e *Evaluator) runOp(c *command.Command, op *collection.Op, r *keys.Record)
 	if result.Refused == collection.TooLarge && e.Enlarger != nil {
 		result, err = e.runEnlarged(c.Key, op, s, result)
 	}
+	if errors.Is(err, ErrPruned) {
+		return e.runRebased(c, op, r)
+	}
 	e.Work += result.Work // counts towards the cost limit of the batch or transaction (C11)
 	e.OpRefusal = result.Refused
 	return result, err
+}
+
+// runRebased runs an op of a job again on the shard's present tree, whose head it puts into r. Each repetition needs a
+// further prune and a further read, so the job's deadline bounds them.
+func (e *Evaluator) runRebased(c *command.Command, op *collection.Op, r *keys.Record) (collection.Result, error) {
+	body, err := e.Rebaser.Rebase(c.Key)
+	if err != nil {
+		return collection.Result{}, err
+	}
+	r.Value = body
+	return e.runOp(c, op, r)
 }
 
 func (e *Evaluator) runEnlarged(key []byte, op *collection.Op, s collection.Stored, refused collection.Result) (collection.Result, error) {

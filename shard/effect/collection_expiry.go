@@ -17,8 +17,8 @@ var ErrExpiredFields = errors.New("a hash has expired fields")
 // commands are skipped. Changing the limit needs a new feature level.
 const maxReapWork = 16 << 20
 
-// reapWith runs one step of HReap (C29) or ZPrune (C31). This is a write, so the collection gets a new
-// version. If expired fields remain, the outcome has the refusal EntryBudgetExceeded.
+// reapWith runs one step of HReap (C29) or ZPrune (C31). If expired fields remain, the outcome has the refusal
+// EntryBudgetExceeded.
 func (e *Evaluator) reapWith(code collection.Code, key []byte, stored *keys.Record) (Outcome, error) {
 	c := command.Command{Kind: command.Collection, Key: key, Value: collection.AppendOp(nil, &collection.Op{Code: code})}
 	var out Outcome

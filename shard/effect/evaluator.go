@@ -2,6 +2,7 @@ package effect
 
 import (
 	"bytes"
+	"errors"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -53,6 +54,15 @@ type Enlarger interface {
 	Enlarge(key []byte, code collection.Code, s *collection.Stored) error
 }
 
+// Rebaser lets a job continue on a sorted set that its shard has pruned meanwhile (C37).
+type Rebaser interface {
+	// Rebase moves the job's state of a key to the shard's present tree, and returns the body of the new head.
+	Rebase(key []byte) (body []byte, err error)
+}
+
+// ErrPruned is the error of a job's Store for a node that a prune has replaced.
+var ErrPruned = errors.New("a prune has replaced a node of the sorted set")
+
 // Change is one write to a Store: it either gives a key a new record, or deletes the key.
 type Change struct {
 	Key []byte
@@ -72,6 +82,8 @@ type Change struct {
 	String *StringChange
 	// Renamed marks the deletion of a rename's source key. The collection and its nodes live on under the new key.
 	Renamed bool
+	// KeepsVersion marks a prune, which clients cannot see (C36). Record gets the version of Replaced.
+	KeepsVersion bool
 }
 
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
@@ -91,8 +103,9 @@ type Evaluator struct {
 	Enlarger Enlarger
 	// Glance, if set, is like Store.Get, but leaves out the value of a string that has not expired.
 	Glance func(key []byte) (r *keys.Record, expired bool, err error)
-	// Searcher is set in a job, and only there.
+	// Searcher and Rebaser are set in a job, and only there.
 	Searcher Searcher
+	Rebaser  Rebaser
 	// WantsEdits makes ops report the changed elements in OpChange.Edit.
 	WantsEdits bool
 	// StopsAtExpiredFields says what happens when a command reads a Redis hash with expired fields. If it is true,

@@ -18,6 +18,10 @@ import (
 // Call it even if the old collection has expired, because its nodes are still stored. Do not call it to delete the
 // old key of a rename, because the new key still needs the nodes.
 func (m *Machine) writeCollection(c *effect.Change) error {
+	if c.KeepsVersion && c.Record.Expiry == c.Replaced.Expiry { // Clients can see an expiry that a reset has set back.
+		m.writePrune(c)
+		return nil
+	}
 	m.state.Sequence++
 	version := m.state.Version()
 	w := write{key: c.Key, record: c.Record, deleted: c.Deleted, cause: cause{kind: c.Kind, expiryGiven: c.Expiry.Timed()}}
@@ -34,10 +38,10 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 	}
 	if c.Op != nil && c.Kind != command.Put {
 		w.cause.op = c.Op.Code
-		m.stageNodes(c.Key, w.record.Collection, &c.Op.Changes)
+		m.stageNodes(c.Key, &w.record, &c.Op.Changes)
 	}
 	if c.String != nil {
-		m.stageNodes(c.Key, w.record.Collection, &tree.Changes{Written: c.String.Chunks})
+		m.stageNodes(c.Key, &w.record, &tree.Changes{Written: c.String.Chunks})
 	}
 	if c.Op != nil && c.Deleted {
 		// Keep the type of the deleted collection, so that it appears in the shard's history of recent writes.
@@ -48,6 +52,14 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 	}
 	m.stage(w, c.Replaced)
 	return nil
+}
+
+// writePrune stores another tree for the same elements (C36). It takes no version, and the history leaves it out.
+func (m *Machine) writePrune(c *effect.Change) {
+	w := write{key: c.Key, record: c.Record, cause: cause{kind: command.Reap}, keepsVersion: true}
+	w.record.Version = c.Replaced.Version
+	m.stageNodes(c.Key, &w.record, &c.Op.Changes)
+	m.stage(w, c.Replaced)
 }
 
 // editOf returns which elements of a large collection a write has changed. An incremental backup can then copy just
@@ -64,14 +76,14 @@ func editOf(c *effect.Change) *headEdit {
 }
 
 // stageNodes buffers an op's changes to the B+tree nodes. The next Flush passes the changes to the engine.
-func (m *Machine) stageNodes(key []byte, id uint64, op *tree.Changes) {
+func (m *Machine) stageNodes(key []byte, head *keys.Record, op *tree.Changes) {
 	if len(op.Written)+len(op.Freed)+len(op.Garbage) == 0 {
 		return
 	}
-	hash := partition.Of(key)
+	hash, id := partition.Of(key), head.Collection
 	m.trees.hadNodes = true
 	for _, node := range op.Written {
-		m.trees.add(treeChange{key: keys.NodeKey(hash, id, node.Number), data: node.Data, number: node.Number, version: m.state.Version()})
+		m.trees.add(treeChange{key: keys.NodeKey(hash, id, node.Number), data: node.Data, number: node.Number, version: head.Version})
 	}
 	for _, number := range op.Freed {
 		m.trees.add(treeChange{key: keys.NodeKey(hash, id, number), deleted: true})
@@ -120,6 +132,9 @@ func (m *Machine) Written() iter.Seq2[[]byte, uint64] {
 	return func(yield func([]byte, uint64) bool) {
 		for i := range m.overlay.written {
 			w := &m.overlay.written[i]
+			if w.keepsVersion {
+				continue
+			}
 			version := w.record.Version
 			if w.deleted {
 				version = 0

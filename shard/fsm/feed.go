@@ -3,6 +3,7 @@ package fsm
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -81,6 +82,9 @@ func (h *History) TrimLimit() uint64 {
 // record appends the writes of the entry just applied to the change history. The caller must not pass writes that were
 // rolled back.
 func (m *Machine) record(writes []write) {
+	if isPrune := func(w write) bool { return w.keepsVersion }; slices.ContainsFunc(writes, isPrune) {
+		writes = slices.DeleteFunc(slices.Clone(writes), isPrune)
+	}
 	f := &m.feed
 	version := m.state.Version() - uint64(len(writes))
 	limit := fullTailBytes

@@ -19,12 +19,14 @@ type overlay struct {
 	bytes   int            // the total size of the values in "written"
 }
 
-// write is one buffered put or deletion of a key. Each write gets its own version number.
+// write is one buffered put or deletion of a key. Each write gets its own version number, except a prune.
 type write struct {
 	key     []byte // points into the log entry
 	record  keys.Record
 	deleted bool
 	cause   cause
+	// keepsVersion marks a prune, which clients cannot see (C36).
+	keepsVersion bool
 	// A buffered value may be freed early if a later write overwrites its key. droppedBytes then holds the value's
 	// length, which is still needed to report this write to watches.
 	droppedBytes uint32

@@ -126,6 +126,23 @@ func (s *Store) Reclaim() {
 	s.shard.Reclaim()
 }
 
+// Prune runs the next step in the removal of a sorted set's stale names, and reports whether there was one. It advances
+// the shard's time to when that step is due.
+func (s *Store) Prune(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shard.prune([]byte(key))
+}
+
+func (s *Shard) prune(key []byte) bool {
+	r := s.record(key)
+	if r == nil || r.Type != collection.SortedSet || collection.NextPrune(r.Value) == 0 {
+		return false
+	}
+	s.Apply(command.Command{Kind: command.Batch, Writes: []command.Command{fsm.Reap(key, r.Version)}}, collection.NextPrune(r.Value))
+	return true
+}
+
 // Check verifies that the stored collections are consistent, and that each namespace's counts of keys and bytes match
 // the data.
 func (s *Store) Check() error {

@@ -21,6 +21,25 @@ type Changes struct {
 // Changed reports whether the operation has written or removed an entry.
 func (t *Tree) Changed() bool { return t.root.dirty }
 
+// Renumber gives each changed leaf or inner node a new number, and frees the old one. A number then means the same node
+// before and after the operation, so a reader of the old root may miss a node, but never gets a wrong one.
+func (t *Tree) Renumber() { t.renumberBelow(t.root) }
+
+func (t *Tree) renumberBelow(parent *node) {
+	for i := range parent.entries {
+		e := &parent.entries[i]
+		if !parent.inner || e.child == nil {
+			continue
+		}
+		t.renumberBelow(e.child)
+		if e.child.dirty && e.child.stored {
+			t.free(e)
+			e.number, e.at = t.newNumber(), span{}
+			parent.dirty = true
+		}
+	}
+}
+
 // Commit ends the operation, and returns what the caller must store. The first result is a new slice with the given
 // prefix, followed by the tree's encoded state for the next Open. The second result lists the changed nodes.
 func (t *Tree) Commit(prefix []byte) ([]byte, Changes) {

@@ -54,7 +54,7 @@ var (
 //
 // An operation calls Open, works on the tree, and calls Commit. Nodes are read on first use and changed only in
 // memory, so a failed operation has nothing to undo. Commit returns the encoded root for the caller to store. Every
-// other node is stored separately, under a fixed number that is never reused.
+// other node is stored separately, under a number that is never reused.
 //
 // The methods panic if a read fails. Run the operation inside Guard, which turns the panic into an error.
 //

@@ -100,8 +100,8 @@ func rewriteIfRefused(err error) error {
 
 var errEditLost = errors.New("the collection has expired or differs from the primary's, so the next attempt takes it from a base")
 
-// errMaybePruned says that a sorted set has a new version, which need not come from the edit: a cluster that was a
-// primary may still be pruning the set (C31).
+// errMaybePruned says that a sorted set has a new version, which need not come from the edit: a shard below
+// level.Pruning that was a primary may still be pruning the set (C36). A dump does not show the shard's level.
 var errMaybePruned = fmt.Errorf("its version keeps changing: %w", errEditLost)
 
 // write applies a batch of ops. The result "uncertain" is true if any attempt had an unknown outcome. The ops of a sorted

@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
+	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -18,7 +19,7 @@ import (
 // Invariants:
 //
 //   - Fetched nodes belong to the version of the head that the attempt has read, so an op never sees a mixture of two
-//     trees.
+//     trees. Within a version, a number always means the same node (C36).
 //   - Changed nodes are stored separately and take precedence, so a later fetch cannot overwrite one.
 type nodes struct {
 	// fetched holds the B+tree nodes, exactly as the shards have returned them.
@@ -33,6 +34,8 @@ type nodes struct {
 	sweeps map[string]*readahead.Sweep
 	// layoutLevels has the lowest feature level at which a shard builds the same tree as the jobs have, if that matters.
 	layoutLevels map[treeID]level.Level
+	// latestHeads has, by key, the head that came with the last fetch, for each sorted set that is being pruned.
+	latestHeads map[string][]byte
 	// bytes is the total memory of the data in nodes.fetched and nodes.changed.
 	bytes int
 	// created counts the collections that the attempt has created. The count gives each new collection a unique
@@ -175,8 +178,11 @@ func (tx *Tx) fetchNode(id nodeID, l lookup, hash partition.Hash) ([]byte, error
 	if err := tx.fetchOne(l, hash); err != nil {
 		return nil, err
 	}
-	if data := tx.nodes.find(id); data != nil {
+	if data := tx.nodes.fetched[id]; data != nil {
 		return data, nil
+	}
+	if tx.nodes.latestHeads[id.storedAt] != nil {
+		return nil, effect.ErrPruned
 	}
 	return nil, kvpb.Errorf(kvpb.Reason_REASON_FAULT, "the collection %.64q lacks its node %d", l.key, id.number)
 }
@@ -196,6 +202,9 @@ func (tx *Tx) addNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 	n := &tx.nodes
 	if n.fetched == nil {
 		n.fetched = map[nodeID][]byte{}
+	}
+	if awaitsPrune(tx.reads[string(key)].GetResponse) {
+		n.noteHead(key, got.Head.Value)
 	}
 	id := nodeID{treeID: treeID{storedAt: string(key)}}
 	for _, node := range got.Nodes {

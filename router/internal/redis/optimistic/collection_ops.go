@@ -48,7 +48,9 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	e.exists = !c.Deleted
 	e.typ = c.Record.Type
 	e.value = c.Record.Value
+	e.derivation = e.derivation.with(sent.encoded)
 	if c.Deleted || c.Op.Created {
+		e.derivation = nil
 		e.expiryMs = 0
 		e.newExpiry, e.expiry = nil, nil
 	}

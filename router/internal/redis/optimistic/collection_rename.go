@@ -31,6 +31,7 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 		p.entries = append(p.entries, source)
 	}
 	e.exists, e.typ, e.value, e.tree = true, source.typ, source.value, source.treeID()
+	e.derivation = source.derivation
 	e.expiryMs, e.newExpiry = source.expiryMs, source.newExpiry
 	// Move any new expiry from the source key to the target key, so that the commit sets it after the rename.
 	// Otherwise an expiry time that has already passed would delete the source key before it is renamed.

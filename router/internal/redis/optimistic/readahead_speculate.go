@@ -126,7 +126,8 @@ func (tx *Tx) fillCache(versions map[string]*kvpb.GetResponse) {
 	cache, trees := tx.runner.cache, tx.nodes.byTree()
 	store := func(key string, record *kvpb.GetResponse, of treeID) {
 		// A shard at a lower level has built another tree, whose nodes must never be mixed with the router's (C30).
-		if !isCacheable(record) || level.Of(record.Level) < tx.nodes.layoutLevels[of] {
+		// So may a shard that was still pruning the set (C37).
+		if !isCacheable(record) || level.Of(record.Level) < tx.nodes.layoutLevels[of] || awaitsPrune(tx.reads[of.storedAt].GetResponse) {
 			cache.Remove(key)
 			return
 		}

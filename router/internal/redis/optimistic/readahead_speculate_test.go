@@ -67,16 +67,16 @@ func TestOnlyATreeThatTheShardHasBuiltTooIsCached(t *testing.T) {
 	for i := range n {
 		members = append(members, i, fmt.Sprint(i))
 	}
-	for _, l := range []level.Level{level.Large - 1, level.Large} {
-		for _, change := range []*kvpb.Request{
-			opOn(key, collection.ZAdd, 0, strings.Repeat("m", 5000)), opOn(key, collection.ZRemRangeByRank, 0, n/2),
+	for _, l := range []level.Level{level.Large - 1, level.Large, level.Pruning} {
+		for from, change := range map[level.Level]*kvpb.Request{
+			level.Large: opOn(key, collection.ZAdd, 0, strings.Repeat("m", 5000)), level.Pruning: opOn(key, collection.ZRemRangeByRank, 0, n/2),
 		} {
 			waittest.InVirtualTime(t, func(t *testing.T) {
 				c := newCluster(t)
 				c.data = fsmtest.NewStore(fsmtest.Options{Level: l})
 				c.data.Do(opOn(key, collection.ZAdd, members...))
 				c.must(sends(change))
-				if cached := c.cache.Speculate(readahead.Reader{}, []byte(key), 0).GetFound(); cached != (l == level.Large) {
+				if cached := c.cache.Speculate(readahead.Reader{}, []byte(key), 0).GetFound(); cached != (l >= from) {
 					t.Errorf("at level %d, the set is cached: %v", l, cached)
 				}
 				if got := c.replyInJob(opOn(key, collection.ZCard), opOn(key, collection.ZRem, "4000", "5000")).Int; got != 2 {

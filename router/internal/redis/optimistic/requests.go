@@ -90,7 +90,7 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	if !tx.savepoint.open {
 		defer tx.closeSavepoint()
 	}
-	evaluator := effect.Evaluator{Store: &tx.records, Editor: &tx.records, Enlarger: &tx.records, Searcher: &tx.records}
+	evaluator := effect.Evaluator{Store: &tx.records, Editor: &tx.records, Enlarger: &tx.records, Searcher: &tx.records, Rebaser: &tx.records}
 	out, err := evaluator.Apply(c)
 	tx.opRefusal = evaluator.OpRefusal
 	tx.pacer.AddWork(evaluator.Work)

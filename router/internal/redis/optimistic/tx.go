@@ -195,6 +195,8 @@ type entry struct {
 	// collection. Otherwise it is zero, and the key itself identifies the tree. entry.treeID returns the right ID in
 	// both cases.
 	tree treeID
+	// derivation is set if the collection is a sorted set that its shard may prune during the attempt.
+	derivation *derivation
 	// expiryMs is the Unix time at which the key expires, or zero. Use clock.expiryOf to read it.
 	expiryMs uint64
 
@@ -297,6 +299,9 @@ func (tx *Tx) load(key []byte) (entry, error) {
 	}
 	e.exists, e.value, e.expiryMs = r.Found, r.Value, r.ExpiryMs
 	e.typ = collection.Type(r.Type)
+	if awaitsPrune(r.GetResponse) {
+		e.derivation = &derivation{head: r.Value}
+	}
 	return e, tx.store(e)
 }
 

@@ -16,8 +16,8 @@ import (
 // the shard before it acts on the result.
 //
 // Invariant: an entry holds exactly the data that its key had at the entry's version, including any tree nodes of a
-// collection. So if the version is still current, all of that data is too. Correctness depends on nothing else in the
-// Cache.
+// collection. So if the version is still current, all of that data is too, or a prune has replaced it by other nodes
+// with the same elements (C36). Correctness depends on nothing else in the Cache.
 //
 // Eviction uses two maps, young and old. Each round stores all records that it has used in the young map. When that
 // map reaches half of the Cache's size, it becomes the old map, and the previous old map is dropped. So a record is

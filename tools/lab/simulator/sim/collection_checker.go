@@ -291,8 +291,10 @@ func (k *callCheck) checkFetched(c *bankCall, state *effect) {
 	if state == nil {
 		return
 	}
+	head := string(c.answer.Answers[0].GetGet().Value)
+	state = state.prunedTo(head)
 	differs := func(n *kvpb.CollectionNode) bool { return !bytes.Equal(n.Data, state.contents.nodes[n.Number]) }
-	if string(c.answer.Answers[0].GetGet().Value) != state.value || slices.ContainsFunc(c.nodes, differs) {
+	if head != state.value || slices.ContainsFunc(c.nodes, differs) {
 		k.fail("%v has a head or a node that version %d does not have", c, state.version)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 	fsmeffect "github.com/miruvor/miruvor/shard/effect"
@@ -42,6 +43,15 @@ func (m nodeMap) Node(number uint64) ([]byte, error) {
 	return data, nil
 }
 
+func (m nodeMap) apply(c *tree.Changes) {
+	for _, number := range c.Freed {
+		delete(m, number)
+	}
+	for _, node := range c.Written {
+		m[node.Number] = node.Data
+	}
+}
+
 // stored returns the key's state after the write e, in the form that an op takes as input. If e is nil, the key is
 // absent.
 func (e *effect) stored(nowMs uint64) collection.Stored {
@@ -65,6 +75,29 @@ func (e *effect) firstFieldExpiry() uint64 {
 
 func (e *effect) awaitsPrune() bool {
 	return !e.deleted && e.typ == collection.SortedSet && collection.NextPrune([]byte(e.value)) != 0
+}
+
+// prunedTo returns the state after this write once the shard has pruned it so far that it has the given head. A prune is
+// no write, so the history lacks it (C36). The result is e if no number of prunes leads to that head.
+func (e *effect) prunedTo(head string) *effect {
+	for at := e; at.value != head && at.awaitsPrune(); {
+		// The time of a step only decides when the next one is due.
+		pauseMs := collection.NextPrune([]byte(at.pruned(0).value))
+		at = at.pruned(max(collection.NextPrune([]byte(head)), pauseMs) - pauseMs)
+		if at.value == head {
+			return at
+		}
+	}
+	return e
+}
+
+func (e *effect) pruned(nowMs uint64) *effect {
+	result, err := collection.Run(&collection.Op{Code: collection.ZPrune}, e.stored(nowMs))
+	invariant.NoError(err, "prune the copy of a sorted set")
+	next := *e
+	next.value, next.contents = string(result.Body), &contents{nodes: maps.Clone(e.contents.nodes)}
+	next.contents.nodes.apply(&result.Changes)
+	return &next
 }
 
 // shownValue returns the value that a scan or a watch shows after this write. For a collection, that value is empty.
@@ -115,16 +148,23 @@ func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
 	if !isCollectionKey(string(c.Key)) {
 		return
 	}
+	if c.KeepsVersion {
+		v.node.world.collections.counts.Prunes++
+		return
+	}
 	e := &effect{key: string(c.Key), deleted: c.Deleted, source: &opSource{}}
 	if !c.Deleted {
 		c.Record.Version = version
 		e.value = string(keys.AppendRecord(nil, c.Record))
 	}
 	if c.Op != nil {
-		e.source = &opSource{bytes.Clone(c.Op.Encoded), c.Op.NowMs}
+		e.source = &opSource{op: bytes.Clone(c.Op.Encoded), nowMs: c.Op.NowMs}
 	}
 	if c.String != nil {
-		e.source = &opSource{bytes.Clone(c.String.Op), c.String.NowMs}
+		e.source = &opSource{op: bytes.Clone(c.String.Op), nowMs: c.String.NowMs}
+	}
+	if c.Replaced.IsCollection() {
+		e.source.head = string(c.Replaced.Value)
 	}
 	v.node.observed[id] = e
 }
@@ -134,6 +174,7 @@ func (v observedView) Observe(sequence, version uint64, c fsmeffect.Change) {
 type opSource struct {
 	op    []byte
 	nowMs uint64
+	head  string // of the collection that the write has found
 }
 
 // GetMany reads the given keys. If a read request asks for a node of a collection's B+tree, GetMany sometimes lets
@@ -183,6 +224,7 @@ func (n *node) addObserved(t *touched, from, to uint64) {
 // replay finds the client call that made a new write, and computes what the key holds after that write.
 func (x *collections) replay(before, e *effect) {
 	e.contents = &contents{}
+	before = before.prunedTo(e.source.head)
 	switch c := e.contents; {
 	case len(e.source.op) > 0:
 		x.replayOp(before, e)
@@ -215,7 +257,7 @@ func (x *collections) replayOp(before, e *effect) {
 	case collection.HReap:
 		x.counts.Reaps++
 	case collection.ZPrune:
-		x.counts.Prunes++
+		x.fail("a prune gives %q the new version %d", e.key, e.version)
 	default:
 		c.call, c.index = x.operationOf(op.Seed)
 	}
@@ -240,12 +282,7 @@ func (x *collections) replayOp(before, e *effect) {
 	if result.Effect == collection.Updated {
 		c.nodes = maps.Clone(before.contents.nodes)
 	}
-	for _, number := range result.Freed {
-		delete(c.nodes, number)
-	}
-	for _, node := range result.Written {
-		c.nodes[node.Number] = node.Data
-	}
+	c.nodes.apply(&result.Changes)
 	x.counts.Ops++
 	if !e.deleted && c.isDeep(result.Body) {
 		x.counts.DeepTrees++

@@ -44,6 +44,7 @@ func compareNodes(view engine.View, e *effect) (differs error) {
 	if err != nil {
 		return err
 	}
+	e = e.prunedTo(string(head.Value))
 	stored := collection.Stored{Exists: true, Type: e.typ, Body: []byte(e.value), Nodes: e.contents.nodes}
 	err = collection.Check(stored, func(number uint64) {
 		key := keys.NodeKey(partition.Of([]byte(e.key)), head.Collection, number)
@@ -88,13 +89,16 @@ func (x *collections) settle() {
 
 func (x *collections) unsettled() string {
 	for _, k := range x.keys() {
-		if e := x.newest(k.name); e.expiry != 0 || e.firstFieldExpiry() != 0 || e.awaitsPrune() {
+		if e := x.newest(k.name); e.expiry != 0 || e.firstFieldExpiry() != 0 {
 			return fmt.Sprintf("%q is not reaped", k.name)
 		}
 	}
 	for _, id := range x.shardIDs() {
 		for _, m := range x.shape.members[id-1] {
 			n := x.nodes[m]
+			if key := x.unprunedKey(n, engine.Space(n.rows[id].GetSpace())); key != "" {
+				return fmt.Sprintf("store %v has not pruned %q", n.id, key)
+			}
 			if count, _ := n.sumRecords(engine.Space(n.rows[id].GetSpace()), keys.Garbage); count > 0 {
 				return fmt.Sprintf("store %v has %d garbage records in shard %v", n.id, count, id)
 			}
@@ -104,6 +108,23 @@ func (x *collections) unsettled() string {
 		}
 	}
 	return x.behind()
+}
+
+// unprunedKey returns a key of the space whose sorted set has stale names, or "".
+func (x *collections) unprunedKey(n *node, space engine.Space) string {
+	view, err := n.engine.View(space)
+	if err != nil {
+		x.fail("store %v cannot read space %d: %v", n.id, space, err)
+		return ""
+	}
+	defer view.Release()
+	for _, k := range x.keys() {
+		value, _, _ := view.Get(keys.AppendData(nil, []byte(k.name))) // checkContents reports a record that is unreadable
+		if r, _ := keys.ParseRecord(value); r.Type == collection.SortedSet && collection.NextPrune(r.Value) != 0 {
+			return k.name
+		}
+	}
+	return ""
 }
 
 // sumRecords counts and hashes the records with a prefix.

@@ -282,10 +282,10 @@ func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, s
 		x.world.fail("store %v installs shard %v at sequence %d, and its history ends at %d", n.id, id, state.Sequence, len(h.effects))
 		return
 	}
-	want := map[string]string{}
+	want := map[string]effect{}
 	for _, e := range h.effects[:state.Sequence] {
 		if delete(want, e.key); !e.deleted && !e.foreign {
-			want[e.key] = e.value
+			want[e.key] = e
 		}
 	}
 	view, err := n.engine.View(space)
@@ -309,9 +309,9 @@ func (x *Checker) checkContents(n *node, id ident.ShardID, space engine.Space, s
 	for ok := it.First(); ok; ok = it.Next() {
 		key := string(keys.UserKey(it.Key()))
 		r, err := keys.ParseRecord(it.Value())
-		if value, known := want[key]; err != nil || !known || value != string(r.Value) {
+		if e, known := want[key]; err != nil || !known || e.prunedTo(string(r.Value)).value != string(r.Value) {
 			x.world.fail("store %v installs shard %v at sequence %d with key %q as %q, and the history has %q there: %v",
-				n.id, id, state.Sequence, key, r.Value, value, err)
+				n.id, id, state.Sequence, key, r.Value, e.value, err)
 			return
 		}
 		delete(want, key)
