@@ -72,7 +72,8 @@ const (
 
 	// Pruning lets the removal of stale names from a sorted set keep the version of its key.
 	Pruning Level = 14
-	// TimeJumps lets a shard record a jump of its time, so that a reset knows which expiry times to set back.
+	// TimeJumps lets a record say when its TTL started, so that a reset knows which expiry times to set back. A shard
+	// also notes the jumps of its time, to report the keys that may have expired early.
 	TimeJumps Level = 14
 
 	// Newest is the highest level that this build reads and writes.

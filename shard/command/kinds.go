@@ -122,6 +122,8 @@ const (
 	TxnPiece
 	// SetGate sets the [Gate] in Command.Value. All later writes get versions above Command.Number (G3). It has no key.
 	SetGate
+	// EndRedating ends the pass that sets expiries back after the reset from the time Command.Number (R86). It has no key.
+	EndRedating
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -172,6 +174,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	ResetTime:      {level: level.Clocks, operands: signedNumber},
 	TxnPiece:       {level: level.Large, operands: numberAndValue, rewrites: true},
 	SetGate:        {level: level.Spread, operands: numberAndValue},
+	EndRedating:    {level: level.TimeJumps, operands: signedNumber},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.

@@ -63,7 +63,7 @@ func (c *Command) checkKey() error {
 		return c.checkVerify()
 	case Count:
 		return c.checkCount()
-	case ResetTime:
+	case ResetTime, EndRedating:
 		return c.checkResetTime()
 	case Mark, EndShard:
 		return c.checkSplit()

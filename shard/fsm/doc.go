@@ -21,7 +21,8 @@
 //	retries of a write; how long they are known   sessions.go; limits.go
 //	how far a session's clock may be off          kvnode/store/sessions.go
 //	the index of expiries; keys reaped per entry  expiry.go (MaxReap)
-//	what a reset of the time changes              time_reset.go
+//	what a reset of the time changes              time_reset.go; of expiries, time_redate.go
+//	when keys count as expired early              time_jumps.go
 //	when expired keys are reaped                  kvnode/store/upkeep/expiry.go
 //	the history of changes; its pages             feed.go, feed_format.go; feed_page.go, feed_recent.go
 //	valid membership changes                      plan.go, configuration.go

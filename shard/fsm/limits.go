@@ -91,12 +91,21 @@ const (
 	MaxEffects = 16 << 20
 )
 
-// These limits apply to the expiry times that are set back with the shard's time (time_reset.go).
+// These limits apply to the expiry times that are set back with the shard's time (time_redate.go).
 const (
-	// maxRedatedTTLMs is long enough for locks and rate limits.
+	// maxRedatedTTLMs is long enough for locks and rate limits. It applies below level.TimeJumps.
 	maxRedatedTTLMs = 60 * 60 * 1000
 	// maxRedatedBytes bounds the values that one command rewrites, apart from its last one.
 	maxRedatedBytes = 256 << 10
+)
+
+// These limits apply to the [Timeline] (time_jumps.go). Changing one needs a new feature level.
+const (
+	// minJumpMs is the least gap between two entries that is noted, and the least lead that is reported. It is well
+	// above the skew between two leaders.
+	minJumpMs        = 10 * 1000
+	maxJumps         = 16
+	maxEarlyExpiries = 4
 )
 
 // These limits apply to the outcomes that are stored to answer retries (sessions.go).

@@ -66,6 +66,8 @@ type Machine struct {
 	txns     txns
 	uploads  []upload
 	journal  journal
+	// timeline differs from storedTimeline until the next Flush.
+	timeline, storedTimeline *Timeline
 	// evaluator runs commands on the machine's records. It also adds up their cost, which is limited for each log
 	// entry.
 	evaluator     effect.Evaluator
@@ -89,6 +91,8 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	s.Level = level.Of(s.Level)
 	m := &Machine{shard: shard, peer: peer, view: view, state: s, conf: c, sessions: newSessions(defaultSessionLimits)}
 	m.committedState, m.committedConf = s, c
+	m.timeline = &Timeline{}
+	m.storedTimeline = m.timeline
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
 	m.evaluator.RangesHold = m.rangesHold
@@ -183,6 +187,7 @@ func (m *Machine) Flush(b engine.Batch) error {
 	m.counters.flush(b, m.view.Space())
 	m.flushSessions(b)
 	m.flushTxns(b)
+	m.flushTimeline(b)
 	if m.feed.tailChanged || m.feed.boundsChanged {
 		m.flushFeed(b)
 	}
@@ -226,6 +231,9 @@ func (m *Machine) Load() error {
 		return err
 	}
 	if err := m.loadUploads(); err != nil {
+		return err
+	}
+	if err := m.loadTimeline(); err != nil {
 		return err
 	}
 	m.loaded = true
@@ -289,6 +297,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	m.sessions.writes, m.sessions.level = h.Count, m.state.Level
 	m.evaluator.Work, m.bytesReturned = 0, 0
 	if err == nil {
+		m.noteEntryTime(h.Time)
 		m.state.Time = max(m.state.Time, h.Time)
 		m.state.LastLeader = LastLeader{Term: e.Term, Leader: h.Proposer}
 	}
@@ -320,6 +329,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		}
 		run.SetsGate = run.SetsGate || c.Kind == command.SetGate
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
+		m.notePastExpiries(&c)
 		workBefore := m.beginCost()
 		outcome, err := m.applyOnce(&c, e.Index)
 		if err != nil {
@@ -366,6 +376,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out = m.setGate(c)
 	case command.ResetTime:
 		out.Applied, err = m.resetTime(uint64(c.Number))
+	case command.EndRedating:
+		out.Applied = m.endRedating(uint64(c.Number))
 	case command.FeedSet:
 		m.setFeed(c)
 		out.Applied = true

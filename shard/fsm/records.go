@@ -20,6 +20,7 @@ type savepoint struct {
 	counterChanges    int
 	sequence, indexed uint64
 	hadNodes          bool
+	timeline          *Timeline
 }
 
 func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
@@ -77,7 +78,8 @@ func (s records) AllowsBlindWrites(key []byte) bool {
 func (s records) Write(c effect.Change) (uint64, error) { return s.writeAt(&c, s.Now()) }
 
 func (s records) writeAt(c *effect.Change, nowMs uint64) (uint64, error) {
-	s.m.state.LastReset.redate(c, nowMs)
+	s.m.noteRemovedExpiry(c, nowMs)
+	s.m.dateExpiry(c, nowMs)
 	if s.m.observer != nil {
 		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, *c)
 	}
@@ -110,6 +112,7 @@ func (s records) Savepoint() {
 		written: len(m.overlay.written), sequence: m.state.Sequence, indexed: m.expiry.indexed,
 		hadNodes:       m.trees.hadNodes,
 		counterChanges: len(m.counters.changes),
+		timeline:       m.timeline,
 	}
 }
 
@@ -121,6 +124,7 @@ func (s records) Rollback() error {
 	m.trees.rollback(m.trees.mark)
 	m.trees.hadNodes = m.savepoint.hadNodes
 	m.counters.rollback(m.savepoint.counterChanges)
+	m.timeline = m.savepoint.timeline
 	return nil
 }
 

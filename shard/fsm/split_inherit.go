@@ -38,6 +38,7 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 		state.Applied = end.At
 	}
 	m.inheritHistory(b, child)
+	m.inheritTimeline(b, child)
 	if m.trees.hadNodes {
 		putHadNodes(b, child)
 	}

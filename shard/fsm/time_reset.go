@@ -1,9 +1,9 @@
 package fsm
 
 import (
-	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -17,12 +17,12 @@ type TimeReset struct {
 
 func (t *TimeReset) stepMs() uint64 { return t.FromMs - t.ToMs }
 
-// lastRedatedMs is the latest expiry time that is set back with the shard's time. Only short TTLs qualify, because a
-// record does not say by which time its expiry was set.
+// lastRedatedMs is the latest expiry time that is set back with the shard's time. Only short TTLs qualify, because
+// below level.TimeJumps a record does not say by which time its expiry was set.
 func (t *TimeReset) lastRedatedMs() uint64 { return t.FromMs + min(t.stepMs(), maxRedatedTTLMs) }
 
-// awaitsRedating reports whether a record's expiry has yet to be set back. Otherwise a lock that was taken in the wrong
-// time would last until the clocks get there.
+// awaitsRedating guesses whether a record's expiry has yet to be set back. It is the rule of the [Redating] below
+// level.TimeJumps.
 func (t *TimeReset) awaitsRedating(r *keys.Record) bool {
 	return r.Version <= t.Version && t.FromMs < r.Expiry && r.Expiry <= t.lastRedatedMs()
 }
@@ -44,6 +44,9 @@ func (m *Machine) resetTime(toMs uint64) (applied bool, err error) {
 	if expired, err := m.holdsExpired(); expired || err != nil {
 		return false, err
 	}
+	if m.state.Level >= level.TimeJumps {
+		m.resetTimeline(toMs)
+	}
 	m.state.Time = toMs
 	m.state.LastReset = TimeReset{FromMs: fromMs, ToMs: toMs, Version: m.state.Version()}
 	m.sessions.restartAt(toMs)
@@ -52,6 +55,16 @@ func (m *Machine) resetTime(toMs uint64) (applied bool, err error) {
 		f.boundsChanged = true
 	}
 	return true, nil
+}
+
+// resetTimeline records what the wrong time has cost, forgets its jumps, and begins the [Redating].
+func (m *Machine) resetTimeline(toMs uint64) {
+	if m.state.Mode.Kind != command.Standby {
+		m.recordEarlyExpiry(toMs)
+	}
+	t := m.editTimeline()
+	t.jumps = slices.DeleteFunc(t.jumps, func(j jump) bool { return j.toMs > toMs })
+	t.Redating = Redating{Pending: true, expiring: m.expiry.indexed}
 }
 
 func (m *Machine) holdsExpired() (bool, error) {
@@ -89,63 +102,4 @@ func (s *sessions) restartAt(ms uint64) {
 // The shard no longer knows whether it has applied or aborted such a request.
 func (m *Machine) predatesReset(ms uint64) bool {
 	return m.state.LastReset != TimeReset{} && command.IsFromFuture(ms, m.state.Time)
-}
-
-// PlanRedating returns a command that gives keys the time to live that they had just before the last reset. It
-// also resumes the pruning of sorted sets (C31).
-//
-// The search begins at the cursor, which is nil at first. The command is nil if it has found nothing, and "next" is nil at
-// its end. Call it only when all applied writes have been committed to the engine.
-func (m *Machine) PlanRedating(cursor []byte) (c *command.Command, next []byte, err error) {
-	reset := m.state.LastReset
-	if cursor == nil {
-		cursor = keys.AppendExpiry(nil, reset.FromMs+1, nil)
-	}
-	it, err := m.Iterate(cursor, keys.AppendExpiry(nil, reset.lastRedatedMs()+1, nil))
-	if err != nil {
-		return nil, nil, err
-	}
-	defer it.Close()
-	var writes []command.Command
-	for ok, seen, size := it.First(), 0, 0; ok; ok, seen = it.Next(), seen+1 {
-		if seen == MaxReap || size >= maxRedatedBytes {
-			next = bytes.Clone(it.Key())
-			break
-		}
-		r, key, err := m.readIndexed(it.Key(), it.Value())
-		if err != nil {
-			return nil, nil, err
-		}
-		size += len(r.Value)
-		// A gate would refuse the whole batch. A copy gets its new expiry from its original (G4).
-		if kind := m.state.Gates.Of(key).Kind; kind == command.GateLoading || kind == command.GateMoved {
-			continue
-		}
-		if reset.awaitsRedating(&r) {
-			writes = append(writes, command.Command{
-				Kind: command.Expire, Key: bytes.Clone(key), Expiry: command.Expiry{Lifetime: command.Until, Ms: r.Expiry - reset.stepMs()},
-				Condition: command.Condition{Guard: command.IfVersion, Version: r.Version},
-			})
-		}
-		if r.NeedsPrune(m.state.Time) {
-			writes = append(writes, Reap(key, r.Version))
-		}
-	}
-	if len(writes) > 0 {
-		c = &command.Command{Kind: command.Batch, Writes: writes}
-	}
-	return c, next, it.Err()
-}
-
-// readIndexed returns the record that an entry of the expiry index names, or a zero record if there is none.
-func (m *Machine) readIndexed(indexKey, indexValue []byte) (keys.Record, []byte, error) {
-	_, key, _, err := keys.ParseExpiry(indexKey, indexValue)
-	if err != nil {
-		return keys.Record{}, nil, err
-	}
-	r, err := m.read(key)
-	if r == nil {
-		return keys.Record{}, key, err
-	}
-	return *r, key, err
 }

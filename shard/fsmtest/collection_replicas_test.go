@@ -10,6 +10,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -130,8 +131,11 @@ func (w *workload) step() command.Command {
 
 // runReplicas applies a workload to a leader that commits every entry, and to followers that end their
 // batches and restart at other entries. Two of these share a cache. It returns the leader.
-func runReplicas(t *testing.T, seed uint64, entries int) *scene {
+func runReplicas(t *testing.T, at level.Level, seed uint64, entries int) *scene {
 	leader, followers := newScene(t), []*scene{newScene(t), newScene(t), newScene(t)}
+	for _, s := range append(followers, leader) {
+		s.Shard = newShard(1, fsm.NewState(1, at, 0))
+	}
 	cache := fsm.NewCache(4 << 10 << (seed % 10))
 	followers[0].cache, followers[2].cache = cache, cache
 	w := workload{Rand: rand.New(rand.NewPCG(seed, 1)), leader: leader, keys: []string{"a", "b", "c"}}
@@ -167,7 +171,7 @@ func runReplicas(t *testing.T, seed uint64, entries int) *scene {
 // R38.
 func TestCollectionsDoNotDependOnWhereBatchesEnd(t *testing.T) {
 	for seed := range uint64(20) {
-		runReplicas(t, seed, 10+6*int(seed))
+		runReplicas(t, level.Newest, seed, 10+6*int(seed))
 	}
 }
 
@@ -177,7 +181,7 @@ func TestCollectionsAreStoredAsAtLevel7(t *testing.T) {
 	const want = "e3e7629549d2d027729061e3c412c05f576ab8c09606562850e64c154166a36e"
 	digest := sha256.New()
 	for seed := range uint64(3) {
-		s := runReplicas(t, seed, 100)
+		s := runReplicas(t, level.TimeJumps-1, seed, 100)
 		for _, prefix := range []keys.Prefix{keys.Data, keys.Garbage, keys.Nodes, keys.Session} {
 			fmt.Fprint(digest, s.stored(prefix))
 		}

@@ -147,7 +147,7 @@ func TestASmallWriteToALargeStringTouchesOneChunk(t *testing.T) {
 		t.Errorf("a failing put has copied %d bytes of a string that was only put", read)
 	}
 	s.Apply(expire, 1)
-	if got := keys.AppendRecord(nil, *s.record(key))[11:]; fmt.Sprintf("%x %x", got[:1], got[9:]) != "40 000180897a" {
+	if got := keys.AppendRecord(nil, *s.record(key)); fmt.Sprintf("%x %x %x", got[:1], got[9:14], got[22:]) != "04 e907e80740 000180897a" {
 		t.Errorf("the format of a head has changed: %x", got)
 	}
 	for i, c := range []command.Command{

@@ -3,7 +3,9 @@ package fsmtest
 import (
 	"bytes"
 	"testing"
+	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -99,13 +101,15 @@ func TestTheHistoryAgesFromAReset(t *testing.T) {
 }
 
 func TestACounterThatIsWrittenRightAfterAResetStillExpires(t *testing.T) {
-	s, key := New(), []byte("rate")
-	s.Apply(command.Command{Kind: command.Put, Key: key, Value: []byte("1"), Expiry: command.Expiry{Lifetime: command.For, Ms: 60_000}}, futureMs)
-	s.resetTo(presentMs)
-	for range 2 {
-		s.Apply(command.Command{Kind: command.Increment, Key: key, Number: 1}, presentMs+5)
-		if got := s.record(key).Expiry; got != presentMs+60_000 {
-			t.Errorf("it expires at %d, want %d", got, presentMs+60_000)
+	for at, want := range map[level.Level]uint64{level.TimeJumps - 1: presentMs + 60_000, level.TimeJumps: presentMs + 60_005} {
+		s, key := newShard(1, fsm.NewState(1, at, 0)), []byte("rate")
+		s.putFor("rate", time.Minute, futureMs)
+		s.resetTo(presentMs)
+		for range 2 {
+			s.Apply(command.Command{Kind: command.Increment, Key: key, Number: 1}, presentMs+5)
+			if got := s.record(key).Expiry; got != want {
+				t.Errorf("level %d: it expires at %d, want %d", at, got, want)
+			}
 		}
 	}
 }

@@ -66,6 +66,8 @@ var (
 	// HadNodes is set to 1 when the shard first stores a large collection as a tree of nodes. From then on, a put
 	// must read the old record, in case it has nodes to free (C9). In a split, the new shards inherit this key.
 	HadNodes = []byte{byte(Meta), 'n'}
+	// Timeline holds the jumps of the shard's time, and what wrong clocks have cost (fsm.Timeline).
+	Timeline = []byte{byte(Meta), 'j'}
 )
 
 // CountCursor is the engine key that stores how far a shard has got in counting its existing keys and bytes by

@@ -17,6 +17,9 @@ type Record struct {
 	Version uint64
 	// Expiry is when the record expires, in ms since 1970 by the shard's clock. Zero means never.
 	Expiry uint64
+	// TTL is the duration in ms from which Expiry was computed. It is zero if the expiry was given as a time, or was
+	// set below level.TimeJumps.
+	TTL uint64
 	// Collection is the collection's ID. A large collection is spread over several records, whose engine keys contain
 	// this ID.
 	Collection uint64
@@ -29,6 +32,8 @@ const (
 	// headFormat marks the record of a collection. The layout is: u8 format, u64 version, uvarint expiry, u8 type,
 	// u64 collection ID, body.
 	headFormat = 2
+	// withTTL is added to either format if the uvarint TTL follows the expiry.
+	withTTL = 2
 )
 
 // IsHead reports whether the record is the head of a collection or of a chunked string, and so holds no value. It is
@@ -37,6 +42,14 @@ func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String 
 
 // Expired reports whether the record has expired at the given shard time.
 func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
+
+// StartMs returns the shard's time at which the TTL was set, or zero if that is unknown.
+func (r *Record) StartMs() uint64 {
+	if r.TTL == 0 {
+		return 0
+	}
+	return r.Expiry - r.TTL
+}
 
 // HasExpiredFields reports whether the record is a hash with expired fields that must be removed (C29). It reports
 // false if the whole key has expired.
@@ -77,8 +90,12 @@ func AppendRecord(b []byte, r Record) []byte {
 	b = append(b, stringFormat)
 	b = binary.LittleEndian.AppendUint64(b, r.Version)
 	b = binary.AppendUvarint(b, r.Expiry)
+	if r.TTL != 0 {
+		b[start] += withTTL
+		b = binary.AppendUvarint(b, r.TTL)
+	}
 	if r.IsHead() {
-		b[start] = headFormat
+		b[start] += headFormat - stringFormat
 		b = binary.LittleEndian.AppendUint64(append(b, byte(r.Type)), r.Collection)
 	}
 	return append(b, r.Value...)
@@ -86,7 +103,7 @@ func AppendRecord(b []byte, r Record) []byte {
 
 // ParseRecord decodes a record; its value points into b.
 func ParseRecord(b []byte) (Record, error) {
-	if err := CheckFormat(b, headFormat); err != nil {
+	if err := CheckFormat(b, headFormat+withTTL); err != nil {
 		return Record{}, fmt.Errorf("record: %w", err)
 	}
 	if len(b) < 10 {
@@ -97,7 +114,16 @@ func ParseRecord(b []byte) (Record, error) {
 		return Record{}, errors.New("record: no expiry")
 	}
 	r := Record{Version: binary.LittleEndian.Uint64(b[1:]), Expiry: expiry, Value: b[9+n:]}
-	if b[0] == stringFormat {
+	format := b[0]
+	if format > headFormat {
+		format -= withTTL
+		r.TTL, n = binary.Uvarint(r.Value)
+		if r.TTL == 0 {
+			return Record{}, errors.New("record: no TTL")
+		}
+		r.Value = r.Value[n:]
+	}
+	if format == stringFormat {
 		return r, nil
 	}
 	rest := r.Value

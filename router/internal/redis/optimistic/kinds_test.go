@@ -66,6 +66,7 @@ var shardExamples = map[command.Kind]command.Command{
 	command.SetMode:     {},
 	command.Verify:      {},
 	command.ResetTime:   {Number: 1},
+	command.EndRedating: {Number: 1},
 	command.Count:       {Number: 1},
 	command.Evict:       {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
 	command.Reap:        {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
