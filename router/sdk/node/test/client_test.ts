@@ -314,7 +314,9 @@ test("a sampled call sends its span", async (t) => {
     return span.spanContext();
   });
 
-  const spans = exporter.getFinishedSpans();
+  // The provider is global, so it also sees the renewals of claims that earlier tests have left.
+  const traces = [unsampled.traceId, parent.traceId];
+  const spans = exporter.getFinishedSpans().filter((span) => traces.includes(span.spanContext().traceId));
   assert.deepEqual(
     spans.map((span) => [span.name, span.attributes["error.type"], span.parentSpanContext?.spanId]),
     [

@@ -424,11 +424,13 @@ class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
         trace.set_tracer_provider(provider)
         with trace.use_span(trace.NonRecordingSpan(trace.SpanContext(1, 1, is_remote=True))):
             await increment()  # not sampled
-        with trace.get_tracer("test").start_as_current_span("parent"):
+        with trace.get_tracer("test").start_as_current_span("parent") as started:
             await increment()
             self.assertEqual([record async for record in kv.scan()], [])
 
-        call, scan, parent = exporter.get_finished_spans()
+        # The provider is global, so it also sees the renewals of claims that earlier tests have left.
+        traces = (1, started.get_span_context().trace_id)
+        call, scan, parent = (span for span in exporter.get_finished_spans() if span.context.trace_id in traces)
         self.assertEqual(
             (call.name, call.attributes["error.type"], call.parent), ("increment", "OVERFLOW", parent.context)
         )
