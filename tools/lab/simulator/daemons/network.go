@@ -141,7 +141,9 @@ func (c *conn) Read(p []byte) (int, error) {
 		case n > 0 || err != nil || len(p) == 0:
 			return n, err
 		case delay > 0:
-			time.Sleep(delay) // in virtual time
+			// Closing must end the read at once. After a failed write, gRPC retries without a pause until its reader
+			// has failed too, and virtual time stands meanwhile.
+			_ = pause(c.open, delay)
 			continue
 		}
 		select {
