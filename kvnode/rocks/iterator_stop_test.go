@@ -4,11 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"testing"
-
-	"github.com/linxGnu/grocksdb"
 
 	"github.com/miruvor/miruvor/shard/engine"
 )
@@ -57,18 +54,18 @@ func TestAMoveReportsItsProgressAfterLittleWork(t *testing.T) {
 	for direction, seek := range map[int]func(engine.Iterator) bool{1: engine.Iterator.First, -1: engine.Iterator.Last} {
 		it, err := f.Iterate([]byte("d"), []byte("e"))
 		check(t, err)
-		skipped, total := countTombstones(t), uint64(0)
+		meter := newWorkMeter(t)
 		var previous []byte
 		it.OnProgress(func(at []byte) error {
-			n := skipped()
+			n := meter.lap().tombstones
 			if n > maxSkipped+1 || (previous != nil && bytes.Compare(at, previous) != direction) {
 				t.Errorf("%q follows %q, after %d tombstones", at, previous, n)
 			}
-			previous, total = bytes.Clone(at), total+n
+			previous = bytes.Clone(at)
 			return nil
 		})
-		if seek(it) || it.Err() != nil || total < tombstones-maxSkipped {
-			t.Errorf("the reports cover %d tombstones: %v", total, it.Err())
+		if seek(it) || it.Err() != nil || meter.total.tombstones < tombstones-maxSkipped {
+			t.Errorf("the reports cover %d tombstones: %v", meter.total.tombstones, it.Err())
 		}
 		stop := errors.New("stop")
 		it.OnProgress(func([]byte) error { return stop })
@@ -91,18 +88,4 @@ func TestAReusedIteratorForgetsItsFunctionForProgress(t *testing.T) {
 	defer it.Close()
 	it.First()
 	check(t, it.Err())
-}
-
-// countTombstones returns a function that says how many tombstones this goroutine has passed since its last call.
-func countTombstones(t *testing.T) func() uint64 {
-	runtime.LockOSThread()
-	t.Cleanup(runtime.UnlockOSThread)
-	grocksdb.SetPerfLevel(grocksdb.KEnableCount)
-	counters := grocksdb.NewPerfContext()
-	t.Cleanup(counters.Destroy)
-	counters.Reset()
-	return func() uint64 {
-		defer counters.Reset()
-		return counters.Metric(deletesSkipped)
-	}
 }
