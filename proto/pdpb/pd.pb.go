@@ -210,6 +210,61 @@ func (PeerChangeKind) EnumDescriptor() ([]byte, []int) {
 	return file_pdpb_pd_proto_rawDescGZIP(), []int{2}
 }
 
+type TimeoutCause int32
+
+const (
+	TimeoutCause_TIMEOUT_CAUSE_UNSPECIFIED TimeoutCause = 0
+	// The store got the request, and did not answer in time.
+	TimeoutCause_TIMEOUT_CAUSE_NO_ANSWER TimeoutCause = 1
+	// The store kept refusing the request for now.
+	TimeoutCause_TIMEOUT_CAUSE_BUSY TimeoutCause = 2
+	// The router reached no leader of the shard.
+	TimeoutCause_TIMEOUT_CAUSE_NO_LEADER TimeoutCause = 3
+)
+
+// Enum value maps for TimeoutCause.
+var (
+	TimeoutCause_name = map[int32]string{
+		0: "TIMEOUT_CAUSE_UNSPECIFIED",
+		1: "TIMEOUT_CAUSE_NO_ANSWER",
+		2: "TIMEOUT_CAUSE_BUSY",
+		3: "TIMEOUT_CAUSE_NO_LEADER",
+	}
+	TimeoutCause_value = map[string]int32{
+		"TIMEOUT_CAUSE_UNSPECIFIED": 0,
+		"TIMEOUT_CAUSE_NO_ANSWER":   1,
+		"TIMEOUT_CAUSE_BUSY":        2,
+		"TIMEOUT_CAUSE_NO_LEADER":   3,
+	}
+)
+
+func (x TimeoutCause) Enum() *TimeoutCause {
+	p := new(TimeoutCause)
+	*p = x
+	return p
+}
+
+func (x TimeoutCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TimeoutCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_pdpb_pd_proto_enumTypes[3].Descriptor()
+}
+
+func (TimeoutCause) Type() protoreflect.EnumType {
+	return &file_pdpb_pd_proto_enumTypes[3]
+}
+
+func (x TimeoutCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TimeoutCause.Descriptor instead.
+func (TimeoutCause) EnumDescriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{3}
+}
+
 type DiscoverRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Placement drivers of other clusters that the calling store or router has
@@ -4361,6 +4416,8 @@ type RouterState struct {
 	// An older router leaves it unset.
 	Traffic       *RouterTraffic   `protobuf:"bytes,25,opt,name=traffic,proto3" json:"traffic,omitempty"`
 	LimitRefusals []*LimitRefusals `protobuf:"bytes,26,rep,name=limit_refusals,json=limitRefusals,proto3" json:"limit_refusals,omitempty"`
+	// Empty unless the router's requests keep timing out.
+	Timeouts      []*Timeouts `protobuf:"bytes,27,rep,name=timeouts,proto3" json:"timeouts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4472,6 +4529,108 @@ func (x *RouterState) GetLimitRefusals() []*LimitRefusals {
 	return nil
 }
 
+func (x *RouterState) GetTimeouts() []*Timeouts {
+	if x != nil {
+		return x.Timeouts
+	}
+	return nil
+}
+
+// Timeouts counts a router's requests that have timed out for one cause at one store.
+type Timeouts struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Cause TimeoutCause           `protobuf:"varint,1,opt,name=cause,proto3,enum=miruvor.pd.v1.TimeoutCause" json:"cause,omitempty"`
+	// Zero with TIMEOUT_CAUSE_NO_LEADER.
+	Store      uint64 `protobuf:"varint,2,opt,name=store,proto3" json:"store,omitempty"`
+	Count      uint64 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
+	FirstMsAgo uint64 `protobuf:"varint,4,opt,name=first_ms_ago,json=firstMsAgo,proto3" json:"first_ms_ago,omitempty"`
+	LastMsAgo  uint64 `protobuf:"varint,5,opt,name=last_ms_ago,json=lastMsAgo,proto3" json:"last_ms_ago,omitempty"`
+	// The shard of the last request, and the last refusal that it got, if any.
+	Shard         uint64 `protobuf:"varint,6,opt,name=shard,proto3" json:"shard,omitempty"`
+	Refusal       string `protobuf:"bytes,7,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Timeouts) Reset() {
+	*x = Timeouts{}
+	mi := &file_pdpb_pd_proto_msgTypes[51]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Timeouts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Timeouts) ProtoMessage() {}
+
+func (x *Timeouts) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_pd_proto_msgTypes[51]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Timeouts.ProtoReflect.Descriptor instead.
+func (*Timeouts) Descriptor() ([]byte, []int) {
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+}
+
+func (x *Timeouts) GetCause() TimeoutCause {
+	if x != nil {
+		return x.Cause
+	}
+	return TimeoutCause_TIMEOUT_CAUSE_UNSPECIFIED
+}
+
+func (x *Timeouts) GetStore() uint64 {
+	if x != nil {
+		return x.Store
+	}
+	return 0
+}
+
+func (x *Timeouts) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *Timeouts) GetFirstMsAgo() uint64 {
+	if x != nil {
+		return x.FirstMsAgo
+	}
+	return 0
+}
+
+func (x *Timeouts) GetLastMsAgo() uint64 {
+	if x != nil {
+		return x.LastMsAgo
+	}
+	return 0
+}
+
+func (x *Timeouts) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Timeouts) GetRefusal() string {
+	if x != nil {
+		return x.Refusal
+	}
+	return ""
+}
+
 // LimitRefusals counts a router's recent refusals of one command at a limit that Redis lacks.
 type LimitRefusals struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -4488,7 +4647,7 @@ type LimitRefusals struct {
 
 func (x *LimitRefusals) Reset() {
 	*x = LimitRefusals{}
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4500,7 +4659,7 @@ func (x *LimitRefusals) String() string {
 func (*LimitRefusals) ProtoMessage() {}
 
 func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[51]
+	mi := &file_pdpb_pd_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4513,7 +4672,7 @@ func (x *LimitRefusals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitRefusals.ProtoReflect.Descriptor instead.
 func (*LimitRefusals) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LimitRefusals) GetNamespace() string {
@@ -4570,7 +4729,7 @@ type RouterTraffic struct {
 
 func (x *RouterTraffic) Reset() {
 	*x = RouterTraffic{}
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4582,7 +4741,7 @@ func (x *RouterTraffic) String() string {
 func (*RouterTraffic) ProtoMessage() {}
 
 func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[52]
+	mi := &file_pdpb_pd_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4595,7 +4754,7 @@ func (x *RouterTraffic) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterTraffic.ProtoReflect.Descriptor instead.
 func (*RouterTraffic) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RouterTraffic) GetLabels() map[string]string {
@@ -4646,7 +4805,7 @@ type ObservedMode struct {
 
 func (x *ObservedMode) Reset() {
 	*x = ObservedMode{}
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4658,7 +4817,7 @@ func (x *ObservedMode) String() string {
 func (*ObservedMode) ProtoMessage() {}
 
 func (x *ObservedMode) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[53]
+	mi := &file_pdpb_pd_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4671,7 +4830,7 @@ func (x *ObservedMode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObservedMode.ProtoReflect.Descriptor instead.
 func (*ObservedMode) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{53}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ObservedMode) GetName() string {
@@ -4698,7 +4857,7 @@ type RouterAck struct {
 
 func (x *RouterAck) Reset() {
 	*x = RouterAck{}
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4710,7 +4869,7 @@ func (x *RouterAck) String() string {
 func (*RouterAck) ProtoMessage() {}
 
 func (x *RouterAck) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[54]
+	mi := &file_pdpb_pd_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4723,7 +4882,7 @@ func (x *RouterAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RouterAck.ProtoReflect.Descriptor instead.
 func (*RouterAck) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{54}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RouterAck) GetWantsState() bool {
@@ -4741,7 +4900,7 @@ type ClusterStatusRequest struct {
 
 func (x *ClusterStatusRequest) Reset() {
 	*x = ClusterStatusRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4753,7 +4912,7 @@ func (x *ClusterStatusRequest) String() string {
 func (*ClusterStatusRequest) ProtoMessage() {}
 
 func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[55]
+	mi := &file_pdpb_pd_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4766,7 +4925,7 @@ func (x *ClusterStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusRequest.ProtoReflect.Descriptor instead.
 func (*ClusterStatusRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{55}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
 }
 
 type ClusterStatusResponse struct {
@@ -4815,7 +4974,7 @@ type ClusterStatusResponse struct {
 
 func (x *ClusterStatusResponse) Reset() {
 	*x = ClusterStatusResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4827,7 +4986,7 @@ func (x *ClusterStatusResponse) String() string {
 func (*ClusterStatusResponse) ProtoMessage() {}
 
 func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[56]
+	mi := &file_pdpb_pd_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4840,7 +4999,7 @@ func (x *ClusterStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterStatusResponse.ProtoReflect.Descriptor instead.
 func (*ClusterStatusResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{56}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ClusterStatusResponse) GetCluster() uint64 {
@@ -5027,7 +5186,7 @@ type Finding struct {
 
 func (x *Finding) Reset() {
 	*x = Finding{}
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5039,7 +5198,7 @@ func (x *Finding) String() string {
 func (*Finding) ProtoMessage() {}
 
 func (x *Finding) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[57]
+	mi := &file_pdpb_pd_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5052,7 +5211,7 @@ func (x *Finding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Finding.ProtoReflect.Descriptor instead.
 func (*Finding) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{57}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Finding) GetWhat() string {
@@ -5119,7 +5278,7 @@ type ListStoresRequest struct {
 
 func (x *ListStoresRequest) Reset() {
 	*x = ListStoresRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5131,7 +5290,7 @@ func (x *ListStoresRequest) String() string {
 func (*ListStoresRequest) ProtoMessage() {}
 
 func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[58]
+	mi := &file_pdpb_pd_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5144,7 +5303,7 @@ func (x *ListStoresRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresRequest.ProtoReflect.Descriptor instead.
 func (*ListStoresRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{58}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
 }
 
 type ListStoresResponse struct {
@@ -5156,7 +5315,7 @@ type ListStoresResponse struct {
 
 func (x *ListStoresResponse) Reset() {
 	*x = ListStoresResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5168,7 +5327,7 @@ func (x *ListStoresResponse) String() string {
 func (*ListStoresResponse) ProtoMessage() {}
 
 func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[59]
+	mi := &file_pdpb_pd_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5181,7 +5340,7 @@ func (x *ListStoresResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListStoresResponse.ProtoReflect.Descriptor instead.
 func (*ListStoresResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{59}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListStoresResponse) GetStores() []*StoreStatus {
@@ -5204,7 +5363,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5216,7 +5375,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[60]
+	mi := &file_pdpb_pd_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5229,7 +5388,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{60}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *StoreStatus) GetStore() *metapb.Store {
@@ -5278,7 +5437,7 @@ type ListShardsRequest struct {
 
 func (x *ListShardsRequest) Reset() {
 	*x = ListShardsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5290,7 +5449,7 @@ func (x *ListShardsRequest) String() string {
 func (*ListShardsRequest) ProtoMessage() {}
 
 func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[61]
+	mi := &file_pdpb_pd_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5303,7 +5462,7 @@ func (x *ListShardsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsRequest.ProtoReflect.Descriptor instead.
 func (*ListShardsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{61}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ListShardsRequest) GetShards() []uint64 {
@@ -5322,7 +5481,7 @@ type ListShardsResponse struct {
 
 func (x *ListShardsResponse) Reset() {
 	*x = ListShardsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5334,7 +5493,7 @@ func (x *ListShardsResponse) String() string {
 func (*ListShardsResponse) ProtoMessage() {}
 
 func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[62]
+	mi := &file_pdpb_pd_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5347,7 +5506,7 @@ func (x *ListShardsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListShardsResponse.ProtoReflect.Descriptor instead.
 func (*ListShardsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{62}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ListShardsResponse) GetShards() []*ShardStatus {
@@ -5373,7 +5532,7 @@ type ShardStatus struct {
 
 func (x *ShardStatus) Reset() {
 	*x = ShardStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5385,7 +5544,7 @@ func (x *ShardStatus) String() string {
 func (*ShardStatus) ProtoMessage() {}
 
 func (x *ShardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[63]
+	mi := &file_pdpb_pd_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5398,7 +5557,7 @@ func (x *ShardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardStatus.ProtoReflect.Descriptor instead.
 func (*ShardStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{63}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *ShardStatus) GetShard() *metapb.Shard {
@@ -5453,7 +5612,7 @@ type SplitProgress struct {
 
 func (x *SplitProgress) Reset() {
 	*x = SplitProgress{}
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5465,7 +5624,7 @@ func (x *SplitProgress) String() string {
 func (*SplitProgress) ProtoMessage() {}
 
 func (x *SplitProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[64]
+	mi := &file_pdpb_pd_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5478,7 +5637,7 @@ func (x *SplitProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitProgress.ProtoReflect.Descriptor instead.
 func (*SplitProgress) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{64}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *SplitProgress) GetSteps() []string {
@@ -5541,7 +5700,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5553,7 +5712,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[65]
+	mi := &file_pdpb_pd_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5566,7 +5725,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{65}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *ReplicaStatus) GetStore() uint64 {
@@ -5607,7 +5766,7 @@ type RecoverShardRequest struct {
 
 func (x *RecoverShardRequest) Reset() {
 	*x = RecoverShardRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5619,7 +5778,7 @@ func (x *RecoverShardRequest) String() string {
 func (*RecoverShardRequest) ProtoMessage() {}
 
 func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[66]
+	mi := &file_pdpb_pd_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5632,7 +5791,7 @@ func (x *RecoverShardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardRequest.ProtoReflect.Descriptor instead.
 func (*RecoverShardRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{66}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RecoverShardRequest) GetShard() uint64 {
@@ -5689,7 +5848,7 @@ type RecoverShardResponse struct {
 
 func (x *RecoverShardResponse) Reset() {
 	*x = RecoverShardResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5701,7 +5860,7 @@ func (x *RecoverShardResponse) String() string {
 func (*RecoverShardResponse) ProtoMessage() {}
 
 func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[67]
+	mi := &file_pdpb_pd_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5714,7 +5873,7 @@ func (x *RecoverShardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverShardResponse.ProtoReflect.Descriptor instead.
 func (*RecoverShardResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{67}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *RecoverShardResponse) GetShard() uint64 {
@@ -5784,7 +5943,7 @@ type LevelStatus struct {
 
 func (x *LevelStatus) Reset() {
 	*x = LevelStatus{}
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5796,7 +5955,7 @@ func (x *LevelStatus) String() string {
 func (*LevelStatus) ProtoMessage() {}
 
 func (x *LevelStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[68]
+	mi := &file_pdpb_pd_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5809,7 +5968,7 @@ func (x *LevelStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LevelStatus.ProtoReflect.Descriptor instead.
 func (*LevelStatus) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{68}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LevelStatus) GetLevel() uint32 {
@@ -5868,7 +6027,7 @@ type RecordsCopy struct {
 
 func (x *RecordsCopy) Reset() {
 	*x = RecordsCopy{}
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5880,7 +6039,7 @@ func (x *RecordsCopy) String() string {
 func (*RecordsCopy) ProtoMessage() {}
 
 func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[69]
+	mi := &file_pdpb_pd_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5893,7 +6052,7 @@ func (x *RecordsCopy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordsCopy.ProtoReflect.Descriptor instead.
 func (*RecordsCopy) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{69}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RecordsCopy) GetTerm() uint64 {
@@ -5952,7 +6111,7 @@ type OfferRecordsRequest struct {
 
 func (x *OfferRecordsRequest) Reset() {
 	*x = OfferRecordsRequest{}
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6123,7 @@ func (x *OfferRecordsRequest) String() string {
 func (*OfferRecordsRequest) ProtoMessage() {}
 
 func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[70]
+	mi := &file_pdpb_pd_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6136,7 @@ func (x *OfferRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsRequest.ProtoReflect.Descriptor instead.
 func (*OfferRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{70}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *OfferRecordsRequest) GetIdentity() *RegisterRequest {
@@ -6017,7 +6176,7 @@ type OfferRecordsResponse struct {
 
 func (x *OfferRecordsResponse) Reset() {
 	*x = OfferRecordsResponse{}
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6029,7 +6188,7 @@ func (x *OfferRecordsResponse) String() string {
 func (*OfferRecordsResponse) ProtoMessage() {}
 
 func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_pd_proto_msgTypes[71]
+	mi := &file_pdpb_pd_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6042,7 +6201,7 @@ func (x *OfferRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OfferRecordsResponse.ProtoReflect.Descriptor instead.
 func (*OfferRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_pd_proto_rawDescGZIP(), []int{71}
+	return file_pdpb_pd_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *OfferRecordsResponse) GetWantsRecords() bool {
@@ -6413,7 +6572,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
 	"\apeer_id\x18` \x01(\tR\x06peerId\x120\n" +
 	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\x120\n" +
-	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\x8c\x04\n" +
+	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xc1\x04\n" +
 	"\vRouterState\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12<\n" +
 	"\fbroken_links\x18\x02 \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12'\n" +
@@ -6427,7 +6586,17 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x04mode\x18\x17 \x01(\v2\x1b.miruvor.pd.v1.ObservedModeR\x04mode\x12\x18\n" +
 	"\arefusal\x18\x18 \x01(\tR\arefusal\x126\n" +
 	"\atraffic\x18\x19 \x01(\v2\x1c.miruvor.pd.v1.RouterTrafficR\atraffic\x12C\n" +
-	"\x0elimit_refusals\x18\x1a \x03(\v2\x1c.miruvor.pd.v1.LimitRefusalsR\rlimitRefusals\"\x93\x01\n" +
+	"\x0elimit_refusals\x18\x1a \x03(\v2\x1c.miruvor.pd.v1.LimitRefusalsR\rlimitRefusals\x123\n" +
+	"\btimeouts\x18\x1b \x03(\v2\x17.miruvor.pd.v1.TimeoutsR\btimeouts\"\xdb\x01\n" +
+	"\bTimeouts\x121\n" +
+	"\x05cause\x18\x01 \x01(\x0e2\x1b.miruvor.pd.v1.TimeoutCauseR\x05cause\x12\x14\n" +
+	"\x05store\x18\x02 \x01(\x04R\x05store\x12\x14\n" +
+	"\x05count\x18\x03 \x01(\x04R\x05count\x12 \n" +
+	"\ffirst_ms_ago\x18\x04 \x01(\x04R\n" +
+	"firstMsAgo\x12\x1e\n" +
+	"\vlast_ms_ago\x18\x05 \x01(\x04R\tlastMsAgo\x12\x14\n" +
+	"\x05shard\x18\x06 \x01(\x04R\x05shard\x12\x18\n" +
+	"\arefusal\x18\a \x01(\tR\arefusal\"\x93\x01\n" +
 	"\rLimitRefusals\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\tR\acommand\x12\x14\n" +
@@ -6590,7 +6759,12 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x1cPEER_CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x1e\n" +
 	"\x1aPEER_CHANGE_KIND_ADD_VOTER\x10\x01\x12 \n" +
 	"\x1cPEER_CHANGE_KIND_ADD_LEARNER\x10\x02\x12\x1b\n" +
-	"\x17PEER_CHANGE_KIND_REMOVE\x10\x032\xc2\b\n" +
+	"\x17PEER_CHANGE_KIND_REMOVE\x10\x03*\x7f\n" +
+	"\fTimeoutCause\x12\x1d\n" +
+	"\x19TIMEOUT_CAUSE_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17TIMEOUT_CAUSE_NO_ANSWER\x10\x01\x12\x16\n" +
+	"\x12TIMEOUT_CAUSE_BUSY\x10\x02\x12\x1b\n" +
+	"\x17TIMEOUT_CAUSE_NO_LEADER\x10\x032\xc2\b\n" +
 	"\x02PD\x12K\n" +
 	"\bDiscover\x12\x1e.miruvor.pd.v1.DiscoverRequest\x1a\x1f.miruvor.pd.v1.DiscoverResponse\x12K\n" +
 	"\bRegister\x12\x1e.miruvor.pd.v1.RegisterRequest\x1a\x1f.miruvor.pd.v1.RegisterResponse\x12W\n" +
@@ -6622,254 +6796,258 @@ func file_pdpb_pd_proto_rawDescGZIP() []byte {
 	return file_pdpb_pd_proto_rawDescData
 }
 
-var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_pdpb_pd_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_pdpb_pd_proto_msgTypes = make([]protoimpl.MessageInfo, 77)
 var file_pdpb_pd_proto_goTypes = []any{
 	(ReplicaState)(0),               // 0: miruvor.pd.v1.ReplicaState
 	(SplitStage)(0),                 // 1: miruvor.pd.v1.SplitStage
 	(PeerChangeKind)(0),             // 2: miruvor.pd.v1.PeerChangeKind
-	(*DiscoverRequest)(nil),         // 3: miruvor.pd.v1.DiscoverRequest
-	(*ForeignDriver)(nil),           // 4: miruvor.pd.v1.ForeignDriver
-	(*DiscoverResponse)(nil),        // 5: miruvor.pd.v1.DiscoverResponse
-	(*LeaderHint)(nil),              // 6: miruvor.pd.v1.LeaderHint
-	(*ClusterSettings)(nil),         // 7: miruvor.pd.v1.ClusterSettings
-	(*RegisterRequest)(nil),         // 8: miruvor.pd.v1.RegisterRequest
-	(*ReplaceStoreRequest)(nil),     // 9: miruvor.pd.v1.ReplaceStoreRequest
-	(*ReplaceStoreResponse)(nil),    // 10: miruvor.pd.v1.ReplaceStoreResponse
-	(*CheckRebuiltRequest)(nil),     // 11: miruvor.pd.v1.CheckRebuiltRequest
-	(*CheckRebuiltResponse)(nil),    // 12: miruvor.pd.v1.CheckRebuiltResponse
-	(*StoreReadiness)(nil),          // 13: miruvor.pd.v1.StoreReadiness
-	(*RegisterResponse)(nil),        // 14: miruvor.pd.v1.RegisterResponse
-	(*ReplicaReport)(nil),           // 15: miruvor.pd.v1.ReplicaReport
-	(*TxnReport)(nil),               // 16: miruvor.pd.v1.TxnReport
-	(*SplitReport)(nil),             // 17: miruvor.pd.v1.SplitReport
-	(*CopySummary)(nil),             // 18: miruvor.pd.v1.CopySummary
-	(*EndProof)(nil),                // 19: miruvor.pd.v1.EndProof
-	(*FollowerProgress)(nil),        // 20: miruvor.pd.v1.FollowerProgress
-	(*SealReport)(nil),              // 21: miruvor.pd.v1.SealReport
-	(*LogPosition)(nil),             // 22: miruvor.pd.v1.LogPosition
-	(*SnapshotProgress)(nil),        // 23: miruvor.pd.v1.SnapshotProgress
-	(*StoreStats)(nil),              // 24: miruvor.pd.v1.StoreStats
-	(*DurabilityReport)(nil),        // 25: miruvor.pd.v1.DurabilityReport
-	(*BrokenLink)(nil),              // 26: miruvor.pd.v1.BrokenLink
-	(*StoreProblem)(nil),            // 27: miruvor.pd.v1.StoreProblem
-	(*StoreReport)(nil),             // 28: miruvor.pd.v1.StoreReport
-	(*Orders)(nil),                  // 29: miruvor.pd.v1.Orders
-	(*Order)(nil),                   // 30: miruvor.pd.v1.Order
-	(*Suspend)(nil),                 // 31: miruvor.pd.v1.Suspend
-	(*Reserve)(nil),                 // 32: miruvor.pd.v1.Reserve
-	(*Form)(nil),                    // 33: miruvor.pd.v1.Form
-	(*Create)(nil),                  // 34: miruvor.pd.v1.Create
-	(*Change)(nil),                  // 35: miruvor.pd.v1.Change
-	(*PeerChange)(nil),              // 36: miruvor.pd.v1.PeerChange
-	(*RaiseFence)(nil),              // 37: miruvor.pd.v1.RaiseFence
-	(*Transfer)(nil),                // 38: miruvor.pd.v1.Transfer
-	(*Admit)(nil),                   // 39: miruvor.pd.v1.Admit
-	(*Discard)(nil),                 // 40: miruvor.pd.v1.Discard
-	(*MakeRoom)(nil),                // 41: miruvor.pd.v1.MakeRoom
-	(*Seal)(nil),                    // 42: miruvor.pd.v1.Seal
-	(*Unseal)(nil),                  // 43: miruvor.pd.v1.Unseal
-	(*PrepareSplit)(nil),            // 44: miruvor.pd.v1.PrepareSplit
-	(*Mark)(nil),                    // 45: miruvor.pd.v1.Mark
-	(*EndShard)(nil),                // 46: miruvor.pd.v1.EndShard
-	(*CopyParent)(nil),              // 47: miruvor.pd.v1.CopyParent
-	(*RouteVersion)(nil),            // 48: miruvor.pd.v1.RouteVersion
-	(*Route)(nil),                   // 49: miruvor.pd.v1.Route
-	(*WatchRoutesRequest)(nil),      // 50: miruvor.pd.v1.WatchRoutesRequest
-	(*RouteUpdate)(nil),             // 51: miruvor.pd.v1.RouteUpdate
-	(*RouterReport)(nil),            // 52: miruvor.pd.v1.RouterReport
-	(*RouterState)(nil),             // 53: miruvor.pd.v1.RouterState
-	(*LimitRefusals)(nil),           // 54: miruvor.pd.v1.LimitRefusals
-	(*RouterTraffic)(nil),           // 55: miruvor.pd.v1.RouterTraffic
-	(*ObservedMode)(nil),            // 56: miruvor.pd.v1.ObservedMode
-	(*RouterAck)(nil),               // 57: miruvor.pd.v1.RouterAck
-	(*ClusterStatusRequest)(nil),    // 58: miruvor.pd.v1.ClusterStatusRequest
-	(*ClusterStatusResponse)(nil),   // 59: miruvor.pd.v1.ClusterStatusResponse
-	(*Finding)(nil),                 // 60: miruvor.pd.v1.Finding
-	(*ListStoresRequest)(nil),       // 61: miruvor.pd.v1.ListStoresRequest
-	(*ListStoresResponse)(nil),      // 62: miruvor.pd.v1.ListStoresResponse
-	(*StoreStatus)(nil),             // 63: miruvor.pd.v1.StoreStatus
-	(*ListShardsRequest)(nil),       // 64: miruvor.pd.v1.ListShardsRequest
-	(*ListShardsResponse)(nil),      // 65: miruvor.pd.v1.ListShardsResponse
-	(*ShardStatus)(nil),             // 66: miruvor.pd.v1.ShardStatus
-	(*SplitProgress)(nil),           // 67: miruvor.pd.v1.SplitProgress
-	(*ReplicaStatus)(nil),           // 68: miruvor.pd.v1.ReplicaStatus
-	(*RecoverShardRequest)(nil),     // 69: miruvor.pd.v1.RecoverShardRequest
-	(*RecoverShardResponse)(nil),    // 70: miruvor.pd.v1.RecoverShardResponse
-	(*LevelStatus)(nil),             // 71: miruvor.pd.v1.LevelStatus
-	(*RecordsCopy)(nil),             // 72: miruvor.pd.v1.RecordsCopy
-	(*OfferRecordsRequest)(nil),     // 73: miruvor.pd.v1.OfferRecordsRequest
-	(*OfferRecordsResponse)(nil),    // 74: miruvor.pd.v1.OfferRecordsResponse
-	nil,                             // 75: miruvor.pd.v1.RegisterRequest.LabelsEntry
-	nil,                             // 76: miruvor.pd.v1.RouterTraffic.LabelsEntry
-	nil,                             // 77: miruvor.pd.v1.RouterTraffic.RatesEntry
-	nil,                             // 78: miruvor.pd.v1.RecordsCopy.RecordsEntry
-	(*ProcessReport)(nil),           // 79: miruvor.pd.v1.ProcessReport
-	(*metapb.Durability)(nil),       // 80: miruvor.meta.v1.Durability
-	(*metapb.Reads)(nil),            // 81: miruvor.meta.v1.Reads
-	(*metapb.BootMark)(nil),         // 82: miruvor.meta.v1.BootMark
-	(*metapb.DirectorySummary)(nil), // 83: miruvor.meta.v1.DirectorySummary
-	(*metapb.Store)(nil),            // 84: miruvor.meta.v1.Store
-	(*metapb.DurabilityPlan)(nil),   // 85: miruvor.meta.v1.DurabilityPlan
-	(*metapb.Epoch)(nil),            // 86: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 87: miruvor.meta.v1.Peer
-	(*metapb.Fence)(nil),            // 88: miruvor.meta.v1.Fence
-	(*KeptCopy)(nil),                // 89: miruvor.pd.v1.KeptCopy
-	(metapb.LeaseStage)(0),          // 90: miruvor.meta.v1.LeaseStage
-	(*VerifyReport)(nil),            // 91: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 92: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 93: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 94: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 95: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 96: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 97: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 98: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 99: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 100: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 101: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 102: miruvor.pd.v1.AnswerKeptCallResponse
+	(TimeoutCause)(0),               // 3: miruvor.pd.v1.TimeoutCause
+	(*DiscoverRequest)(nil),         // 4: miruvor.pd.v1.DiscoverRequest
+	(*ForeignDriver)(nil),           // 5: miruvor.pd.v1.ForeignDriver
+	(*DiscoverResponse)(nil),        // 6: miruvor.pd.v1.DiscoverResponse
+	(*LeaderHint)(nil),              // 7: miruvor.pd.v1.LeaderHint
+	(*ClusterSettings)(nil),         // 8: miruvor.pd.v1.ClusterSettings
+	(*RegisterRequest)(nil),         // 9: miruvor.pd.v1.RegisterRequest
+	(*ReplaceStoreRequest)(nil),     // 10: miruvor.pd.v1.ReplaceStoreRequest
+	(*ReplaceStoreResponse)(nil),    // 11: miruvor.pd.v1.ReplaceStoreResponse
+	(*CheckRebuiltRequest)(nil),     // 12: miruvor.pd.v1.CheckRebuiltRequest
+	(*CheckRebuiltResponse)(nil),    // 13: miruvor.pd.v1.CheckRebuiltResponse
+	(*StoreReadiness)(nil),          // 14: miruvor.pd.v1.StoreReadiness
+	(*RegisterResponse)(nil),        // 15: miruvor.pd.v1.RegisterResponse
+	(*ReplicaReport)(nil),           // 16: miruvor.pd.v1.ReplicaReport
+	(*TxnReport)(nil),               // 17: miruvor.pd.v1.TxnReport
+	(*SplitReport)(nil),             // 18: miruvor.pd.v1.SplitReport
+	(*CopySummary)(nil),             // 19: miruvor.pd.v1.CopySummary
+	(*EndProof)(nil),                // 20: miruvor.pd.v1.EndProof
+	(*FollowerProgress)(nil),        // 21: miruvor.pd.v1.FollowerProgress
+	(*SealReport)(nil),              // 22: miruvor.pd.v1.SealReport
+	(*LogPosition)(nil),             // 23: miruvor.pd.v1.LogPosition
+	(*SnapshotProgress)(nil),        // 24: miruvor.pd.v1.SnapshotProgress
+	(*StoreStats)(nil),              // 25: miruvor.pd.v1.StoreStats
+	(*DurabilityReport)(nil),        // 26: miruvor.pd.v1.DurabilityReport
+	(*BrokenLink)(nil),              // 27: miruvor.pd.v1.BrokenLink
+	(*StoreProblem)(nil),            // 28: miruvor.pd.v1.StoreProblem
+	(*StoreReport)(nil),             // 29: miruvor.pd.v1.StoreReport
+	(*Orders)(nil),                  // 30: miruvor.pd.v1.Orders
+	(*Order)(nil),                   // 31: miruvor.pd.v1.Order
+	(*Suspend)(nil),                 // 32: miruvor.pd.v1.Suspend
+	(*Reserve)(nil),                 // 33: miruvor.pd.v1.Reserve
+	(*Form)(nil),                    // 34: miruvor.pd.v1.Form
+	(*Create)(nil),                  // 35: miruvor.pd.v1.Create
+	(*Change)(nil),                  // 36: miruvor.pd.v1.Change
+	(*PeerChange)(nil),              // 37: miruvor.pd.v1.PeerChange
+	(*RaiseFence)(nil),              // 38: miruvor.pd.v1.RaiseFence
+	(*Transfer)(nil),                // 39: miruvor.pd.v1.Transfer
+	(*Admit)(nil),                   // 40: miruvor.pd.v1.Admit
+	(*Discard)(nil),                 // 41: miruvor.pd.v1.Discard
+	(*MakeRoom)(nil),                // 42: miruvor.pd.v1.MakeRoom
+	(*Seal)(nil),                    // 43: miruvor.pd.v1.Seal
+	(*Unseal)(nil),                  // 44: miruvor.pd.v1.Unseal
+	(*PrepareSplit)(nil),            // 45: miruvor.pd.v1.PrepareSplit
+	(*Mark)(nil),                    // 46: miruvor.pd.v1.Mark
+	(*EndShard)(nil),                // 47: miruvor.pd.v1.EndShard
+	(*CopyParent)(nil),              // 48: miruvor.pd.v1.CopyParent
+	(*RouteVersion)(nil),            // 49: miruvor.pd.v1.RouteVersion
+	(*Route)(nil),                   // 50: miruvor.pd.v1.Route
+	(*WatchRoutesRequest)(nil),      // 51: miruvor.pd.v1.WatchRoutesRequest
+	(*RouteUpdate)(nil),             // 52: miruvor.pd.v1.RouteUpdate
+	(*RouterReport)(nil),            // 53: miruvor.pd.v1.RouterReport
+	(*RouterState)(nil),             // 54: miruvor.pd.v1.RouterState
+	(*Timeouts)(nil),                // 55: miruvor.pd.v1.Timeouts
+	(*LimitRefusals)(nil),           // 56: miruvor.pd.v1.LimitRefusals
+	(*RouterTraffic)(nil),           // 57: miruvor.pd.v1.RouterTraffic
+	(*ObservedMode)(nil),            // 58: miruvor.pd.v1.ObservedMode
+	(*RouterAck)(nil),               // 59: miruvor.pd.v1.RouterAck
+	(*ClusterStatusRequest)(nil),    // 60: miruvor.pd.v1.ClusterStatusRequest
+	(*ClusterStatusResponse)(nil),   // 61: miruvor.pd.v1.ClusterStatusResponse
+	(*Finding)(nil),                 // 62: miruvor.pd.v1.Finding
+	(*ListStoresRequest)(nil),       // 63: miruvor.pd.v1.ListStoresRequest
+	(*ListStoresResponse)(nil),      // 64: miruvor.pd.v1.ListStoresResponse
+	(*StoreStatus)(nil),             // 65: miruvor.pd.v1.StoreStatus
+	(*ListShardsRequest)(nil),       // 66: miruvor.pd.v1.ListShardsRequest
+	(*ListShardsResponse)(nil),      // 67: miruvor.pd.v1.ListShardsResponse
+	(*ShardStatus)(nil),             // 68: miruvor.pd.v1.ShardStatus
+	(*SplitProgress)(nil),           // 69: miruvor.pd.v1.SplitProgress
+	(*ReplicaStatus)(nil),           // 70: miruvor.pd.v1.ReplicaStatus
+	(*RecoverShardRequest)(nil),     // 71: miruvor.pd.v1.RecoverShardRequest
+	(*RecoverShardResponse)(nil),    // 72: miruvor.pd.v1.RecoverShardResponse
+	(*LevelStatus)(nil),             // 73: miruvor.pd.v1.LevelStatus
+	(*RecordsCopy)(nil),             // 74: miruvor.pd.v1.RecordsCopy
+	(*OfferRecordsRequest)(nil),     // 75: miruvor.pd.v1.OfferRecordsRequest
+	(*OfferRecordsResponse)(nil),    // 76: miruvor.pd.v1.OfferRecordsResponse
+	nil,                             // 77: miruvor.pd.v1.RegisterRequest.LabelsEntry
+	nil,                             // 78: miruvor.pd.v1.RouterTraffic.LabelsEntry
+	nil,                             // 79: miruvor.pd.v1.RouterTraffic.RatesEntry
+	nil,                             // 80: miruvor.pd.v1.RecordsCopy.RecordsEntry
+	(*ProcessReport)(nil),           // 81: miruvor.pd.v1.ProcessReport
+	(*metapb.Durability)(nil),       // 82: miruvor.meta.v1.Durability
+	(*metapb.Reads)(nil),            // 83: miruvor.meta.v1.Reads
+	(*metapb.BootMark)(nil),         // 84: miruvor.meta.v1.BootMark
+	(*metapb.DirectorySummary)(nil), // 85: miruvor.meta.v1.DirectorySummary
+	(*metapb.Store)(nil),            // 86: miruvor.meta.v1.Store
+	(*metapb.DurabilityPlan)(nil),   // 87: miruvor.meta.v1.DurabilityPlan
+	(*metapb.Epoch)(nil),            // 88: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 89: miruvor.meta.v1.Peer
+	(*metapb.Fence)(nil),            // 90: miruvor.meta.v1.Fence
+	(*KeptCopy)(nil),                // 91: miruvor.pd.v1.KeptCopy
+	(metapb.LeaseStage)(0),          // 92: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 93: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 94: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 95: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 96: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 97: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 98: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 99: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 100: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 101: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 102: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 103: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 104: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
-	4,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
-	60,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
-	79,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
-	52,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	80,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
-	81,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
-	75,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
-	82,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
-	72,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	83,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
-	7,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	84,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
-	85,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	5,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
+	62,  // 1: miruvor.pd.v1.DiscoverRequest.certificate_issues:type_name -> miruvor.pd.v1.Finding
+	81,  // 2: miruvor.pd.v1.DiscoverRequest.process:type_name -> miruvor.pd.v1.ProcessReport
+	53,  // 3: miruvor.pd.v1.DiscoverResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	82,  // 4: miruvor.pd.v1.ClusterSettings.durability:type_name -> miruvor.meta.v1.Durability
+	83,  // 5: miruvor.pd.v1.ClusterSettings.reads:type_name -> miruvor.meta.v1.Reads
+	77,  // 6: miruvor.pd.v1.RegisterRequest.labels:type_name -> miruvor.pd.v1.RegisterRequest.LabelsEntry
+	84,  // 7: miruvor.pd.v1.RegisterRequest.ancestors:type_name -> miruvor.meta.v1.BootMark
+	74,  // 8: miruvor.pd.v1.RegisterRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	85,  // 9: miruvor.pd.v1.CheckRebuiltRequest.summary:type_name -> miruvor.meta.v1.DirectorySummary
+	8,   // 10: miruvor.pd.v1.RegisterResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	86,  // 11: miruvor.pd.v1.RegisterResponse.stores:type_name -> miruvor.meta.v1.Store
+	87,  // 12: miruvor.pd.v1.RegisterResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
 	0,   // 13: miruvor.pd.v1.ReplicaReport.state:type_name -> miruvor.pd.v1.ReplicaState
-	86,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
-	87,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
-	23,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
-	23,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
-	88,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
-	20,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
-	21,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
-	17,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
-	19,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
-	16,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
+	88,  // 14: miruvor.pd.v1.ReplicaReport.epoch:type_name -> miruvor.meta.v1.Epoch
+	89,  // 15: miruvor.pd.v1.ReplicaReport.peers:type_name -> miruvor.meta.v1.Peer
+	24,  // 16: miruvor.pd.v1.ReplicaReport.sending:type_name -> miruvor.pd.v1.SnapshotProgress
+	24,  // 17: miruvor.pd.v1.ReplicaReport.receiving:type_name -> miruvor.pd.v1.SnapshotProgress
+	90,  // 18: miruvor.pd.v1.ReplicaReport.fence:type_name -> miruvor.meta.v1.Fence
+	21,  // 19: miruvor.pd.v1.ReplicaReport.followers:type_name -> miruvor.pd.v1.FollowerProgress
+	22,  // 20: miruvor.pd.v1.ReplicaReport.sealed:type_name -> miruvor.pd.v1.SealReport
+	18,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
+	20,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
+	17,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
 	1,   // 24: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	18,  // 25: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	22,  // 26: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
-	27,  // 27: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	26,  // 28: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	25,  // 29: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	89,  // 30: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	80,  // 31: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	90,  // 32: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
-	8,   // 33: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	15,  // 34: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	24,  // 35: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	72,  // 36: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	91,  // 37: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	30,  // 38: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	84,  // 39: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	13,  // 40: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	85,  // 41: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	72,  // 42: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	92,  // 43: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	93,  // 44: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	32,  // 45: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	33,  // 46: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	34,  // 47: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	35,  // 48: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	37,  // 49: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	38,  // 50: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	40,  // 51: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	39,  // 52: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	94,  // 53: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	42,  // 54: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	43,  // 55: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	44,  // 56: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	45,  // 57: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	46,  // 58: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	47,  // 59: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	31,  // 60: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	41,  // 61: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	88,  // 62: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	36,  // 63: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	19,  // 25: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	23,  // 26: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
+	28,  // 27: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	27,  // 28: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	26,  // 29: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	91,  // 30: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	82,  // 31: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	92,  // 32: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	9,   // 33: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	16,  // 34: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	25,  // 35: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	74,  // 36: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	93,  // 37: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	31,  // 38: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	86,  // 39: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	14,  // 40: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	87,  // 41: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	74,  // 42: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	94,  // 43: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	95,  // 44: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	33,  // 45: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	34,  // 46: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	35,  // 47: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	36,  // 48: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	38,  // 49: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	39,  // 50: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	41,  // 51: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	40,  // 52: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	96,  // 53: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	43,  // 54: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	44,  // 55: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	45,  // 56: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	46,  // 57: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	47,  // 58: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	48,  // 59: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	32,  // 60: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	42,  // 61: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	90,  // 62: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	37,  // 63: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
 	2,   // 64: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	88,  // 65: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	95,  // 66: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	86,  // 67: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	87,  // 68: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	48,  // 69: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	48,  // 70: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	49,  // 71: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	84,  // 72: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	52,  // 73: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	96,  // 74: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	53,  // 75: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	26,  // 76: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	97,  // 77: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	56,  // 78: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	55,  // 79: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	54,  // 80: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
-	76,  // 81: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	77,  // 82: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	7,   // 83: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	85,  // 84: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	52,  // 85: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	60,  // 86: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	71,  // 87: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	60,  // 88: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	60,  // 89: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	98,  // 90: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	99,  // 91: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	100, // 92: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	63,  // 93: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	84,  // 94: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	24,  // 95: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	66,  // 96: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	93,  // 97: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	49,  // 98: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	68,  // 99: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	67,  // 100: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	15,  // 101: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	60,  // 102: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	78,  // 103: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	8,   // 104: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	72,  // 105: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	15,  // 106: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	3,   // 107: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	8,   // 108: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	9,   // 109: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	11,  // 110: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	28,  // 111: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	50,  // 112: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	52,  // 113: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	73,  // 114: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	101, // 115: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	58,  // 116: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	61,  // 117: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	64,  // 118: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	69,  // 119: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	3,   // 120: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	5,   // 121: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	14,  // 122: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	10,  // 123: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	12,  // 124: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	29,  // 125: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	51,  // 126: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	57,  // 127: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	74,  // 128: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	102, // 129: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	59,  // 130: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	62,  // 131: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	65,  // 132: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	70,  // 133: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	5,   // 134: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	121, // [121:135] is the sub-list for method output_type
-	107, // [107:121] is the sub-list for method input_type
-	107, // [107:107] is the sub-list for extension type_name
-	107, // [107:107] is the sub-list for extension extendee
-	0,   // [0:107] is the sub-list for field type_name
+	90,  // 65: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	97,  // 66: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	88,  // 67: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	89,  // 68: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	49,  // 69: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	49,  // 70: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	50,  // 71: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	86,  // 72: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	53,  // 73: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	98,  // 74: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	54,  // 75: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	27,  // 76: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	99,  // 77: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	58,  // 78: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	57,  // 79: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	56,  // 80: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
+	55,  // 81: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
+	3,   // 82: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
+	78,  // 83: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	79,  // 84: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	8,   // 85: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	87,  // 86: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	53,  // 87: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	62,  // 88: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	73,  // 89: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	62,  // 90: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	62,  // 91: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	100, // 92: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	101, // 93: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	102, // 94: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	65,  // 95: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	86,  // 96: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	25,  // 97: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	68,  // 98: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	95,  // 99: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	50,  // 100: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	70,  // 101: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	69,  // 102: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	16,  // 103: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	62,  // 104: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	80,  // 105: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	9,   // 106: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	74,  // 107: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	16,  // 108: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	4,   // 109: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	9,   // 110: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	10,  // 111: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	12,  // 112: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	29,  // 113: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	51,  // 114: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	53,  // 115: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	75,  // 116: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	103, // 117: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	60,  // 118: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	63,  // 119: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	66,  // 120: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	71,  // 121: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	4,   // 122: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	6,   // 123: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	15,  // 124: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	11,  // 125: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	13,  // 126: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	30,  // 127: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	52,  // 128: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	59,  // 129: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	76,  // 130: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	104, // 131: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	61,  // 132: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	64,  // 133: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	67,  // 134: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	72,  // 135: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	6,   // 136: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	123, // [123:137] is the sub-list for method output_type
+	109, // [109:123] is the sub-list for method input_type
+	109, // [109:109] is the sub-list for extension type_name
+	109, // [109:109] is the sub-list for extension extendee
+	0,   // [0:109] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -6907,8 +7085,8 @@ func file_pdpb_pd_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_pd_proto_rawDesc), len(file_pdpb_pd_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   76,
+			NumEnums:      4,
+			NumMessages:   77,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -48,7 +48,7 @@ var allowedFields = byField(map[rule]string{
 	asAlias: `Store.labels Store.given_labels Store.directory_id ProcessReport.machine ProcessReport.cgroup BackupStatus.location
 		BackupStatus.error BackupStatus.broken_by BackupProcess.location BackupProcess.name ProcessReport.kernel StoreStats.kernel`,
 	omit: `ClusterStatusResponse.findings RouterReport.peer_id RouterState.instance RouterState.keyspaces_blocked_by
-		RouterState.limit_refusals RouterState.namespaces RouterState.traffic
+		RouterState.limit_refusals RouterState.namespaces RouterState.traffic Timeouts.refusal
 		DurabilityReport.ignored_log_dir KeptCopy.name KeptCopy.directory BootMark.nonce CopySummary.sum TxnReport.oldest_home
 		Scheduler.about Setting.about BackupProcess.key_ids DaemonSettings.values`,
 })
