@@ -110,6 +110,7 @@ type Dispatcher struct {
 	metrics  *metrics
 	recorder *load.Recorder
 	slow     *slowLog
+	timeouts timeouts
 	tracer   *tracing.Tracer
 	closed   atomic.Bool
 }
@@ -151,6 +152,7 @@ func New(c Config) *Dispatcher {
 	d.admission.bytes.Join(c.Memory.Requests)
 	d.admission.keyWaits.Join(c.Memory.KeyWaits)
 	d.admission.register(c.Metrics)
+	d.timeouts.register(c.Metrics)
 	return d
 }
 

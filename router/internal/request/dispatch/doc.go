@@ -48,6 +48,7 @@
 //	pages of changes, for watches                  feed.go
 //	waiting for a key, for blocking commands       collection_wait.go
 //	a request metric; the slow log                 metrics.go; slow.go
+//	which timeouts health reports                  timeouts.go
 //	what miructl top learns of a request           load.go
 //	a request's validation, routing key or name    shard/request/kinds.go
 //	default timeout, queue delay, slow threshold   router/config.go

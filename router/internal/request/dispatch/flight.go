@@ -67,6 +67,8 @@ type flight struct {
 	// waiting is true once this request counts towards the router's limit on waiting requests. That happens when it
 	// must wait for a retry or a quota, for example.
 	waiting bool
+	// metLock is set once a transaction's lock or a gate has refused an attempt.
+	metLock bool
 	// urgent is set if the request releases locks. Such a request bypasses the limits on requests in flight, because
 	// the requests that wait for those locks may have used up the limits (X8).
 	urgent bool
@@ -91,6 +93,8 @@ type flight struct {
 	// roundTrip is the duration of the last attempt that was sent. "took" is the part of that time which the attempt
 	// spent in the store, as the store reports it.
 	roundTrip, took time.Duration
+	// firstBackoff is the request's age at its first backoff, or zero.
+	firstBackoff time.Duration
 
 	// call is used for the first attempt only. Each later attempt allocates a new Call, because a stream may still be
 	// writing a message that contains the previous Call.
@@ -256,6 +260,7 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 }
 
 func (f *flight) handleError(d *kvpb.ErrorDetail) {
+	f.metLock = f.metLock || d.Lock != nil || d.Gate != nil
 	if g := d.Gate; g != nil {
 		d.Gate = nil
 		if refusal := f.meetGate(g); refusal != nil {
@@ -350,6 +355,9 @@ func (f *flight) backOff(wait time.Duration) {
 		}
 		f.waiting = true
 	}
+	if f.firstBackoff == 0 {
+		f.firstBackoff = max(1, time.Since(f.began))
+	}
 	f.dispatcher.metrics.retry(f.attempts.LastErr.Reason)
 	f.unreserve()
 	time.AfterFunc(min(wait, time.Until(f.deadline)), f.attempt) // the timer owns f from here on
@@ -375,6 +383,7 @@ func (f *flight) finish(r *kvpb.Response) {
 		r.Work = uint32(min(f.cost.work, math.MaxUint32))
 	}
 	f.returnPermit(r)
+	f.noteTimeout(r)
 	f.dispatcher.record(f, r)
 	f.unreserve()
 	f.respond(r)

@@ -147,6 +147,20 @@ const (
 	maxWaitBytes = 16 << 20
 )
 
+// These constants decide when requests keep timing out (timeouts.go).
+const (
+	// minTimeoutWait is how long the cluster must have kept a request waiting for its timeout to count. It lies between
+	// a store's wait for a lock, 500 ms, and what remains of a client's deadline of 1 s.
+	minTimeoutWait = 750 * time.Millisecond
+	// An episode is reported once it has minTimeoutWaves timeouts that lie timeoutWave apart, and has lasted for
+	// timeoutsReportedAfter. A failover is shorter.
+	minTimeoutWaves       = 3
+	timeoutWave           = time.Second
+	timeoutsReportedAfter = 5 * time.Second
+	// timeoutsEndAfter exceeds the default timeout, so that one client without concurrency keeps an episode going.
+	timeoutsEndAfter = 15 * time.Second
+)
+
 // Rate and burst of the slow log, in lines.
 const (
 	slowPerSecond = 5
