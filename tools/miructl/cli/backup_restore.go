@@ -64,7 +64,7 @@ Exit code 7: something was not applied, or the backup has a gap at --at.` + loca
 	cmd.Flags().DurationVar(&r.Options.Patience, "patience", time.Minute, "how long to retry one batch")
 	cmd.Flags().BoolVar(&r.FullSpeed, "full-speed", false, "do not slow down when the cluster's clients are delayed")
 	addScopeFlags(cmd, &r.Scope)
-	addReplaceFlag(cmd, &r.Replace)
+	addReplaceFlags(cmd, r)
 	r.Shortfalls = addShortfallFlag(cmd, "something is not applied, or only a state from before a gap can be restored")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if err := completeRestoreFlags(cmd, r); err != nil {
@@ -97,8 +97,9 @@ func addScopeFlags(cmd *cobra.Command, s *job.Scope) {
 	s.Spread = flags.Bool("spread", false, "the layout of a namespace that is created (default as in the backup) or replaced (default as it is)")
 }
 
-func addReplaceFlag(cmd *cobra.Command, replace *bool) {
-	cmd.Flags().BoolVar(replace, "replace", false, "delete all keys of the namespace first, after a confirmation; needs the role admin")
+func addReplaceFlags(cmd *cobra.Command, r *job.Restore) {
+	cmd.Flags().BoolVar(&r.Replace, "replace", false, "delete all keys of the namespace first, after a confirmation; needs the role admin")
+	cmd.Flags().BoolVar(&r.IgnoreFreeSpace, "ignore-free-space", false, "with --replace, begin although the keys may not fit on the disks")
 	for _, other := range []string{"merge", "existing", "prefix", "to-prefix", "no-keys", "strings-only"} {
 		cmd.MarkFlagsMutuallyExclusive("replace", other)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 	"github.com/miruvor/miruvor/tools/miructl/spread"
 )
@@ -29,7 +30,7 @@ var spreadSteps = map[spread.Step]string{
 }
 
 func newNamespaceSpread(e *env) *cobra.Command {
-	var dry, cancel, yes bool
+	var dry, cancel, yes, ignoreFreeSpace bool
 	cmd := &cobra.Command{
 		Use: "spread NAME", Short: "Spread a namespace over all shards while it serves", Args: cobra.ExactArgs(1),
 		Long: `Spread a namespace over all shards while it serves. Its keys are copied, and its
@@ -47,14 +48,11 @@ it again.`,
 				return exit.Negative(fmt.Errorf("namespace %s is spread already", args[0]))
 			}
 			if !cancel && !status.Namespace.Spread {
-				plan, err := spread.MakePlan(cmd.Context(), &e.Cluster, status)
+				plan, err := e.planSpreading(cmd, status, ignoreFreeSpace)
 				if err != nil {
 					return err
 				}
 				if dry {
-					if size := e.recount(cmd, status).Size; size != nil {
-						plan.Keys, plan.Bytes = size.Keys, size.Bytes
-					}
 					return e.show(cmd, plan, func(out io.Writer) { showSpreadPlan(out, plan) })
 				}
 				if risk := describeFullKeys(plan); risk != "" && !yes {
@@ -75,8 +73,24 @@ it again.`,
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would change, and who uses full keys")
 	cmd.Flags().BoolVar(&cancel, "cancel", false, "delete the copy of an unfinished run, and keep one shard")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation if grants or clients use full keys")
+	cmd.Flags().BoolVar(&ignoreFreeSpace, "ignore-free-space", false, "begin although the copy may not fit on the disks")
 	cmd.MarkFlagsMutuallyExclusive("dry-run", "cancel")
 	return cmd
+}
+
+// planSpreading makes a plan with a fresh count of the keys.
+func (e *env) planSpreading(cmd *cobra.Command, status *pdpb.NamespaceStatus, ignoreFreeSpace bool) (spread.Plan, error) {
+	plan, err := spread.MakePlan(cmd.Context(), &e.Cluster, status)
+	if err != nil {
+		return plan, err
+	}
+	if size := e.recount(cmd, status).Size; size != nil {
+		plan.Keys, plan.Bytes = size.Keys, size.Bytes
+	}
+	if ignoreFreeSpace {
+		return plan, nil
+	}
+	return plan, plan.CheckRoom(cmd.Context(), &e.Cluster, status)
 }
 
 func showSpreadPlan(out io.Writer, p spread.Plan) {

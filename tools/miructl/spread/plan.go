@@ -58,6 +58,15 @@ func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatu
 	return planOf(status, policy), nil
 }
 
+// CheckRoom fails if the copy may not fit on the disks. It checks only before the first run, because the copy that an
+// interrupted one has left takes an unknown part of the space.
+func (p Plan) CheckRoom(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatus) error {
+	if status.Namespace.Spreading != nil {
+		return nil
+	}
+	return c.CheckRoom(ctx, admin.Growth{Layout: keyspace.Namespace{Name: p.Namespace, Spread: true}, Bytes: int64(p.Bytes)})
+}
+
 func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy) Plan {
 	old := keyspace.Namespace{Name: status.Namespace.Name}
 	p := Plan{

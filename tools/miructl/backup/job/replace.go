@@ -85,6 +85,9 @@ func (r *Restore) checkReplacement(ctx context.Context, kv *client.Client) error
 	if err := compareClock(ctx, r.Cluster); census.Expired > 0 && errors.Is(err, errClockAhead) {
 		return exit.Refusal(fmt.Errorf("nothing was restored, because keys would expire early: %w; correct it", err))
 	}
+	if err := r.checkRoom(ctx); err != nil {
+		return err
+	}
 	r.describeReplacement(ctx)
 	if !r.Confirmed && !r.Options.DryRun {
 		if err := r.Terminal.Confirm("replace " + r.Scope.ToNamespace); err != nil {
@@ -102,6 +105,17 @@ func (r *Restore) takeCensus(ctx context.Context) (err error) {
 	horizon := time.Now().Add(5*time.Minute + time.Duration(r.source.bytes)*time.Microsecond)
 	r.Options.Census, err = backup.TakeCensus(ctx, r.source.contents, r.Options.Selection, horizon, &p)
 	return err
+}
+
+// checkRoom counts on the space of the present keys, because they are deleted first.
+func (r *Restore) checkRoom(ctx context.Context) error {
+	if r.IgnoreFreeSpace {
+		return nil
+	}
+	present := r.Scope.present
+	return r.Cluster.CheckRoom(ctx,
+		admin.Growth{Layout: access.NamespaceOf(present.Namespace), Bytes: -int64(present.Usage.GetStorageBytes())},
+		admin.Growth{Layout: r.Options.Selection.To, Bytes: r.Options.Census.Bytes})
 }
 
 // checkUnchanged finds the client that was not stopped. A user who changes the layout, and names no time, does not

@@ -51,6 +51,8 @@ type Restore struct {
 	Users, NoKeys bool
 	// Replace makes the backup's keys the only ones of Scope.ToNamespace.
 	Replace bool
+	// IgnoreFreeSpace lets a replacement begin although its keys may not fit on the disks.
+	IgnoreFreeSpace bool
 	// Confirmed lets the restore overwrite keys and users without asking.
 	Confirmed bool
 
