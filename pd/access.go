@@ -217,6 +217,7 @@ func (t *term) setPolicy(record *pdpb.AccessPolicy) {
 	t.withView(func(v *cluster.View) {
 		v.SetStorageQuotas(len(access.StorageQuotas(record)) > 0)
 		v.SetNamespaces(record)
+		t.replacedUntil = replacedUntil(t.replacedUntil, record)
 	})
 }
 

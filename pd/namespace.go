@@ -27,10 +27,13 @@ func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespac
 	}
 	policy, p := t.policy.Load(), principalOf(ctx)
 	unlimited := !policy.Enabled() || p.user == nil
-	resp := &pdpb.ListNamespacesResponse{}
+	resp := &pdpb.ListNamespacesResponse{Revision: policy.Record().GetRevision()}
 	var all []*pdpb.NamespaceStatus
 	t.withView(func(v *cluster.View) {
 		all = v.Namespaces(time.Now())
+		for _, n := range all {
+			n.ReplacedUntil = t.replacedUntil[n.Namespace.Id]
+		}
 		resp.Obstacle = v.KeyspaceObstacle(func(key []byte) bool { return unlimited || p.user.Key(access.Read, key) })
 	})
 	if unlimited || p.user.Monitors() {
@@ -47,6 +50,20 @@ func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespac
 		}
 	}
 	return resp, nil
+}
+
+// replacedUntil updates [term.replacedUntil] for a new policy. A replacement leaves no trace in the policy, so a new
+// leader must assume one just before its term.
+func replacedUntil(before map[uint64]uint64, record *pdpb.AccessPolicy) map[uint64]uint64 {
+	after := map[uint64]uint64{}
+	for _, n := range record.GetNamespaces() {
+		revision, known := before[n.Id]
+		if !known || n.Restoring != 0 {
+			revision = record.Revision
+		}
+		after[n.Id] = revision
+	}
+	return after
 }
 
 // checkNamespaces returns an error if a new access policy changes the namespaces in a way that is not allowed.

@@ -64,6 +64,8 @@ type term struct {
 	mu sync.Mutex
 	// view is the driver's in-memory state of the cluster. It is guarded by mu, which is never held during I/O.
 	view *cluster.View
+	// replacedUntil has pdpb.NamespaceStatus.ReplacedUntil for the ID of each namespace. It is guarded by mu.
+	replacedUntil map[uint64]uint64
 	// verifier schedules the checks that all replicas of a shard hold the same data. It is guarded by the field mu.
 	verifier *cluster.Verifier
 

@@ -73,6 +73,7 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 	o.Clients = observeClients(c.Cluster, routers, func(note string) { c.Terminal.Notef("%s", note) })
 	warnOfUnknownExcluded(ctx, c.Cluster, o.Excluded, o.Warn)
 	var lacking []string
+	began := c.policyRevision(ctx)
 	o.Attachments = readAttachments(ctx, c.Cluster, c.Users, func(name string, err error) {
 		if err != nil && ctx.Err() == nil {
 			c.Terminal.Warnf("the backup will hold no %s: %v", name, err)
@@ -90,7 +91,7 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 	if err != nil {
 		return Created{}, noBackupMade(&p, err)
 	}
-	c.checkLayouts(ctx, o.Attachments)
+	c.checkLayouts(ctx, o.Attachments, began)
 	if len(lacking) > 0 {
 		c.Shortfalls.Addf("the backup lacks the %s", strings.Join(lacking, " and the "))
 	}

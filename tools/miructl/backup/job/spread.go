@@ -3,6 +3,7 @@ package job
 import (
 	"context"
 	"maps"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -24,20 +25,34 @@ func (m matchingCutter) CreateCut(ctx context.Context) (client.Cut, error) {
 	})
 }
 
-// checkLayouts warns if a namespace was spread during a backup without a cut, which may then have missed both copies.
-func (c *Create) checkLayouts(ctx context.Context, attached backup.Attachments) {
+// policyRevision returns zero if no placement driver tells it.
+func (c *Create) policyRevision(ctx context.Context) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	listed, _ := c.Cluster.ListNamespaces(ctx) // The caller reads the namespaces next, and reports a failure.
+	return listed.GetRevision()
+}
+
+// checkLayouts notices a namespace that was spread or replaced during a backup without a cut, which may then have missed
+// its keys. The backup began at the given revision of the policy.
+func (c *Create) checkLayouts(ctx context.Context, attached backup.Attachments, began uint64) {
 	saved, err := decodePolicy(attached[backup.NamespacesAttachment])
 	if attached.Cut() != nil || err != nil || len(saved.Namespaces) == 0 {
 		return
 	}
 	listed, err := c.Cluster.ListNamespaces(ctx)
 	if err != nil {
-		c.Terminal.Warnf("cannot check that no namespace was spread during the backup: %v", err)
+		c.Terminal.Warnf("cannot check that no namespace was spread or restored during the backup: %v", err)
 		return
 	}
 	for _, n := range saved.Namespaces {
-		if now := admin.FindNamespace(listed, n.Name).GetNamespace(); now.GetId() == n.Id && (now.GetSpread() != n.Spread || access.BeginsRestore(now, n)) {
+		status := admin.FindNamespace(listed, n.Name)
+		switch now := status.GetNamespace(); {
+		case now.GetId() != n.Id, slices.Contains(c.Options.Excluded, n.Name):
+		case now.Spread != n.Spread, access.BeginsRestore(now, n):
 			c.Shortfalls.Addf("namespace %s changed its layout or was restored during the backup, which may lack its keys: make another", n.Name)
+		case began != 0 && status.ReplacedUntil > began:
+			c.Shortfalls.Addf("namespace %s may have been restored during the backup, which would then lack its keys: make another", n.Name)
 		}
 	}
 }
