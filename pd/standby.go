@@ -36,9 +36,14 @@ func standbyIssue(b meta.Backup, lag time.Duration) health.Issue {
 			Todo: "while the primary serves, do not promote: save what you need with miructl backup create, " +
 				"then run miructl standby reload and start miructl standby follow",
 		}
+	case b.LacksBase && !b.Newest.IsZero() && b.Error != "":
+		return health.Issue{
+			Kind: pdpb.FindingStandbyLate, What: name + ", and may lack keys" + cause,
+			Todo: "remove the cause if it lasts, and keep miructl standby follow running, which reloads what is missing; a promotion does so first",
+		}
 	case b.LacksBase && !b.Newest.IsZero():
 		return health.Issue{
-			Kind: pdpb.FindingStandbyLate, What: name + ", and is half loaded: a reload from a newer base is not complete" + cause,
+			Kind: pdpb.FindingStandbyLate, What: name + ", and is half loaded: a reload is not complete",
 			Todo: "wait while miructl standby follow or reload runs, and otherwise start it again; a promotion first completes the load",
 		}
 	case b.LacksBase:

@@ -21,6 +21,7 @@ func TestHealthShowsTheLagOfAStandby(t *testing.T) {
 	}{
 		{&pdpb.BackupStatus{Location: "/a", LacksBase: true}, 0, "seeding", "loading its first state", true},
 		{&pdpb.BackupStatus{Location: "/a", LacksBase: true}, time.Second, "late", "is half loaded", false},
+		{&pdpb.BackupStatus{Location: "/a", LacksBase: true, Error: "a reset"}, time.Second, "late", "may lack keys (a reset)", false},
 		{&pdpb.BackupStatus{Location: "/a"}, 12 * time.Second, "current", "standby of /a, 12s behind", true},
 		{&pdpb.BackupStatus{Location: "/b", Error: "no route"}, time.Hour, "late", "1h0m0s behind (no route)", false},
 		{&pdpb.BackupStatus{Location: "/b", BrokenBy: "a recovery"}, time.Second, "stopped", "has stopped: a recovery", false},

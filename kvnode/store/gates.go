@@ -69,9 +69,7 @@ func (s *Store) syncGates(runs []job) {
 
 func (r *Request) respondToGate(response *kvpb.Response) {
 	h := r.replica
-	// Children inherit the newest loss, so weighting it by the number of hashes keeps the sum over all shards in a split.
-	hashes := h.hashes()
-	response.GetSetGate().Losses = uint64(h.row.GetFormation().NewestLoss()) * (uint64(hashes.Last-hashes.First) + 1)
+	response.GetSetGate().Losses = h.losses()
 	if !r.Call.GetSetGate().GetDurable() {
 		r.respond(response)
 		return

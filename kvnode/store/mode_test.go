@@ -6,6 +6,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 func modeCall(kind kvpb.ModeKind, epoch uint64) *kvpb.Request {
@@ -46,5 +48,33 @@ func TestAStoreServesReadsAndOnlyTheWritesOfTheStandbysEpoch(t *testing.T) {
 	x.wantRefusal(x.send(putCall("a", "client")), readOnly, "cluster mode read-write")
 	if got := x.must(getCall("a")).GetGet().Value; string(got) != "copied" {
 		t.Errorf("read %q", got)
+	}
+}
+
+func TestOnlyARouterThatAsksGetsTheSignsOfALoss(t *testing.T) {
+	x := newTxnRig(t)
+	x.raiseToModes()
+	if got := x.must(modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 1)).GetSetMode(); got.LossSigns != nil {
+		t.Errorf("an older router gets %v", got)
+	}
+	asking := modeCall(kvpb.ModeKind_MODE_KIND_STANDBY, 2)
+	asking.GetSetMode().WantsLossSigns = true
+	if got := x.must(asking).GetSetMode().LossSigns; got.GetTimeMs() == 0 || got.Resets != 0 || got.Recoveries != 0 {
+		t.Errorf("got %v", got)
+	}
+}
+
+func TestOnlyALossChangesTheSumsOfItsSigns(t *testing.T) {
+	signsOf := func(first, last, lossy uint32) *kvpb.LossSigns {
+		h := &replicaHandle{row: &metapb.Shard{Range: &metapb.HashRange{First: first, Last: last}, Formation: &metapb.Formation{LossyGeneration: lossy}}}
+		h.reset.Store(&fsm.TimeReset{FromMs: 1_800_000_000_000})
+		return h.lossSigns(1)
+	}
+	parent, left, right := signsOf(0, 99, 2), signsOf(0, 9, 2), signsOf(10, 99, 2)
+	if parent.Resets == 0 || parent.Resets != left.Resets+right.Resets || parent.Recoveries != left.Recoveries+right.Recoveries {
+		t.Errorf("%v is split into %v and %v", parent, left, right)
+	}
+	if signsOf(0, 99, 3).Recoveries == parent.Recoveries {
+		t.Error("a recovery with a loss leaves no sign")
 	}
 }

@@ -225,6 +225,9 @@ func writeDone(p *fsm.Proposal) {
 		r.respondToGate(response)
 		return
 	}
+	if mode := response.GetSetMode(); mode != nil && r.Call.GetSetMode().GetWantsLossSigns() {
+		mode.LossSigns = r.replica.lossSigns(p.Outcome.Time)
+	}
 	r.respond(response)
 }
 

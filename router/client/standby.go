@@ -15,12 +15,17 @@ import (
 // SetMode returns the distinct modes that the shards have afterwards. With a nil mode, it only reads them. After an
 // error, some shards may have the new mode; it is safe to repeat the call.
 func (c *Client) SetMode(ctx context.Context, mode *kvpb.Mode, versionFloor uint64) ([]*kvpb.Mode, error) {
-	var got *kvpb.SetModeResponse
-	err := c.callUnary(ctx, "set_mode", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
-		got, err = router.SetMode(ctx, &kvpb.SetModeRequest{Mode: mode, VersionFloor: versionFloor})
+	got, err := c.ExchangeMode(ctx, &kvpb.SetModeRequest{Mode: mode, VersionFloor: versionFloor})
+	return got.GetModes(), err
+}
+
+// ExchangeMode is like [Client.SetMode], but returns the whole answer.
+func (c *Client) ExchangeMode(ctx context.Context, r *kvpb.SetModeRequest) (got *kvpb.SetModeResponse, err error) {
+	err = c.callUnary(ctx, "set_mode", resumable, func(ctx context.Context, router kvpb.KVClient) (err error) {
+		got, err = router.SetMode(ctx, r)
 		return err
 	})
-	return got.GetModes(), err
+	return got, err
 }
 
 // StandbyWriter writes to a standby cluster, which refuses ordinary writes. Each write carries a number, Mode.Epoch,

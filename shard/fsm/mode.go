@@ -19,7 +19,7 @@ func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 	return effect.ReadOnly
 }
 
-// setMode applies a SetMode command. The reply holds the resulting mode.
+// setMode applies a SetMode command. The outcome holds the resulting mode, and the shard's time.
 func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 	var next command.Mode
 	if len(c.Value) > 0 {
@@ -45,7 +45,7 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 		m.state.Mode = next
 		m.raiseVersion(floor)
 	}
-	out.Reply = string(m.state.Mode.AppendTo(nil))
+	out.Reply, out.Time = string(m.state.Mode.AppendTo(nil)), m.state.Time
 	return out, nil
 }
 

@@ -83,7 +83,7 @@ func (r *restoration) writeLarge(ctx context.Context, large *largeCollection, re
 func (r *restoration) surveyLarge(ctx context.Context, large *largeCollection, record *kvpb.Record) error {
 	switch {
 	case keysIn(record) == 0:
-	case hasExpired(record):
+	case r.hasExpired(record):
 		r.expired.Add(1)
 		large.exists = false
 	default:
@@ -103,7 +103,7 @@ func (r *restoration) surveyLarge(ctx context.Context, large *largeCollection, r
 func (r *restoration) newLoad(record *kvpb.Record) *bulk.CollectionLoad {
 	load := &bulk.CollectionLoad{To: r.to, Key: record.Key, KeepExisting: r.options.Existing != Overwrite, Options: r.retries(), Done: r.done}
 	if record.ExpiryMs != 0 {
-		load.Expiry = expiryOf(record)
+		load.Expiry, load.ClockLead = expiryOf(record), r.options.ClockLead
 	}
 	return load
 }

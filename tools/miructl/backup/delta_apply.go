@@ -41,6 +41,8 @@ type Applier struct {
 	Patience time.Duration
 	// LacksLevel, if set, is asked before large members are written.
 	LacksLevel LevelCheck
+	// ClockLead is as in [RestoreOptions].
+	ClockLead time.Duration
 	// Checked, if set, is called when Apply has read and verified all that it needs, before its first write to the
 	// cluster.
 	Checked func(context.Context) error
@@ -62,7 +64,7 @@ func (a *Applier) Apply(ctx context.Context, d *Delta, done *bulk.Progress) erro
 	if err := d.Verify(ctx); err != nil {
 		return err
 	}
-	o := RestoreOptions{Existing: Overwrite, Patience: a.Patience, LacksLevel: a.LacksLevel, Checked: a.Checked}
+	o := RestoreOptions{Existing: Overwrite, Patience: a.Patience, LacksLevel: a.LacksLevel, Checked: a.Checked, ClockLead: a.ClockLead}
 	r := &restoration{to: a.To, done: done, options: o.withDefaults()}
 	states := &deltaStates{delta: d, from: a.From, to: r, hasPrevious: a.applied == d.Previous}
 	defer states.edited.close()
@@ -108,7 +110,7 @@ func (a *Applier) deleteAbsent(ctx context.Context, r *restoration, d *Delta, un
 		if err != nil {
 			return err
 		}
-		if (!record.Deleted && !hasExpired(record)) || keysIn(record) == 0 {
+		if (!record.Deleted && !r.hasExpired(record)) || keysIn(record) == 0 {
 			continue
 		}
 		if layout, _, _ := keyspace.NamespaceOf(record.Key); a.Unused[layout] != unused {

@@ -49,7 +49,7 @@ func (s *deltaStates) prepare(ctx context.Context) error {
 			return err
 		}
 		needs.note(r)
-		if r.Edit == nil || hasExpired(r) {
+		if r.Edit == nil || s.to.hasExpired(r) {
 			continue
 		}
 		unknown[string(r.Key)] = true
@@ -123,7 +123,7 @@ func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 		apply := func() error {
 			err := e.apply(ctx)
 			*rewrite = errors.Is(err, replay.ErrRewrite)
-			if err == nil || *rewrite || hasExpired(r) {
+			if err == nil || *rewrite || s.to.hasExpired(r) {
 				return nil
 			}
 			return fmt.Errorf("edit key %q: %w", r.Key, err)
@@ -151,7 +151,7 @@ func (s *deltaStates) editCopies(ctx context.Context) error {
 		if keysIn(r) > 0 {
 			state = keyState{elements: &elements}
 		}
-		if err := state.accept(r); err != nil || !extentOf(r).Last || hasExpired(r) {
+		if err := state.accept(r); err != nil || !extentOf(r).Last || s.to.hasExpired(r) {
 			return err
 		}
 		return s.editCopy(ctx, r.Key, &state)

@@ -59,6 +59,7 @@
 //	how deltas are merged; with edits          point_merge.go; collection_edit.go
 //	a standby; its promotion                   standby.go; standby_switch.go
 //	how it loads a base, and passes a gap      standby_load.go
+//	how it notices that it has lost keys       standby_loss.go
 //	how it changes collections in place        delta_edit.go, package replay
 //	the steps of a command; its exit code      package job
 //	flags, their defaults, and output          tools/miructl/cli/backup*.go

@@ -56,6 +56,9 @@ type RestoreOptions struct {
 	Patience time.Duration
 	// LacksLevel, if set, is asked before large members are written.
 	LacksLevel LevelCheck
+	// ClockLead is how far this machine's clock is known to be ahead of the cluster's time. A key is left out only if it
+	// has expired by both.
+	ClockLead time.Duration
 	// Checked, if set, runs after all checks and before the first write, also in a dry run. Its
 	// error ends the restore.
 	Checked func(context.Context) error

@@ -89,7 +89,7 @@ func (p *pass) accept(ctx context.Context, large *largeCollection, record *kvpb.
 		}
 		defer leave()
 		return p.doLarge(ctx, large, record)
-	case hasExpired(record):
+	case p.hasExpired(record):
 		p.expired.Add(1)
 	default:
 		return p.send(ctx, p.open.add(record))

@@ -163,6 +163,12 @@ func putOps(records []*kvpb.Record, ifAbsent bool) []client.Op {
 	return ops
 }
 
-func hasExpired(r *kvpb.Record) bool { return r.ExpiryMs != 0 && !expiryOf(r).After(time.Now()) }
+func (r *restoration) hasExpired(record *kvpb.Record) bool {
+	return expiresBy(record, time.Now().Add(-r.options.ClockLead))
+}
+
+func hasExpired(r *kvpb.Record) bool { return expiresBy(r, time.Now()) }
+
+func expiresBy(r *kvpb.Record, t time.Time) bool { return r.ExpiryMs != 0 && !expiryOf(r).After(t) }
 
 func expiryOf(r *kvpb.Record) time.Time { return time.UnixMilli(int64(r.ExpiryMs)) }

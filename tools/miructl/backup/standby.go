@@ -72,14 +72,16 @@ type StandbyStatus struct {
 	// Reloading says that all keys are being loaded again from the backup, so the cluster holds a mixture of old and
 	// new data. Meanwhile, StandbyStatus.Delta is zero, and StandbyStatus.Time is when the new data was backed up.
 	Reloading bool
+	// Lacks says why the standby may have lost keys that no delta brings back, or is nil.
+	Lacks error
 	// Err is the error that has kept the standby from advancing, or nil.
 	Err error
 	// Stopped says that Err is final, and the standby has stopped.
 	Stopped bool
 }
 
-// Standby keeps a read-only cluster up to date by applying the deltas of another cluster, under the rules B12 to B15.
-// Only one goroutine may use it.
+// Standby keeps a read-only cluster up to date by applying the deltas of another cluster, under the rules B12 to B15
+// and B25. Only one goroutine may use it.
 //
 // Each shard has a mode, a record that says who may write to the shard. The mode also stores how much of the backup
 // the shard has applied. So if miructl is killed, a new process can continue from there. A shard that loses its data
@@ -92,8 +94,8 @@ type StandbyStatus struct {
 //  1. Standby.claim reads the modes, and sets a mode that names this process as the owner.
 //  2. finishLoad loads all keys from the backup, unless that was done before (standby_load.go).
 //  3. advance applies the next delta. It first makes the shards assign higher key versions than those in the delta,
-//     then writes the keys, and then records the progress. If the next delta is lost, passGap loads a newer full
-//     backup.
+//     then writes the keys, and then records the progress. If the next delta is lost, or the standby has lost keys
+//     (standby_loss.go), reloadIfSafe loads all keys again.
 //
 // Any failure leads back to step 1. A promotion takes the same steps until no delta is left, and then makes the
 // shards writable.
@@ -176,7 +178,7 @@ func (s *Standby) follow(ctx context.Context) error {
 // claim makes this process the only writer of the standby cluster. It reads the standby's progress from the shards,
 // and records itself there as the owner. The shards then refuse the writes of every earlier process.
 func (s *Standby) claim(ctx context.Context, promoting bool) error {
-	found, err := readStandby(ctx, s.sink.Client)
+	found, err := s.sink.read(ctx)
 	switch {
 	case err != nil:
 		return err
@@ -212,14 +214,18 @@ func (s *Standby) claim(ctx context.Context, promoting bool) error {
 }
 
 // advanceOrReload applies the next delta to the standby cluster. It returns ErrNoDelta if there is no new delta yet. If
-// the delta is missing or corrupt, or a full load is unfinished, it loads all keys from the backup instead.
+// the delta is missing or corrupt, keys were lost, or a full load is unfinished, it loads all keys from the backup instead.
 func (s *Standby) advanceOrReload(ctx context.Context) error {
 	if !s.note.Seeded {
 		return s.finishLoad(ctx)
 	}
+	if lacks := s.Status().Lacks; lacks != nil && !s.sink.signs.isAhead() {
+		s.report(ctx, nil, false)
+		return s.reloadIfSafe(ctx, lacks)
+	}
 	err := s.advance(ctx)
 	if isGap(err) {
-		return s.passGap(ctx, err)
+		return s.reloadIfSafe(ctx, err)
 	}
 	return err
 }
@@ -230,11 +236,16 @@ func (s *Standby) advance(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// A shard whose volume was rolled back would accept the next note, and so claim the deltas that it has lost.
+	if err := s.sink.check(ctx); err != nil {
+		return err
+	}
 	attached, err := d.Attachments(ctx)
 	if err != nil {
 		return err
 	}
 	applier := &Applier{To: s.sink, Editor: s.sink, From: s.from, LacksLevel: s.options.LacksLevel, Unused: attached.unusedLayouts()}
+	applier.ClockLead = s.sink.signs.clockLead()
 	applier.Checked = func(ctx context.Context) error { return s.touch(ctx, d, attached) }
 	applier.Switch = func(ctx context.Context) error { return s.attach(ctx, attached, Switched) }
 	// The incremental backup d can contain edits of collections, and no edit may be applied twice. If this is the
@@ -309,7 +320,7 @@ func (s *Standby) report(ctx context.Context, err error, stopped bool) {
 }
 
 // Status returns the standby's progress from this process's memory. It does not ask the cluster.
-func (s *Standby) Status() StandbyStatus { return s.note.status() }
+func (s *Standby) Status() StandbyStatus { return s.note.status(s.sink.signs) }
 
 // Excluded returns the namespaces whose keys the backup leaves out. It reads the list from the manifest of the
 // incremental backup that the standby has reached.

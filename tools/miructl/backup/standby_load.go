@@ -8,13 +8,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
 
 // A new standby cluster loads all keys from the primary's backup, and then applies incremental backups. If one of
-// those is missing, the standby must load all keys again (B15). Such a reload has four steps:
+// those is missing, or keys were lost, the standby must load all keys again (B15). A reload has four steps:
 //
 //  1. Read all files, so that a corrupt backup is found before the cluster changes.
 //  2. Mark all shards as reloading. The mark keeps a mixture of old and new data from being made writable by
@@ -47,7 +48,7 @@ func (s *Standby) Reload(ctx context.Context) error {
 				return err
 			}
 		}
-		return s.setNote(ctx, standbyNote{Owner: s.owner, Primary: point.Last.Cluster}.reloading(point.Last))
+		return s.setNote(ctx, standbyNote{Owner: s.owner, Primary: point.Last.Cluster}.reloading(point.Last, s.sink.signs))
 	})
 }
 
@@ -57,7 +58,7 @@ func (s *Standby) Reload(ctx context.Context) error {
 // The exception is a shard of a standby cluster that has lost its data. The loss has reset that shard to the default,
 // which is writable.
 func (s *Standby) readReplaceable(ctx context.Context) (standbyState, error) {
-	modes, err := s.sink.SetMode(ctx, nil, 0)
+	modes, err := s.sink.exchange(ctx, nil)
 	if err != nil {
 		return standbyState{}, err
 	}
@@ -111,7 +112,7 @@ func (s *Standby) firstNote(ctx context.Context) (standbyNote, error) {
 	for _, err := range s.sink.Scan(ctx, client.Range{Limit: 1, KeysOnly: true}) {
 		return standbyNote{}, cmp.Or(err, fmt.Errorf("%w: it holds keys; use a new cluster, or replace them with miructl standby reload", ErrNoStandby))
 	}
-	return standbyNote{Primary: point.Last.Cluster}.at(point.Last), nil
+	return standbyNote{Primary: point.Last.Cluster, Loaded: s.sink.signs.marks}.at(point.Last), nil
 }
 
 // finishLoad copies all keys from the backup to the standby cluster. An earlier attempt may have been interrupted.
@@ -146,22 +147,24 @@ func isGap(err error) bool {
 	return errors.Is(err, ErrChainEnded) || errors.Is(err, ErrDamaged) || errors.Is(err, ErrPruned)
 }
 
-// passGap lets a standby continue although its next incremental backup is missing or corrupt. It loads all keys
-// again, starting from a full backup that is newer than the standby's data. It refuses if the primary may have lost
-// writes, because the standby may then hold their only copy.
-func (s *Standby) passGap(ctx context.Context, gap error) error {
+// reloadIfSafe lets a standby continue after a gap or a loss of keys. It loads all keys again from a base that is newer
+// than the standby's data, or after a loss also from one that leads to that data. It refuses if the primary may have
+// lost writes, because the standby may then hold their only copy.
+func (s *Standby) reloadIfSafe(ctx context.Context, why error) error {
 	chains, err := s.chainsOfPrimary(ctx)
 	if err != nil {
-		return fmt.Errorf("%w; %w", gap, err)
+		return fmt.Errorf("%w; %w", why, err)
 	}
 	if s.primaryMayLackWrites(ctx, chains) {
-		return fmt.Errorf("%w; %w", gap, ErrDiverged)
+		return fmt.Errorf("%w; %w", why, ErrDiverged)
 	}
 	chain := newestWithBase(chains)
-	if chain == nil || !s.note.precedes(chains, chain, chain.newestBase().Number, chain.newestBase().Time) {
-		return fmt.Errorf("%w; the standby reloads when miructl backup follow has written a newer base", gap)
+	isNewer := chain != nil && s.note.precedes(chains, chain, chain.newestBase().Number, chain.newestBase().Time)
+	leadsHere := chain != nil && !isGap(why) && chain.has(s.note.At)
+	if !isNewer && !leadsHere {
+		return fmt.Errorf("%w; the standby reloads when miructl backup follow has written a newer base", why)
 	}
-	s.options.Log(fmt.Sprintf("reloading from a newer base: %v", gap))
+	s.options.Log(fmt.Sprintf("reloading: %v", why))
 	return s.reload(ctx, chain)
 }
 
@@ -225,7 +228,7 @@ func (s *Standby) reload(ctx context.Context, chain *Chain) error {
 		return err
 	}
 	defer point.Close()
-	return s.load(ctx, point, func(ctx context.Context) error { return s.setNote(ctx, s.note.reloading(point.Last)) })
+	return s.load(ctx, point, func(ctx context.Context) error { return s.setNote(ctx, s.note.reloading(point.Last, s.sink.signs)) })
 }
 
 // load copies all keys to the standby cluster, as the backup has them at the given point. It first verifies the
@@ -235,7 +238,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	if err := s.options.CheckClock(ctx); err != nil {
 		return err
 	}
-	o := RestoreOptions{Merge: true, Existing: Overwrite, LacksLevel: s.options.LacksLevel}
+	o := RestoreOptions{Merge: true, Existing: Overwrite, LacksLevel: s.options.LacksLevel, ClockLead: s.sink.signs.clockLead()}
 	o.Checked = func(ctx context.Context) error {
 		attached, err := point.Attachments(ctx)
 		if err != nil {
@@ -248,7 +251,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 			s.options.Log(fmt.Sprintf("the backup leaves out namespace %s, so the standby will have none of its keys", name))
 		}
 		s.report(ctx, nil, false)
-		if err := s.sweep(ctx, point); err != nil {
+		if err := s.sweep(ctx, point, o.ClockLead); err != nil {
 			return err
 		}
 		return s.attach(ctx, attached, Final)
@@ -257,7 +260,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	// If a key in the backup has expired during the restore, the restore has skipped it. The cluster may then still
 	// hold an older value of that key. A second call of s.sweep deletes such values.
 	if err == nil && restored.Expired > 0 {
-		err = s.sweep(ctx, point)
+		err = s.sweep(ctx, point, o.ClockLead)
 	}
 	if err != nil {
 		return err
@@ -273,11 +276,11 @@ const sweepKeys = 8192
 
 // sweep deletes the standby cluster's obsolete keys. A key is obsolete if it is missing or expired in the backup at
 // the given point. A standby's first load needs no sweep, because it starts with an empty cluster.
-func (s *Standby) sweep(ctx context.Context, point *Point) error {
+func (s *Standby) sweep(ctx context.Context, point *Point, clockLead time.Duration) error {
 	if !s.note.Reloading {
 		return nil
 	}
-	r := &restoration{to: s.sink, done: s.options.Progress, options: RestoreOptions{}.withDefaults()}
+	r := &restoration{to: s.sink, done: s.options.Progress, options: RestoreOptions{ClockLead: clockLead}.withDefaults()}
 	records := newCursor(point.records(ctx))
 	defer records.stop()
 	for start := []byte(nil); ; {
@@ -290,7 +293,7 @@ func (s *Standby) sweep(ctx context.Context, point *Point) error {
 			for records.record != nil && bytes.Compare(records.record.Key, key) < 0 {
 				r.progress(records.pop())
 			}
-			if !records.isAt(key) || hasExpired(records.record) {
+			if !records.isAt(key) || r.hasExpired(records.record) {
 				ops = append(ops, client.DeleteOp(key))
 			}
 		}

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"math/big"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/client"
 )
 
 // These are the format versions of standbyNote.
@@ -53,6 +51,8 @@ type standbyNote struct {
 	// applied incremental backup. If a later backup has another number, the primary may have lost writes. Release 0.4
 	// leaves the field zero.
 	Recoveries uint64 `json:"recovery_sum,omitempty"`
+	// Loaded has the marks of the standby's own shards from before it last loaded all keys.
+	Loaded lossMarks `json:"loaded,omitzero"`
 }
 
 // The method "at" returns a copy of n whose position is the given delta.
@@ -65,8 +65,9 @@ func (n standbyNote) at(d *Delta) standbyNote {
 
 // reloading returns a copy of the progress record n for the start of a full reload. The reload replaces all keys with
 // their state at the incremental backup d.
-func (n standbyNote) reloading(d *Delta) standbyNote {
+func (n standbyNote) reloading(d *Delta, signs lossSigns) standbyNote {
 	n = n.at(d)
+	n.Loaded = signs.marks
 	n.Format, n.Reloading, n.Seeded, n.Touched = reloadFormat, true, false, 0
 	return n
 }
@@ -90,8 +91,8 @@ func (n standbyNote) precedes(all []*Chain, c *Chain, number uint64, t time.Time
 	return n.Version < c.First.highestVersion() || n.TimeMs < t.UnixMilli()
 }
 
-func (n standbyNote) status() StandbyStatus {
-	s := StandbyStatus{Interval: time.Duration(n.IntervalMs) * time.Millisecond}
+func (n standbyNote) status(signs lossSigns) StandbyStatus {
+	s := StandbyStatus{Interval: time.Duration(n.IntervalMs) * time.Millisecond, Lacks: signs.lacking(n)}
 	if n.Seeded {
 		s.Delta, s.Time = n.At.Number, time.UnixMilli(n.TimeMs).UTC()
 	}
@@ -122,14 +123,6 @@ type standbyState struct {
 	// no standbyNote, although the backup was already loaded. The other sign is that two shards name different
 	// primary clusters.
 	lostData bool
-}
-
-func readStandby(ctx context.Context, kv *client.Client) (standbyState, error) {
-	modes, err := kv.SetMode(ctx, nil, 0)
-	if err != nil {
-		return standbyState{}, err
-	}
-	return stateOfModes(modes)
 }
 
 func stateOfModes(modes []*kvpb.Mode) (s standbyState, err error) {

@@ -15,9 +15,8 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// errModeDiffers says that a shard does not have the mode that this process has set, because another process has
-// changed it.
-var errModeDiffers = errors.New("another process has changed the mode of the cluster")
+// errModeDiffers says that a shard does not have the mode that this process has set.
+var errModeDiffers = errors.New("another process has changed the mode of the cluster, or a shard has lost it")
 
 // standbySink writes the keys of a backup to a standby cluster. Its reads are ordinary client reads. Each write
 // carries a fencing token (Mode.Epoch), which this process has stored in all shards beforehand.
@@ -27,7 +26,7 @@ var errModeDiffers = errors.New("another process has changed the mode of the clu
 type standbySink struct {
 	*client.Client
 
-	// mu guards the next three fields. Each write holds a read lock while it is in flight, so that the fencing token
+	// mu guards the next four fields. Each write holds a read lock while it is in flight, so that the fencing token
 	// (mode.Epoch) cannot change meanwhile. The shards would refuse a write with an outdated token.
 	mu sync.RWMutex
 	// mode is the value of the last successful SetMode request to all shards.
@@ -38,6 +37,8 @@ type standbySink struct {
 	// checked is the last time at which this process checked that it still controls the standby. Setting or reading
 	// the shards' kvpb.Mode counts as such a check.
 	checked time.Time
+	// signs are those of the shards' last answer.
+	signs lossSigns
 	// hasUncertainWrite says that a write had an unknown outcome, and may still take effect. It is cleared once the
 	// shards have a new fencing token, which makes them refuse that write.
 	hasUncertainWrite atomic.Bool
@@ -74,12 +75,31 @@ func (s *standbySink) forgetPromotion(ctx context.Context) error {
 // each retry raised the token, this process would eventually take control back by accident.
 func (s *standbySink) raiseModeEpoch(ctx context.Context, kind kvpb.ModeKind, note []byte) error {
 	next := &kvpb.Mode{Kind: kind, Epoch: s.mode.Epoch + 1, Note: note}
-	if err := setMode(ctx, s.Client, next, s.floor); err != nil {
+	modes, err := s.exchange(ctx, next)
+	if err := expectMode(next, modes, err); err != nil {
 		return err
 	}
 	s.mode, s.checked = next, time.Now()
 	s.hasUncertainWrite.Store(false)
 	return nil
+}
+
+// exchange sends a mode to all shards, or only reads theirs if it is nil. No write may be in flight.
+func (s *standbySink) exchange(ctx context.Context, mode *kvpb.Mode) ([]*kvpb.Mode, error) {
+	modes, signs, err := exchangeMode(ctx, s.Client, mode, s.floor)
+	if err == nil {
+		s.signs = signs
+	}
+	return modes, err
+}
+
+// read summarizes the modes of the shards. No write may be in flight.
+func (s *standbySink) read(ctx context.Context) (standbyState, error) {
+	modes, err := s.exchange(ctx, nil)
+	if err != nil {
+		return standbyState{}, err
+	}
+	return stateOfModes(modes)
 }
 
 // setMode puts all shards into the given mode. It fails unless all shards have that mode afterwards.
@@ -97,15 +117,19 @@ func expectMode(want *kvpb.Mode, modes []*kvpb.Mode, err error) error {
 	return err
 }
 
-// checkIfIdle fails if another process has promoted the standby or taken it over. A busy process would notice that
-// anyway, because the shards would refuse its writes. So checkIfIdle asks the shards only if s.checked is at least
-// two intervals ago. No write may be in flight.
+// checkIfIdle calls check if no delta has done so for two intervals.
 func (s *standbySink) checkIfIdle(ctx context.Context, interval time.Duration) error {
 	if time.Since(s.checked) < 2*interval {
 		return nil
 	}
+	return s.check(ctx)
+}
+
+// check fails if another process has promoted the standby or taken it over, or if a shard has returned to an earlier
+// state. No write may be in flight.
+func (s *standbySink) check(ctx context.Context) error {
 	s.checked = time.Now()
-	modes, err := s.SetMode(ctx, nil, 0)
+	modes, err := s.exchange(ctx, nil)
 	return expectMode(s.mode, modes, err)
 }
 

@@ -28,8 +28,8 @@ type PromoteOptions struct {
 	// and is applied.
 	Delta uint64
 	// Force, if not nil, makes the standby writable even if the remaining incremental backups cannot be applied. The
-	// function receives the ignored error. With Force, the standby also does not try to catch up from a newer full
-	// backup.
+	// function receives the ignored error. With Force, the standby also does not reload, neither at a gap nor after a
+	// loss of keys.
 	Force func(why error)
 	// HalfLoaded lets a forced promotion succeed even if the standby is stuck halfway through reloading all keys from
 	// the backup. The cluster then becomes writable with a mixture of old and new data.
@@ -71,9 +71,12 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 }
 
 // rollForward applies all remaining incremental backups. If PromoteOptions.Delta names one that does not exist yet,
-// rollForward waits for it.
+// rollForward waits for it. Unless it is forced, it succeeds only if the standby lacks no key (B25).
 func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 	for ctx.Err() == nil {
+		if o.Force == nil && s.sink.signs.isAhead() {
+			return s.Status().Lacks
+		}
 		s.tail.Final = true
 		step := s.advanceOrReload
 		if o.Force != nil && s.note.Seeded {
@@ -97,7 +100,7 @@ func (s *Standby) rollForward(ctx context.Context, o PromoteOptions) error {
 // makes the other shards writable too. It applies nothing more from the backup, because that could overwrite new
 // values from clients.
 func (s *Standby) finishPromotion(ctx context.Context) error {
-	found, err := readStandby(ctx, s.sink.Client)
+	found, err := s.sink.read(ctx)
 	if err != nil {
 		return err
 	}
@@ -115,7 +118,7 @@ func (s *Standby) finishPromotion(ctx context.Context) error {
 func (s *Standby) release(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
-	found, err := readStandby(ctx, s.sink.Client)
+	found, err := s.sink.read(ctx)
 	if err != nil || found.promoted || found.lostData || slices.ContainsFunc(found.owners, func(o string) bool { return o != s.owner }) {
 		return
 	}
@@ -137,7 +140,7 @@ type ClusterMode struct {
 
 // ReadMode asks all shards whether they are read-write, read-only or standby.
 func ReadMode(ctx context.Context, kv *client.Client) (m ClusterMode, err error) {
-	modes, err := kv.SetMode(ctx, nil, 0)
+	modes, signs, err := exchangeMode(ctx, kv, nil, 0)
 	if err != nil {
 		return m, err
 	}
@@ -148,7 +151,7 @@ func ReadMode(ctx context.Context, kv *client.Client) (m ClusterMode, err error)
 	m.Kinds = slices.Compact(m.Kinds)
 	found, err := stateOfModes(modes)
 	if found.following {
-		m.Primary, m.Standby = found.note.Primary, found.note.status()
+		m.Primary, m.Standby = found.note.Primary, found.note.status(signs)
 	}
 	return m, err
 }

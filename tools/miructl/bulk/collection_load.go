@@ -61,6 +61,8 @@ type CollectionLoad struct {
 	To     Collections
 	Key    []byte
 	Expiry time.Time
+	// ClockLead is how far this machine's clock is known to be ahead of the cluster's time.
+	ClockLead time.Duration
 	// KeepExisting makes the load leave an existing key unchanged. A collection that an earlier load has written only
 	// in part is still replaced.
 	KeepExisting bool
@@ -107,7 +109,7 @@ func (l *CollectionLoad) Add(ctx context.Context, p client.Piece) (err error) {
 }
 
 func (l *CollectionLoad) expiresWithin(d time.Duration) bool {
-	return !l.Expiry.IsZero() && time.Until(l.Expiry) <= d
+	return !l.Expiry.IsZero() && time.Until(l.Expiry.Add(l.ClockLead)) <= d
 }
 
 func (l *CollectionLoad) expiry() []client.WriteOption {

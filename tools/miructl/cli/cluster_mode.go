@@ -80,18 +80,25 @@ type modeView struct {
 	// Reloading is true while a standby is loading all keys again from the primary's backup. The field Time then says
 	// when the data being loaded was backed up.
 	Reloading bool `json:"reloading,omitempty"`
+	// Lacks says why a standby may have lost keys.
+	Lacks string `json:"lacks,omitempty"`
 	// Excluded are the namespaces whose keys the backup leaves out, and which a standby will therefore lack.
 	Excluded backup.Excluded `json:"excluded_namespaces,omitempty"`
 }
 
 func (e *env) showMode(cmd *cobra.Command, m job.ModeStatus) error {
 	view := modeView{Mode: strings.Join(m.Names, " and "), Primary: m.Primary, Delta: m.Standby.Delta, Time: m.Standby.Time, Reloading: m.Standby.Reloading}
+	if m.Standby.Lacks != nil {
+		view.Lacks = m.Standby.Lacks.Error()
+	}
 	return e.show(cmd, view, func(out io.Writer) {
 		switch {
 		case len(m.Names) > 1:
 			fmt.Fprintf(out, "the shards are %s: repeat the command that was interrupted\n", view.Mode)
 		case view.Reloading:
 			fmt.Fprintf(out, "standby of cluster %s, %s\n", view.Primary, job.HalfLoaded(m.Standby))
+		case view.Lacks != "":
+			fmt.Fprintf(out, "standby of cluster %s, which may lack keys: %s\n", view.Primary, view.Lacks)
 		case view.Delta > 0:
 			fmt.Fprintf(out, "standby of cluster %s, with its state of %s (delta %d)\n", view.Primary, view.Time.Format(backup.TimeFormat), view.Delta)
 		case view.Primary != "":

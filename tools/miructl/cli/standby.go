@@ -99,7 +99,7 @@ Then no write is lost.` + locationHelp,
 	flags := addStandbyFlags(e, cmd)
 	var o backup.PromoteOptions
 	cmd.Flags().Uint64Var(&o.Delta, "delta", 0, "wait until the delta with this `number` is applied")
-	force := cmd.Flags().Bool("force", false, "promote also if the remaining deltas cannot be applied")
+	force := cmd.Flags().Bool("force", false, "promote also if the remaining deltas cannot be applied, or the standby has lost keys")
 	cmd.Flags().BoolVar(&o.HalfLoaded, "allow-incomplete", false, "with --force, promote also if a reload cannot be completed")
 	cmd.MarkFlagsMutuallyExclusive("delta", "force")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -114,6 +114,10 @@ Then no write is lost.` + locationHelp,
 		}
 		if at.Reloading {
 			return e.showStandbyResult(cmd, at.Excluded, "promoted: the cluster accepts writes, but is "+job.HalfLoaded(at.StandbyStatus))
+		}
+		if at.Lacks != nil {
+			return e.showStandbyResult(cmd, at.Excluded, fmt.Sprintf("promoted: the cluster accepts writes, but may lack keys that the primary had at %s (delta %d): %v",
+				at.Time.Format(backup.TimeFormat), at.Delta, at.Lacks))
 		}
 		return e.showStandbyResult(cmd, at.Excluded, fmt.Sprintf("promoted: the cluster accepts writes, and has those of the primary up to %s (delta %d)",
 			at.Time.Format(backup.TimeFormat), at.Delta))

@@ -27,6 +27,7 @@ func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.
 	if r.Mode != nil && r.Mode.Kind != kvpb.ModeKind_MODE_KIND_STANDBY {
 		defer func() { caller.Audit("set_mode", r.Mode.Kind.String(), err) }()
 	}
+	r.WantsLossSigns = true
 	for deadline := s.calls.Deadline(ctx); ; {
 		modes, err := s.askShards(ctx, r, deadline)
 		if modes != nil || err != nil {
@@ -49,19 +50,29 @@ func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadlin
 			Respond: func(r *kvpb.Response) { responses <- r }, Moved: func(*parts.Doubt) { responses <- nil },
 		})
 	}
-	all := &kvpb.SetModeResponse{}
+	all := &kvpb.SetModeResponse{LossSigns: &kvpb.LossSigns{}}
 	for range table.Routes() {
 		response, err := calls.AwaitResponse(ctx, responses)
 		if response == nil || err != nil {
 			s.mode.observe(all.Modes, false)
 			return nil, err
 		}
-		if mode := response.GetSetMode(); !slices.ContainsFunc(all.Modes, func(m *kvpb.Mode) bool { return proto.Equal(m, mode) }) {
+		mode := response.GetSetMode()
+		all.LossSigns, mode.LossSigns = addLossSigns(all.LossSigns, mode.LossSigns), nil
+		if !slices.ContainsFunc(all.Modes, func(m *kvpb.Mode) bool { return proto.Equal(m, mode) }) {
 			all.Modes = append(all.Modes, mode)
 		}
 	}
 	s.mode.observe(all.Modes, true)
 	return all, nil
+}
+
+// addLossSigns returns nil if a store has sent none, because the sums would otherwise change with the leaders.
+func addLossSigns(a, b *kvpb.LossSigns) *kvpb.LossSigns {
+	if a == nil || b == nil {
+		return nil
+	}
+	return &kvpb.LossSigns{TimeMs: max(a.TimeMs, b.TimeMs), Resets: a.Resets + b.Resets, Recoveries: a.Recoveries + b.Recoveries}
 }
 
 // StandbyWrite writes to a standby cluster, which refuses ordinary writes. Shards accept the write only if r.Epoch

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,14 +108,14 @@ func (r *Standby) run(ctx context.Context, fn func(context.Context, *backup.Stan
 func (r *Standby) report(ctx context.Context, s backup.StandbyStatus) {
 	r.logStatus(s)
 	status := &pdpb.BackupStatus{
-		Standby: true, Location: ReportedName(r.from.String()), IntervalMs: uint64(s.Interval.Milliseconds()), LacksBase: s.Delta == 0,
-		NewestMs: uint64(max(0, s.Time.UnixMilli())),
+		Standby: true, Location: ReportedName(r.from.String()), IntervalMs: uint64(s.Interval.Milliseconds()), NewestMs: uint64(max(0, s.Time.UnixMilli())),
+		LacksBase: s.Delta == 0 || s.Lacks != nil,
 	}
 	switch {
 	case s.Stopped:
 		status.BrokenBy = fmt.Sprintf("%.1000s", s.Err.Error())
-	case s.Err != nil:
-		status.Error = fmt.Sprintf("%.1000s", s.Err.Error())
+	case s.Err != nil, s.Lacks != nil:
+		status.Error = fmt.Sprintf("%.1000s", troubleOf(s))
 	}
 	asking, cancel := context.WithTimeout(ctx, followPDTimeout)
 	defer cancel()
@@ -126,9 +127,17 @@ func (r *Standby) report(ctx context.Context, s backup.StandbyStatus) {
 	r.checkRouters(ctx, s.Err)
 }
 
+// troubleOf says why the standby lacks keys or does not advance. It must do one of these.
+func troubleOf(s backup.StandbyStatus) error {
+	if s.Err == nil || s.Lacks == nil || errors.Is(s.Err, s.Lacks) {
+		return cmp.Or(s.Err, s.Lacks)
+	}
+	return fmt.Errorf("%w; %w", s.Lacks, s.Err)
+}
+
 // logStatus logs the standby's status once a minute, and at once when the standby begins to fail or recovers.
 func (r *Standby) logStatus(s backup.StandbyStatus) {
-	same := (s.Err == nil) == (r.last.Err == nil) && (s.Delta == 0) == (r.last.Delta == 0)
+	same := (s.Err == nil) == (r.last.Err == nil) && (s.Lacks == nil) == (r.last.Lacks == nil) && (s.Delta == 0) == (r.last.Delta == 0)
 	r.last = s
 	if s.Stopped || (same && time.Since(r.logged) < time.Minute) {
 		return
@@ -137,6 +146,8 @@ func (r *Standby) logStatus(s backup.StandbyStatus) {
 	switch {
 	case s.Err != nil:
 		r.Log.Warn("trying again", "error", s.Err)
+	case s.Lacks != nil:
+		r.Log.Warn("the standby may lack keys", "cause", s.Lacks)
 	case s.Reloading:
 		r.Log.Info("reloading", "state", s.Time.Format(backup.TimeFormat))
 	case s.Delta == 0:

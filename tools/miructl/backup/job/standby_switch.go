@@ -48,8 +48,11 @@ func explainPromotion(err error, at backup.StandbyStatus) error {
 	if at.Delta == 0 || errors.Is(err, backup.ErrNoStandby) || errors.Is(err, context.Canceled) {
 		return err
 	}
-	return exit.PartlyDone(fmt.Errorf("%w\nThe promotion is not complete. Run it again; with --force it accepts the state of %s.",
-		err, at.Time.Format(backup.TimeFormat)))
+	state := at.Time.Format(backup.TimeFormat)
+	if at.Lacks != nil {
+		state += ", without the keys that the standby has lost"
+	}
+	return exit.PartlyDone(fmt.Errorf("%w\nThe promotion is not complete. Run it again; with --force it accepts the state of %s.", err, state))
 }
 
 // HalfLoaded returns a message that describes a standby whose data has been only partly replaced from the backup.
