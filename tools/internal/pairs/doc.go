@@ -7,7 +7,7 @@
 // (tools/miruchaos).
 //
 // The test of one pair is called a trial. One goroutine owns a trial and its machines. Only the workload, `miructl
-// cluster verify` and `miructl namespace spread` run concurrently with it.
+// cluster verify`, `miructl namespace spread` and the processes that feed a standby run concurrently with it.
 //
 //	to change                               edit
 //	a fault, a mistake or an operation      kinds.go, clocks.go, drivers.go
@@ -16,6 +16,7 @@
 //	the steps of a trial                    trial.go, start.go, settle.go
 //	the workload                            load.go, application.go
 //	how a namespace is spread and checked   spread*.go
+//	the standby, and the switchover to it   standby.go
 //	what "healthy" must mean                probe.go
 //	the check of the disks                  ledger.go
 package pairs

@@ -45,6 +45,14 @@ func expectations() []expectation {
 			why: "The shards' time has followed the clocks, and never goes back by itself. **TTLs end early.**",
 		},
 		{
+			one: []string{"standby-clocks"}, remedies: []string{resetTime},
+			why: "The standby's time has followed its clocks. It reloads after the reset.",
+		},
+		{
+			one: []string{"standby-clocks"}, other: []string{"restore-all"}, remedies: []string{reloadStandby},
+			why: "The standby has writes that the primary has lost.",
+		},
+		{
 			one: []string{"clock-ahead"}, other: []string{"clock-ahead"}, remedies: []string{resetTime},
 			why: "Two of three clocks are a majority. **TTLs end early.**",
 		},

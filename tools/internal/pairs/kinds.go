@@ -32,6 +32,8 @@ type kind struct {
 	replicasBefore int
 	// spreads is set if the cluster needs a [tenant].
 	spreads bool
+	// followed is set if the cluster needs a [standby].
+	followed bool
 	// countsAs names the kinds whose expectations apply to one of [directedCases].
 	countsAs []string
 }
@@ -59,6 +61,7 @@ func kinds() []kind {
 		clockKind("clock-back", -clockStep, oneClock),
 		clockKind("clocks-ahead", clockStep, allClocks),
 		clockKind("clocks-back", -clockStep, allClocks),
+		{name: "standby-clocks", strike: stepStandbyClock, simulatedOnly: true, followed: true},
 		{name: "suspension", strike: suspend, simulatedOnly: true},
 
 		// Mistakes that an administrator can make with data volumes.

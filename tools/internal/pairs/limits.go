@@ -12,6 +12,7 @@ const (
 
 	applicationInterval = 2 * time.Second
 	routerTimeout       = 3 * time.Second
+	backupInterval      = 3 * time.Second
 
 	// snapshotAge is how long the test waits between copying the stores' volumes and injecting the first fault. Some
 	// faults restart a store from such a copy. The wait lets the cluster see the store make progress, so that it can

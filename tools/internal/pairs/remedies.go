@@ -25,6 +25,7 @@ const (
 	newStore       = "add a store"
 	discardCopy    = "kept discard"
 	resetTime      = "cluster reset-time"
+	reloadStandby  = "standby reload"
 	spreadAgain    = "namespace spread"
 	checkWrites    = "check the last writes"
 )

@@ -33,6 +33,12 @@ type Site interface {
 	BallastBytes() int
 }
 
+// SimulatedSite is a Site that can run a second cluster.
+type SimulatedSite interface {
+	// NewStandby returns the machines of a cluster with one store and raft.log=disk.
+	NewStandby(driverDir, storeDir, routerDir string) (driver, store, router Machine)
+}
+
 // Machine runs one daemon on a data directory.
 type Machine interface {
 	Addr() string

@@ -37,6 +37,11 @@ func (t *trial) start() error {
 		}
 		t.pass(shortFault) // until the followers have synced its keys
 	}
+	if t.standby != nil {
+		if err := t.startStandby(); err != nil {
+			return err
+		}
+	}
 	for _, h := range t.hosts() {
 		h.snapshot = h.dir + "-snapshot"
 		if err := h.Snapshot(h.snapshot); err != nil {

@@ -24,6 +24,7 @@ import (
 //  4. End the temporary faults, and wait for the cluster to recover. If necessary, make the repairs that `miructl
 //     cluster health` advises (settle.go).
 //  5. Change the leading placement driver, and check that the cluster still works.
+//  6. Switch over to the standby, if there is one.
 type trial struct {
 	ctx    context.Context
 	site   Site
@@ -42,6 +43,7 @@ type trial struct {
 	load        *load
 	application *application
 	spreading   *spreading // nil unless a kind spreads a namespace
+	standby     *standby   // nil unless a kind strikes one
 	ledger      ledger
 	wakeUps     wakeUps
 	background  sync.WaitGroup
@@ -70,14 +72,18 @@ func (c Case) Run(ctx context.Context, site Site, dir string, log io.Writer) (Ou
 	if c.first.spreads || c.second.spreads {
 		t.spreading = &spreading{tenant: tenant{ctx: ctx}}
 	}
+	if c.first.followed || c.second.followed {
+		t.standby = &standby{}
+	}
 	defer t.background.Wait()
 	defer cancel()
+	defer t.removeStandby()
 	if err := t.start(); err != nil {
 		return Outcome{}, fmt.Errorf("start a cluster: %w", cmp.Or(t.siteErr, err))
 	}
 	err := t.strikeBoth(c)
 	if err == nil {
-		err = inOrder(t.settle, t.finishSpreading, t.survivesFailover)
+		err = inOrder(t.settle, t.finishSpreading, t.survivesFailover, func() error { return t.switchToStandby(c.Seed) })
 	}
 	return t.outcome, cmp.Or(t.siteErr, t.ledger.check(), t.wakeUps.check(c), err, c.judge(t.outcome))
 }

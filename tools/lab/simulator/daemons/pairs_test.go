@@ -42,6 +42,7 @@ const (
 	suspensions     = "suspension,suspension"
 	noFault         = "leases,split"
 	twoJobs         = "spread,spread"
+	wrongStandby    = "standby-clocks,kill"
 )
 
 // TestPairs runs the pairs of -pairs. Without it, every kind that the other tests leave out strikes once.
@@ -52,7 +53,7 @@ func TestPairs(t *testing.T) {
 	}
 	if c.Only == "" {
 		slowtest.Skip(t)
-		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, suspensions, noFault, twoJobs)
+		c.Only = pairs.Sample(volumesReturn, lastDisk, twoReplacements, twoLostMachines, oneWrongClock, allWrongClocks, suspensions, noFault, twoJobs, wrongStandby)
 	}
 	run(t, c)
 }

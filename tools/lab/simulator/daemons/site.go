@@ -68,6 +68,15 @@ func (s *Site) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error
 	return m, nil
 }
 
+// NewStandby implements pairs.SimulatedSite.
+func (s *Site) NewStandby(driverDir, storeDir, routerDir string) (_, _, _ pairs.Machine) {
+	d, st, r := s.newMachine(driverDir), s.newMachine(storeDir), s.newMachine(routerDir)
+	d.etcd, d.layout.stores, d.layout.raftLog = newEtcd(1), 1, "disk"
+	d.newDaemon, st.newDaemon, r.newDaemon = d.newDriver, st.newStore, r.newRouter
+	st.driverAddrs, r.driverAddrs = []string{d.Addr()}, []string{d.Addr()}
+	return d, st, r
+}
+
 func (s *Site) newMachine(dir string) *machine {
 	m := &machine{site: s, host: fmt.Sprint("127.0.1.", s.machines), dir: dir, log: s.log.With("on", filepath.Base(dir))}
 	m.layout = layout{stores: pairs.Stores, shards: pairs.Shards, redisAddr: router.Off}
