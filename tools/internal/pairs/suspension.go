@@ -9,15 +9,26 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// suspend suspends the machine of one store, or those of all, until the faults end. Keys with TTLs are written as
-// they wake up.
+// wakeUpLag lets a leader that wakes up first give up its search for a successor, but not yet its leadership.
+const wakeUpLag = 650 * time.Millisecond
+
+// suspend suspends the machine of one store, or those of all, until the faults end. The victim may wake up first. It
+// is asked to set TTLs as it does.
 func suspend(t *trial, victim *host) error {
+	othersAfter := pick(t, 0, wakeUpLag, wakeUpLag)
 	for _, h := range pick(t, oneClock, allClocks, allClocks)(t, victim) {
-		t.lasts(h.Machine.(Simulated).Begin(Suspended))
+		wake := h.Machine.(Simulated).Begin(Suspended)
+		if h == victim {
+			t.lasts(wake)
+		} else {
+			t.lasts(func() { time.AfterFunc(othersAfter, wake) })
+		}
 	}
 	t.lasts(func() {
 		for _, route := range t.load.knownRoutes() {
-			t.background.Go(func() { t.wakeUps.writeTTLs(t.load, route) })
+			for after := time.Duration(0); after < wakeUpTakes; after += wakeUpInterval {
+				t.background.Go(func() { t.wakeUps.setTTL(t.load, victim.Addr(), route, after) })
+			}
 		}
 	})
 	return nil
@@ -29,25 +40,28 @@ type wakeUps struct {
 	shortfall time.Duration // of the TTL that ends earliest
 }
 
-// writeTTLs goes to the stores directly, because the router needs too long to connect again.
-func (w *wakeUps) writeTTLs(l *load, route *pdpb.Route) {
+// setTTL waits, and then writes to a store directly, because the router needs too long to connect again.
+func (w *wakeUps) setTTL(l *load, addr string, route *pdpb.Route, after time.Duration) {
+	select {
+	case <-l.ctx.Done():
+		return
+	case <-time.After(after):
+	}
 	key := "wake-up/"
 	for !holds(route, key) {
 		key += "x"
 	}
-	put := &kvpb.PutRequest{Key: []byte(key), Expiry: expiryAfter(longTTL)}
-	for woke := time.Now(); time.Since(woke) < wakeUpTakes && l.ctx.Err() == nil; {
-		due := time.Now().Add(longTTL)
-		if resp, err := l.call(route, &kvpb.Request{Call: &kvpb.Request_Put{Put: put}}); err == nil {
-			w.mu.Lock()
-			w.shortfall = max(w.shortfall, due.Sub(time.UnixMilli(int64(resp.GetPut().ExpiryMs))))
-			w.mu.Unlock()
-		}
-		select {
-		case <-l.ctx.Done():
-		case <-time.After(wakeUpInterval):
-		}
+	due := time.Now().Add(longTTL)
+	resp, err := l.callAt(addr, &kvpb.Request{
+		Id: 1, Target: &kvpb.Target{Shard: route.Shard, Epoch: route.Epoch}, TimeoutMs: uint32(callTimeout.Milliseconds()),
+		Call: &kvpb.Request_Put{Put: &kvpb.PutRequest{Key: []byte(key), Expiry: expiryAfter(longTTL)}},
+	})
+	if err != nil {
+		return // a refusal ends no TTL
 	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.shortfall = max(w.shortfall, due.Sub(time.UnixMilli(int64(resp.GetPut().ExpiryMs))))
 }
 
 // check fails if a TTL ends early although all clocks were right.

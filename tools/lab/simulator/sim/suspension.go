@@ -13,8 +13,13 @@ func suspendedMachines(w *World) {
 		if w.odds(0.3) {
 			asleep = []*node{leader}
 		}
+		lag := pick(w, 0, (electionTicks+3)*tick) // the leader then gives up its search for a successor, and still leads
 		for _, n := range asleep {
-			n.suspend(d)
+			if n == leader {
+				n.suspend(d)
+			} else {
+				n.suspend(d + lag)
+			}
 		}
 		w.advance(d)
 		for woke := w.now; w.now < woke+2*electionTicks*tick && w.failure == ""; w.advance(millisecond) {
