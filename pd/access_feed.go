@@ -14,12 +14,16 @@ import (
 
 var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has users, and this router is too old to check them: upgrade it")
 
+var errRouterWithoutPruning = status.Errorf(codes.FailedPrecondition,
+	"this router is too old to run scripts on sorted sets that are being pruned: install a release whose --version shows feature level %d or higher", level.Pruning)
+
 // accessFeed adds the access policy to the route updates that are streamed to one watcher, such as a router.
 type accessFeed struct {
 	wanted  bool // wanted is true if the router has asked to receive the access policy along with its routes.
 	trusted bool // true if the router may receive password hashes
 	// knowsNamespaces is true if the router's release supports databases and namespaces.
 	knowsNamespaces bool
+	newest          level.Level // the newest that the router supports
 	sent            *access.Policy
 	sentAt          level.Level // the cluster's feature level when the policy was last sent
 	sentShardsAt    level.Level
@@ -44,6 +48,9 @@ func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpd
 	var at, shardsAt level.Level
 	var durability *metapb.Durability
 	t.withView(func(v *cluster.View) { at, shardsAt, durability = v.Level(), v.ShardsLevel(), v.Durability().Certain() })
+	if at >= level.Pruning && f.newest < level.Pruning { // C37
+		return nil, errRouterWithoutPruning
+	}
 	if policy != f.sent || at != f.sentAt || shardsAt != f.sentShardsAt || !proto.Equal(durability, f.sentDurability) {
 		f.sent, f.sentAt, f.sentShardsAt, f.sentDurability = policy, at, shardsAt, durability
 		update.Access = policy.Record()

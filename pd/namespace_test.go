@@ -88,6 +88,9 @@ func TestOlderReleasesCannotFreeAUserOfANamespace(t *testing.T) {
 	routes, _ := stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true})
 	_, err := routes.Recv()
 	wantError(t, err, "too old to keep databases")
+	routes, _ = stub(t, p.Addr()).WatchRoutes(slowCall(t), &pdpb.WatchRoutesRequest{WithAccess: true, KnowsNamespaces: true})
+	_, err = routes.Recv()
+	wantError(t, err, "too old to run scripts")
 	wantError(t, open(t, p.Addr()).AttachRouter(slowCall(t), &pdpb.RouterReport{NewestLevel: uint32(level.Collections)}), "too old to keep databases")
 
 	conn, _ := grpc.NewClient(p.Addr(), grpc.WithTransportCredentials(insecure.NewCredentials()))

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -22,7 +23,7 @@ func TestOldRecordsWithoutAuthenticationReachNoRouter(t *testing.T) {
 	waitReady(t, p)
 	driver := stub(t, p.Addr())
 	watch := func(ctx context.Context) error {
-		routes, err := driver.WatchRoutes(ctx, &pdpb.WatchRoutesRequest{WithAccess: true, KnowsNamespaces: true})
+		routes, err := driver.WatchRoutes(ctx, &pdpb.WatchRoutesRequest{WithAccess: true, KnowsNamespaces: true, NewestLevel: uint32(level.Newest)})
 		if err == nil {
 			_, err = routes.Recv()
 		}

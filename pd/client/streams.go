@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -144,7 +145,8 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
-		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil, KnowsNamespaces: true})
+		req := &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil, KnowsNamespaces: true, NewestLevel: uint32(level.Newest)}
+		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, req)
 		if err != nil {
 			return err
 		}

@@ -4103,8 +4103,10 @@ type WatchRoutesRequest struct {
 	WithAccess bool `protobuf:"varint,75,opt,name=with_access,json=withAccess,proto3" json:"with_access,omitempty"`
 	// Unset by a router that would treat all databases and namespaces as one.
 	KnowsNamespaces bool `protobuf:"varint,76,opt,name=knows_namespaces,json=knowsNamespaces,proto3" json:"knows_namespaces,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The newest feature level that the caller supports. Zero means one below 14.
+	NewestLevel   uint32 `protobuf:"varint,77,opt,name=newest_level,json=newestLevel,proto3" json:"newest_level,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchRoutesRequest) Reset() {
@@ -4156,6 +4158,13 @@ func (x *WatchRoutesRequest) GetKnowsNamespaces() bool {
 		return x.KnowsNamespaces
 	}
 	return false
+}
+
+func (x *WatchRoutesRequest) GetNewestLevel() uint32 {
+	if x != nil {
+		return x.NewestLevel
+	}
+	return 0
 }
 
 type RouteUpdate struct {
@@ -6544,12 +6553,13 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05epoch\x18\x03 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\x12+\n" +
 	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers\x12\x16\n" +
 	"\x06leader\x18\x05 \x01(\x04R\x06leader\x12\x12\n" +
-	"\x04term\x18\x06 \x01(\x04R\x04term\"\x91\x01\n" +
+	"\x04term\x18\x06 \x01(\x04R\x04term\"\xb4\x01\n" +
 	"\x12WatchRoutesRequest\x12/\n" +
 	"\x04from\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\x04from\x12\x1f\n" +
 	"\vwith_access\x18K \x01(\bR\n" +
 	"withAccess\x12)\n" +
-	"\x10knows_namespaces\x18L \x01(\bR\x0fknowsNamespaces\"\x8c\x03\n" +
+	"\x10knows_namespaces\x18L \x01(\bR\x0fknowsNamespaces\x12!\n" +
+	"\fnewest_level\x18M \x01(\rR\vnewestLevel\"\x8c\x03\n" +
 	"\vRouteUpdate\x125\n" +
 	"\aversion\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\aversion\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x12,\n" +
