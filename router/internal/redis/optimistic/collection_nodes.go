@@ -196,6 +196,10 @@ func (tx *Tx) addNodes(key []byte, got *kvpb.FetchNodesResponse) error {
 		}
 		return &conflict{hash: partition.Of(key)}
 	}
+	if hasLostPrunes(tx.reads[string(key)].GetResponse, got.Head) {
+		tx.runner.cache.Verify(key, got.Head)
+		return &conflict{hash: partition.Of(key)}
+	}
 	if err := tx.reserve(len(got.Nodes)*nodeOverhead + got.SizeVT()); err != nil {
 		return err
 	}

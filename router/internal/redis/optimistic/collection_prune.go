@@ -27,6 +27,11 @@ func awaitsPrune(r *kvpb.GetResponse) bool {
 	return r.GetType() == kvpb.ValueType(collection.SortedSet) && collection.NextPrune(r.GetValue()) != 0
 }
 
+// hasLostPrunes compares two heads of one version. They differ without stale names in the first only after a recovery.
+func hasLostPrunes(read, present *kvpb.GetResponse) bool {
+	return read.GetType() == kvpb.ValueType(collection.SortedSet) && !awaitsPrune(read) && !bytes.Equal(read.Value, present.GetValue())
+}
+
 // with returns the derivation after a further op, or nil if d is nil.
 func (d *derivation) with(op []byte) *derivation {
 	if d == nil {

@@ -123,3 +123,31 @@ func TestANodeThatIsMissingWithoutAPruneIsAFault(t *testing.T) {
 		}
 	})
 }
+
+func TestACachedTreeIsDroppedIfARecoveryHasLostItsPrunes(t *testing.T) {
+	const key = shop + "z"
+	var members []any
+	for i := 2000; i < 6000; i++ {
+		members = append(members, fmt.Sprint(i))
+	}
+	scores := opOn(key, collection.ZMScore, members...)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := withStaleNames(t, key)
+		for c.data.Prune(key) {
+		}
+		c.must(sends(opOn(key, collection.ZCard)))
+		c.data = withStaleNames(t, key).data
+		if cached := c.cache.Speculate(readahead.Reader{}, []byte(key), 0); cached.GetVersion() != c.data.Do(headRequest([]byte(key))).GetGet().Version {
+			t.Fatalf("the recovered set has another version than %v", cached)
+		}
+		var got string
+		c.must(func(tx *Tx) error {
+			response, err := tx.Do(scores)
+			got = resultText(response)
+			return err
+		})
+		if got != resultText(c.data.Do(scores)) {
+			t.Errorf("the scores are %.100s", got)
+		}
+	})
+}

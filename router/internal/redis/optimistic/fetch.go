@@ -239,6 +239,7 @@ func (tx *Tx) addFetched(result fetched) error {
 	}
 	tx.runner.clockCheck.compare(result.response.GetGet().GetNowMs(), time.Now())
 	if tx.usesCacheFor(result.key) {
+		tx.runner.cache.Verify(result.key, result.response.GetGet())
 		tx.runner.cache.Score(result.job.reader(), result.key, tx.clock.routerMs(), result.response.GetGet())
 	}
 	return tx.addRead(result.key, read{GetResponse: result.response.GetGet()})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // Cache holds records that earlier rounds have read or committed, so that later rounds can use them in place of reads
@@ -105,6 +106,19 @@ func (c *Cache) Store(namespace uint64, key string, record *kvpb.GetResponse, no
 	}
 	c.young[key] = next
 	c.youngBytes += size
+}
+
+// Verify drops a sorted set that the shard has at the same version, but in another tree. A recovery causes that if it
+// has lost prunes (C37).
+func (c *Cache) Verify(key []byte, actual *kvpb.GetResponse) {
+	if actual.GetType() != kvpb.ValueType(collection.SortedSet) {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if found := c.find(string(key)); found != nil && found.record.Version == actual.Version && !bytes.Equal(found.record.Value, actual.Value) {
+		c.extract(string(key))
+	}
 }
 
 // Remove drops the cached record of a key, if there is one.
