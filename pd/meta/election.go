@@ -103,7 +103,10 @@ func campaign(ctx context.Context, session *concurrency.Session, self Candidate)
 	if err := election.Campaign(ctx, value); err != nil {
 		return nil, fmt.Errorf("campaign for leadership: %w", err)
 	}
-	return &Term{etcd: session.Client(), session: session, key: election.Key(), revision: election.Rev()}, nil
+	return &Term{
+		etcd: session.Client(), session: session, key: election.Key(), revision: election.Rev(),
+		snapshots: snapshotCache{lock: make(chan struct{}, 1)},
+	}, nil
 }
 
 // removePredecessors revokes any etcd lease that this driver held before it restarted. The election then need not

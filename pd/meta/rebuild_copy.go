@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"strings"
-	"sync"
 	"sync/atomic"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -49,9 +48,9 @@ type snapshotCache struct {
 	// late.
 	changes atomic.Uint64
 
-	// mu guards the fields below. It stays locked while a new snapshot is read from etcd, because other callers must
-	// wait for that snapshot anyway.
-	mu     sync.Mutex
+	// lock guards the fields below. It is held while a new snapshot is read from etcd, because other callers must
+	// wait for that snapshot anyway. It is a channel, which lets a waiter give up.
+	lock   chan struct{}
 	latest *Snapshot
 	// covers is the value that the "changes" counter had before "latest" was read. If the counter is higher now,
 	// "latest" may be stale.
@@ -65,8 +64,12 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 	defer cancel()
 	c := &t.snapshots
 	needed := c.changes.Load()
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	select {
+	case c.lock <- struct{}{}:
+		defer func() { <-c.lock }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("wait for the records from etcd: %w", ctx.Err())
+	}
 	if c.latest != nil && c.covers >= needed {
 		return c.latest, nil
 	}
