@@ -2434,7 +2434,11 @@ type ResetTimeResponse struct {
 	// The shards whose time is unknown, because they have no leader.
 	Leaderless uint32 `protobuf:"varint,2,opt,name=leaderless,proto3" json:"leaderless,omitempty"`
 	// How long the clocks need to reach the shards that are too little ahead to be set back.
-	WaitS         uint64 `protobuf:"varint,3,opt,name=wait_s,json=waitS,proto3" json:"wait_s,omitempty"`
+	WaitS uint64 `protobuf:"varint,3,opt,name=wait_s,json=waitS,proto3" json:"wait_s,omitempty"`
+	// The shards that are pending, or that know what their last reset did.
+	Shards []*ShardReset `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`
+	// What health says about keys that may have expired early, one line for each fault.
+	EarlyExpiries []string `protobuf:"bytes,5,rep,name=early_expiries,json=earlyExpiries,proto3" json:"early_expiries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2490,6 +2494,81 @@ func (x *ResetTimeResponse) GetWaitS() uint64 {
 	return 0
 }
 
+func (x *ResetTimeResponse) GetShards() []*ShardReset {
+	if x != nil {
+		return x.Shards
+	}
+	return nil
+}
+
+func (x *ResetTimeResponse) GetEarlyExpiries() []string {
+	if x != nil {
+		return x.EarlyExpiries
+	}
+	return nil
+}
+
+type ShardReset struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Shard uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	// The shard has yet to be set back, so "redating" is of an earlier reset.
+	Ahead         bool      `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"`
+	Redating      *Redating `protobuf:"bytes,3,opt,name=redating,proto3" json:"redating,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShardReset) Reset() {
+	*x = ShardReset{}
+	mi := &file_pdpb_admin_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShardReset) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShardReset) ProtoMessage() {}
+
+func (x *ShardReset) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_admin_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShardReset.ProtoReflect.Descriptor instead.
+func (*ShardReset) Descriptor() ([]byte, []int) {
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ShardReset) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *ShardReset) GetAhead() bool {
+	if x != nil {
+		return x.Ahead
+	}
+	return false
+}
+
+func (x *ShardReset) GetRedating() *Redating {
+	if x != nil {
+		return x.Redating
+	}
+	return nil
+}
+
 type GrantStopRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -2499,7 +2578,7 @@ type GrantStopRequest struct {
 
 func (x *GrantStopRequest) Reset() {
 	*x = GrantStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[38]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2590,7 @@ func (x *GrantStopRequest) String() string {
 func (*GrantStopRequest) ProtoMessage() {}
 
 func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[38]
+	mi := &file_pdpb_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2603,7 @@ func (x *GrantStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopRequest.ProtoReflect.Descriptor instead.
 func (*GrantStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{38}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *GrantStopRequest) GetStore() uint64 {
@@ -2546,7 +2625,7 @@ type GrantStopResponse struct {
 
 func (x *GrantStopResponse) Reset() {
 	*x = GrantStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[39]
+	mi := &file_pdpb_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2558,7 +2637,7 @@ func (x *GrantStopResponse) String() string {
 func (*GrantStopResponse) ProtoMessage() {}
 
 func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[39]
+	mi := &file_pdpb_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2571,7 +2650,7 @@ func (x *GrantStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantStopResponse.ProtoReflect.Descriptor instead.
 func (*GrantStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{39}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GrantStopResponse) GetObstacle() string {
@@ -2597,7 +2676,7 @@ type ReleaseStopRequest struct {
 
 func (x *ReleaseStopRequest) Reset() {
 	*x = ReleaseStopRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2609,7 +2688,7 @@ func (x *ReleaseStopRequest) String() string {
 func (*ReleaseStopRequest) ProtoMessage() {}
 
 func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[40]
+	mi := &file_pdpb_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2622,7 +2701,7 @@ func (x *ReleaseStopRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStopRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{40}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ReleaseStopRequest) GetStore() uint64 {
@@ -2640,7 +2719,7 @@ type ReleaseStopResponse struct {
 
 func (x *ReleaseStopResponse) Reset() {
 	*x = ReleaseStopResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2652,7 +2731,7 @@ func (x *ReleaseStopResponse) String() string {
 func (*ReleaseStopResponse) ProtoMessage() {}
 
 func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[41]
+	mi := &file_pdpb_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2665,7 +2744,7 @@ func (x *ReleaseStopResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStopResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStopResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{41}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
 }
 
 type ForgetRouterRequest struct {
@@ -2677,7 +2756,7 @@ type ForgetRouterRequest struct {
 
 func (x *ForgetRouterRequest) Reset() {
 	*x = ForgetRouterRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2689,7 +2768,7 @@ func (x *ForgetRouterRequest) String() string {
 func (*ForgetRouterRequest) ProtoMessage() {}
 
 func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[42]
+	mi := &file_pdpb_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2702,7 +2781,7 @@ func (x *ForgetRouterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRouterRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{42}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ForgetRouterRequest) GetAddr() string {
@@ -2720,7 +2799,7 @@ type ForgetRouterResponse struct {
 
 func (x *ForgetRouterResponse) Reset() {
 	*x = ForgetRouterResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2732,7 +2811,7 @@ func (x *ForgetRouterResponse) String() string {
 func (*ForgetRouterResponse) ProtoMessage() {}
 
 func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[43]
+	mi := &file_pdpb_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2745,7 +2824,7 @@ func (x *ForgetRouterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRouterResponse.ProtoReflect.Descriptor instead.
 func (*ForgetRouterResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{43}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
 }
 
 type AcceptDriversRequest struct {
@@ -2758,7 +2837,7 @@ type AcceptDriversRequest struct {
 
 func (x *AcceptDriversRequest) Reset() {
 	*x = AcceptDriversRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2770,7 +2849,7 @@ func (x *AcceptDriversRequest) String() string {
 func (*AcceptDriversRequest) ProtoMessage() {}
 
 func (x *AcceptDriversRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[44]
+	mi := &file_pdpb_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2783,7 +2862,7 @@ func (x *AcceptDriversRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDriversRequest.ProtoReflect.Descriptor instead.
 func (*AcceptDriversRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{44}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *AcceptDriversRequest) GetCount() uint32 {
@@ -2801,7 +2880,7 @@ type AcceptDriversResponse struct {
 
 func (x *AcceptDriversResponse) Reset() {
 	*x = AcceptDriversResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[45]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2892,7 @@ func (x *AcceptDriversResponse) String() string {
 func (*AcceptDriversResponse) ProtoMessage() {}
 
 func (x *AcceptDriversResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[45]
+	mi := &file_pdpb_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2905,7 @@ func (x *AcceptDriversResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptDriversResponse.ProtoReflect.Descriptor instead.
 func (*AcceptDriversResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{45}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{46}
 }
 
 type RemoveDriverRequest struct {
@@ -2841,7 +2920,7 @@ type RemoveDriverRequest struct {
 
 func (x *RemoveDriverRequest) Reset() {
 	*x = RemoveDriverRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[46]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2932,7 @@ func (x *RemoveDriverRequest) String() string {
 func (*RemoveDriverRequest) ProtoMessage() {}
 
 func (x *RemoveDriverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[46]
+	mi := &file_pdpb_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +2945,7 @@ func (x *RemoveDriverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveDriverRequest.ProtoReflect.Descriptor instead.
 func (*RemoveDriverRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{46}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveDriverRequest) GetName() string {
@@ -2895,7 +2974,7 @@ type RemoveDriverResponse struct {
 
 func (x *RemoveDriverResponse) Reset() {
 	*x = RemoveDriverResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[47]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2907,7 +2986,7 @@ func (x *RemoveDriverResponse) String() string {
 func (*RemoveDriverResponse) ProtoMessage() {}
 
 func (x *RemoveDriverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[47]
+	mi := &file_pdpb_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2920,7 +2999,7 @@ func (x *RemoveDriverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveDriverResponse.ProtoReflect.Descriptor instead.
 func (*RemoveDriverResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{47}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveDriverResponse) GetRemaining() []string {
@@ -2951,7 +3030,7 @@ type RecoverDriversRequest struct {
 
 func (x *RecoverDriversRequest) Reset() {
 	*x = RecoverDriversRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[48]
+	mi := &file_pdpb_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2963,7 +3042,7 @@ func (x *RecoverDriversRequest) String() string {
 func (*RecoverDriversRequest) ProtoMessage() {}
 
 func (x *RecoverDriversRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[48]
+	mi := &file_pdpb_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2976,7 +3055,7 @@ func (x *RecoverDriversRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverDriversRequest.ProtoReflect.Descriptor instead.
 func (*RecoverDriversRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{48}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RecoverDriversRequest) GetDeadStores() []uint64 {
@@ -3016,7 +3095,7 @@ type RecoverDriversResponse struct {
 
 func (x *RecoverDriversResponse) Reset() {
 	*x = RecoverDriversResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[49]
+	mi := &file_pdpb_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3028,7 +3107,7 @@ func (x *RecoverDriversResponse) String() string {
 func (*RecoverDriversResponse) ProtoMessage() {}
 
 func (x *RecoverDriversResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[49]
+	mi := &file_pdpb_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3041,7 +3120,7 @@ func (x *RecoverDriversResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverDriversResponse.ProtoReflect.Descriptor instead.
 func (*RecoverDriversResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{49}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RecoverDriversResponse) GetStatement() []string {
@@ -3080,7 +3159,7 @@ type ListTransactionsRequest struct {
 
 func (x *ListTransactionsRequest) Reset() {
 	*x = ListTransactionsRequest{}
-	mi := &file_pdpb_admin_proto_msgTypes[50]
+	mi := &file_pdpb_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3171,7 @@ func (x *ListTransactionsRequest) String() string {
 func (*ListTransactionsRequest) ProtoMessage() {}
 
 func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[50]
+	mi := &file_pdpb_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3184,7 @@ func (x *ListTransactionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsRequest.ProtoReflect.Descriptor instead.
 func (*ListTransactionsRequest) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{50}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{51}
 }
 
 type ListTransactionsResponse struct {
@@ -3120,7 +3199,7 @@ type ListTransactionsResponse struct {
 
 func (x *ListTransactionsResponse) Reset() {
 	*x = ListTransactionsResponse{}
-	mi := &file_pdpb_admin_proto_msgTypes[51]
+	mi := &file_pdpb_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3211,7 @@ func (x *ListTransactionsResponse) String() string {
 func (*ListTransactionsResponse) ProtoMessage() {}
 
 func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[51]
+	mi := &file_pdpb_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3224,7 @@ func (x *ListTransactionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTransactionsResponse.ProtoReflect.Descriptor instead.
 func (*ListTransactionsResponse) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{51}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ListTransactionsResponse) GetShards() []*ShardTransactions {
@@ -3188,7 +3267,7 @@ type ShardTransactions struct {
 
 func (x *ShardTransactions) Reset() {
 	*x = ShardTransactions{}
-	mi := &file_pdpb_admin_proto_msgTypes[52]
+	mi := &file_pdpb_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3279,7 @@ func (x *ShardTransactions) String() string {
 func (*ShardTransactions) ProtoMessage() {}
 
 func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_admin_proto_msgTypes[52]
+	mi := &file_pdpb_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3292,7 @@ func (x *ShardTransactions) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShardTransactions.ProtoReflect.Descriptor instead.
 func (*ShardTransactions) Descriptor() ([]byte, []int) {
-	return file_pdpb_admin_proto_rawDescGZIP(), []int{52}
+	return file_pdpb_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ShardTransactions) GetShard() uint64 {
@@ -3297,7 +3376,7 @@ var File_pdpb_admin_proto protoreflect.FileDescriptor
 
 const file_pdpb_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x0fpdpb/kept.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
+	"\x10pdpb/admin.proto\x12\rmiruvor.pd.v1\x1a\x11pdpb/backup.proto\x1a\x0fpdpb/kept.proto\x1a\x0fpdpb/time.proto\x1a\x11pdpb/verify.proto\"\x8f\x02\n" +
 	"\x11SteerStoreRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x122\n" +
 	"\x06action\x18\x02 \x01(\x0e2\x1a.miruvor.pd.v1.StoreActionR\x06action\x12D\n" +
@@ -3468,13 +3547,20 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x13\n" +
 	"\x11RaiseLevelRequest\"\x14\n" +
 	"\x12RaiseLevelResponse\"\x12\n" +
-	"\x10ResetTimeRequest\"d\n" +
+	"\x10ResetTimeRequest\"\xbe\x01\n" +
 	"\x11ResetTimeResponse\x12\x18\n" +
 	"\apending\x18\x01 \x01(\rR\apending\x12\x1e\n" +
 	"\n" +
 	"leaderless\x18\x02 \x01(\rR\n" +
 	"leaderless\x12\x15\n" +
-	"\x06wait_s\x18\x03 \x01(\x04R\x05waitS\"(\n" +
+	"\x06wait_s\x18\x03 \x01(\x04R\x05waitS\x121\n" +
+	"\x06shards\x18\x04 \x03(\v2\x19.miruvor.pd.v1.ShardResetR\x06shards\x12%\n" +
+	"\x0eearly_expiries\x18\x05 \x03(\tR\rearlyExpiries\"m\n" +
+	"\n" +
+	"ShardReset\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x14\n" +
+	"\x05ahead\x18\x02 \x01(\bR\x05ahead\x123\n" +
+	"\bredating\x18\x03 \x01(\v2\x17.miruvor.pd.v1.RedatingR\bredating\"(\n" +
 	"\x10GrantStopRequest\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\"F\n" +
 	"\x11GrantStopResponse\x12\x1a\n" +
@@ -3585,7 +3671,7 @@ func file_pdpb_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_pdpb_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_pdpb_admin_proto_goTypes = []any{
 	(StoreAction)(0),                 // 0: miruvor.pd.v1.StoreAction
 	(ShardAction)(0),                 // 1: miruvor.pd.v1.ShardAction
@@ -3627,40 +3713,42 @@ var file_pdpb_admin_proto_goTypes = []any{
 	(*RaiseLevelResponse)(nil),       // 37: miruvor.pd.v1.RaiseLevelResponse
 	(*ResetTimeRequest)(nil),         // 38: miruvor.pd.v1.ResetTimeRequest
 	(*ResetTimeResponse)(nil),        // 39: miruvor.pd.v1.ResetTimeResponse
-	(*GrantStopRequest)(nil),         // 40: miruvor.pd.v1.GrantStopRequest
-	(*GrantStopResponse)(nil),        // 41: miruvor.pd.v1.GrantStopResponse
-	(*ReleaseStopRequest)(nil),       // 42: miruvor.pd.v1.ReleaseStopRequest
-	(*ReleaseStopResponse)(nil),      // 43: miruvor.pd.v1.ReleaseStopResponse
-	(*ForgetRouterRequest)(nil),      // 44: miruvor.pd.v1.ForgetRouterRequest
-	(*ForgetRouterResponse)(nil),     // 45: miruvor.pd.v1.ForgetRouterResponse
-	(*AcceptDriversRequest)(nil),     // 46: miruvor.pd.v1.AcceptDriversRequest
-	(*AcceptDriversResponse)(nil),    // 47: miruvor.pd.v1.AcceptDriversResponse
-	(*RemoveDriverRequest)(nil),      // 48: miruvor.pd.v1.RemoveDriverRequest
-	(*RemoveDriverResponse)(nil),     // 49: miruvor.pd.v1.RemoveDriverResponse
-	(*RecoverDriversRequest)(nil),    // 50: miruvor.pd.v1.RecoverDriversRequest
-	(*RecoverDriversResponse)(nil),   // 51: miruvor.pd.v1.RecoverDriversResponse
-	(*ListTransactionsRequest)(nil),  // 52: miruvor.pd.v1.ListTransactionsRequest
-	(*ListTransactionsResponse)(nil), // 53: miruvor.pd.v1.ListTransactionsResponse
-	(*ShardTransactions)(nil),        // 54: miruvor.pd.v1.ShardTransactions
-	nil,                              // 55: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
-	nil,                              // 56: miruvor.pd.v1.Steering.SettingsEntry
-	nil,                              // 57: miruvor.pd.v1.Steering.PausedEntry
-	(*VerifyShardsRequest)(nil),      // 58: miruvor.pd.v1.VerifyShardsRequest
-	(*RebuildReplicaRequest)(nil),    // 59: miruvor.pd.v1.RebuildReplicaRequest
-	(*ReadKeptCopyRequest)(nil),      // 60: miruvor.pd.v1.ReadKeptCopyRequest
-	(*DiscardKeptCopyRequest)(nil),   // 61: miruvor.pd.v1.DiscardKeptCopyRequest
-	(*ReportBackupRequest)(nil),      // 62: miruvor.pd.v1.ReportBackupRequest
-	(*ForgetBackupRequest)(nil),      // 63: miruvor.pd.v1.ForgetBackupRequest
-	(*VerifyShardsResponse)(nil),     // 64: miruvor.pd.v1.VerifyShardsResponse
-	(*RebuildReplicaResponse)(nil),   // 65: miruvor.pd.v1.RebuildReplicaResponse
-	(*ReadKeptCopyResponse)(nil),     // 66: miruvor.pd.v1.ReadKeptCopyResponse
-	(*DiscardKeptCopyResponse)(nil),  // 67: miruvor.pd.v1.DiscardKeptCopyResponse
-	(*ReportBackupResponse)(nil),     // 68: miruvor.pd.v1.ReportBackupResponse
-	(*ForgetBackupResponse)(nil),     // 69: miruvor.pd.v1.ForgetBackupResponse
+	(*ShardReset)(nil),               // 40: miruvor.pd.v1.ShardReset
+	(*GrantStopRequest)(nil),         // 41: miruvor.pd.v1.GrantStopRequest
+	(*GrantStopResponse)(nil),        // 42: miruvor.pd.v1.GrantStopResponse
+	(*ReleaseStopRequest)(nil),       // 43: miruvor.pd.v1.ReleaseStopRequest
+	(*ReleaseStopResponse)(nil),      // 44: miruvor.pd.v1.ReleaseStopResponse
+	(*ForgetRouterRequest)(nil),      // 45: miruvor.pd.v1.ForgetRouterRequest
+	(*ForgetRouterResponse)(nil),     // 46: miruvor.pd.v1.ForgetRouterResponse
+	(*AcceptDriversRequest)(nil),     // 47: miruvor.pd.v1.AcceptDriversRequest
+	(*AcceptDriversResponse)(nil),    // 48: miruvor.pd.v1.AcceptDriversResponse
+	(*RemoveDriverRequest)(nil),      // 49: miruvor.pd.v1.RemoveDriverRequest
+	(*RemoveDriverResponse)(nil),     // 50: miruvor.pd.v1.RemoveDriverResponse
+	(*RecoverDriversRequest)(nil),    // 51: miruvor.pd.v1.RecoverDriversRequest
+	(*RecoverDriversResponse)(nil),   // 52: miruvor.pd.v1.RecoverDriversResponse
+	(*ListTransactionsRequest)(nil),  // 53: miruvor.pd.v1.ListTransactionsRequest
+	(*ListTransactionsResponse)(nil), // 54: miruvor.pd.v1.ListTransactionsResponse
+	(*ShardTransactions)(nil),        // 55: miruvor.pd.v1.ShardTransactions
+	nil,                              // 56: miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	nil,                              // 57: miruvor.pd.v1.Steering.SettingsEntry
+	nil,                              // 58: miruvor.pd.v1.Steering.PausedEntry
+	(*Redating)(nil),                 // 59: miruvor.pd.v1.Redating
+	(*VerifyShardsRequest)(nil),      // 60: miruvor.pd.v1.VerifyShardsRequest
+	(*RebuildReplicaRequest)(nil),    // 61: miruvor.pd.v1.RebuildReplicaRequest
+	(*ReadKeptCopyRequest)(nil),      // 62: miruvor.pd.v1.ReadKeptCopyRequest
+	(*DiscardKeptCopyRequest)(nil),   // 63: miruvor.pd.v1.DiscardKeptCopyRequest
+	(*ReportBackupRequest)(nil),      // 64: miruvor.pd.v1.ReportBackupRequest
+	(*ForgetBackupRequest)(nil),      // 65: miruvor.pd.v1.ForgetBackupRequest
+	(*VerifyShardsResponse)(nil),     // 66: miruvor.pd.v1.VerifyShardsResponse
+	(*RebuildReplicaResponse)(nil),   // 67: miruvor.pd.v1.RebuildReplicaResponse
+	(*ReadKeptCopyResponse)(nil),     // 68: miruvor.pd.v1.ReadKeptCopyResponse
+	(*DiscardKeptCopyResponse)(nil),  // 69: miruvor.pd.v1.DiscardKeptCopyResponse
+	(*ReportBackupResponse)(nil),     // 70: miruvor.pd.v1.ReportBackupResponse
+	(*ForgetBackupResponse)(nil),     // 71: miruvor.pd.v1.ForgetBackupResponse
 }
 var file_pdpb_admin_proto_depIdxs = []int32{
 	0,  // 0: miruvor.pd.v1.SteerStoreRequest.action:type_name -> miruvor.pd.v1.StoreAction
-	55, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
+	56, // 1: miruvor.pd.v1.SteerStoreRequest.labels:type_name -> miruvor.pd.v1.SteerStoreRequest.LabelsEntry
 	1,  // 2: miruvor.pd.v1.ChangeShardRequest.action:type_name -> miruvor.pd.v1.ShardAction
 	14, // 3: miruvor.pd.v1.ChangeShardResponse.operator:type_name -> miruvor.pd.v1.Operator
 	14, // 4: miruvor.pd.v1.SplitShardResponse.operator:type_name -> miruvor.pd.v1.Operator
@@ -3678,69 +3766,71 @@ var file_pdpb_admin_proto_depIdxs = []int32{
 	28, // 16: miruvor.pd.v1.WhyResponse.remarks:type_name -> miruvor.pd.v1.Remark
 	29, // 17: miruvor.pd.v1.Remark.candidates:type_name -> miruvor.pd.v1.Verdict
 	32, // 18: miruvor.pd.v1.GetConfigResponse.settings:type_name -> miruvor.pd.v1.Setting
-	56, // 19: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
-	57, // 20: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
+	57, // 19: miruvor.pd.v1.Steering.settings:type_name -> miruvor.pd.v1.Steering.SettingsEntry
+	58, // 20: miruvor.pd.v1.Steering.paused:type_name -> miruvor.pd.v1.Steering.PausedEntry
 	17, // 21: miruvor.pd.v1.Steering.wishes:type_name -> miruvor.pd.v1.Wish
-	54, // 22: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
-	2,  // 23: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
-	4,  // 24: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
-	6,  // 25: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
-	8,  // 26: miruvor.pd.v1.Placement.IsolateNamespace:input_type -> miruvor.pd.v1.IsolateNamespaceRequest
-	58, // 27: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
-	59, // 28: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
-	60, // 29: miruvor.pd.v1.Placement.ReadKeptCopy:input_type -> miruvor.pd.v1.ReadKeptCopyRequest
-	61, // 30: miruvor.pd.v1.Placement.DiscardKeptCopy:input_type -> miruvor.pd.v1.DiscardKeptCopyRequest
-	10, // 31: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
-	15, // 32: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
-	19, // 33: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
-	21, // 34: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
-	24, // 35: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
-	26, // 36: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
-	30, // 37: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
-	33, // 38: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
-	36, // 39: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
-	38, // 40: miruvor.pd.v1.Placement.ResetTime:input_type -> miruvor.pd.v1.ResetTimeRequest
-	40, // 41: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
-	42, // 42: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
-	44, // 43: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
-	46, // 44: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
-	48, // 45: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
-	50, // 46: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
-	62, // 47: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
-	63, // 48: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
-	52, // 49: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
-	3,  // 50: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
-	5,  // 51: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
-	7,  // 52: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
-	9,  // 53: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
-	64, // 54: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
-	65, // 55: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
-	66, // 56: miruvor.pd.v1.Placement.ReadKeptCopy:output_type -> miruvor.pd.v1.ReadKeptCopyResponse
-	67, // 57: miruvor.pd.v1.Placement.DiscardKeptCopy:output_type -> miruvor.pd.v1.DiscardKeptCopyResponse
-	11, // 58: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
-	16, // 59: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
-	20, // 60: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
-	22, // 61: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
-	25, // 62: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
-	27, // 63: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
-	31, // 64: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
-	34, // 65: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
-	37, // 66: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
-	39, // 67: miruvor.pd.v1.Placement.ResetTime:output_type -> miruvor.pd.v1.ResetTimeResponse
-	41, // 68: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
-	43, // 69: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
-	45, // 70: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
-	47, // 71: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
-	49, // 72: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
-	51, // 73: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
-	68, // 74: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
-	69, // 75: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
-	53, // 76: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
-	50, // [50:77] is the sub-list for method output_type
-	23, // [23:50] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	40, // 22: miruvor.pd.v1.ResetTimeResponse.shards:type_name -> miruvor.pd.v1.ShardReset
+	59, // 23: miruvor.pd.v1.ShardReset.redating:type_name -> miruvor.pd.v1.Redating
+	55, // 24: miruvor.pd.v1.ListTransactionsResponse.shards:type_name -> miruvor.pd.v1.ShardTransactions
+	2,  // 25: miruvor.pd.v1.Placement.SteerStore:input_type -> miruvor.pd.v1.SteerStoreRequest
+	4,  // 26: miruvor.pd.v1.Placement.ChangeShard:input_type -> miruvor.pd.v1.ChangeShardRequest
+	6,  // 27: miruvor.pd.v1.Placement.SplitShard:input_type -> miruvor.pd.v1.SplitShardRequest
+	8,  // 28: miruvor.pd.v1.Placement.IsolateNamespace:input_type -> miruvor.pd.v1.IsolateNamespaceRequest
+	60, // 29: miruvor.pd.v1.Placement.VerifyShards:input_type -> miruvor.pd.v1.VerifyShardsRequest
+	61, // 30: miruvor.pd.v1.Placement.RebuildReplica:input_type -> miruvor.pd.v1.RebuildReplicaRequest
+	62, // 31: miruvor.pd.v1.Placement.ReadKeptCopy:input_type -> miruvor.pd.v1.ReadKeptCopyRequest
+	63, // 32: miruvor.pd.v1.Placement.DiscardKeptCopy:input_type -> miruvor.pd.v1.DiscardKeptCopyRequest
+	10, // 33: miruvor.pd.v1.Placement.PlanBalance:input_type -> miruvor.pd.v1.PlanBalanceRequest
+	15, // 34: miruvor.pd.v1.Placement.ListOperators:input_type -> miruvor.pd.v1.ListOperatorsRequest
+	19, // 35: miruvor.pd.v1.Placement.CancelOperator:input_type -> miruvor.pd.v1.CancelOperatorRequest
+	21, // 36: miruvor.pd.v1.Placement.ListSchedulers:input_type -> miruvor.pd.v1.ListSchedulersRequest
+	24, // 37: miruvor.pd.v1.Placement.SteerScheduler:input_type -> miruvor.pd.v1.SteerSchedulerRequest
+	26, // 38: miruvor.pd.v1.Placement.Why:input_type -> miruvor.pd.v1.WhyRequest
+	30, // 39: miruvor.pd.v1.Placement.GetConfig:input_type -> miruvor.pd.v1.GetConfigRequest
+	33, // 40: miruvor.pd.v1.Placement.SetConfig:input_type -> miruvor.pd.v1.SetConfigRequest
+	36, // 41: miruvor.pd.v1.Placement.RaiseLevel:input_type -> miruvor.pd.v1.RaiseLevelRequest
+	38, // 42: miruvor.pd.v1.Placement.ResetTime:input_type -> miruvor.pd.v1.ResetTimeRequest
+	41, // 43: miruvor.pd.v1.Placement.GrantStop:input_type -> miruvor.pd.v1.GrantStopRequest
+	43, // 44: miruvor.pd.v1.Placement.ReleaseStop:input_type -> miruvor.pd.v1.ReleaseStopRequest
+	45, // 45: miruvor.pd.v1.Placement.ForgetRouter:input_type -> miruvor.pd.v1.ForgetRouterRequest
+	47, // 46: miruvor.pd.v1.Placement.AcceptDrivers:input_type -> miruvor.pd.v1.AcceptDriversRequest
+	49, // 47: miruvor.pd.v1.Placement.RemoveDriver:input_type -> miruvor.pd.v1.RemoveDriverRequest
+	51, // 48: miruvor.pd.v1.Placement.RecoverDrivers:input_type -> miruvor.pd.v1.RecoverDriversRequest
+	64, // 49: miruvor.pd.v1.Placement.ReportBackup:input_type -> miruvor.pd.v1.ReportBackupRequest
+	65, // 50: miruvor.pd.v1.Placement.ForgetBackup:input_type -> miruvor.pd.v1.ForgetBackupRequest
+	53, // 51: miruvor.pd.v1.Placement.ListTransactions:input_type -> miruvor.pd.v1.ListTransactionsRequest
+	3,  // 52: miruvor.pd.v1.Placement.SteerStore:output_type -> miruvor.pd.v1.SteerStoreResponse
+	5,  // 53: miruvor.pd.v1.Placement.ChangeShard:output_type -> miruvor.pd.v1.ChangeShardResponse
+	7,  // 54: miruvor.pd.v1.Placement.SplitShard:output_type -> miruvor.pd.v1.SplitShardResponse
+	9,  // 55: miruvor.pd.v1.Placement.IsolateNamespace:output_type -> miruvor.pd.v1.IsolateNamespaceResponse
+	66, // 56: miruvor.pd.v1.Placement.VerifyShards:output_type -> miruvor.pd.v1.VerifyShardsResponse
+	67, // 57: miruvor.pd.v1.Placement.RebuildReplica:output_type -> miruvor.pd.v1.RebuildReplicaResponse
+	68, // 58: miruvor.pd.v1.Placement.ReadKeptCopy:output_type -> miruvor.pd.v1.ReadKeptCopyResponse
+	69, // 59: miruvor.pd.v1.Placement.DiscardKeptCopy:output_type -> miruvor.pd.v1.DiscardKeptCopyResponse
+	11, // 60: miruvor.pd.v1.Placement.PlanBalance:output_type -> miruvor.pd.v1.PlanBalanceResponse
+	16, // 61: miruvor.pd.v1.Placement.ListOperators:output_type -> miruvor.pd.v1.ListOperatorsResponse
+	20, // 62: miruvor.pd.v1.Placement.CancelOperator:output_type -> miruvor.pd.v1.CancelOperatorResponse
+	22, // 63: miruvor.pd.v1.Placement.ListSchedulers:output_type -> miruvor.pd.v1.ListSchedulersResponse
+	25, // 64: miruvor.pd.v1.Placement.SteerScheduler:output_type -> miruvor.pd.v1.SteerSchedulerResponse
+	27, // 65: miruvor.pd.v1.Placement.Why:output_type -> miruvor.pd.v1.WhyResponse
+	31, // 66: miruvor.pd.v1.Placement.GetConfig:output_type -> miruvor.pd.v1.GetConfigResponse
+	34, // 67: miruvor.pd.v1.Placement.SetConfig:output_type -> miruvor.pd.v1.SetConfigResponse
+	37, // 68: miruvor.pd.v1.Placement.RaiseLevel:output_type -> miruvor.pd.v1.RaiseLevelResponse
+	39, // 69: miruvor.pd.v1.Placement.ResetTime:output_type -> miruvor.pd.v1.ResetTimeResponse
+	42, // 70: miruvor.pd.v1.Placement.GrantStop:output_type -> miruvor.pd.v1.GrantStopResponse
+	44, // 71: miruvor.pd.v1.Placement.ReleaseStop:output_type -> miruvor.pd.v1.ReleaseStopResponse
+	46, // 72: miruvor.pd.v1.Placement.ForgetRouter:output_type -> miruvor.pd.v1.ForgetRouterResponse
+	48, // 73: miruvor.pd.v1.Placement.AcceptDrivers:output_type -> miruvor.pd.v1.AcceptDriversResponse
+	50, // 74: miruvor.pd.v1.Placement.RemoveDriver:output_type -> miruvor.pd.v1.RemoveDriverResponse
+	52, // 75: miruvor.pd.v1.Placement.RecoverDrivers:output_type -> miruvor.pd.v1.RecoverDriversResponse
+	70, // 76: miruvor.pd.v1.Placement.ReportBackup:output_type -> miruvor.pd.v1.ReportBackupResponse
+	71, // 77: miruvor.pd.v1.Placement.ForgetBackup:output_type -> miruvor.pd.v1.ForgetBackupResponse
+	54, // 78: miruvor.pd.v1.Placement.ListTransactions:output_type -> miruvor.pd.v1.ListTransactionsResponse
+	52, // [52:79] is the sub-list for method output_type
+	25, // [25:52] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_admin_proto_init() }
@@ -3750,6 +3840,7 @@ func file_pdpb_admin_proto_init() {
 	}
 	file_pdpb_backup_proto_init()
 	file_pdpb_kept_proto_init()
+	file_pdpb_time_proto_init()
 	file_pdpb_verify_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -3757,7 +3848,7 @@ func file_pdpb_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_admin_proto_rawDesc), len(file_pdpb_admin_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -15,6 +15,7 @@ const (
 	FindingConflict          = "conflict"
 	FindingTxnStuck          = "txn_stuck"
 	FindingShardTimeAhead    = "shard_time_ahead"
+	FindingKeysExpiredEarly  = "keys_expired_early"
 	FindingQuotaIgnored      = "quota_ignored"
 
 	FindingDurabilityChanging = "durability_changing"

@@ -1182,7 +1182,10 @@ type ReplicaReport struct {
 	// From a leader: it accepts writes that most voters cannot sync, because one of them is being rebuilt.
 	SyncLagWaived bool `protobuf:"varint,111,opt,name=sync_lag_waived,json=syncLagWaived,proto3" json:"sync_lag_waived,omitempty"`
 	// From a leader: how far the shard's time is ahead of the stores' clocks, if that exceeds their allowed skew.
-	TimeAheadS    uint64 `protobuf:"varint,134,opt,name=time_ahead_s,json=timeAheadS,proto3" json:"time_ahead_s,omitempty"`
+	TimeAheadS uint64 `protobuf:"varint,134,opt,name=time_ahead_s,json=timeAheadS,proto3" json:"time_ahead_s,omitempty"`
+	// From a leader: the latest faults of the clocks that may have ended TTLs early, and what the last reset did.
+	EarlyExpiries []*EarlyExpiry `protobuf:"bytes,135,rep,name=early_expiries,json=earlyExpiries,proto3" json:"early_expiries,omitempty"`
+	Redating      *Redating      `protobuf:"bytes,136,opt,name=redating,proto3" json:"redating,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1488,6 +1491,20 @@ func (x *ReplicaReport) GetTimeAheadS() uint64 {
 		return x.TimeAheadS
 	}
 	return 0
+}
+
+func (x *ReplicaReport) GetEarlyExpiries() []*EarlyExpiry {
+	if x != nil {
+		return x.EarlyExpiries
+	}
+	return nil
+}
+
+func (x *ReplicaReport) GetRedating() *Redating {
+	if x != nil {
+		return x.Redating
+	}
+	return nil
 }
 
 // TxnReport describes a shard's part in transactions over several shards.
@@ -6224,7 +6241,7 @@ var File_pdpb_pd_proto protoreflect.FileDescriptor
 
 const file_pdpb_pd_proto_rawDesc = "" +
 	"\n" +
-	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\x1a\x11pdpb/backup.proto\x1a\x0fpdpb/kept.proto\x1a\x12pdpb/process.proto\x1a\x11pdpb/verify.proto\"\xd7\x01\n" +
+	"\rpdpb/pd.proto\x12\rmiruvor.pd.v1\x1a\x11metapb/meta.proto\x1a\x11pdpb/access.proto\x1a\x11pdpb/backup.proto\x1a\x0fpdpb/kept.proto\x1a\x12pdpb/process.proto\x1a\x0fpdpb/time.proto\x1a\x11pdpb/verify.proto\"\xd7\x01\n" +
 	"\x0fDiscoverRequest\x12E\n" +
 	"\x0fforeign_drivers\x18( \x03(\v2\x1c.miruvor.pd.v1.ForeignDriverR\x0eforeignDrivers\x12E\n" +
 	"\x12certificate_issues\x18F \x03(\v2\x16.miruvor.pd.v1.FindingR\x11certificateIssues\x126\n" +
@@ -6294,8 +6311,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x06stores\x18\x04 \x03(\v2\x16.miruvor.meta.v1.StoreR\x06stores\x12?\n" +
 	"\n" +
 	"durability\x18\x05 \x01(\v2\x1f.miruvor.meta.v1.DurabilityPlanR\n" +
-	"durability\"\xd7\n" +
-	"\n" +
+	"durability\"\xd1\v\n" +
 	"\rReplicaReport\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
 	"\x04peer\x18\x02 \x01(\x04R\x04peer\x121\n" +
@@ -6342,7 +6358,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"roomNeeded\x12&\n" +
 	"\x0fsync_lag_waived\x18o \x01(\bR\rsyncLagWaived\x12!\n" +
 	"\ftime_ahead_s\x18\x86\x01 \x01(\x04R\n" +
-	"timeAheadS\"\xf8\x01\n" +
+	"timeAheadS\x12B\n" +
+	"\x0eearly_expiries\x18\x87\x01 \x03(\v2\x1a.miruvor.pd.v1.EarlyExpiryR\rearlyExpiries\x124\n" +
+	"\bredating\x18\x88\x01 \x01(\v2\x17.miruvor.pd.v1.RedatingR\bredating\"\xf8\x01\n" +
 	"\tTxnReport\x12\x12\n" +
 	"\x04open\x18\x01 \x01(\rR\x04open\x12\x1d\n" +
 	"\n" +
@@ -6900,20 +6918,22 @@ var file_pdpb_pd_proto_goTypes = []any{
 	(*metapb.Epoch)(nil),            // 88: miruvor.meta.v1.Epoch
 	(*metapb.Peer)(nil),             // 89: miruvor.meta.v1.Peer
 	(*metapb.Fence)(nil),            // 90: miruvor.meta.v1.Fence
-	(*KeptCopy)(nil),                // 91: miruvor.pd.v1.KeptCopy
-	(metapb.LeaseStage)(0),          // 92: miruvor.meta.v1.LeaseStage
-	(*VerifyReport)(nil),            // 93: miruvor.pd.v1.VerifyReport
-	(*KeptCall)(nil),                // 94: miruvor.pd.v1.KeptCall
-	(*metapb.Shard)(nil),            // 95: miruvor.meta.v1.Shard
-	(*Verify)(nil),                  // 96: miruvor.pd.v1.Verify
-	(*metapb.HashRange)(nil),        // 97: miruvor.meta.v1.HashRange
-	(*AccessPolicy)(nil),            // 98: miruvor.pd.v1.AccessPolicy
-	(*NamespaceUsage)(nil),          // 99: miruvor.pd.v1.NamespaceUsage
-	(*BackupStatus)(nil),            // 100: miruvor.pd.v1.BackupStatus
-	(*ProcessStatus)(nil),           // 101: miruvor.pd.v1.ProcessStatus
-	(Authentication)(0),             // 102: miruvor.pd.v1.Authentication
-	(*AnswerKeptCallRequest)(nil),   // 103: miruvor.pd.v1.AnswerKeptCallRequest
-	(*AnswerKeptCallResponse)(nil),  // 104: miruvor.pd.v1.AnswerKeptCallResponse
+	(*EarlyExpiry)(nil),             // 91: miruvor.pd.v1.EarlyExpiry
+	(*Redating)(nil),                // 92: miruvor.pd.v1.Redating
+	(*KeptCopy)(nil),                // 93: miruvor.pd.v1.KeptCopy
+	(metapb.LeaseStage)(0),          // 94: miruvor.meta.v1.LeaseStage
+	(*VerifyReport)(nil),            // 95: miruvor.pd.v1.VerifyReport
+	(*KeptCall)(nil),                // 96: miruvor.pd.v1.KeptCall
+	(*metapb.Shard)(nil),            // 97: miruvor.meta.v1.Shard
+	(*Verify)(nil),                  // 98: miruvor.pd.v1.Verify
+	(*metapb.HashRange)(nil),        // 99: miruvor.meta.v1.HashRange
+	(*AccessPolicy)(nil),            // 100: miruvor.pd.v1.AccessPolicy
+	(*NamespaceUsage)(nil),          // 101: miruvor.pd.v1.NamespaceUsage
+	(*BackupStatus)(nil),            // 102: miruvor.pd.v1.BackupStatus
+	(*ProcessStatus)(nil),           // 103: miruvor.pd.v1.ProcessStatus
+	(Authentication)(0),             // 104: miruvor.pd.v1.Authentication
+	(*AnswerKeptCallRequest)(nil),   // 105: miruvor.pd.v1.AnswerKeptCallRequest
+	(*AnswerKeptCallResponse)(nil),  // 106: miruvor.pd.v1.AnswerKeptCallResponse
 }
 var file_pdpb_pd_proto_depIdxs = []int32{
 	5,   // 0: miruvor.pd.v1.DiscoverRequest.foreign_drivers:type_name -> miruvor.pd.v1.ForeignDriver
@@ -6940,124 +6960,126 @@ var file_pdpb_pd_proto_depIdxs = []int32{
 	18,  // 21: miruvor.pd.v1.ReplicaReport.split:type_name -> miruvor.pd.v1.SplitReport
 	20,  // 22: miruvor.pd.v1.ReplicaReport.end:type_name -> miruvor.pd.v1.EndProof
 	17,  // 23: miruvor.pd.v1.ReplicaReport.txns:type_name -> miruvor.pd.v1.TxnReport
-	1,   // 24: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
-	19,  // 25: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
-	23,  // 26: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
-	28,  // 27: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
-	27,  // 28: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	26,  // 29: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
-	91,  // 30: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
-	82,  // 31: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
-	92,  // 32: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
-	9,   // 33: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	16,  // 34: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	25,  // 35: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
-	74,  // 36: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	93,  // 37: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
-	31,  // 38: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
-	86,  // 39: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
-	14,  // 40: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
-	87,  // 41: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	74,  // 42: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	94,  // 43: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
-	95,  // 44: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
-	33,  // 45: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
-	34,  // 46: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
-	35,  // 47: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
-	36,  // 48: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
-	38,  // 49: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
-	39,  // 50: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
-	41,  // 51: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
-	40,  // 52: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
-	96,  // 53: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
-	43,  // 54: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
-	44,  // 55: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
-	45,  // 56: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
-	46,  // 57: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
-	47,  // 58: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
-	48,  // 59: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
-	32,  // 60: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
-	42,  // 61: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
-	90,  // 62: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
-	37,  // 63: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
-	2,   // 64: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
-	90,  // 65: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
-	97,  // 66: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
-	88,  // 67: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
-	89,  // 68: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
-	49,  // 69: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
-	49,  // 70: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
-	50,  // 71: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
-	86,  // 72: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
-	53,  // 73: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
-	98,  // 74: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
-	54,  // 75: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
-	27,  // 76: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
-	99,  // 77: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
-	58,  // 78: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
-	57,  // 79: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
-	56,  // 80: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
-	55,  // 81: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
-	3,   // 82: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
-	78,  // 83: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
-	79,  // 84: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
-	8,   // 85: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
-	87,  // 86: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
-	53,  // 87: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
-	62,  // 88: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
-	73,  // 89: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
-	62,  // 90: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
-	62,  // 91: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
-	100, // 92: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
-	101, // 93: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
-	102, // 94: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
-	65,  // 95: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
-	86,  // 96: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
-	25,  // 97: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
-	68,  // 98: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
-	95,  // 99: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
-	50,  // 100: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
-	70,  // 101: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
-	69,  // 102: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
-	16,  // 103: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
-	62,  // 104: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
-	80,  // 105: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
-	9,   // 106: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
-	74,  // 107: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
-	16,  // 108: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
-	4,   // 109: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	9,   // 110: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
-	10,  // 111: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
-	12,  // 112: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
-	29,  // 113: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
-	51,  // 114: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
-	53,  // 115: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
-	75,  // 116: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
-	103, // 117: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
-	60,  // 118: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
-	63,  // 119: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
-	66,  // 120: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
-	71,  // 121: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
-	4,   // 122: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
-	6,   // 123: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	15,  // 124: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
-	11,  // 125: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
-	13,  // 126: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
-	30,  // 127: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
-	52,  // 128: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
-	59,  // 129: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
-	76,  // 130: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
-	104, // 131: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
-	61,  // 132: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
-	64,  // 133: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
-	67,  // 134: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
-	72,  // 135: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
-	6,   // 136: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
-	123, // [123:137] is the sub-list for method output_type
-	109, // [109:123] is the sub-list for method input_type
-	109, // [109:109] is the sub-list for extension type_name
-	109, // [109:109] is the sub-list for extension extendee
-	0,   // [0:109] is the sub-list for field type_name
+	91,  // 24: miruvor.pd.v1.ReplicaReport.early_expiries:type_name -> miruvor.pd.v1.EarlyExpiry
+	92,  // 25: miruvor.pd.v1.ReplicaReport.redating:type_name -> miruvor.pd.v1.Redating
+	1,   // 26: miruvor.pd.v1.SplitReport.stage:type_name -> miruvor.pd.v1.SplitStage
+	19,  // 27: miruvor.pd.v1.SplitReport.copies:type_name -> miruvor.pd.v1.CopySummary
+	23,  // 28: miruvor.pd.v1.SealReport.tail:type_name -> miruvor.pd.v1.LogPosition
+	28,  // 29: miruvor.pd.v1.StoreStats.problems:type_name -> miruvor.pd.v1.StoreProblem
+	27,  // 30: miruvor.pd.v1.StoreStats.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	26,  // 31: miruvor.pd.v1.StoreStats.durability:type_name -> miruvor.pd.v1.DurabilityReport
+	93,  // 32: miruvor.pd.v1.StoreStats.kept:type_name -> miruvor.pd.v1.KeptCopy
+	82,  // 33: miruvor.pd.v1.DurabilityReport.running:type_name -> miruvor.meta.v1.Durability
+	94,  // 34: miruvor.pd.v1.DurabilityReport.leases:type_name -> miruvor.meta.v1.LeaseStage
+	9,   // 35: miruvor.pd.v1.StoreReport.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	16,  // 36: miruvor.pd.v1.StoreReport.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	25,  // 37: miruvor.pd.v1.StoreReport.stats:type_name -> miruvor.pd.v1.StoreStats
+	74,  // 38: miruvor.pd.v1.StoreReport.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	95,  // 39: miruvor.pd.v1.StoreReport.verify:type_name -> miruvor.pd.v1.VerifyReport
+	31,  // 40: miruvor.pd.v1.Orders.orders:type_name -> miruvor.pd.v1.Order
+	86,  // 41: miruvor.pd.v1.Orders.stores:type_name -> miruvor.meta.v1.Store
+	14,  // 42: miruvor.pd.v1.Orders.readiness:type_name -> miruvor.pd.v1.StoreReadiness
+	87,  // 43: miruvor.pd.v1.Orders.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	74,  // 44: miruvor.pd.v1.Orders.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	96,  // 45: miruvor.pd.v1.Orders.kept_calls:type_name -> miruvor.pd.v1.KeptCall
+	97,  // 46: miruvor.pd.v1.Order.shard:type_name -> miruvor.meta.v1.Shard
+	33,  // 47: miruvor.pd.v1.Order.reserve:type_name -> miruvor.pd.v1.Reserve
+	34,  // 48: miruvor.pd.v1.Order.form:type_name -> miruvor.pd.v1.Form
+	35,  // 49: miruvor.pd.v1.Order.create:type_name -> miruvor.pd.v1.Create
+	36,  // 50: miruvor.pd.v1.Order.change:type_name -> miruvor.pd.v1.Change
+	38,  // 51: miruvor.pd.v1.Order.raise_fence:type_name -> miruvor.pd.v1.RaiseFence
+	39,  // 52: miruvor.pd.v1.Order.transfer:type_name -> miruvor.pd.v1.Transfer
+	41,  // 53: miruvor.pd.v1.Order.discard:type_name -> miruvor.pd.v1.Discard
+	40,  // 54: miruvor.pd.v1.Order.admit:type_name -> miruvor.pd.v1.Admit
+	98,  // 55: miruvor.pd.v1.Order.verify:type_name -> miruvor.pd.v1.Verify
+	43,  // 56: miruvor.pd.v1.Order.seal:type_name -> miruvor.pd.v1.Seal
+	44,  // 57: miruvor.pd.v1.Order.unseal:type_name -> miruvor.pd.v1.Unseal
+	45,  // 58: miruvor.pd.v1.Order.prepare_split:type_name -> miruvor.pd.v1.PrepareSplit
+	46,  // 59: miruvor.pd.v1.Order.mark:type_name -> miruvor.pd.v1.Mark
+	47,  // 60: miruvor.pd.v1.Order.end_shard:type_name -> miruvor.pd.v1.EndShard
+	48,  // 61: miruvor.pd.v1.Order.copy_parent:type_name -> miruvor.pd.v1.CopyParent
+	32,  // 62: miruvor.pd.v1.Order.suspend:type_name -> miruvor.pd.v1.Suspend
+	42,  // 63: miruvor.pd.v1.Order.make_room:type_name -> miruvor.pd.v1.MakeRoom
+	90,  // 64: miruvor.pd.v1.Change.fence:type_name -> miruvor.meta.v1.Fence
+	37,  // 65: miruvor.pd.v1.Change.changes:type_name -> miruvor.pd.v1.PeerChange
+	2,   // 66: miruvor.pd.v1.PeerChange.kind:type_name -> miruvor.pd.v1.PeerChangeKind
+	90,  // 67: miruvor.pd.v1.RaiseFence.fence:type_name -> miruvor.meta.v1.Fence
+	99,  // 68: miruvor.pd.v1.Route.range:type_name -> miruvor.meta.v1.HashRange
+	88,  // 69: miruvor.pd.v1.Route.epoch:type_name -> miruvor.meta.v1.Epoch
+	89,  // 70: miruvor.pd.v1.Route.peers:type_name -> miruvor.meta.v1.Peer
+	49,  // 71: miruvor.pd.v1.WatchRoutesRequest.from:type_name -> miruvor.pd.v1.RouteVersion
+	49,  // 72: miruvor.pd.v1.RouteUpdate.version:type_name -> miruvor.pd.v1.RouteVersion
+	50,  // 73: miruvor.pd.v1.RouteUpdate.routes:type_name -> miruvor.pd.v1.Route
+	86,  // 74: miruvor.pd.v1.RouteUpdate.stores:type_name -> miruvor.meta.v1.Store
+	53,  // 75: miruvor.pd.v1.RouteUpdate.routers:type_name -> miruvor.pd.v1.RouterReport
+	100, // 76: miruvor.pd.v1.RouteUpdate.access:type_name -> miruvor.pd.v1.AccessPolicy
+	54,  // 77: miruvor.pd.v1.RouterReport.state:type_name -> miruvor.pd.v1.RouterState
+	27,  // 78: miruvor.pd.v1.RouterState.broken_links:type_name -> miruvor.pd.v1.BrokenLink
+	101, // 79: miruvor.pd.v1.RouterState.namespaces:type_name -> miruvor.pd.v1.NamespaceUsage
+	58,  // 80: miruvor.pd.v1.RouterState.mode:type_name -> miruvor.pd.v1.ObservedMode
+	57,  // 81: miruvor.pd.v1.RouterState.traffic:type_name -> miruvor.pd.v1.RouterTraffic
+	56,  // 82: miruvor.pd.v1.RouterState.limit_refusals:type_name -> miruvor.pd.v1.LimitRefusals
+	55,  // 83: miruvor.pd.v1.RouterState.timeouts:type_name -> miruvor.pd.v1.Timeouts
+	3,   // 84: miruvor.pd.v1.Timeouts.cause:type_name -> miruvor.pd.v1.TimeoutCause
+	78,  // 85: miruvor.pd.v1.RouterTraffic.labels:type_name -> miruvor.pd.v1.RouterTraffic.LabelsEntry
+	79,  // 86: miruvor.pd.v1.RouterTraffic.rates:type_name -> miruvor.pd.v1.RouterTraffic.RatesEntry
+	8,   // 87: miruvor.pd.v1.ClusterStatusResponse.settings:type_name -> miruvor.pd.v1.ClusterSettings
+	87,  // 88: miruvor.pd.v1.ClusterStatusResponse.durability:type_name -> miruvor.meta.v1.DurabilityPlan
+	53,  // 89: miruvor.pd.v1.ClusterStatusResponse.routers:type_name -> miruvor.pd.v1.RouterReport
+	62,  // 90: miruvor.pd.v1.ClusterStatusResponse.details:type_name -> miruvor.pd.v1.Finding
+	73,  // 91: miruvor.pd.v1.ClusterStatusResponse.level:type_name -> miruvor.pd.v1.LevelStatus
+	62,  // 92: miruvor.pd.v1.ClusterStatusResponse.warnings:type_name -> miruvor.pd.v1.Finding
+	62,  // 93: miruvor.pd.v1.ClusterStatusResponse.notices:type_name -> miruvor.pd.v1.Finding
+	102, // 94: miruvor.pd.v1.ClusterStatusResponse.backups:type_name -> miruvor.pd.v1.BackupStatus
+	103, // 95: miruvor.pd.v1.ClusterStatusResponse.processes:type_name -> miruvor.pd.v1.ProcessStatus
+	104, // 96: miruvor.pd.v1.ClusterStatusResponse.authentication:type_name -> miruvor.pd.v1.Authentication
+	65,  // 97: miruvor.pd.v1.ListStoresResponse.stores:type_name -> miruvor.pd.v1.StoreStatus
+	86,  // 98: miruvor.pd.v1.StoreStatus.store:type_name -> miruvor.meta.v1.Store
+	25,  // 99: miruvor.pd.v1.StoreStatus.stats:type_name -> miruvor.pd.v1.StoreStats
+	68,  // 100: miruvor.pd.v1.ListShardsResponse.shards:type_name -> miruvor.pd.v1.ShardStatus
+	97,  // 101: miruvor.pd.v1.ShardStatus.shard:type_name -> miruvor.meta.v1.Shard
+	50,  // 102: miruvor.pd.v1.ShardStatus.route:type_name -> miruvor.pd.v1.Route
+	70,  // 103: miruvor.pd.v1.ShardStatus.replicas:type_name -> miruvor.pd.v1.ReplicaStatus
+	69,  // 104: miruvor.pd.v1.ShardStatus.split:type_name -> miruvor.pd.v1.SplitProgress
+	16,  // 105: miruvor.pd.v1.ReplicaStatus.report:type_name -> miruvor.pd.v1.ReplicaReport
+	62,  // 106: miruvor.pd.v1.LevelStatus.blockers:type_name -> miruvor.pd.v1.Finding
+	80,  // 107: miruvor.pd.v1.RecordsCopy.records:type_name -> miruvor.pd.v1.RecordsCopy.RecordsEntry
+	9,   // 108: miruvor.pd.v1.OfferRecordsRequest.identity:type_name -> miruvor.pd.v1.RegisterRequest
+	74,  // 109: miruvor.pd.v1.OfferRecordsRequest.copy:type_name -> miruvor.pd.v1.RecordsCopy
+	16,  // 110: miruvor.pd.v1.OfferRecordsRequest.replicas:type_name -> miruvor.pd.v1.ReplicaReport
+	4,   // 111: miruvor.pd.v1.PD.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	9,   // 112: miruvor.pd.v1.PD.Register:input_type -> miruvor.pd.v1.RegisterRequest
+	10,  // 113: miruvor.pd.v1.PD.ReplaceStore:input_type -> miruvor.pd.v1.ReplaceStoreRequest
+	12,  // 114: miruvor.pd.v1.PD.CheckRebuilt:input_type -> miruvor.pd.v1.CheckRebuiltRequest
+	29,  // 115: miruvor.pd.v1.PD.Heartbeat:input_type -> miruvor.pd.v1.StoreReport
+	51,  // 116: miruvor.pd.v1.PD.WatchRoutes:input_type -> miruvor.pd.v1.WatchRoutesRequest
+	53,  // 117: miruvor.pd.v1.PD.AttachRouter:input_type -> miruvor.pd.v1.RouterReport
+	75,  // 118: miruvor.pd.v1.PD.OfferRecords:input_type -> miruvor.pd.v1.OfferRecordsRequest
+	105, // 119: miruvor.pd.v1.PD.AnswerKeptCall:input_type -> miruvor.pd.v1.AnswerKeptCallRequest
+	60,  // 120: miruvor.pd.v1.PD.ClusterStatus:input_type -> miruvor.pd.v1.ClusterStatusRequest
+	63,  // 121: miruvor.pd.v1.PD.ListStores:input_type -> miruvor.pd.v1.ListStoresRequest
+	66,  // 122: miruvor.pd.v1.PD.ListShards:input_type -> miruvor.pd.v1.ListShardsRequest
+	71,  // 123: miruvor.pd.v1.PD.RecoverShard:input_type -> miruvor.pd.v1.RecoverShardRequest
+	4,   // 124: miruvor.pd.v1.Discovery.Discover:input_type -> miruvor.pd.v1.DiscoverRequest
+	6,   // 125: miruvor.pd.v1.PD.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	15,  // 126: miruvor.pd.v1.PD.Register:output_type -> miruvor.pd.v1.RegisterResponse
+	11,  // 127: miruvor.pd.v1.PD.ReplaceStore:output_type -> miruvor.pd.v1.ReplaceStoreResponse
+	13,  // 128: miruvor.pd.v1.PD.CheckRebuilt:output_type -> miruvor.pd.v1.CheckRebuiltResponse
+	30,  // 129: miruvor.pd.v1.PD.Heartbeat:output_type -> miruvor.pd.v1.Orders
+	52,  // 130: miruvor.pd.v1.PD.WatchRoutes:output_type -> miruvor.pd.v1.RouteUpdate
+	59,  // 131: miruvor.pd.v1.PD.AttachRouter:output_type -> miruvor.pd.v1.RouterAck
+	76,  // 132: miruvor.pd.v1.PD.OfferRecords:output_type -> miruvor.pd.v1.OfferRecordsResponse
+	106, // 133: miruvor.pd.v1.PD.AnswerKeptCall:output_type -> miruvor.pd.v1.AnswerKeptCallResponse
+	61,  // 134: miruvor.pd.v1.PD.ClusterStatus:output_type -> miruvor.pd.v1.ClusterStatusResponse
+	64,  // 135: miruvor.pd.v1.PD.ListStores:output_type -> miruvor.pd.v1.ListStoresResponse
+	67,  // 136: miruvor.pd.v1.PD.ListShards:output_type -> miruvor.pd.v1.ListShardsResponse
+	72,  // 137: miruvor.pd.v1.PD.RecoverShard:output_type -> miruvor.pd.v1.RecoverShardResponse
+	6,   // 138: miruvor.pd.v1.Discovery.Discover:output_type -> miruvor.pd.v1.DiscoverResponse
+	125, // [125:139] is the sub-list for method output_type
+	111, // [111:125] is the sub-list for method input_type
+	111, // [111:111] is the sub-list for extension type_name
+	111, // [111:111] is the sub-list for extension extendee
+	0,   // [0:111] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_pd_proto_init() }
@@ -7069,6 +7091,7 @@ func file_pdpb_pd_proto_init() {
 	file_pdpb_backup_proto_init()
 	file_pdpb_kept_proto_init()
 	file_pdpb_process_proto_init()
+	file_pdpb_time_proto_init()
 	file_pdpb_verify_proto_init()
 	file_pdpb_pd_proto_msgTypes[27].OneofWrappers = []any{
 		(*Order_Reserve)(nil),
