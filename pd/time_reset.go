@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -22,9 +23,19 @@ func (a *admin) ResetTime(context.Context, *pdpb.ResetTimeRequest) (*pdpb.ResetT
 	}
 	var at level.Level
 	var shards []cluster.ShardFacts
-	t.withView(func(v *cluster.View) { at, shards = v.Level(), v.Inspect(time.Now()).Shards() })
+	var expired []health.Issue
+	t.withView(func(v *cluster.View) {
+		in := v.Inspect(time.Now())
+		at, shards, expired = v.Level(), in.Shards(), health.EarlyExpiries(in)
+	})
 	resp := &pdpb.ResetTimeResponse{}
+	for _, issue := range expired {
+		resp.EarlyExpiries = append(resp.EarlyExpiries, issue.String())
+	}
 	for _, sh := range shards {
+		if sh.NeedsTimeReset() || sh.Redating != nil {
+			resp.Shards = append(resp.Shards, &pdpb.ShardReset{Shard: uint64(sh.ID), Ahead: sh.NeedsTimeReset(), Redating: sh.Redating})
+		}
 		switch {
 		case sh.Leader == 0:
 			resp.Leaderless++

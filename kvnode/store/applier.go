@@ -234,6 +234,7 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 			counted += size
 		}
 		a.committed(runs[i].replica)
+		runs[i].replica.publishTimeline()
 		runs[i].replica.publishApplied(states[i], runs[i].replica.machine.NextDue())
 		if runs[i].run.Reconfigured() {
 			runs[i].replica.publishEnd(runs[i].replica.machine.Configuration().End)

@@ -35,7 +35,7 @@ func (s *Store) Report() []*pdpb.ReplicaReport {
 		case l.running != nil:
 			report := l.running.report(now)
 			if report.Leader == report.Peer {
-				report.TimeAheadS = uint64(s.timeAhead(l.running).Seconds())
+				s.reportTime(l.running, report)
 			}
 			l.reportSnapshots(report)
 			s.reportSplit(l, report)

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -30,6 +31,34 @@ func (s *Store) timeAhead(h *replicaHandle) time.Duration {
 	return s.leadOf(shard, agreed)
 }
 
+// publishTimeline must precede publishApplied, so that no report shows a shard that is set back without its redating.
+func (h *replicaHandle) publishTimeline() {
+	if t := h.machine.Timeline(); t != h.timeline.Load() {
+		h.timeline.Store(t)
+	}
+}
+
+// reportTime adds to a leader's report how far its shard is ahead, and what wrong clocks have done to its keys (R87).
+func (s *Store) reportTime(h *replicaHandle, r *pdpb.ReplicaReport) {
+	r.TimeAheadS = uint64(s.timeAhead(h).Seconds())
+	t := h.timeline.Load()
+	if t == nil {
+		return
+	}
+	if pass := t.Redating; pass != (fsm.Redating{}) {
+		r.Redating = &pdpb.Redating{Pending: pass.Pending, Changed: pass.Changed, Left: pass.Left()}
+	}
+	for _, e := range t.EarlyExpiries {
+		r.EarlyExpiries = append(r.EarlyExpiries, &pdpb.EarlyExpiry{RightMs: e.RightMs, NoticedMs: e.NoticedMs})
+	}
+}
+
+func (rh *replicaHost) LacksEarlyExpiry() bool {
+	h := rh.replica
+	t := h.timeline.Load()
+	return t != nil && rh.worker.store.timeAhead(h) > 0 && t.LacksEarlyExpiry(h.time.Load(), h.raft.AgreedTime())
+}
+
 func (rh *replicaHost) ResetTarget() uint64 {
 	s, h := rh.worker.store, rh.replica
 	until := s.resetUntilMs.Load()
@@ -39,7 +68,12 @@ func (rh *replicaHost) ResetTarget() uint64 {
 	return h.raft.AgreedTime()
 }
 
-func (rh *replicaHost) LastReset() fsm.TimeReset { return rh.replica.lastReset() }
+func (rh *replicaHost) PendingReset() fsm.TimeReset {
+	if t := rh.replica.timeline.Load(); rh.Level() >= level.TimeJumps && (t == nil || !t.Redating.Pending) {
+		return fsm.TimeReset{}
+	}
+	return rh.replica.lastReset()
+}
 
 func (h *replicaHandle) lastReset() fsm.TimeReset {
 	if r := h.reset.Load(); r != nil {

@@ -137,3 +137,42 @@ func TestAWriteThatWasAdmittedBeforeTheClockSteppedBackIsRefused(t *testing.T) {
 		t.Errorf("got %v, want a refusal", failure)
 	}
 }
+
+// newRigAtTimeJumps returns a store whose shard notes the jumps of its time.
+func newRigAtTimeJumps(t *testing.T) *txnRig {
+	x := newRigBelowLevel(t, func(c *Config) { c.Raft.Elapsed = func() uint64 { return 1 } })
+	x.NoteClusterLevel(level.TimeJumps)
+	x.pass(time.Second)
+	return x
+}
+
+func TestALeaderSetsBackTheWrongTTLsAndCountsThem(t *testing.T) {
+	const right, wrong = 8 * fsm.MaxReap, fsm.MaxReap + 1
+	x := newRigAtTimeJumps(t)
+	for i := range right {
+		x.must(putWithTTL(fmt.Sprint("right", i), 25*time.Minute))
+	}
+	x.nowMs += 20 * 60_000
+	for i := range wrong {
+		x.must(putWithTTL(fmt.Sprint("wrong", i), 2*time.Hour))
+	}
+	x.nowMs -= 20 * 60_000
+	x.resetTime()
+	if r := x.Report()[0]; r.Redating.GetPending() || r.Redating.GetChanged() != wrong || r.Redating.GetLeft() != right || len(r.EarlyExpiries) > 0 {
+		t.Errorf("got %v and %v, want %d changed, %d left and no early expiry", r.Redating, r.EarlyExpiries, wrong, right)
+	}
+}
+
+func TestAnIdleShardReportsItsEarlyExpiriesAfterTheClocksHaveCaughtUp(t *testing.T) {
+	x := newRigAtTimeJumps(t)
+	rightMs := x.nowMs
+	x.must(putWithTTL("lock", time.Minute))
+	x.nowMs += 5 * 60_000
+	x.pass(time.Second)
+	x.nowMs -= 5 * 60_000
+	x.pass(2 * time.Second)
+	x.nowMs += 10 * 60_000
+	if r := x.Report()[0]; r.TimeAheadS != 0 || len(r.EarlyExpiries) != 1 || r.EarlyExpiries[0].RightMs != rightMs {
+		t.Errorf("got %v, want one early expiry after %d", r, rightMs)
+	}
+}

@@ -46,6 +46,8 @@ type ShardFacts struct {
 	TxnAge  time.Duration
 	// TimeAhead is how far the shard's time is ahead of the stores' clocks.
 	TimeAhead time.Duration
+	// Redating is nil unless the shard's last reset has counted keys, or still sets their expiries back.
+	Redating *pdpb.Redating
 	// CatchUps are the members that need log entries which the leader no longer has in memory.
 	CatchUps []CatchUpFacts
 }
@@ -96,6 +98,7 @@ func (in Inspector) Shard(id ident.ShardID) ShardFacts {
 	}
 	f.Leader = sh.leaderView.leader.Store()
 	f.TimeAhead = time.Duration(v.leaderReport(sh).GetTimeAheadS()) * time.Second
+	f.Redating = v.leaderReport(sh).GetRedating()
 	txns := v.leaderReport(sh).GetTxns()
 	if home := v.homeOfOldest(txns); home != nil {
 		f.TxnHome, f.TxnAge = home.id(), oldestAge(txns)

@@ -48,6 +48,7 @@ func (c *check) findAll() []Issue {
 		c.findRebuilds(),
 		c.findShortages(),
 		c.findLosses(),
+		EarlyExpiries(c.in),
 		c.findSplits(),
 		c.findBootstrap(),
 		c.findStores(),

@@ -1,6 +1,8 @@
 package health
 
 import (
+	"time"
+
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/phrase"
@@ -29,4 +31,21 @@ func (c *check) findTimeAhead() []Issue {
 		issue = issue.do("correct the clocks if they are behind; if they are right, `miructl cluster reset-time`")
 	}
 	return []Issue{issue}
+}
+
+// EarlyExpiries reports each fault of the last 24 hours in which wrong clocks may have ended TTLs early (R87).
+func EarlyExpiries(in cluster.Inspector) (all []Issue) {
+	for _, f := range in.EarlyExpiries() {
+		issue := issuef("keys of %s may have expired early, because the stores' clocks were ahead", plural.Of(f.Shards, "shard"))
+		issue.Kind = pdpb.FindingKeysExpiredEarly
+		at := "TIME`, with a time before the fault"
+		if !f.Right.IsZero() {
+			right := f.Right.UTC().Format(time.RFC3339Nano)
+			issue.What += " after " + right
+			at = right + "`"
+		}
+		all = append(all, issue.do("check the locks and sessions of your applications; "+
+			"to bring the keys back, `miructl backup restore LOCATION --merge --at %s", at))
+	}
+	return all
 }

@@ -59,8 +59,10 @@ type Shard interface {
 	MembersSupport(l level.Level) bool
 	// ResetTarget returns the time to which the shard is to be set back now, or zero.
 	ResetTarget() uint64
-	// LastReset is zero if the shard's time was never set back.
-	LastReset() fsm.TimeReset
+	// PendingReset returns the last reset of the shard's time, or zero if its [fsm.Redating] is known to have ended.
+	PendingReset() fsm.TimeReset
+	// LacksEarlyExpiry reports whether the next entry would record an [fsm.EarlyExpiry].
+	LacksEarlyExpiry() bool
 }
 
 type kind int

@@ -28,7 +28,8 @@ func (f *fakeReplica) Now() uint64                     { return 1 }
 func (f *fakeReplica) NextExpiry() uint64              { return fsm.NoneDue }
 func (f *fakeReplica) CountExpired(*fsm.Proposal)      {}
 func (f *fakeReplica) ResetTarget() uint64             { return 0 }
-func (f *fakeReplica) LastReset() fsm.TimeReset        { return fsm.TimeReset{} }
+func (f *fakeReplica) PendingReset() fsm.TimeReset     { return fsm.TimeReset{} }
+func (f *fakeReplica) LacksEarlyExpiry() bool          { return false }
 func (f *fakeReplica) Level() level.Level              { return level.Watch }
 func (f *fakeReplica) MembersSupport(level.Level) bool { return !f.oldMember }
 

@@ -5,10 +5,13 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// reset is the task that sets a shard's time back when an administrator asks for it (R86).
+// reset is the task that sets a shard's time back when an administrator asks for it (R86). It also gives an idle
+// shard the entry that records its early expiries, before the clocks catch up and hide them (R87).
 type reset struct{ shard Shard }
 
-func (r reset) Due() bool { return r.shard.ResetTarget() != 0 && r.shard.NextExpiry() > r.shard.Now() }
+func (r reset) Due() bool {
+	return (r.shard.ResetTarget() != 0 && r.shard.NextExpiry() > r.shard.Now()) || r.shard.LacksEarlyExpiry()
+}
 
 func (r reset) Begin() Search { return nil }
 
@@ -16,13 +19,12 @@ func (r reset) Commands() []command.Command {
 	if ms := r.shard.ResetTarget(); ms != 0 {
 		return []command.Command{{Kind: command.ResetTime, Number: int64(ms)}}
 	}
-	return nil
+	return []command.Command{{Kind: command.Tick}}
 }
 
 func (r reset) Done(*fsm.Proposal) (again bool) { return false }
 
-// redate is the task that sets short expiry times back after a reset; see [fsm.Machine.PlanRedating]. Each leader makes
-// one pass.
+// redate is the task that sets expiry times back after a reset; see [fsm.Redating]. A new leader begins the pass again.
 type redate struct {
 	shard        Shard
 	reset        fsm.TimeReset // the reset that the pass is for
@@ -31,14 +33,20 @@ type redate struct {
 	found        *command.Command
 }
 
-func (r *redate) Due() bool { return r.passing || r.shard.LastReset() != r.reset }
+func (r *redate) Due() bool {
+	pending := r.shard.PendingReset()
+	return pending != fsm.TimeReset{} && (r.passing || pending != r.reset)
+}
 
 func (r *redate) Begin() Search {
-	if last := r.shard.LastReset(); last != r.reset {
-		r.reset, r.passing, r.cursor = last, true, nil
+	if pending := r.shard.PendingReset(); pending != r.reset {
+		r.reset, r.passing, r.cursor = pending, true, nil
 	}
 	return func(m *fsm.Machine) (err error) {
-		r.found, r.next, err = m.PlanRedating(r.cursor)
+		r.found, r.next = nil, nil
+		if m.State().LastReset == r.reset { // else the cursor is of an earlier pass
+			r.found, r.next, err = m.PlanRedating(r.cursor)
+		}
 		return err
 	}
 }

@@ -91,7 +91,22 @@ func (t *trial) countLosses() error {
 	if expired > 0 && t.clocksAhead() <= 1 {
 		return Violation(fmt.Sprintf("at most one clock was ahead, and TTLs have ended early: %d", expired))
 	}
+	if expired > 0 {
+		if err := t.reportsEarlyExpiry(); err != nil {
+			return err
+		}
+	}
 	return t.auditTenant()
+}
+
+func isEarlyExpiry(f *pdpb.Finding) bool { return f.Kind == pdpb.FindingKeysExpiredEarly }
+
+func (t *trial) reportsEarlyExpiry() error {
+	status, err := t.completeStatus()
+	if err == nil && !slices.ContainsFunc(status.Details, isEarlyExpiry) {
+		return errors.New("TTLs have ended early, and health does not report it")
+	}
+	return err
 }
 
 // The method "serves" checks that the cluster reports itself healthy, has all its drivers and replicas, and accepts a
@@ -131,13 +146,14 @@ func (t *trial) healthy() (*pdpb.ClusterStatusResponse, error) {
 
 // status returns the cluster's status. It removes any warning that writes may have been lost, and records that
 // warning in t.outcome instead. The warning lasts a day, so the cluster would otherwise never look healthy again
-// during the test.
+// during the test. So does the warning that keys have expired early, which is right only if most clocks were ahead.
 func (t *trial) status() (*pdpb.ClusterStatusResponse, error) {
-	ctx, cancel := context.WithTimeout(t.ctx, callTimeout)
-	defer cancel()
-	status, err := t.load.pd.ClusterStatus(ctx)
+	status, err := t.completeStatus()
 	if err != nil {
 		return nil, err
+	}
+	if t.clocksAhead() > 1 {
+		status.Details = slices.DeleteFunc(status.Details, isEarlyExpiry)
 	}
 	isLoss := func(f *pdpb.Finding) bool { return strings.Contains(f.Todo, "check that the last writes") }
 	if slices.ContainsFunc(status.Details, isLoss) {
@@ -145,4 +161,10 @@ func (t *trial) status() (*pdpb.ClusterStatusResponse, error) {
 	}
 	status.Details = append(slices.DeleteFunc(status.Details, isLoss), t.leftOutDrivers()...)
 	return status, nil
+}
+
+func (t *trial) completeStatus() (*pdpb.ClusterStatusResponse, error) {
+	ctx, cancel := context.WithTimeout(t.ctx, callTimeout)
+	defer cancel()
+	return t.load.pd.ClusterStatus(ctx)
 }

@@ -229,5 +229,5 @@ func (c *mistimed) expectToWork() {
 		}
 	}
 	c.mark(rand.Text())
-	c.expect("cluster check --wait=1m --accept=durability,zones,drivers,routers,tls,certificates,users,memory", 0, "the newest delta in")
+	c.expect("cluster check --wait=1m --accept=health,durability,zones,drivers,routers,tls,certificates,users,memory", 0, "the newest delta in")
 }

@@ -40,10 +40,11 @@ func TestEndToEndTwoStoresDoubtTheirClocksAndAResetNeedsNoThird(t *testing.T) {
 	right.step(0)
 	wrong.step(0)
 	c.expect("cluster health", 6, "miructl cluster reset-time")
-	c.expect("cluster reset-time", 0, "")
+	c.expect("cluster reset-time", 0, "12 set back, 0 left")
 	forLocks("put", "-brief 1 --ttl 1s", 0, "")
 	forLocks("get", "-brief", 6, "there is no key")
 	late.start()
 	c.awaitHealthy()
+	c.expect("cluster health", 6, "may have expired early")
 	forLocks("get", "", 0, "next")
 }

@@ -160,6 +160,8 @@ func (c *cluster) awaitHealthy() {
 		if err != nil {
 			return err
 		}
+		// This issue lasts a day, also in a cluster that is whole again.
+		s.Findings = slices.DeleteFunc(s.Findings, func(f string) bool { return strings.Contains(f, "may have expired early") })
 		whole := s.StoresUp == s.StoresTotal && s.ShardsTotal > 0 && s.ShardsFullyReplicated == s.ShardsTotal && len(s.Routers) > 0 && len(s.Findings) == 0
 		if !whole {
 			return fmt.Errorf("%+v", s)

@@ -26,29 +26,31 @@ func newResetTime(e *env) *cobra.Command {
 		Long: `Set the time of each shard that is at least 7 minutes ahead back to the stores' clocks.
 Correct the clocks first. The cluster serves meanwhile.
 
-Keys that have expired stay deleted. Keys with up to an hour to live keep that
-time to live, and all others keep their expiry time.`,
+A TTL that was set in the wrong time starts anew, and all other expiry times stay.
+Keys that have expired stay deleted; the command names the time to restore.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			reset, last, err := awaitTimeReset(e, cmd)
-			if err != nil {
+			var reset timeReset
+			if err := reset.await(e, cmd); err != nil {
 				return err
 			}
-			text := "the time of " + plural.Of(reset, "shard") + " is set back"
-			if reset == 0 {
-				text = "no shard needs its time set back"
-			}
-			if last.WaitS > 0 {
-				text += fmt.Sprintf("; the clocks reach those that are slightly ahead in %v", time.Duration(last.WaitS)*time.Second)
-			}
-			return e.showStatement(cmd, text)
+			return e.showStatement(cmd, reset.statement()...)
 		},
 	}
 }
 
-func awaitTimeReset(e *env, cmd *cobra.Command) (reset uint32, last *pdpb.ResetTimeResponse, err error) {
+// timeReset follows the shards that one run of `cluster reset-time` sets back.
+type timeReset struct {
+	// shards has those that were seen ahead or redating. The counts of the others are from earlier resets.
+	shards map[uint64]*pdpb.Redating
+	// count is the number of those shards. A placement driver of an older release does not list them.
+	count uint32
+	last  *pdpb.ResetTimeResponse
+}
+
+func (r *timeReset) await(e *env, cmd *cobra.Command) error {
 	say, progressed := sayChanges(cmd.ErrOrStderr()), time.Now()
-	err = e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
+	return e.poll(cmd, func(ctx context.Context, pd *pdclient.Client) (bool, error) {
 		answer, err := pd.Placement().ResetTime(ctx)
 		if status.Code(err) == codes.Unimplemented {
 			return false, exit.Refusal(errors.New("the cluster's release cannot set the time back: upgrade it"))
@@ -56,20 +58,74 @@ func awaitTimeReset(e *env, cmd *cobra.Command) (reset uint32, last *pdpb.ResetT
 		if err != nil {
 			return false, e.Explain(err)
 		}
-		left := answer.Pending + answer.Leaderless
-		if left < last.GetPending()+last.GetLeaderless() {
+		before := r.progress()
+		r.note(answer)
+		now := r.progress()
+		if now.unreset < before.unreset || now.redating < before.redating || now.changed > before.changed {
 			progressed = time.Now()
 		}
-		reset, last = max(reset, answer.Pending), answer
-		if left == 0 {
+		if now.unreset == 0 && now.redating == 0 {
 			return true, nil
 		}
-		state := fmt.Sprintf("%s ahead, %d without a leader", plural.Of(answer.Pending, "shard"), answer.Leaderless)
-		if time.Since(progressed) > resetTimeStall {
+		state := fmt.Sprintf("%s ahead, %d without a leader, %d checking TTLs", plural.Of(answer.Pending, "shard"), answer.Leaderless, now.redating)
+		switch {
+		case time.Since(progressed) <= resetTimeStall:
+			say(state)
+			return false, nil
+		case now.unreset > 0:
 			return false, fmt.Errorf("%s: a shard must first remove its expired keys; see `miructl cluster health`, and repeat the command", state)
 		}
-		say(state)
-		return false, nil
+		return false, fmt.Errorf("%s: that goes on by itself while the cluster accepts writes; repeat the command to wait for it", state)
 	})
-	return reset, last, err
+}
+
+func (r *timeReset) note(answer *pdpb.ResetTimeResponse) {
+	if r.shards == nil {
+		r.shards = map[uint64]*pdpb.Redating{}
+	}
+	r.last = answer
+	for id := range r.shards {
+		r.shards[id] = nil // a shard that has split is no longer listed
+	}
+	for _, sh := range answer.Shards {
+		switch _, followed := r.shards[sh.Shard]; {
+		case sh.Ahead:
+			r.shards[sh.Shard] = nil
+		case followed, sh.Redating.GetPending():
+			r.shards[sh.Shard] = sh.Redating
+		}
+	}
+	r.count = max(r.count, answer.Pending, uint32(len(r.shards)))
+}
+
+type resetProgress struct {
+	unreset, redating uint32 // shards
+	changed, left     uint64 // keys
+}
+
+func (r *timeReset) progress() resetProgress {
+	p := resetProgress{unreset: r.last.GetPending() + r.last.GetLeaderless()}
+	for _, pass := range r.shards {
+		p.changed += pass.GetChanged()
+		p.left += pass.GetLeft()
+		if pass.GetPending() {
+			p.redating++
+		}
+	}
+	return p
+}
+
+func (r *timeReset) statement() []string {
+	text := "the time of " + plural.Of(r.count, "shard") + " is set back"
+	if r.count == 0 {
+		text = "no shard needs its time set back"
+	}
+	if r.last.WaitS > 0 {
+		text += fmt.Sprintf("; the clocks reach those that are slightly ahead in %v", time.Duration(r.last.WaitS)*time.Second)
+	}
+	lines := []string{text}
+	if p := r.progress(); p.changed+p.left > 0 {
+		lines = append(lines, fmt.Sprintf("keys with an expiry: %d set back, %d left unchanged", p.changed, p.left))
+	}
+	return append(lines, r.last.EarlyExpiries...)
 }
