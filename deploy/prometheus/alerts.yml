@@ -122,6 +122,11 @@ groups:
         expr: sum by (keyspace, command, limit) (miruvor_router_redis_recent_limit_refusals) >= 3
         annotations:
           summary: '{{ $labels.command }} is refused at the {{ $labels.limit }} limit in {{ or $labels.keyspace "the root" }}: run miructl cluster health'
+      - alert: MiruvorRequestsTimeOut
+        expr: miruvor_router_recent_timeouts > 0
+        for: 1m
+        annotations:
+          summary: "the requests of {{ $labels.instance }} keep timing out: run miructl cluster health"
       - alert: MiruvorTransactionStuck
         expr: max(miruvor_pd_stuck_transaction_shards) > 0
         for: 10s

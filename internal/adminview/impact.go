@@ -163,6 +163,9 @@ func (m Impact) explain(issue Issue) Explanation {
 		e.Clients = "A replica that is cut off from its leader does not count, so shards on both stores survive one failure less."
 	case issue.Kind == pdpb.FindingRouterLink:
 		e.Clients = "That router's requests to this store are slower, and fail unless another store relays them."
+	case issue.Kind == pdpb.FindingRequestsTimeOut:
+		e.Clients = "Some requests fail at their deadline. A write that has timed out may still take effect."
+		e.Advice = "This entry ends 15 s after the last timeout."
 	case issue.Kind == pdpb.FindingRouterLost:
 		e.Clients = "If the router has ended, its clients must use another. If it runs, changes of users and quotas do not reach it."
 	case issue.Kind == pdpb.NoticeLimitRefusals:

@@ -51,8 +51,9 @@ type RouterFacts struct {
 	// the router cannot reach. Both fields come from the router's reports, and are empty while it sends none.
 	Refusal     string
 	BrokenLinks []LinkFacts
-	// LimitRefusals is part of the last report, and must not be modified.
+	// LimitRefusals and Timeouts are parts of the last report, and must not be modified.
 	LimitRefusals []*pdpb.LimitRefusals
+	Timeouts      []*pdpb.Timeouts
 }
 
 // Routers describes the routers that may be serving, in the order of View.Roster.
@@ -65,7 +66,7 @@ func (in Inspector) Routers() (all []RouterFacts) {
 		f.Awaited = r.lastReport.IsZero() && f.Silence <= settleTime
 		if v.routerPresent(r, in.now) {
 			f.Refusal, f.BrokenLinks = r.state.GetRefusal(), in.linksOf(r)
-			f.LimitRefusals = r.state.GetLimitRefusals()
+			f.LimitRefusals, f.Timeouts = r.state.GetLimitRefusals(), r.state.GetTimeouts()
 		}
 		all = append(all, f)
 	}

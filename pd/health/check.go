@@ -52,6 +52,7 @@ func (c *check) findAll() []Issue {
 		c.findSplits(),
 		c.findBootstrap(),
 		c.findStores(),
+		c.findTimeouts(),
 		c.findDurability(),
 		c.findIdle(),
 		c.findReplicas(),

@@ -9,6 +9,7 @@ const (
 	FindingStoreMissing      = "store_missing"
 	FindingStoreSucceeded    = "store_succeeded"
 	FindingRouterLost        = "router_lost"
+	FindingRequestsTimeOut   = "requests_time_out"
 	FindingReplicaRebuilding = "replica_rebuilding"
 	FindingSyncLagWaived     = "sync_lag_waived"
 	FindingRoomNeeded        = "room_needed"

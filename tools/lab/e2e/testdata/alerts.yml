@@ -105,6 +105,19 @@ tests:
           - exp_annotations: {summary: "a store keeps a copy that may hold writes which the cluster lacks: run miructl kept ls"}
       - {alertname: MiruvorCopyKept, eval_time: 2m}
 
+  - name: requests time out briefly, and then for a minute
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_router_recent_timeouts{instance="a"}', values: 9 0 4 30 0}
+    alert_rule_test:
+      - {alertname: MiruvorRequestsTimeOut, eval_time: 2m}
+      - alertname: MiruvorRequestsTimeOut
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {instance: a}
+            exp_annotations: {summary: "the requests of a keep timing out: run miructl cluster health"}
+      - {alertname: MiruvorRequestsTimeOut, eval_time: 4m}
+
   - name: two routers refuse a command at a limit, and then no more
     interval: 1m
     input_series:
