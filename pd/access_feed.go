@@ -15,7 +15,8 @@ import (
 var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has users, and this router is too old to check them: upgrade it")
 
 var errRouterWithoutPruning = status.Errorf(codes.FailedPrecondition,
-	"this router is too old to run scripts on sorted sets that are being pruned: install a release whose --version shows feature level %d or higher", level.Pruning)
+	"this router is too old to run scripts on sorted sets that are being pruned: install a release whose --version shows feature level %d or higher",
+	level.Pruning)
 
 // accessFeed adds the access policy to the route updates that are streamed to one watcher, such as a router.
 type accessFeed struct {

@@ -58,7 +58,9 @@ func TestNoReadOfDeadDataRunsLongWithoutAPause(t *testing.T) {
 func readsOfTheApplier() map[string]map[string]func(*machineRig) {
 	apply := func(c command.Command) func(*machineRig) { return func(x *machineRig) { x.apply(c) } }
 	load := apply(command.Command{Kind: command.Tick})
-	compare := command.Command{Kind: command.CompareRange, Key: []byte(deadTag), Value: []byte(deadTag + "~"), Condition: command.Condition{Guard: command.IfVersion}}
+	compare := command.Command{
+		Kind: command.CompareRange, Key: []byte(deadTag), Value: []byte(deadTag + "~"), Condition: command.Condition{Guard: command.IfVersion},
+	}
 	return map[string]map[string]func(*machineRig){
 		string(keys.AppendData(nil, []byte(deadTag))): {
 			"a range deletion":   apply(command.Command{Kind: command.DeleteRange, Number: 1}),

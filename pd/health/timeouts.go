@@ -58,7 +58,8 @@ func (s *timeoutSum) issue() Issue {
 	switch t.Cause {
 	case pdpb.TimeoutCause_TIMEOUT_CAUSE_NO_ANSWER:
 		issue.What += fmt.Sprintf(": store %d did not answer in time", t.Store)
-		issue.Todo = fmt.Sprintf("check the CPU, disk and network of store %d, its followers and the routers; `miructl top` shows the load and the slow requests", t.Store)
+		issue.Todo = fmt.Sprintf("check the CPU, disk and network of store %d, its followers and the routers; `miructl top` shows the load and the slow requests",
+			t.Store)
 	case pdpb.TimeoutCause_TIMEOUT_CAUSE_BUSY:
 		issue.What += fmt.Sprintf(": store %d was busy", t.Store)
 		issue.Todo = "remove the cause that the store names, reduce the load, or add stores"

@@ -133,7 +133,9 @@ func TestAResetSetsBackOnlyTheTTLsThatStartedInTheWrongTime(t *testing.T) {
 		s.repair(t, in(3*time.Second))
 
 		for prefix, want := range map[string]uint64{"right": in(lock), "wrong": in(3*time.Second + 2*year)} {
-			s.wantExpiries(t, map[string]uint64{prefix + "lock": want, prefix + "counter": want, prefix + "kept": want, prefix + "hash": want, "{" + prefix + "}new": want})
+			s.wantExpiries(t, map[string]uint64{
+				prefix + "lock": want, prefix + "counter": want, prefix + "kept": want, prefix + "hash": want, "{" + prefix + "}new": want,
+			})
 		}
 		s.wantExpiries(t, map[string]uint64{"absolute": in(lock), "standing": in(3*time.Second + 2*time.Hour)})
 		s.wantRedated(t, 6, 6)
@@ -270,8 +272,8 @@ func TestEarlyExpiriesAreRecordedWithTheLastRightTime(t *testing.T) {
 		}, []uint64{presentMs}},
 		"many pauses follow the jump": {func(s *Shard) {
 			s.putFor("lock", time.Hour, presentMs)
-			for i := range time.Duration(40) {
-				s.advance(in(year + i*10*time.Second))
+			for i := range 40 {
+				s.advance(in(year + time.Duration(i)*10*time.Second))
 			}
 		}, []uint64{presentMs}},
 		"a TTL outlasts the jump": {func(s *Shard) {

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -80,7 +81,7 @@ func TestOnlyTimeoutsThatTheClusterCausesAreReported(t *testing.T) {
 		"a blocking command":       {timeout: time.Second, kind: retry.KeyWait},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				d := dispatcherOf(t, c.stores)
 				for began := time.Now(); time.Since(began) < 8*time.Second; {
 					ended := make(chan struct{})
@@ -108,9 +109,15 @@ func TestTimeoutsAreReportedFromTheThirdWaveUntilAPause(t *testing.T) {
 		second, timeouts int
 		reported         bool
 	}{
-		{0, 100, false}, {1, 100, false}, {2, 100, false}, // one stall
-		{20, 100, false}, {30, 100, false}, {40, 1, true},
-		{54, 1, true}, {68, 0, true}, {69, 0, false},
+		{0, 100, false},
+		{1, 100, false},
+		{2, 100, false}, // one stall
+		{20, 100, false},
+		{30, 100, false},
+		{40, 1, true},
+		{54, 1, true},
+		{68, 0, true},
+		{69, 0, false},
 		{70, 1, false},
 	} {
 		for range step.timeouts {
