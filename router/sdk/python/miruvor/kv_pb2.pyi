@@ -1174,32 +1174,57 @@ class Mode(google.protobuf.message.Message):
     KIND_FIELD_NUMBER: builtins.int
     EPOCH_FIELD_NUMBER: builtins.int
     NOTE_FIELD_NUMBER: builtins.int
+    LOSS_SIGNS_FIELD_NUMBER: builtins.int
     kind: global___ModeKind.ValueType
     epoch: builtins.int
     note: builtins.bytes
+    @property
+    def loss_signs(self) -> global___LossSigns: ...
     def __init__(self,
         *,
         kind: global___ModeKind.ValueType = ...,
         epoch: builtins.int = ...,
         note: builtins.bytes = ...,
+        loss_signs: typing.Optional[global___LossSigns] = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["epoch",b"epoch","kind",b"kind","note",b"note"]) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["loss_signs",b"loss_signs"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["epoch",b"epoch","kind",b"kind","loss_signs",b"loss_signs","note",b"note"]) -> None: ...
 global___Mode = Mode
+
+class LossSigns(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    TIME_MS_FIELD_NUMBER: builtins.int
+    RESETS_FIELD_NUMBER: builtins.int
+    RECOVERIES_FIELD_NUMBER: builtins.int
+    time_ms: builtins.int
+    resets: builtins.int
+    recoveries: builtins.int
+    def __init__(self,
+        *,
+        time_ms: builtins.int = ...,
+        resets: builtins.int = ...,
+        recoveries: builtins.int = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["recoveries",b"recoveries","resets",b"resets","time_ms",b"time_ms"]) -> None: ...
+global___LossSigns = LossSigns
 
 class SetModeRequest(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
     MODE_FIELD_NUMBER: builtins.int
     VERSION_FLOOR_FIELD_NUMBER: builtins.int
+    WANTS_LOSS_SIGNS_FIELD_NUMBER: builtins.int
     @property
     def mode(self) -> global___Mode: ...
     version_floor: builtins.int
+    wants_loss_signs: builtins.bool
     def __init__(self,
         *,
         mode: typing.Optional[global___Mode] = ...,
         version_floor: builtins.int = ...,
+        wants_loss_signs: builtins.bool = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["mode",b"mode"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["mode",b"mode","version_floor",b"version_floor"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["mode",b"mode","version_floor",b"version_floor","wants_loss_signs",b"wants_loss_signs"]) -> None: ...
 global___SetModeRequest = SetModeRequest
 
 class Session(google.protobuf.message.Message):
