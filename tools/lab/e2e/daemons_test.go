@@ -100,9 +100,9 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
-		"miruvor-pd": {"etcd records format 13", "feature level 13"},
+		"miruvor-pd": {"etcd records format 14", "feature level 14"},
 		"miruvor-kvnode": {
-			"RocksDB ", "log entries format 14", "log files format 1", "store records format 1",
+			"RocksDB ", "log entries format 15", "log files format 1", "store records format 1",
 			"applied state format 6", "database format 2",
 		},
 	} {
