@@ -31,6 +31,22 @@ func Tag(key []byte) []byte {
 	return tag
 }
 
+// OfKeys returns the hashes that the keys in [start, end) can have: one if they all share a whole tag, and otherwise
+// all. An empty end means no limit.
+func OfKeys(start, end []byte) Range {
+	n := 0
+	for n < min(len(start), len(end)) && start[n] == end[n] {
+		n++
+	}
+	if n < len(start) && len(end) == n+1 && end[n] == start[n]+1 && end[n] != 0 {
+		n++ // as in the range of a prefix, such as "{a}" to "{a~"
+	}
+	if shared := start[:n]; len(Tag(shared)) < n {
+		return Range{Of(shared), Of(shared)}
+	}
+	return Whole
+}
+
 // Range is an inclusive interval of the hash space.
 type Range struct{ First, Last Hash }
 

@@ -27,16 +27,3 @@ func bounds(prefix, start, end []byte) (from, to []byte) {
 	}
 	return start, end
 }
-
-// sharedPrefix returns the prefix that all keys of a scan share. If the prefix contains a hash tag, all of the keys
-// are in one shard.
-func sharedPrefix(r *kvpb.ScanRequest) []byte {
-	if len(r.Prefix) > 0 {
-		return r.Prefix
-	}
-	n := 0
-	for n < min(len(r.Start), len(r.End)) && r.Start[n] == r.End[n] {
-		n++
-	}
-	return r.Start[:n]
-}

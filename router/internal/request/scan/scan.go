@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // Scanner runs the scans and range deletions of one router. It is safe for concurrent use.
@@ -96,7 +97,7 @@ func (s *Scanner) mergeFrom(ctx context.Context, from source, r *kvpb.ScanReques
 	held := s.gathered.Begin()
 	defer held.End()
 	m := newMerge(ctx, from, r, keys, held)
-	if err := m.begin(parts.HashesOf(sharedPrefix(r)), s.windowBytes); err != nil {
+	if err := m.begin(partition.OfKeys(bounds(r.Prefix, r.Start, r.End)), s.windowBytes); err != nil {
 		return err
 	}
 	return consume(m)
