@@ -75,6 +75,10 @@ const (
 	// TimeJumps lets a record say when its TTL started, so that a reset knows which expiry times to set back. A shard
 	// also notes the jumps of its time, to report the keys that may have expired early.
 	TimeJumps Level = 14
+	// Ranges lets a client's transaction compare a range of keys, which a prepared part then locks against writes.
+	Ranges Level = 14
+	// WholeCommits lets a shard's history say where each commit ends, and keep the values that a watch needs.
+	WholeCommits Level = 14
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = TimeJumps

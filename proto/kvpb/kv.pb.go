@@ -411,25 +411,46 @@ const (
 	CutStep_CUT_STEP_RENEW CutStep = 4
 	// Undo all earlier steps.
 	CutStep_CUT_STEP_RELEASE CutStep = 5
+	// The steps of a client's snapshot have values of their own, which older stores refuse.
+	// Hold off transactions over shards that write in the ranges, and answer when none is prepared.
+	CutStep_CUT_STEP_SNAPSHOT_DRAIN CutStep = 6
+	// Note from now on whether the ranges change. After a drain, also hold back the writes to them.
+	CutStep_CUT_STEP_SNAPSHOT_MARK CutStep = 7
+	// Take the pin.
+	CutStep_CUT_STEP_SNAPSHOT_PIN CutStep = 8
+	// Answer whether the ranges are as they were at the mark, keep the pin if so, and resume writes.
+	CutStep_CUT_STEP_SNAPSHOT_CONFIRM CutStep = 9
+	// For a snapshot of one shard, in place of the three steps before: take the pin and keep it.
+	CutStep_CUT_STEP_SNAPSHOT_TAKE CutStep = 10
 )
 
 // Enum value maps for CutStep.
 var (
 	CutStep_name = map[int32]string{
-		0: "CUT_STEP_UNSPECIFIED",
-		1: "CUT_STEP_DRAIN",
-		2: "CUT_STEP_PIN",
-		3: "CUT_STEP_CONFIRM",
-		4: "CUT_STEP_RENEW",
-		5: "CUT_STEP_RELEASE",
+		0:  "CUT_STEP_UNSPECIFIED",
+		1:  "CUT_STEP_DRAIN",
+		2:  "CUT_STEP_PIN",
+		3:  "CUT_STEP_CONFIRM",
+		4:  "CUT_STEP_RENEW",
+		5:  "CUT_STEP_RELEASE",
+		6:  "CUT_STEP_SNAPSHOT_DRAIN",
+		7:  "CUT_STEP_SNAPSHOT_MARK",
+		8:  "CUT_STEP_SNAPSHOT_PIN",
+		9:  "CUT_STEP_SNAPSHOT_CONFIRM",
+		10: "CUT_STEP_SNAPSHOT_TAKE",
 	}
 	CutStep_value = map[string]int32{
-		"CUT_STEP_UNSPECIFIED": 0,
-		"CUT_STEP_DRAIN":       1,
-		"CUT_STEP_PIN":         2,
-		"CUT_STEP_CONFIRM":     3,
-		"CUT_STEP_RENEW":       4,
-		"CUT_STEP_RELEASE":     5,
+		"CUT_STEP_UNSPECIFIED":      0,
+		"CUT_STEP_DRAIN":            1,
+		"CUT_STEP_PIN":              2,
+		"CUT_STEP_CONFIRM":          3,
+		"CUT_STEP_RENEW":            4,
+		"CUT_STEP_RELEASE":          5,
+		"CUT_STEP_SNAPSHOT_DRAIN":   6,
+		"CUT_STEP_SNAPSHOT_MARK":    7,
+		"CUT_STEP_SNAPSHOT_PIN":     8,
+		"CUT_STEP_SNAPSHOT_CONFIRM": 9,
+		"CUT_STEP_SNAPSHOT_TAKE":    10,
 	}
 )
 
@@ -3214,8 +3235,10 @@ func (x *BatchWriteResponse) GetApplied() bool {
 type Compare struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// Required.
-	Condition     *Condition `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
+	// Required with a key.
+	Condition *Condition `protobuf:"bytes,2,opt,name=condition,proto3" json:"condition,omitempty"`
+	// Instead of key and condition. Not together with else_ops. Needs feature level 14.
+	Range         *RangeCondition `protobuf:"bytes,3,opt,name=range,proto3" json:"range,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3264,6 +3287,138 @@ func (x *Compare) GetCondition() *Condition {
 	return nil
 }
 
+func (x *Compare) GetRange() *RangeCondition {
+	if x != nil {
+		return x.Range
+	}
+	return nil
+}
+
+// RangeCondition holds if the range has exactly these records: none has changed or gone, and no other
+// has come. Without records, it holds if the range is empty.
+type RangeCondition struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in a scan, but the end too may be a longest key with a zero byte appended.
+	Start  []byte `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	End    []byte `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// In any order, without duplicates, and all within the range. Each counts as one comparison.
+	Records       []*KeyVersion `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RangeCondition) Reset() {
+	*x = RangeCondition{}
+	mi := &file_kvpb_kv_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RangeCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RangeCondition) ProtoMessage() {}
+
+func (x *RangeCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RangeCondition.ProtoReflect.Descriptor instead.
+func (*RangeCondition) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *RangeCondition) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *RangeCondition) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *RangeCondition) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *RangeCondition) GetRecords() []*KeyVersion {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+// KeyVersion names a record that a scan has returned.
+type KeyVersion struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyVersion) Reset() {
+	*x = KeyVersion{}
+	mi := &file_kvpb_kv_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyVersion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyVersion) ProtoMessage() {}
+
+func (x *KeyVersion) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyVersion.ProtoReflect.Descriptor instead.
+func (*KeyVersion) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *KeyVersion) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *KeyVersion) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 // TxnOp is one operation of a transaction. It sees the effects of those before it.
 type TxnOp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3278,7 +3433,7 @@ type TxnOp struct {
 
 func (x *TxnOp) Reset() {
 	*x = TxnOp{}
-	mi := &file_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kvpb_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3445,7 @@ func (x *TxnOp) String() string {
 func (*TxnOp) ProtoMessage() {}
 
 func (x *TxnOp) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[30]
+	mi := &file_kvpb_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3458,7 @@ func (x *TxnOp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnOp.ProtoReflect.Descriptor instead.
 func (*TxnOp) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{30}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TxnOp) GetIs() isTxnOp_Is {
@@ -3359,14 +3514,18 @@ type TxnRequest struct {
 	ElseOps []*TxnOp               `protobuf:"bytes,3,rep,name=else_ops,json=elseOps,proto3" json:"else_ops,omitempty"`
 	// By default a write that is refused or not applied rolls back all others. With non_atomic it
 	// fails alone, as in Redis. No other request runs in between in either case.
-	NonAtomic     bool `protobuf:"varint,4,opt,name=non_atomic,json=nonAtomic,proto3" json:"non_atomic,omitempty"`
+	NonAtomic bool `protobuf:"varint,4,opt,name=non_atomic,json=nonAtomic,proto3" json:"non_atomic,omitempty"`
+	// Answer only the gets. The transaction may then have 16,384 keys, 65,536 comparisons and operations,
+	// and 4,096 ranges. At most 64 ranges of any transaction may span all shards. Not together with
+	// non_atomic. An older router ignores this.
+	Quiet         bool `protobuf:"varint,5,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TxnRequest) Reset() {
 	*x = TxnRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[31]
+	mi := &file_kvpb_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3378,7 +3537,7 @@ func (x *TxnRequest) String() string {
 func (*TxnRequest) ProtoMessage() {}
 
 func (x *TxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[31]
+	mi := &file_kvpb_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3391,7 +3550,7 @@ func (x *TxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnRequest.ProtoReflect.Descriptor instead.
 func (*TxnRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{31}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TxnRequest) GetCompare() []*Compare {
@@ -3422,6 +3581,13 @@ func (x *TxnRequest) GetNonAtomic() bool {
 	return false
 }
 
+func (x *TxnRequest) GetQuiet() bool {
+	if x != nil {
+		return x.Quiet
+	}
+	return false
+}
+
 type TxnAnswer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Is:
@@ -3436,7 +3602,7 @@ type TxnAnswer struct {
 
 func (x *TxnAnswer) Reset() {
 	*x = TxnAnswer{}
-	mi := &file_kvpb_kv_proto_msgTypes[32]
+	mi := &file_kvpb_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3448,7 +3614,7 @@ func (x *TxnAnswer) String() string {
 func (*TxnAnswer) ProtoMessage() {}
 
 func (x *TxnAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[32]
+	mi := &file_kvpb_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3461,7 +3627,7 @@ func (x *TxnAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAnswer.ProtoReflect.Descriptor instead.
 func (*TxnAnswer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{32}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TxnAnswer) GetIs() isTxnAnswer_Is {
@@ -3532,14 +3698,16 @@ type TxnResponse struct {
 	// One for each operation of the branch.
 	Answers []*TxnAnswer `protobuf:"bytes,3,rep,name=answers,proto3" json:"answers,omitempty"`
 	// Unless applied: the index of the write that caused the rollback.
-	FailedOp      uint32 `protobuf:"varint,4,opt,name=failed_op,json=failedOp,proto3" json:"failed_op,omitempty"`
+	FailedOp uint32 `protobuf:"varint,4,opt,name=failed_op,json=failedOp,proto3" json:"failed_op,omitempty"`
+	// With quiet, unless applied: why that write was refused. Absent if only its condition did not hold.
+	Refusal       *ErrorDetail `protobuf:"bytes,5,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TxnResponse) Reset() {
 	*x = TxnResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[33]
+	mi := &file_kvpb_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3551,7 +3719,7 @@ func (x *TxnResponse) String() string {
 func (*TxnResponse) ProtoMessage() {}
 
 func (x *TxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[33]
+	mi := &file_kvpb_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3564,7 +3732,7 @@ func (x *TxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResponse.ProtoReflect.Descriptor instead.
 func (*TxnResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{33}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *TxnResponse) GetSucceeded() bool {
@@ -3595,6 +3763,13 @@ func (x *TxnResponse) GetFailedOp() uint32 {
 	return 0
 }
 
+func (x *TxnResponse) GetRefusal() *ErrorDetail {
+	if x != nil {
+		return x.Refusal
+	}
+	return nil
+}
+
 // LargeTxnRequest is a transaction on any keys of one shard. It holds at most 16,384 keys, 65,536
 // comparisons and operations, and 8 MiB. From feature level 8 on, the commit of a wide job may have
 // 163,840 comparisons and operations on as many keys.
@@ -3614,7 +3789,7 @@ type LargeTxnRequest struct {
 
 func (x *LargeTxnRequest) Reset() {
 	*x = LargeTxnRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3801,7 @@ func (x *LargeTxnRequest) String() string {
 func (*LargeTxnRequest) ProtoMessage() {}
 
 func (x *LargeTxnRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[34]
+	mi := &file_kvpb_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3814,7 @@ func (x *LargeTxnRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LargeTxnRequest.ProtoReflect.Descriptor instead.
 func (*LargeTxnRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{34}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LargeTxnRequest) GetTxn() *TxnRequest {
@@ -3695,7 +3870,7 @@ type TxnPiece struct {
 
 func (x *TxnPiece) Reset() {
 	*x = TxnPiece{}
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3707,7 +3882,7 @@ func (x *TxnPiece) String() string {
 func (*TxnPiece) ProtoMessage() {}
 
 func (x *TxnPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[35]
+	mi := &file_kvpb_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3720,7 +3895,7 @@ func (x *TxnPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnPiece.ProtoReflect.Descriptor instead.
 func (*TxnPiece) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{35}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *TxnPiece) GetKey() []byte {
@@ -3786,7 +3961,7 @@ type RangeCompare struct {
 
 func (x *RangeCompare) Reset() {
 	*x = RangeCompare{}
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3798,7 +3973,7 @@ func (x *RangeCompare) String() string {
 func (*RangeCompare) ProtoMessage() {}
 
 func (x *RangeCompare) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[36]
+	mi := &file_kvpb_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3811,7 +3986,7 @@ func (x *RangeCompare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeCompare.ProtoReflect.Descriptor instead.
 func (*RangeCompare) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{36}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RangeCompare) GetFirst() []byte {
@@ -3853,7 +4028,7 @@ type LargeTxnResponse struct {
 
 func (x *LargeTxnResponse) Reset() {
 	*x = LargeTxnResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3865,7 +4040,7 @@ func (x *LargeTxnResponse) String() string {
 func (*LargeTxnResponse) ProtoMessage() {}
 
 func (x *LargeTxnResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[37]
+	mi := &file_kvpb_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3878,7 +4053,7 @@ func (x *LargeTxnResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LargeTxnResponse.ProtoReflect.Descriptor instead.
 func (*LargeTxnResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{37}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LargeTxnResponse) GetTxn() *TxnResponse {
@@ -3910,7 +4085,7 @@ type TxnAttempt struct {
 
 func (x *TxnAttempt) Reset() {
 	*x = TxnAttempt{}
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3922,7 +4097,7 @@ func (x *TxnAttempt) String() string {
 func (*TxnAttempt) ProtoMessage() {}
 
 func (x *TxnAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[38]
+	mi := &file_kvpb_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3935,7 +4110,7 @@ func (x *TxnAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAttempt.ProtoReflect.Descriptor instead.
 func (*TxnAttempt) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{38}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *TxnAttempt) GetId() []byte {
@@ -3962,19 +4137,23 @@ func (x *TxnAttempt) GetLimitMs() uint64 {
 // TxnPart is what a transaction does in one shard. Its limits are those of LargeTxnRequest.
 type TxnPart struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The comparisons and operations on the shard's keys, in their order.
+	// The comparisons and operations on the shard's keys, in their order. A range has only the records
+	// of this shard. An older store refuses it as a comparison without a key.
 	Txn *TxnRequest `protobuf:"bytes,1,opt,name=txn,proto3" json:"txn,omitempty"`
 	// Report only the results of gets.
 	Quiet bool `protobuf:"varint,2,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	// The transaction is an atomic batch in then_ops: every write is tried, also after one has failed.
-	Batch         bool `protobuf:"varint,3,opt,name=batch,proto3" json:"batch,omitempty"`
+	Batch bool `protobuf:"varint,3,opt,name=batch,proto3" json:"batch,omitempty"`
+	// When the transaction's first attempt began, in microseconds since 1970. It decides who goes first
+	// at a locked range. Zero in the first attempt of a transaction without ranges.
+	BeganUs       uint64 `protobuf:"varint,4,opt,name=began_us,json=beganUs,proto3" json:"began_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TxnPart) Reset() {
 	*x = TxnPart{}
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3986,7 +4165,7 @@ func (x *TxnPart) String() string {
 func (*TxnPart) ProtoMessage() {}
 
 func (x *TxnPart) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[39]
+	mi := &file_kvpb_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3999,7 +4178,7 @@ func (x *TxnPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnPart.ProtoReflect.Descriptor instead.
 func (*TxnPart) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{39}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *TxnPart) GetTxn() *TxnRequest {
@@ -4021,6 +4200,13 @@ func (x *TxnPart) GetBatch() bool {
 		return x.Batch
 	}
 	return false
+}
+
+func (x *TxnPart) GetBeganUs() uint64 {
+	if x != nil {
+		return x.BeganUs
+	}
+	return 0
 }
 
 // TxnResult is the result of one operation. Its meaning depends on the operation, which the router
@@ -4050,7 +4236,7 @@ type TxnResult struct {
 
 func (x *TxnResult) Reset() {
 	*x = TxnResult{}
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4062,7 +4248,7 @@ func (x *TxnResult) String() string {
 func (*TxnResult) ProtoMessage() {}
 
 func (x *TxnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[40]
+	mi := &file_kvpb_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4075,7 +4261,7 @@ func (x *TxnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnResult.ProtoReflect.Descriptor instead.
 func (*TxnResult) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{40}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TxnResult) GetApplied() bool {
@@ -4168,13 +4354,15 @@ type TxnBranch struct {
 	Results []*TxnResult `protobuf:"bytes,4,rep,name=results,proto3" json:"results,omitempty"`
 	// With too_large: as ErrorDetail.result_not_kept.
 	ResultNotKept bool `protobuf:"varint,5,opt,name=result_not_kept,json=resultNotKept,proto3" json:"result_not_kept,omitempty"`
+	// In a quiet part, from feature level 14: the Refusal of the write at failed_op.
+	Refusal       uint32 `protobuf:"varint,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TxnBranch) Reset() {
 	*x = TxnBranch{}
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4374,7 @@ func (x *TxnBranch) String() string {
 func (*TxnBranch) ProtoMessage() {}
 
 func (x *TxnBranch) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[41]
+	mi := &file_kvpb_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4387,7 @@ func (x *TxnBranch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnBranch.ProtoReflect.Descriptor instead.
 func (*TxnBranch) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{41}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TxnBranch) GetApplied() bool {
@@ -4237,19 +4425,28 @@ func (x *TxnBranch) GetResultNotKept() bool {
 	return false
 }
 
+func (x *TxnBranch) GetRefusal() uint32 {
+	if x != nil {
+		return x.Refusal
+	}
+	return 0
+}
+
 // TxnPrepareRequest locks the keys of a part and stores it. It needs a session. At a conflicting
 // lock it fails with BUSY and stores nothing.
 type TxnPrepareRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attempt       *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Part          *TxnPart               `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Attempt *TxnAttempt            `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Part    *TxnPart               `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`
+	// For a part with a range, which may have no key: a hash of the shard, by which TxnFinish is routed.
+	Hash          uint32 `protobuf:"fixed32,3,opt,name=hash,proto3" json:"hash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TxnPrepareRequest) Reset() {
 	*x = TxnPrepareRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4261,7 +4458,7 @@ func (x *TxnPrepareRequest) String() string {
 func (*TxnPrepareRequest) ProtoMessage() {}
 
 func (x *TxnPrepareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[42]
+	mi := &file_kvpb_kv_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4274,7 +4471,7 @@ func (x *TxnPrepareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnPrepareRequest.ProtoReflect.Descriptor instead.
 func (*TxnPrepareRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{42}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TxnPrepareRequest) GetAttempt() *TxnAttempt {
@@ -4289,6 +4486,13 @@ func (x *TxnPrepareRequest) GetPart() *TxnPart {
 		return x.Part
 	}
 	return nil
+}
+
+func (x *TxnPrepareRequest) GetHash() uint32 {
+	if x != nil {
+		return x.Hash
+	}
+	return 0
 }
 
 // TxnPrepareResponse says what TxnFinish will do in either case.
@@ -4307,7 +4511,7 @@ type TxnPrepareResponse struct {
 
 func (x *TxnPrepareResponse) Reset() {
 	*x = TxnPrepareResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4319,7 +4523,7 @@ func (x *TxnPrepareResponse) String() string {
 func (*TxnPrepareResponse) ProtoMessage() {}
 
 func (x *TxnPrepareResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[43]
+	mi := &file_kvpb_kv_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4332,7 +4536,7 @@ func (x *TxnPrepareResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnPrepareResponse.ProtoReflect.Descriptor instead.
 func (*TxnPrepareResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{43}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TxnPrepareResponse) GetHeld() bool {
@@ -4382,7 +4586,7 @@ type TxnOthers struct {
 
 func (x *TxnOthers) Reset() {
 	*x = TxnOthers{}
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4394,7 +4598,7 @@ func (x *TxnOthers) String() string {
 func (*TxnOthers) ProtoMessage() {}
 
 func (x *TxnOthers) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[44]
+	mi := &file_kvpb_kv_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4407,7 +4611,7 @@ func (x *TxnOthers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnOthers.ProtoReflect.Descriptor instead.
 func (*TxnOthers) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{44}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TxnOthers) GetRefused() bool {
@@ -4458,7 +4662,7 @@ type TxnDecideRequest struct {
 
 func (x *TxnDecideRequest) Reset() {
 	*x = TxnDecideRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4470,7 +4674,7 @@ func (x *TxnDecideRequest) String() string {
 func (*TxnDecideRequest) ProtoMessage() {}
 
 func (x *TxnDecideRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[45]
+	mi := &file_kvpb_kv_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4483,7 +4687,7 @@ func (x *TxnDecideRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnDecideRequest.ProtoReflect.Descriptor instead.
 func (*TxnDecideRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{45}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TxnDecideRequest) GetAttempt() *TxnAttempt {
@@ -4547,7 +4751,7 @@ type TxnAbortRequest struct {
 
 func (x *TxnAbortRequest) Reset() {
 	*x = TxnAbortRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4559,7 +4763,7 @@ func (x *TxnAbortRequest) String() string {
 func (*TxnAbortRequest) ProtoMessage() {}
 
 func (x *TxnAbortRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[46]
+	mi := &file_kvpb_kv_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4572,7 +4776,7 @@ func (x *TxnAbortRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnAbortRequest.ProtoReflect.Descriptor instead.
 func (*TxnAbortRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{46}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *TxnAbortRequest) GetAttempt() *TxnAttempt {
@@ -4612,7 +4816,7 @@ type TxnDecision struct {
 
 func (x *TxnDecision) Reset() {
 	*x = TxnDecision{}
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4624,7 +4828,7 @@ func (x *TxnDecision) String() string {
 func (*TxnDecision) ProtoMessage() {}
 
 func (x *TxnDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[47]
+	mi := &file_kvpb_kv_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4637,7 +4841,7 @@ func (x *TxnDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnDecision.ProtoReflect.Descriptor instead.
 func (*TxnDecision) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{47}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TxnDecision) GetCommitted() bool {
@@ -4708,7 +4912,7 @@ type TxnOutcome struct {
 
 func (x *TxnOutcome) Reset() {
 	*x = TxnOutcome{}
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4924,7 @@ func (x *TxnOutcome) String() string {
 func (*TxnOutcome) ProtoMessage() {}
 
 func (x *TxnOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[48]
+	mi := &file_kvpb_kv_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4937,7 @@ func (x *TxnOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnOutcome.ProtoReflect.Descriptor instead.
 func (*TxnOutcome) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{48}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TxnOutcome) GetId() []byte {
@@ -4788,7 +4992,7 @@ type TxnFinishRequest struct {
 
 func (x *TxnFinishRequest) Reset() {
 	*x = TxnFinishRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4800,7 +5004,7 @@ func (x *TxnFinishRequest) String() string {
 func (*TxnFinishRequest) ProtoMessage() {}
 
 func (x *TxnFinishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[49]
+	mi := &file_kvpb_kv_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4813,7 +5017,7 @@ func (x *TxnFinishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnFinishRequest.ProtoReflect.Descriptor instead.
 func (*TxnFinishRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{49}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TxnFinishRequest) GetAttempt() *TxnAttempt {
@@ -4862,7 +5066,7 @@ type TxnFinishResponse struct {
 
 func (x *TxnFinishResponse) Reset() {
 	*x = TxnFinishResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +5078,7 @@ func (x *TxnFinishResponse) String() string {
 func (*TxnFinishResponse) ProtoMessage() {}
 
 func (x *TxnFinishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[50]
+	mi := &file_kvpb_kv_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +5091,7 @@ func (x *TxnFinishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnFinishResponse.ProtoReflect.Descriptor instead.
 func (*TxnFinishResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{50}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *TxnFinishResponse) GetVersions() []uint64 {
@@ -4915,7 +5119,7 @@ type TxnForgetRequest struct {
 
 func (x *TxnForgetRequest) Reset() {
 	*x = TxnForgetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[51]
+	mi := &file_kvpb_kv_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4927,7 +5131,7 @@ func (x *TxnForgetRequest) String() string {
 func (*TxnForgetRequest) ProtoMessage() {}
 
 func (x *TxnForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[51]
+	mi := &file_kvpb_kv_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4940,7 +5144,7 @@ func (x *TxnForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnForgetRequest.ProtoReflect.Descriptor instead.
 func (*TxnForgetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{51}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *TxnForgetRequest) GetAttempts() []*TxnAttempt {
@@ -4958,7 +5162,7 @@ type TxnForgetResponse struct {
 
 func (x *TxnForgetResponse) Reset() {
 	*x = TxnForgetResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[52]
+	mi := &file_kvpb_kv_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4970,7 +5174,7 @@ func (x *TxnForgetResponse) String() string {
 func (*TxnForgetResponse) ProtoMessage() {}
 
 func (x *TxnForgetResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[52]
+	mi := &file_kvpb_kv_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4983,7 +5187,7 @@ func (x *TxnForgetResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnForgetResponse.ProtoReflect.Descriptor instead.
 func (*TxnForgetResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{52}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{54}
 }
 
 // TxnLock is a lock that a request has met.
@@ -5001,7 +5205,7 @@ type TxnLock struct {
 
 func (x *TxnLock) Reset() {
 	*x = TxnLock{}
-	mi := &file_kvpb_kv_proto_msgTypes[53]
+	mi := &file_kvpb_kv_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5013,7 +5217,7 @@ func (x *TxnLock) String() string {
 func (*TxnLock) ProtoMessage() {}
 
 func (x *TxnLock) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[53]
+	mi := &file_kvpb_kv_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5026,7 +5230,7 @@ func (x *TxnLock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TxnLock.ProtoReflect.Descriptor instead.
 func (*TxnLock) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{53}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TxnLock) GetAttempt() *TxnAttempt {
@@ -5073,7 +5277,7 @@ type FetchRequest struct {
 
 func (x *FetchRequest) Reset() {
 	*x = FetchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[54]
+	mi := &file_kvpb_kv_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5085,7 +5289,7 @@ func (x *FetchRequest) String() string {
 func (*FetchRequest) ProtoMessage() {}
 
 func (x *FetchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[54]
+	mi := &file_kvpb_kv_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5098,7 +5302,7 @@ func (x *FetchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchRequest.ProtoReflect.Descriptor instead.
 func (*FetchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{54}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *FetchRequest) GetKeys() [][]byte {
@@ -5160,7 +5364,7 @@ type FetchResponse struct {
 
 func (x *FetchResponse) Reset() {
 	*x = FetchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[55]
+	mi := &file_kvpb_kv_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5172,7 +5376,7 @@ func (x *FetchResponse) String() string {
 func (*FetchResponse) ProtoMessage() {}
 
 func (x *FetchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[55]
+	mi := &file_kvpb_kv_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5185,7 +5389,7 @@ func (x *FetchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchResponse.ProtoReflect.Descriptor instead.
 func (*FetchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{55}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *FetchResponse) GetRecords() []*GetResponse {
@@ -5227,7 +5431,7 @@ type CountersRequest struct {
 
 func (x *CountersRequest) Reset() {
 	*x = CountersRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[56]
+	mi := &file_kvpb_kv_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5239,7 +5443,7 @@ func (x *CountersRequest) String() string {
 func (*CountersRequest) ProtoMessage() {}
 
 func (x *CountersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[56]
+	mi := &file_kvpb_kv_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5252,7 +5456,7 @@ func (x *CountersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersRequest.ProtoReflect.Descriptor instead.
 func (*CountersRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{56}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *CountersRequest) GetNamespaces() [][]byte {
@@ -5274,7 +5478,7 @@ type CountersResponse struct {
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[57]
+	mi := &file_kvpb_kv_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5286,7 +5490,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[57]
+	mi := &file_kvpb_kv_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5299,7 +5503,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{57}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *CountersResponse) GetComplete() bool {
@@ -5330,7 +5534,7 @@ type OpenTxnsRequest struct {
 
 func (x *OpenTxnsRequest) Reset() {
 	*x = OpenTxnsRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[58]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5342,7 +5546,7 @@ func (x *OpenTxnsRequest) String() string {
 func (*OpenTxnsRequest) ProtoMessage() {}
 
 func (x *OpenTxnsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[58]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5355,7 +5559,7 @@ func (x *OpenTxnsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxnsRequest.ProtoReflect.Descriptor instead.
 func (*OpenTxnsRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{58}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *OpenTxnsRequest) GetLimit() uint32 {
@@ -5393,7 +5597,7 @@ type OpenTxnsResponse struct {
 
 func (x *OpenTxnsResponse) Reset() {
 	*x = OpenTxnsResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5405,7 +5609,7 @@ func (x *OpenTxnsResponse) String() string {
 func (*OpenTxnsResponse) ProtoMessage() {}
 
 func (x *OpenTxnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5418,7 +5622,7 @@ func (x *OpenTxnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxnsResponse.ProtoReflect.Descriptor instead.
 func (*OpenTxnsResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *OpenTxnsResponse) GetTxns() []*OpenTxn {
@@ -5462,7 +5666,7 @@ type OpenTxn struct {
 
 func (x *OpenTxn) Reset() {
 	*x = OpenTxn{}
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5474,7 +5678,7 @@ func (x *OpenTxn) String() string {
 func (*OpenTxn) ProtoMessage() {}
 
 func (x *OpenTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5487,7 +5691,7 @@ func (x *OpenTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxn.ProtoReflect.Descriptor instead.
 func (*OpenTxn) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OpenTxn) GetShard() uint64 {
@@ -5561,7 +5765,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5573,7 +5777,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5586,7 +5790,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *Piece) GetType() ValueType {
@@ -5630,7 +5834,7 @@ type Element struct {
 
 func (x *Element) Reset() {
 	*x = Element{}
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5642,7 +5846,7 @@ func (x *Element) String() string {
 func (*Element) ProtoMessage() {}
 
 func (x *Element) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5655,7 +5859,7 @@ func (x *Element) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Element.ProtoReflect.Descriptor instead.
 func (*Element) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Element) GetWords() [][]byte {
@@ -5670,7 +5874,7 @@ type DumpRequest struct {
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	// Where the piece begins: zero, and then the offset of the previous piece plus its elements.
 	Offset uint64 `protobuf:"varint,2,opt,name=offset,proto3" json:"offset,omitempty"`
-	// Read the key as it was at this cut. Not together with stale.
+	// Read the key as it was at this cut or snapshot. Not together with stale.
 	CutToken []byte `protobuf:"bytes,3,opt,name=cut_token,json=cutToken,proto3" json:"cut_token,omitempty"`
 	Stale    *Stale `protobuf:"bytes,4,opt,name=stale,proto3" json:"stale,omitempty"`
 	// From feature level 8: how many elements to return, then how many to leave out,
@@ -5684,7 +5888,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5696,7 +5900,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5709,7 +5913,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DumpRequest) GetKey() []byte {
@@ -5768,7 +5972,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5780,7 +5984,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5793,7 +5997,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DumpResponse) GetPiece() *Piece {
@@ -5833,7 +6037,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5845,7 +6049,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5858,7 +6062,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *LoadRequest) GetKey() []byte {
@@ -5900,7 +6104,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5912,7 +6116,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5925,7 +6129,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LoadResponse) GetApplied() bool {
@@ -5952,7 +6156,7 @@ type BatchLoadRequest struct {
 
 func (x *BatchLoadRequest) Reset() {
 	*x = BatchLoadRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6168,7 @@ func (x *BatchLoadRequest) String() string {
 func (*BatchLoadRequest) ProtoMessage() {}
 
 func (x *BatchLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6181,7 @@ func (x *BatchLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadRequest.ProtoReflect.Descriptor instead.
 func (*BatchLoadRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *BatchLoadRequest) GetLoads() []*LoadRequest {
@@ -5996,7 +6200,7 @@ type BatchLoadResponse struct {
 
 func (x *BatchLoadResponse) Reset() {
 	*x = BatchLoadResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6008,7 +6212,7 @@ func (x *BatchLoadResponse) String() string {
 func (*BatchLoadResponse) ProtoMessage() {}
 
 func (x *BatchLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6021,7 +6225,7 @@ func (x *BatchLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadResponse.ProtoReflect.Descriptor instead.
 func (*BatchLoadResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BatchLoadResponse) GetAnswers() []*BatchLoadAnswer {
@@ -6044,7 +6248,7 @@ type BatchLoadAnswer struct {
 
 func (x *BatchLoadAnswer) Reset() {
 	*x = BatchLoadAnswer{}
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6056,7 +6260,7 @@ func (x *BatchLoadAnswer) String() string {
 func (*BatchLoadAnswer) ProtoMessage() {}
 
 func (x *BatchLoadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6069,7 +6273,7 @@ func (x *BatchLoadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadAnswer.ProtoReflect.Descriptor instead.
 func (*BatchLoadAnswer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BatchLoadAnswer) GetIs() isBatchLoadAnswer_Is {
@@ -6131,7 +6335,7 @@ type FetchNodesRequest struct {
 
 func (x *FetchNodesRequest) Reset() {
 	*x = FetchNodesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6143,7 +6347,7 @@ func (x *FetchNodesRequest) String() string {
 func (*FetchNodesRequest) ProtoMessage() {}
 
 func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6156,7 +6360,7 @@ func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesRequest.ProtoReflect.Descriptor instead.
 func (*FetchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *FetchNodesRequest) GetKey() []byte {
@@ -6206,7 +6410,7 @@ type FetchNodesResponse struct {
 
 func (x *FetchNodesResponse) Reset() {
 	*x = FetchNodesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6218,7 +6422,7 @@ func (x *FetchNodesResponse) String() string {
 func (*FetchNodesResponse) ProtoMessage() {}
 
 func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6231,7 +6435,7 @@ func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesResponse.ProtoReflect.Descriptor instead.
 func (*FetchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FetchNodesResponse) GetHead() *GetResponse {
@@ -6259,7 +6463,7 @@ type CollectionNode struct {
 
 func (x *CollectionNode) Reset() {
 	*x = CollectionNode{}
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6271,7 +6475,7 @@ func (x *CollectionNode) String() string {
 func (*CollectionNode) ProtoMessage() {}
 
 func (x *CollectionNode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6284,7 +6488,7 @@ func (x *CollectionNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionNode.ProtoReflect.Descriptor instead.
 func (*CollectionNode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *CollectionNode) GetNumber() uint64 {
@@ -6320,7 +6524,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6332,7 +6536,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6345,7 +6549,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *WaitRequest) GetKey() []byte {
@@ -6395,7 +6599,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6407,7 +6611,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6420,7 +6624,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *WaitResponse) GetChanged() bool {
@@ -6467,7 +6671,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6479,7 +6683,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6492,7 +6696,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -6583,7 +6787,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6595,7 +6799,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6608,7 +6812,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -6647,7 +6851,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6659,7 +6863,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6672,7 +6876,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -6729,7 +6933,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6741,7 +6945,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6754,7 +6958,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -6798,7 +7002,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6810,7 +7014,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6823,7 +7027,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -6922,7 +7126,7 @@ type Targets struct {
 
 func (x *Targets) Reset() {
 	*x = Targets{}
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6934,7 +7138,7 @@ func (x *Targets) String() string {
 func (*Targets) ProtoMessage() {}
 
 func (x *Targets) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6947,7 +7151,7 @@ func (x *Targets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Targets.ProtoReflect.Descriptor instead.
 func (*Targets) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *Targets) GetShards() []uint64 {
@@ -6992,7 +7196,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7004,7 +7208,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7017,7 +7221,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -7082,7 +7286,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7094,7 +7298,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7107,7 +7311,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -7142,7 +7346,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7154,7 +7358,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7167,7 +7371,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -7197,15 +7401,19 @@ type WatchRequest struct {
 	// Resumes an earlier watch of the same keys, on any router. Without it the watch begins now.
 	ResumeToken []byte `protobuf:"bytes,5,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
 	// Sends the present records first. Ignored with a resume_token.
-	WithState     bool `protobuf:"varint,6,opt,name=with_state,json=withState,proto3" json:"with_state,omitempty"`
-	KeysOnly      bool `protobuf:"varint,7,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	WithState bool `protobuf:"varint,6,opt,name=with_state,json=withState,proto3" json:"with_state,omitempty"`
+	KeysOnly  bool `protobuf:"varint,7,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
+	// Deliver whole commits. A commit is what one write, atomic batch or transaction changes in one shard.
+	// Its changes arrive with no others in between, the last has ends_commit, and no token lies within
+	// it. No value is omitted, except with keys_only. Needs feature level 14.
+	WholeCommits  bool `protobuf:"varint,8,opt,name=whole_commits,json=wholeCommits,proto3" json:"whole_commits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7217,7 +7425,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7230,7 +7438,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -7282,6 +7490,13 @@ func (x *WatchRequest) GetKeysOnly() bool {
 	return false
 }
 
+func (x *WatchRequest) GetWholeCommits() bool {
+	if x != nil {
+		return x.WholeCommits
+	}
+	return false
+}
+
 type WatchResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -7295,14 +7510,16 @@ type WatchResponse struct {
 	StateComplete bool `protobuf:"varint,4,opt,name=state_complete,json=stateComplete,proto3" json:"state_complete,omitempty"`
 	// Set on the messages of a resumed watch until all its shards have answered, and it has sent every
 	// write that was acknowledged before the call. The first message without it has a token.
-	CatchingUp    bool `protobuf:"varint,5,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	CatchingUp bool `protobuf:"varint,5,opt,name=catching_up,json=catchingUp,proto3" json:"catching_up,omitempty"`
+	// In the first message of a call: confirms whole_commits, which an older router ignores.
+	WholeCommits  bool `protobuf:"varint,6,opt,name=whole_commits,json=wholeCommits,proto3" json:"whole_commits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7314,7 +7531,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7327,7 +7544,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -7365,6 +7582,13 @@ func (x *WatchResponse) GetCatchingUp() bool {
 	return false
 }
 
+func (x *WatchResponse) GetWholeCommits() bool {
+	if x != nil {
+		return x.WholeCommits
+	}
+	return false
+}
+
 type WatchesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Controls      []*WatchControl        `protobuf:"bytes,1,rep,name=controls,proto3" json:"controls,omitempty"`
@@ -7374,7 +7598,7 @@ type WatchesRequest struct {
 
 func (x *WatchesRequest) Reset() {
 	*x = WatchesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7386,7 +7610,7 @@ func (x *WatchesRequest) String() string {
 func (*WatchesRequest) ProtoMessage() {}
 
 func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7399,7 +7623,7 @@ func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
 func (*WatchesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WatchesRequest) GetControls() []*WatchControl {
@@ -7426,7 +7650,7 @@ type WatchControl struct {
 
 func (x *WatchControl) Reset() {
 	*x = WatchControl{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7438,7 +7662,7 @@ func (x *WatchControl) String() string {
 func (*WatchControl) ProtoMessage() {}
 
 func (x *WatchControl) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7451,7 +7675,7 @@ func (x *WatchControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
 func (*WatchControl) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WatchControl) GetId() uint64 {
@@ -7491,7 +7715,7 @@ type WatchesResponse struct {
 
 func (x *WatchesResponse) Reset() {
 	*x = WatchesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7503,7 +7727,7 @@ func (x *WatchesResponse) String() string {
 func (*WatchesResponse) ProtoMessage() {}
 
 func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7516,7 +7740,7 @@ func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
 func (*WatchesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WatchesResponse) GetMessages() []*WatchMessage {
@@ -7538,7 +7762,7 @@ type WatchMessage struct {
 
 func (x *WatchMessage) Reset() {
 	*x = WatchMessage{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7550,7 +7774,7 @@ func (x *WatchMessage) String() string {
 func (*WatchMessage) ProtoMessage() {}
 
 func (x *WatchMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7563,7 +7787,7 @@ func (x *WatchMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
 func (*WatchMessage) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WatchMessage) GetId() uint64 {
@@ -7606,14 +7830,17 @@ type Change struct {
 	// here: read it with Dump.
 	Type ValueType `protobuf:"varint,9,opt,name=type,proto3,enum=miruvor.kv.v1.ValueType" json:"type,omitempty"`
 	// With CHANGE_CAUSE_COLLECTION: the name of the keyspace event in Redis, such as "hset".
-	Event         string `protobuf:"bytes,10,opt,name=event,proto3" json:"event,omitempty"`
+	Event string `protobuf:"bytes,10,opt,name=event,proto3" json:"event,omitempty"`
+	// With whole_commits: this is the last change of its commit that the watch selects. A record of the
+	// state never has it, and the state is whole only at state_complete.
+	EndsCommit    bool `protobuf:"varint,11,opt,name=ends_commit,json=endsCommit,proto3" json:"ends_commit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7625,7 +7852,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7638,7 +7865,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -7711,6 +7938,13 @@ func (x *Change) GetEvent() string {
 	return ""
 }
 
+func (x *Change) GetEndsCommit() bool {
+	if x != nil {
+		return x.EndsCommit
+	}
+	return false
+}
+
 // FeedPosition is a point in the changes of a range of hashes.
 type FeedPosition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7723,7 +7957,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7735,7 +7969,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7748,7 +7982,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -7777,14 +8011,20 @@ type FeedPageRequest struct {
 	// How long to wait if there is no change yet: at most 30 s, and half of the request's timeout.
 	WaitMs uint32 `protobuf:"varint,4,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// That of the previous page, which saves a search. A wrong one is harmless.
-	Hint          uint64 `protobuf:"varint,5,opt,name=hint,proto3" json:"hint,omitempty"`
+	Hint uint64 `protobuf:"varint,5,opt,name=hint,proto3" json:"hint,omitempty"`
+	// The router can decode changes that name their commit and their kept value.
+	WithCommits bool `protobuf:"varint,6,opt,name=with_commits,json=withCommits,proto3" json:"with_commits,omitempty"`
+	// Makes the shard keep the values of its next changes too. Ignored below feature level 14.
+	KeepValues bool `protobuf:"varint,7,opt,name=keep_values,json=keepValues,proto3" json:"keep_values,omitempty"`
+	// Instead of after: return only this value.
+	Value         *KeptValue `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7796,7 +8036,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7809,7 +8049,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -7847,20 +8087,107 @@ func (x *FeedPageRequest) GetHint() uint64 {
 	return 0
 }
 
+func (x *FeedPageRequest) GetWithCommits() bool {
+	if x != nil {
+		return x.WithCommits
+	}
+	return false
+}
+
+func (x *FeedPageRequest) GetKeepValues() bool {
+	if x != nil {
+		return x.KeepValues
+	}
+	return false
+}
+
+func (x *FeedPageRequest) GetValue() *KeptValue {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+// KeptValue names the value of a change, which a shard keeps although the key may have changed again.
+type KeptValue struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// All three are those of the change.
+	Number        uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Length        uint32 `protobuf:"varint,3,opt,name=length,proto3" json:"length,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptValue) Reset() {
+	*x = KeptValue{}
+	mi := &file_kvpb_kv_proto_msgTypes[95]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptValue) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptValue) ProtoMessage() {}
+
+func (x *KeptValue) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[95]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptValue.ProtoReflect.Descriptor instead.
+func (*KeptValue) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+}
+
+func (x *KeptValue) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *KeptValue) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *KeptValue) GetLength() uint32 {
+	if x != nil {
+		return x.Length
+	}
+	return 0
+}
+
 type FeedPageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order of their versions, encoded as package shard/keys defines.
 	Changes []byte `protobuf:"bytes,1,opt,name=changes,proto3" json:"changes,omitempty"`
 	// No change up to here is left out.
-	Reached       *FeedPosition `protobuf:"bytes,2,opt,name=reached,proto3" json:"reached,omitempty"`
-	Hint          uint64        `protobuf:"varint,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	Reached *FeedPosition `protobuf:"bytes,2,opt,name=reached,proto3" json:"reached,omitempty"`
+	Hint    uint64        `protobuf:"varint,3,opt,name=hint,proto3" json:"hint,omitempty"`
+	// With the present position: the shard marks the commits of all later changes.
+	MarksCommits bool `protobuf:"varint,4,opt,name=marks_commits,json=marksCommits,proto3" json:"marks_commits,omitempty"`
+	// The kept value that was asked for. Empty if the shard no longer has it.
+	Value         []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7872,7 +8199,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7885,7 +8212,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -7909,6 +8236,349 @@ func (x *FeedPageResponse) GetHint() uint64 {
 	return 0
 }
 
+func (x *FeedPageResponse) GetMarksCommits() bool {
+	if x != nil {
+		return x.MarksCommits
+	}
+	return false
+}
+
+func (x *FeedPageResponse) GetValue() []byte {
+	if x != nil {
+		return x.Value
+	}
+	return nil
+}
+
+type CreateSnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in a scan. A range with a whole {tag}, or in a namespace of one shard, pauses no write.
+	Start  []byte `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	End    []byte `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	Prefix []byte `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// Return a resume_token.
+	WithWatch     bool `protobuf:"varint,4,opt,name=with_watch,json=withWatch,proto3" json:"with_watch,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateSnapshotRequest) Reset() {
+	*x = CreateSnapshotRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[97]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateSnapshotRequest) ProtoMessage() {}
+
+func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[97]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+}
+
+func (x *CreateSnapshotRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *CreateSnapshotRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
+func (x *CreateSnapshotRequest) GetPrefix() []byte {
+	if x != nil {
+		return x.Prefix
+	}
+	return nil
+}
+
+func (x *CreateSnapshotRequest) GetWithWatch() bool {
+	if x != nil {
+		return x.WithWatch
+	}
+	return false
+}
+
+type CreateSnapshotResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Names the snapshot and its range. It grants no rights.
+	Token []byte `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// A watch with the same start, end and prefix continues from the snapshot's state, without a gap or
+	// a repeat. It may ask for whole_commits.
+	ResumeToken   []byte `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateSnapshotResponse) Reset() {
+	*x = CreateSnapshotResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[98]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateSnapshotResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateSnapshotResponse) ProtoMessage() {}
+
+func (x *CreateSnapshotResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[98]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateSnapshotResponse.ProtoReflect.Descriptor instead.
+func (*CreateSnapshotResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+}
+
+func (x *CreateSnapshotResponse) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *CreateSnapshotResponse) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return nil
+}
+
+type GetSnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Token []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// At most 1,024, all within the snapshot's range.
+	Keys [][]byte `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// As in BatchGet.
+	OmitValues    bool `protobuf:"varint,3,opt,name=omit_values,json=omitValues,proto3" json:"omit_values,omitempty"`
+	WithTypes     bool `protobuf:"varint,4,opt,name=with_types,json=withTypes,proto3" json:"with_types,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSnapshotRequest) Reset() {
+	*x = GetSnapshotRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[99]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSnapshotRequest) ProtoMessage() {}
+
+func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[99]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*GetSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+}
+
+func (x *GetSnapshotRequest) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *GetSnapshotRequest) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *GetSnapshotRequest) GetOmitValues() bool {
+	if x != nil {
+		return x.OmitValues
+	}
+	return false
+}
+
+func (x *GetSnapshotRequest) GetWithTypes() bool {
+	if x != nil {
+		return x.WithTypes
+	}
+	return false
+}
+
+type ScanSnapshotRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Token []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	// Its range must lie within the snapshot's. Without start, end and prefix it is the snapshot's.
+	// Cannot be stale.
+	Scan          *ScanRequest `protobuf:"bytes,2,opt,name=scan,proto3" json:"scan,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ScanSnapshotRequest) Reset() {
+	*x = ScanSnapshotRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[100]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ScanSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ScanSnapshotRequest) ProtoMessage() {}
+
+func (x *ScanSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[100]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ScanSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*ScanSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+}
+
+func (x *ScanSnapshotRequest) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+func (x *ScanSnapshotRequest) GetScan() *ScanRequest {
+	if x != nil {
+		return x.Scan
+	}
+	return nil
+}
+
+type ReleaseSnapshotRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         []byte                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseSnapshotRequest) Reset() {
+	*x = ReleaseSnapshotRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[101]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseSnapshotRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseSnapshotRequest) ProtoMessage() {}
+
+func (x *ReleaseSnapshotRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[101]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseSnapshotRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseSnapshotRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+}
+
+func (x *ReleaseSnapshotRequest) GetToken() []byte {
+	if x != nil {
+		return x.Token
+	}
+	return nil
+}
+
+type ReleaseSnapshotResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseSnapshotResponse) Reset() {
+	*x = ReleaseSnapshotResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[102]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseSnapshotResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseSnapshotResponse) ProtoMessage() {}
+
+func (x *ReleaseSnapshotResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[102]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseSnapshotResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseSnapshotResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+}
+
 type CreateCutRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Have the shards record their changes, and keep them for CutChanges at a later cut. Needs feature level 8.
@@ -7923,7 +8593,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7935,7 +8605,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7948,7 +8618,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *CreateCutRequest) GetHoldHistory() bool {
@@ -7990,7 +8660,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8002,7 +8672,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8015,7 +8685,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -8064,7 +8734,7 @@ type CutPosition struct {
 
 func (x *CutPosition) Reset() {
 	*x = CutPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8076,7 +8746,7 @@ func (x *CutPosition) String() string {
 func (*CutPosition) ProtoMessage() {}
 
 func (x *CutPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8089,7 +8759,7 @@ func (x *CutPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPosition.ProtoReflect.Descriptor instead.
 func (*CutPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CutPosition) GetRange() *metapb.HashRange {
@@ -8118,7 +8788,7 @@ type CutChangesRequest struct {
 
 func (x *CutChangesRequest) Reset() {
 	*x = CutChangesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8130,7 +8800,7 @@ func (x *CutChangesRequest) String() string {
 func (*CutChangesRequest) ProtoMessage() {}
 
 func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8143,7 +8813,7 @@ func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesRequest.ProtoReflect.Descriptor instead.
 func (*CutChangesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CutChangesRequest) GetToken() []byte {
@@ -8175,7 +8845,7 @@ type CutChangesResponse struct {
 
 func (x *CutChangesResponse) Reset() {
 	*x = CutChangesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8187,7 +8857,7 @@ func (x *CutChangesResponse) String() string {
 func (*CutChangesResponse) ProtoMessage() {}
 
 func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8200,7 +8870,7 @@ func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesResponse.ProtoReflect.Descriptor instead.
 func (*CutChangesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CutChangesResponse) GetRecords() []*Record {
@@ -8238,7 +8908,7 @@ type CollectionEdit struct {
 
 func (x *CollectionEdit) Reset() {
 	*x = CollectionEdit{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8250,7 +8920,7 @@ func (x *CollectionEdit) String() string {
 func (*CollectionEdit) ProtoMessage() {}
 
 func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8263,7 +8933,7 @@ func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionEdit.ProtoReflect.Descriptor instead.
 func (*CollectionEdit) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CollectionEdit) GetKey() []byte {
@@ -8306,7 +8976,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8318,7 +8988,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8331,7 +9001,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -8357,7 +9027,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8369,7 +9039,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8382,7 +9052,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -8400,7 +9070,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8412,7 +9082,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8425,7 +9095,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 // Mode says who may write a shard.
@@ -8444,7 +9114,7 @@ type Mode struct {
 
 func (x *Mode) Reset() {
 	*x = Mode{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8456,7 +9126,7 @@ func (x *Mode) String() string {
 func (*Mode) ProtoMessage() {}
 
 func (x *Mode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8469,7 +9139,7 @@ func (x *Mode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mode.ProtoReflect.Descriptor instead.
 func (*Mode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Mode) GetKind() ModeKind {
@@ -8515,7 +9185,7 @@ type LossSigns struct {
 
 func (x *LossSigns) Reset() {
 	*x = LossSigns{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8527,7 +9197,7 @@ func (x *LossSigns) String() string {
 func (*LossSigns) ProtoMessage() {}
 
 func (x *LossSigns) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8540,7 +9210,7 @@ func (x *LossSigns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossSigns.ProtoReflect.Descriptor instead.
 func (*LossSigns) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *LossSigns) GetTimeMs() uint64 {
@@ -8578,7 +9248,7 @@ type SetModeRequest struct {
 
 func (x *SetModeRequest) Reset() {
 	*x = SetModeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8590,7 +9260,7 @@ func (x *SetModeRequest) String() string {
 func (*SetModeRequest) ProtoMessage() {}
 
 func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8603,7 +9273,7 @@ func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeRequest.ProtoReflect.Descriptor instead.
 func (*SetModeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SetModeRequest) GetMode() *Mode {
@@ -8639,7 +9309,7 @@ type SetModeResponse struct {
 
 func (x *SetModeResponse) Reset() {
 	*x = SetModeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8651,7 +9321,7 @@ func (x *SetModeResponse) String() string {
 func (*SetModeResponse) ProtoMessage() {}
 
 func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8664,7 +9334,7 @@ func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeResponse.ProtoReflect.Descriptor instead.
 func (*SetModeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SetModeResponse) GetModes() []*Mode {
@@ -8695,7 +9365,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8707,7 +9377,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8720,7 +9390,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Gate) GetPrefix() []byte {
@@ -8765,7 +9435,7 @@ type SetGateRequest struct {
 
 func (x *SetGateRequest) Reset() {
 	*x = SetGateRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8777,7 +9447,7 @@ func (x *SetGateRequest) String() string {
 func (*SetGateRequest) ProtoMessage() {}
 
 func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8790,7 +9460,7 @@ func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateRequest.ProtoReflect.Descriptor instead.
 func (*SetGateRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SetGateRequest) GetGate() *Gate {
@@ -8832,7 +9502,7 @@ type SetGateResponse struct {
 
 func (x *SetGateResponse) Reset() {
 	*x = SetGateResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8844,7 +9514,7 @@ func (x *SetGateResponse) String() string {
 func (*SetGateResponse) ProtoMessage() {}
 
 func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8857,7 +9527,7 @@ func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateResponse.ProtoReflect.Descriptor instead.
 func (*SetGateResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SetGateResponse) GetAccepted() bool {
@@ -8912,7 +9582,7 @@ type StandbyWriteRequest struct {
 
 func (x *StandbyWriteRequest) Reset() {
 	*x = StandbyWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8924,7 +9594,7 @@ func (x *StandbyWriteRequest) String() string {
 func (*StandbyWriteRequest) ProtoMessage() {}
 
 func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8937,7 +9607,7 @@ func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
 func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *StandbyWriteRequest) GetEpoch() uint64 {
@@ -9035,7 +9705,7 @@ type StandbyEditRequest struct {
 
 func (x *StandbyEditRequest) Reset() {
 	*x = StandbyEditRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9047,7 +9717,7 @@ func (x *StandbyEditRequest) String() string {
 func (*StandbyEditRequest) ProtoMessage() {}
 
 func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9060,7 +9730,7 @@ func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
 func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *StandbyEditRequest) GetKey() []byte {
@@ -9101,7 +9771,7 @@ type StandbyEditResponse struct {
 
 func (x *StandbyEditResponse) Reset() {
 	*x = StandbyEditResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9113,7 +9783,7 @@ func (x *StandbyEditResponse) String() string {
 func (*StandbyEditResponse) ProtoMessage() {}
 
 func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9126,7 +9796,7 @@ func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
 func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *StandbyEditResponse) GetApplied() bool {
@@ -9151,7 +9821,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9163,7 +9833,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9176,7 +9846,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -9250,20 +9920,24 @@ func (*StandbyWriteResponse_BatchLoad) isStandbyWriteResponse_Answer() {}
 
 func (*StandbyWriteResponse_Edit) isStandbyWriteResponse_Answer() {}
 
-// CutToken is the content of a cut's token, which is opaque to clients.
+// CutToken is the content of the token of a cut or a snapshot, which is opaque to clients.
 type CutToken struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cluster uint64                 `protobuf:"fixed64,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Cut     uint64                 `protobuf:"fixed64,2,opt,name=cut,proto3" json:"cut,omitempty"`
 	// By ascending range. Together they have every hash.
-	Pins          []*CutPin `protobuf:"bytes,3,rep,name=pins,proto3" json:"pins,omitempty"`
+	Pins []*CutPin `protobuf:"bytes,3,rep,name=pins,proto3" json:"pins,omitempty"`
+	// Of a snapshot: its keys, in ascending order.
+	Ranges []*SnapshotRange `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	// Of a snapshot: the prefix that the router has added to the client's keys.
+	Keyspace      []byte `protobuf:"bytes,5,opt,name=keyspace,proto3" json:"keyspace,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9275,7 +9949,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9288,7 +9962,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -9312,6 +9986,73 @@ func (x *CutToken) GetPins() []*CutPin {
 	return nil
 }
 
+func (x *CutToken) GetRanges() []*SnapshotRange {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
+func (x *CutToken) GetKeyspace() []byte {
+	if x != nil {
+		return x.Keyspace
+	}
+	return nil
+}
+
+// SnapshotRange is a range of full keys. The end is exclusive, and open if it is empty.
+type SnapshotRange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SnapshotRange) Reset() {
+	*x = SnapshotRange{}
+	mi := &file_kvpb_kv_proto_msgTypes[124]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SnapshotRange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SnapshotRange) ProtoMessage() {}
+
+func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[124]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SnapshotRange.ProtoReflect.Descriptor instead.
+func (*SnapshotRange) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+}
+
+func (x *SnapshotRange) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *SnapshotRange) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 // CutPin says which store has the snapshot of one shard.
 type CutPin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9326,7 +10067,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9338,7 +10079,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9351,7 +10092,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -9390,14 +10131,18 @@ type CutStepRequest struct {
 	// Of a drain: as in CreateCutRequest.
 	HoldHistory bool `protobuf:"varint,3,opt,name=hold_history,json=holdHistory,proto3" json:"hold_history,omitempty"`
 	// Of a drain: as in CreateCutRequest.
-	Urgent        bool `protobuf:"varint,10,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	Urgent bool `protobuf:"varint,10,opt,name=urgent,proto3" json:"urgent,omitempty"`
+	// Of all steps for a snapshot: the user or namespace against whose allowance it counts. Zero for a cut.
+	Owner uint64 `protobuf:"fixed64,11,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Of the first step of a snapshot.
+	Ranges        []*SnapshotRange `protobuf:"bytes,12,rep,name=ranges,proto3" json:"ranges,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9409,7 +10154,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9422,7 +10167,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -9453,6 +10198,20 @@ func (x *CutStepRequest) GetUrgent() bool {
 	return false
 }
 
+func (x *CutStepRequest) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
+func (x *CutStepRequest) GetRanges() []*SnapshotRange {
+	if x != nil {
+		return x.Ranges
+	}
+	return nil
+}
+
 type CutStepResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The store that answers.
@@ -9461,8 +10220,10 @@ type CutStepResponse struct {
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// Of a confirmation: for how long writes were held back.
 	PauseMs uint32 `protobuf:"varint,3,opt,name=pause_ms,json=pauseMs,proto3" json:"pause_ms,omitempty"`
-	// Of a pin, if its drain had hold_history.
+	// Of a pin, if its drain had hold_history or it is for a snapshot.
 	Position *FeedPosition `protobuf:"bytes,4,opt,name=position,proto3" json:"position,omitempty"`
+	// Of a step of a snapshot: the attempt has ended, because a key in its ranges was written or locked.
+	Conflict bool `protobuf:"varint,5,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	// Of a pin: as in CreateCutResponse.
 	Gates         []*Gate `protobuf:"bytes,10,rep,name=gates,proto3" json:"gates,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -9471,7 +10232,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9483,7 +10244,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9496,7 +10257,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -9527,6 +10288,13 @@ func (x *CutStepResponse) GetPosition() *FeedPosition {
 	return nil
 }
 
+func (x *CutStepResponse) GetConflict() bool {
+	if x != nil {
+		return x.Conflict
+	}
+	return false
+}
+
 func (x *CutStepResponse) GetGates() []*Gate {
 	if x != nil {
 		return x.Gates
@@ -9542,14 +10310,16 @@ type PinPageRequest struct {
 	Index uint64           `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Page  *ScanPageRequest `protobuf:"bytes,3,opt,name=page,proto3" json:"page,omitempty"`
 	// Instead of page, from feature level 8: as in CutChangesRequest.
-	ChangedAfter  *CutPosition `protobuf:"bytes,4,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
+	ChangedAfter *CutPosition `protobuf:"bytes,4,opt,name=changed_after,json=changedAfter,proto3" json:"changed_after,omitempty"`
+	// As in CutStepRequest.
+	Owner         uint64 `protobuf:"fixed64,5,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9561,7 +10331,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9574,7 +10344,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -9605,6 +10375,13 @@ func (x *PinPageRequest) GetChangedAfter() *CutPosition {
 	return nil
 }
 
+func (x *PinPageRequest) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
 // PinGetRequest is a get from the snapshot that a store took of a shard for a cut.
 type PinGetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -9612,14 +10389,16 @@ type PinGetRequest struct {
 	// As in the response to the pin.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	// Cannot be stale.
-	Get           *GetRequest `protobuf:"bytes,3,opt,name=get,proto3" json:"get,omitempty"`
+	Get *GetRequest `protobuf:"bytes,3,opt,name=get,proto3" json:"get,omitempty"`
+	// As in CutStepRequest.
+	Owner         uint64 `protobuf:"fixed64,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9631,7 +10410,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9644,7 +10423,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -9668,6 +10447,13 @@ func (x *PinGetRequest) GetGet() *GetRequest {
 	return nil
 }
 
+func (x *PinGetRequest) GetOwner() uint64 {
+	if x != nil {
+		return x.Owner
+	}
+	return 0
+}
+
 // EvictRequest asks a shard's leader for the size of a namespace, and for one step of eviction towards a
 // target. It may be repeated. It passes only between routers and stores, and needs feature level 9.
 type EvictRequest struct {
@@ -9688,7 +10474,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9700,7 +10486,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9713,7 +10499,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *EvictRequest) GetPrefix() []byte {
@@ -9766,7 +10552,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9778,7 +10564,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9791,7 +10577,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -9839,7 +10625,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9851,7 +10637,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9864,7 +10650,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -9917,7 +10703,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9929,7 +10715,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9942,7 +10728,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -10027,7 +10813,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10039,7 +10825,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10052,7 +10838,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -10094,7 +10880,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10106,7 +10892,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10119,7 +10905,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -10197,7 +10983,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10209,7 +10995,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10222,7 +11008,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Request) GetId() uint64 {
@@ -10804,7 +11590,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10816,7 +11602,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10829,7 +11615,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Response) GetId() uint64 {
@@ -11360,7 +12146,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11372,7 +12158,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11385,7 +12171,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -11404,7 +12190,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11416,7 +12202,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11429,7 +12215,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -11453,7 +12239,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11465,7 +12251,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11478,7 +12264,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -11542,7 +12328,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11554,7 +12340,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11567,7 +12353,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -11685,7 +12471,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11697,7 +12483,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11710,7 +12496,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -11731,7 +12517,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11743,7 +12529,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11756,7 +12542,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -11786,7 +12572,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11798,7 +12584,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11811,7 +12597,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -12035,31 +12821,43 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06atomic\x18\x02 \x01(\bR\x06atomic\"d\n" +
 	"\x12BatchWriteResponse\x124\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.WriteAnswerR\aanswers\x12\x18\n" +
-	"\aapplied\x18\x02 \x01(\bR\aapplied\"S\n" +
+	"\aapplied\x18\x02 \x01(\bR\aapplied\"\x88\x01\n" +
 	"\aCompare\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x126\n" +
-	"\tcondition\x18\x02 \x01(\v2\x18.miruvor.kv.v1.ConditionR\tcondition\"j\n" +
+	"\tcondition\x18\x02 \x01(\v2\x18.miruvor.kv.v1.ConditionR\tcondition\x123\n" +
+	"\x05range\x18\x03 \x01(\v2\x1d.miruvor.kv.v1.RangeConditionR\x05range\"\x85\x01\n" +
+	"\x0eRangeCondition\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x123\n" +
+	"\arecords\x18\x04 \x03(\v2\x19.miruvor.kv.v1.KeyVersionR\arecords\"8\n" +
+	"\n" +
+	"KeyVersion\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"j\n" +
 	"\x05TxnOp\x12-\n" +
 	"\x03get\x18\x01 \x01(\v2\x19.miruvor.kv.v1.GetRequestH\x00R\x03get\x12,\n" +
 	"\x05write\x18\x02 \x01(\v2\x14.miruvor.kv.v1.WriteH\x00R\x05writeB\x04\n" +
-	"\x02is\"\xbf\x01\n" +
+	"\x02is\"\xd5\x01\n" +
 	"\n" +
 	"TxnRequest\x120\n" +
 	"\acompare\x18\x01 \x03(\v2\x16.miruvor.kv.v1.CompareR\acompare\x12/\n" +
 	"\bthen_ops\x18\x02 \x03(\v2\x14.miruvor.kv.v1.TxnOpR\athenOps\x12/\n" +
 	"\belse_ops\x18\x03 \x03(\v2\x14.miruvor.kv.v1.TxnOpR\aelseOps\x12\x1d\n" +
 	"\n" +
-	"non_atomic\x18\x04 \x01(\bR\tnonAtomic\"\xa9\x01\n" +
+	"non_atomic\x18\x04 \x01(\bR\tnonAtomic\x12\x14\n" +
+	"\x05quiet\x18\x05 \x01(\bR\x05quiet\"\xa9\x01\n" +
 	"\tTxnAnswer\x122\n" +
 	"\x05error\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05error\x12.\n" +
 	"\x03get\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x03get\x122\n" +
 	"\x05write\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.WriteAnswerH\x00R\x05writeB\x04\n" +
-	"\x02is\"\x96\x01\n" +
+	"\x02is\"\xcc\x01\n" +
 	"\vTxnResponse\x12\x1c\n" +
 	"\tsucceeded\x18\x01 \x01(\bR\tsucceeded\x12\x18\n" +
 	"\aapplied\x18\x02 \x01(\bR\aapplied\x122\n" +
 	"\aanswers\x18\x03 \x03(\v2\x18.miruvor.kv.v1.TxnAnswerR\aanswers\x12\x1b\n" +
-	"\tfailed_op\x18\x04 \x01(\rR\bfailedOp\"\xb8\x01\n" +
+	"\tfailed_op\x18\x04 \x01(\rR\bfailedOp\x124\n" +
+	"\arefusal\x18\x05 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailR\arefusal\"\xb8\x01\n" +
 	"\x0fLargeTxnRequest\x12+\n" +
 	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x123\n" +
@@ -12088,11 +12886,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"TxnAttempt\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\fR\x02id\x12\x12\n" +
 	"\x04home\x18\x02 \x01(\aR\x04home\x12\x19\n" +
-	"\blimit_ms\x18\x03 \x01(\x04R\alimitMs\"b\n" +
+	"\blimit_ms\x18\x03 \x01(\x04R\alimitMs\"}\n" +
 	"\aTxnPart\x12+\n" +
 	"\x03txn\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnRequestR\x03txn\x12\x14\n" +
 	"\x05quiet\x18\x02 \x01(\bR\x05quiet\x12\x14\n" +
-	"\x05batch\x18\x03 \x01(\bR\x05batch\"\xdc\x02\n" +
+	"\x05batch\x18\x03 \x01(\bR\x05batch\x12\x19\n" +
+	"\bbegan_us\x18\x04 \x01(\x04R\abeganUs\"\xdc\x02\n" +
 	"\tTxnResult\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x18\n" +
 	"\aexisted\x18\x02 \x01(\bR\aexisted\x12\x18\n" +
@@ -12105,16 +12904,18 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\atime_ms\x18\t \x01(\x04R\x06timeMs\x126\n" +
 	"\tunchanged\x18\n" +
 	" \x01(\v2\x18.miruvor.kv.v1.TxnResultR\tunchanged\x12\x1a\n" +
-	"\bposition\x18\v \x01(\rR\bposition\"\xbb\x01\n" +
+	"\bposition\x18\v \x01(\rR\bposition\"\xd5\x01\n" +
 	"\tTxnBranch\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x1b\n" +
 	"\tfailed_op\x18\x02 \x01(\rR\bfailedOp\x12\x1b\n" +
 	"\ttoo_large\x18\x03 \x01(\bR\btooLarge\x122\n" +
 	"\aresults\x18\x04 \x03(\v2\x18.miruvor.kv.v1.TxnResultR\aresults\x12&\n" +
-	"\x0fresult_not_kept\x18\x05 \x01(\bR\rresultNotKept\"t\n" +
+	"\x0fresult_not_kept\x18\x05 \x01(\bR\rresultNotKept\x12\x18\n" +
+	"\arefusal\x18\x06 \x01(\rR\arefusal\"\x88\x01\n" +
 	"\x11TxnPrepareRequest\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12*\n" +
-	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\"\xbf\x01\n" +
+	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\x12\x12\n" +
+	"\x04hash\x18\x03 \x01(\aR\x04hash\"\xbf\x01\n" +
 	"\x12TxnPrepareResponse\x12\x12\n" +
 	"\x04held\x18\x01 \x01(\bR\x04held\x12\x1f\n" +
 	"\vfailed_hash\x18\x02 \x01(\aR\n" +
@@ -12339,7 +13140,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"B\n" +
 	"\x12DeletePageResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\rR\adeleted\x12\x12\n" +
-	"\x04next\x18\x02 \x01(\fR\x04next\"\xbf\x01\n" +
+	"\x04next\x18\x02 \x01(\fR\x04next\"\xe4\x01\n" +
 	"\fWatchRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x14\n" +
@@ -12348,14 +13149,16 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fresume_token\x18\x05 \x01(\fR\vresumeToken\x12\x1d\n" +
 	"\n" +
 	"with_state\x18\x06 \x01(\bR\twithState\x12\x1b\n" +
-	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\"\xce\x01\n" +
+	"\tkeys_only\x18\a \x01(\bR\bkeysOnly\x12#\n" +
+	"\rwhole_commits\x18\b \x01(\bR\fwholeCommits\"\xf3\x01\n" +
 	"\rWatchResponse\x12/\n" +
 	"\achanges\x18\x01 \x03(\v2\x15.miruvor.kv.v1.ChangeR\achanges\x12!\n" +
 	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\x12!\n" +
 	"\fstate_begins\x18\x03 \x01(\bR\vstateBegins\x12%\n" +
 	"\x0estate_complete\x18\x04 \x01(\bR\rstateComplete\x12\x1f\n" +
 	"\vcatching_up\x18\x05 \x01(\bR\n" +
-	"catchingUp\"I\n" +
+	"catchingUp\x12#\n" +
+	"\rwhole_commits\x18\x06 \x01(\bR\fwholeCommits\"I\n" +
 	"\x0eWatchesRequest\x127\n" +
 	"\bcontrols\x18\x01 \x03(\v2\x1b.miruvor.kv.v1.WatchControlR\bcontrols\"\x88\x01\n" +
 	"\fWatchControl\x12\x0e\n" +
@@ -12369,7 +13172,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fWatchMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x128\n" +
 	"\bresponse\x18\x02 \x01(\v2\x1c.miruvor.kv.v1.WatchResponseR\bresponse\x12,\n" +
-	"\x03end\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailR\x03end\"\xd4\x02\n" +
+	"\x03end\x18\x03 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailR\x03end\"\xf5\x02\n" +
 	"\x06Change\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.miruvor.kv.v1.ChangeKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -12381,22 +13184,56 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fexpiry_given\x18\b \x01(\bR\vexpiryGiven\x12,\n" +
 	"\x04type\x18\t \x01(\x0e2\x18.miruvor.kv.v1.ValueTypeR\x04type\x12\x14\n" +
 	"\x05event\x18\n" +
-	" \x01(\tR\x05event\"H\n" +
+	" \x01(\tR\x05event\x12\x1f\n" +
+	"\vends_commit\x18\v \x01(\bR\n" +
+	"endsCommit\"H\n" +
 	"\fFeedPosition\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
 	"generation\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xc0\x01\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"\xb4\x02\n" +
 	"\x0fFeedPageRequest\x121\n" +
 	"\x05after\x18\x01 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\x05after\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x1b\n" +
 	"\tmax_bytes\x18\x03 \x01(\rR\bmaxBytes\x12\x17\n" +
 	"\await_ms\x18\x04 \x01(\rR\x06waitMs\x12\x12\n" +
-	"\x04hint\x18\x05 \x01(\x04R\x04hint\"w\n" +
+	"\x04hint\x18\x05 \x01(\x04R\x04hint\x12!\n" +
+	"\fwith_commits\x18\x06 \x01(\bR\vwithCommits\x12\x1f\n" +
+	"\vkeep_values\x18\a \x01(\bR\n" +
+	"keepValues\x12.\n" +
+	"\x05value\x18\b \x01(\v2\x18.miruvor.kv.v1.KeptValueR\x05value\"U\n" +
+	"\tKeptValue\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\xb2\x01\n" +
 	"\x10FeedPageResponse\x12\x18\n" +
 	"\achanges\x18\x01 \x01(\fR\achanges\x125\n" +
 	"\areached\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x12\x12\n" +
-	"\x04hint\x18\x03 \x01(\x04R\x04hint\"q\n" +
+	"\x04hint\x18\x03 \x01(\x04R\x04hint\x12#\n" +
+	"\rmarks_commits\x18\x04 \x01(\bR\fmarksCommits\x12\x14\n" +
+	"\x05value\x18\x05 \x01(\fR\x05value\"v\n" +
+	"\x15CreateSnapshotRequest\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\fR\x06prefix\x12\x1d\n" +
+	"\n" +
+	"with_watch\x18\x04 \x01(\bR\twithWatch\"Q\n" +
+	"\x16CreateSnapshotResponse\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x12!\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"~\n" +
+	"\x12GetSnapshotRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x1f\n" +
+	"\vomit_values\x18\x03 \x01(\bR\n" +
+	"omitValues\x12\x1d\n" +
+	"\n" +
+	"with_types\x18\x04 \x01(\bR\twithTypes\"[\n" +
+	"\x13ScanSnapshotRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\x12.\n" +
+	"\x04scan\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.ScanRequestR\x04scan\".\n" +
+	"\x16ReleaseSnapshotRequest\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\fR\x05token\"\x19\n" +
+	"\x17ReleaseSnapshotResponse\"q\n" +
 	"\x10CreateCutRequest\x12!\n" +
 	"\fhold_history\x18\x01 \x01(\bR\vholdHistory\x12\"\n" +
 	"\ronly_shard_of\x18\n" +
@@ -12489,38 +13326,48 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"batch_load\x18\x04 \x01(\v2 .miruvor.kv.v1.BatchLoadResponseH\x00R\tbatchLoad\x128\n" +
 	"\x04edit\x18\x05 \x01(\v2\".miruvor.kv.v1.StandbyEditResponseH\x00R\x04editB\b\n" +
-	"\x06answer\"a\n" +
+	"\x06answer\"\xb3\x01\n" +
 	"\bCutToken\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x06R\acluster\x12\x10\n" +
 	"\x03cut\x18\x02 \x01(\x06R\x03cut\x12)\n" +
-	"\x04pins\x18\x03 \x03(\v2\x15.miruvor.kv.v1.CutPinR\x04pins\"|\n" +
+	"\x04pins\x18\x03 \x03(\v2\x15.miruvor.kv.v1.CutPinR\x04pins\x124\n" +
+	"\x06ranges\x18\x04 \x03(\v2\x1c.miruvor.kv.v1.SnapshotRangeR\x06ranges\x12\x1a\n" +
+	"\bkeyspace\x18\x05 \x01(\fR\bkeyspace\"7\n" +
+	"\rSnapshotRange\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"|\n" +
 	"\x06CutPin\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x14\n" +
 	"\x05store\x18\x03 \x01(\x04R\x05store\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\"\x89\x01\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\"\xd5\x01\n" +
 	"\x0eCutStepRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12*\n" +
 	"\x04step\x18\x02 \x01(\x0e2\x16.miruvor.kv.v1.CutStepR\x04step\x12!\n" +
 	"\fhold_history\x18\x03 \x01(\bR\vholdHistory\x12\x16\n" +
 	"\x06urgent\x18\n" +
-	" \x01(\bR\x06urgent\"\xbc\x01\n" +
+	" \x01(\bR\x06urgent\x12\x14\n" +
+	"\x05owner\x18\v \x01(\x06R\x05owner\x124\n" +
+	"\x06ranges\x18\f \x03(\v2\x1c.miruvor.kv.v1.SnapshotRangeR\x06ranges\"\xd8\x01\n" +
 	"\x0fCutStepResponse\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x19\n" +
 	"\bpause_ms\x18\x03 \x01(\rR\apauseMs\x127\n" +
-	"\bposition\x18\x04 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\x12)\n" +
+	"\bposition\x18\x04 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\bposition\x12\x1a\n" +
+	"\bconflict\x18\x05 \x01(\bR\bconflict\x12)\n" +
 	"\x05gates\x18\n" +
-	" \x03(\v2\x13.miruvor.kv.v1.GateR\x05gates\"\xad\x01\n" +
+	" \x03(\v2\x13.miruvor.kv.v1.GateR\x05gates\"\xc3\x01\n" +
 	"\x0ePinPageRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x122\n" +
 	"\x04page\x18\x03 \x01(\v2\x1e.miruvor.kv.v1.ScanPageRequestR\x04page\x12?\n" +
-	"\rchanged_after\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.CutPositionR\fchangedAfter\"d\n" +
+	"\rchanged_after\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.CutPositionR\fchangedAfter\x12\x14\n" +
+	"\x05owner\x18\x05 \x01(\x06R\x05owner\"z\n" +
 	"\rPinGetRequest\x12\x10\n" +
 	"\x03cut\x18\x01 \x01(\x06R\x03cut\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12+\n" +
-	"\x03get\x18\x03 \x01(\v2\x19.miruvor.kv.v1.GetRequestR\x03get\"\xc3\x01\n" +
+	"\x03get\x18\x03 \x01(\v2\x19.miruvor.kv.v1.GetRequestR\x03get\x12\x14\n" +
+	"\x05owner\x18\x04 \x01(\x06R\x05owner\"\xc3\x01\n" +
 	"\fEvictRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x19\n" +
 	"\bis_cache\x18\x02 \x01(\bR\aisCache\x12#\n" +
@@ -12737,14 +13584,20 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x0eGATE_KIND_OPEN\x10\x00\x12\x15\n" +
 	"\x11GATE_KIND_LOADING\x10\x01\x12\x14\n" +
 	"\x10GATE_KIND_CLOSED\x10\x02\x12\x13\n" +
-	"\x0fGATE_KIND_MOVED\x10\x03*\x89\x01\n" +
+	"\x0fGATE_KIND_MOVED\x10\x03*\x98\x02\n" +
 	"\aCutStep\x12\x18\n" +
 	"\x14CUT_STEP_UNSPECIFIED\x10\x00\x12\x12\n" +
 	"\x0eCUT_STEP_DRAIN\x10\x01\x12\x10\n" +
 	"\fCUT_STEP_PIN\x10\x02\x12\x14\n" +
 	"\x10CUT_STEP_CONFIRM\x10\x03\x12\x12\n" +
 	"\x0eCUT_STEP_RENEW\x10\x04\x12\x14\n" +
-	"\x10CUT_STEP_RELEASE\x10\x05*P\n" +
+	"\x10CUT_STEP_RELEASE\x10\x05\x12\x1b\n" +
+	"\x17CUT_STEP_SNAPSHOT_DRAIN\x10\x06\x12\x1a\n" +
+	"\x16CUT_STEP_SNAPSHOT_MARK\x10\a\x12\x19\n" +
+	"\x15CUT_STEP_SNAPSHOT_PIN\x10\b\x12\x1d\n" +
+	"\x19CUT_STEP_SNAPSHOT_CONFIRM\x10\t\x12\x1a\n" +
+	"\x16CUT_STEP_SNAPSHOT_TAKE\x10\n" +
+	"*P\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_REFUSED\x10\x01\x12\x10\n" +
@@ -12782,7 +13635,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\x9d\x0f\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\x84\x12\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -12799,7 +13652,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04Scan\x12\x1a.miruvor.kv.v1.ScanRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12V\n" +
 	"\vDeleteRange\x12!.miruvor.kv.v1.DeleteRangeRequest\x1a\".miruvor.kv.v1.DeleteRangeResponse0\x01\x12D\n" +
 	"\x05Watch\x12\x1b.miruvor.kv.v1.WatchRequest\x1a\x1c.miruvor.kv.v1.WatchResponse0\x01\x12L\n" +
-	"\aWatches\x12\x1d.miruvor.kv.v1.WatchesRequest\x1a\x1e.miruvor.kv.v1.WatchesResponse(\x010\x01\x12N\n" +
+	"\aWatches\x12\x1d.miruvor.kv.v1.WatchesRequest\x1a\x1e.miruvor.kv.v1.WatchesResponse(\x010\x01\x12]\n" +
+	"\x0eCreateSnapshot\x12$.miruvor.kv.v1.CreateSnapshotRequest\x1a%.miruvor.kv.v1.CreateSnapshotResponse\x12Q\n" +
+	"\vGetSnapshot\x12!.miruvor.kv.v1.GetSnapshotRequest\x1a\x1f.miruvor.kv.v1.BatchGetResponse\x12Q\n" +
+	"\fScanSnapshot\x12\".miruvor.kv.v1.ScanSnapshotRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12`\n" +
+	"\x0fReleaseSnapshot\x12%.miruvor.kv.v1.ReleaseSnapshotRequest\x1a&.miruvor.kv.v1.ReleaseSnapshotResponse\x12N\n" +
 	"\tCreateCut\x12\x1f.miruvor.kv.v1.CreateCutRequest\x1a .miruvor.kv.v1.CreateCutResponse\x12G\n" +
 	"\aScanCut\x12\x1d.miruvor.kv.v1.ScanCutRequest\x1a\x1b.miruvor.kv.v1.ScanResponse0\x01\x12Q\n" +
 	"\n" +
@@ -12829,159 +13686,169 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
 var file_kvpb_kv_proto_goTypes = []any{
-	(ValueType)(0),                 // 0: miruvor.kv.v1.ValueType
-	(ExpireWhen)(0),                // 1: miruvor.kv.v1.ExpireWhen
-	(ChangeKind)(0),                // 2: miruvor.kv.v1.ChangeKind
-	(ChangeCause)(0),               // 3: miruvor.kv.v1.ChangeCause
-	(ModeKind)(0),                  // 4: miruvor.kv.v1.ModeKind
-	(GateKind)(0),                  // 5: miruvor.kv.v1.GateKind
-	(CutStep)(0),                   // 6: miruvor.kv.v1.CutStep
-	(Kind)(0),                      // 7: miruvor.kv.v1.Kind
-	(Reason)(0),                    // 8: miruvor.kv.v1.Reason
-	(*Condition)(nil),              // 9: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                 // 10: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                  // 11: miruvor.kv.v1.Stale
-	(*Record)(nil),                 // 12: miruvor.kv.v1.Record
-	(*GetRequest)(nil),             // 13: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),            // 14: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),             // 15: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),            // 16: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),          // 17: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),         // 18: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),       // 19: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),      // 20: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),  // 21: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil), // 22: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),          // 23: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),         // 24: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),        // 25: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),       // 26: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),          // 27: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),         // 28: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),        // 29: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),       // 30: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),         // 31: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),           // 32: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),          // 33: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                  // 34: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),            // 35: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),      // 36: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),     // 37: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                // 38: miruvor.kv.v1.Compare
-	(*TxnOp)(nil),                  // 39: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),             // 40: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),              // 41: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),            // 42: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),        // 43: miruvor.kv.v1.LargeTxnRequest
-	(*TxnPiece)(nil),               // 44: miruvor.kv.v1.TxnPiece
-	(*RangeCompare)(nil),           // 45: miruvor.kv.v1.RangeCompare
-	(*LargeTxnResponse)(nil),       // 46: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),             // 47: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                // 48: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),              // 49: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),              // 50: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),      // 51: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),     // 52: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),              // 53: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),       // 54: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),        // 55: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),            // 56: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),             // 57: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),       // 58: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),      // 59: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),       // 60: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),      // 61: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                // 62: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),           // 63: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),          // 64: miruvor.kv.v1.FetchResponse
-	(*CountersRequest)(nil),        // 65: miruvor.kv.v1.CountersRequest
-	(*CountersResponse)(nil),       // 66: miruvor.kv.v1.CountersResponse
-	(*OpenTxnsRequest)(nil),        // 67: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),       // 68: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                // 69: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                  // 70: miruvor.kv.v1.Piece
-	(*Element)(nil),                // 71: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),            // 72: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),           // 73: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),            // 74: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),           // 75: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),       // 76: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),      // 77: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),        // 78: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),      // 79: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),     // 80: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),         // 81: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),            // 82: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),           // 83: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),            // 84: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),           // 85: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),     // 86: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),    // 87: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),        // 88: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                // 89: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),       // 90: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),      // 91: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),     // 92: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),           // 93: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),          // 94: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),         // 95: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),           // 96: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),        // 97: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),           // 98: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                 // 99: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),           // 100: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),        // 101: miruvor.kv.v1.FeedPageRequest
-	(*FeedPageResponse)(nil),       // 102: miruvor.kv.v1.FeedPageResponse
-	(*CreateCutRequest)(nil),       // 103: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),      // 104: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),            // 105: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),      // 106: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),     // 107: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),         // 108: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),         // 109: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),      // 110: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),     // 111: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                   // 112: miruvor.kv.v1.Mode
-	(*LossSigns)(nil),              // 113: miruvor.kv.v1.LossSigns
-	(*SetModeRequest)(nil),         // 114: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),        // 115: miruvor.kv.v1.SetModeResponse
-	(*Gate)(nil),                   // 116: miruvor.kv.v1.Gate
-	(*SetGateRequest)(nil),         // 117: miruvor.kv.v1.SetGateRequest
-	(*SetGateResponse)(nil),        // 118: miruvor.kv.v1.SetGateResponse
-	(*StandbyWriteRequest)(nil),    // 119: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),     // 120: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),    // 121: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),   // 122: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),               // 123: miruvor.kv.v1.CutToken
-	(*CutPin)(nil),                 // 124: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),         // 125: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),        // 126: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),         // 127: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),          // 128: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),           // 129: miruvor.kv.v1.EvictRequest
-	(*EvictTarget)(nil),            // 130: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),               // 131: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),          // 132: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                // 133: miruvor.kv.v1.Session
-	(*Target)(nil),                 // 134: miruvor.kv.v1.Target
-	(*Request)(nil),                // 135: miruvor.kv.v1.Request
-	(*Response)(nil),               // 136: miruvor.kv.v1.Response
-	(*Requests)(nil),               // 137: miruvor.kv.v1.Requests
-	(*Responses)(nil),              // 138: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),             // 139: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),            // 140: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),           // 141: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),            // 142: miruvor.kv.v1.PackedError
-	(*Successor)(nil),              // 143: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),       // 144: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),           // 145: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),            // 146: miruvor.meta.v1.Peer
+	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
+	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
+	(ChangeKind)(0),                 // 2: miruvor.kv.v1.ChangeKind
+	(ChangeCause)(0),                // 3: miruvor.kv.v1.ChangeCause
+	(ModeKind)(0),                   // 4: miruvor.kv.v1.ModeKind
+	(GateKind)(0),                   // 5: miruvor.kv.v1.GateKind
+	(CutStep)(0),                    // 6: miruvor.kv.v1.CutStep
+	(Kind)(0),                       // 7: miruvor.kv.v1.Kind
+	(Reason)(0),                     // 8: miruvor.kv.v1.Reason
+	(*Condition)(nil),               // 9: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                  // 10: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                   // 11: miruvor.kv.v1.Stale
+	(*Record)(nil),                  // 12: miruvor.kv.v1.Record
+	(*GetRequest)(nil),              // 13: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),             // 14: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),              // 15: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),             // 16: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),           // 17: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),          // 18: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),        // 19: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),       // 20: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),   // 21: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil),  // 22: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),           // 23: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),          // 24: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),         // 25: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),        // 26: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),           // 27: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),          // 28: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),         // 29: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),        // 30: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),          // 31: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),            // 32: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),           // 33: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                   // 34: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),             // 35: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),       // 36: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),      // 37: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                 // 38: miruvor.kv.v1.Compare
+	(*RangeCondition)(nil),          // 39: miruvor.kv.v1.RangeCondition
+	(*KeyVersion)(nil),              // 40: miruvor.kv.v1.KeyVersion
+	(*TxnOp)(nil),                   // 41: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),              // 42: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),               // 43: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),             // 44: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),         // 45: miruvor.kv.v1.LargeTxnRequest
+	(*TxnPiece)(nil),                // 46: miruvor.kv.v1.TxnPiece
+	(*RangeCompare)(nil),            // 47: miruvor.kv.v1.RangeCompare
+	(*LargeTxnResponse)(nil),        // 48: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),              // 49: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                 // 50: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),               // 51: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),               // 52: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),       // 53: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),      // 54: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),               // 55: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),        // 56: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),         // 57: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),             // 58: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),              // 59: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),        // 60: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),       // 61: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),        // 62: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),       // 63: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                 // 64: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),            // 65: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),           // 66: miruvor.kv.v1.FetchResponse
+	(*CountersRequest)(nil),         // 67: miruvor.kv.v1.CountersRequest
+	(*CountersResponse)(nil),        // 68: miruvor.kv.v1.CountersResponse
+	(*OpenTxnsRequest)(nil),         // 69: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),        // 70: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                 // 71: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                   // 72: miruvor.kv.v1.Piece
+	(*Element)(nil),                 // 73: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),             // 74: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),            // 75: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),             // 76: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),            // 77: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),        // 78: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),       // 79: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),         // 80: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),       // 81: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),      // 82: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),          // 83: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),             // 84: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),            // 85: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),             // 86: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),            // 87: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),      // 88: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),     // 89: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),         // 90: miruvor.kv.v1.ScanPageRequest
+	(*Targets)(nil),                 // 91: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),        // 92: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),       // 93: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),      // 94: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),            // 95: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),           // 96: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),          // 97: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),            // 98: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),         // 99: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),            // 100: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                  // 101: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),            // 102: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),         // 103: miruvor.kv.v1.FeedPageRequest
+	(*KeptValue)(nil),               // 104: miruvor.kv.v1.KeptValue
+	(*FeedPageResponse)(nil),        // 105: miruvor.kv.v1.FeedPageResponse
+	(*CreateSnapshotRequest)(nil),   // 106: miruvor.kv.v1.CreateSnapshotRequest
+	(*CreateSnapshotResponse)(nil),  // 107: miruvor.kv.v1.CreateSnapshotResponse
+	(*GetSnapshotRequest)(nil),      // 108: miruvor.kv.v1.GetSnapshotRequest
+	(*ScanSnapshotRequest)(nil),     // 109: miruvor.kv.v1.ScanSnapshotRequest
+	(*ReleaseSnapshotRequest)(nil),  // 110: miruvor.kv.v1.ReleaseSnapshotRequest
+	(*ReleaseSnapshotResponse)(nil), // 111: miruvor.kv.v1.ReleaseSnapshotResponse
+	(*CreateCutRequest)(nil),        // 112: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),       // 113: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),             // 114: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),       // 115: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),      // 116: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),          // 117: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),          // 118: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),       // 119: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),      // 120: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                    // 121: miruvor.kv.v1.Mode
+	(*LossSigns)(nil),               // 122: miruvor.kv.v1.LossSigns
+	(*SetModeRequest)(nil),          // 123: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),         // 124: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                    // 125: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),          // 126: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),         // 127: miruvor.kv.v1.SetGateResponse
+	(*StandbyWriteRequest)(nil),     // 128: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 129: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 130: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 131: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 132: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 133: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 134: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 135: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 136: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 137: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 138: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 139: miruvor.kv.v1.EvictRequest
+	(*EvictTarget)(nil),             // 140: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 141: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 142: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 143: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 144: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 145: miruvor.kv.v1.Request
+	(*Response)(nil),                // 146: miruvor.kv.v1.Response
+	(*Requests)(nil),                // 147: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 148: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 149: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 150: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 151: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 152: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 153: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 154: miruvor.meta.v1.HashRange
+	(*metapb.Epoch)(nil),            // 155: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 156: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	108, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	117, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
 	11,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
 	9,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
@@ -13004,7 +13871,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	11,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	31,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	14,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	140, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	150, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	9,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	10,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	12,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -13016,7 +13883,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	25,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	27,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	32,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	140, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	150, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	16,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	18,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	20,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -13028,250 +13895,265 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	34,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
 	35,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
 	9,   // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	13,  // 48: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	34,  // 49: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	38,  // 50: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	39,  // 51: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	39,  // 52: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	140, // 53: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 54: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	35,  // 55: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	41,  // 56: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	40,  // 57: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	45,  // 58: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
-	44,  // 59: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
-	42,  // 60: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	40,  // 61: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	12,  // 62: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	49,  // 63: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	49,  // 64: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	47,  // 65: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	48,  // 66: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	50,  // 67: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	50,  // 68: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	47,  // 69: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	48,  // 70: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	53,  // 71: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	53,  // 72: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	47,  // 73: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	133, // 74: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	57,  // 75: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	62,  // 76: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	50,  // 77: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	47,  // 78: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	47,  // 79: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	47,  // 80: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	14,  // 81: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	69,  // 82: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	47,  // 83: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	0,   // 84: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	71,  // 85: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	11,  // 86: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	70,  // 87: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	70,  // 88: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	10,  // 89: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	9,   // 90: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	74,  // 91: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	78,  // 92: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	75,  // 93: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	140, // 94: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 95: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	81,  // 96: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	11,  // 97: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	12,  // 98: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	133, // 99: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	11,  // 100: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	89,  // 101: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	12,  // 102: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	108, // 103: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	100, // 104: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	99,  // 105: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	96,  // 106: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	93,  // 107: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	98,  // 108: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	94,  // 109: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	140, // 110: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 111: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 112: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 113: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	100, // 114: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	144, // 115: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	100, // 116: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	105, // 117: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	116, // 118: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	144, // 119: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	100, // 120: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	105, // 121: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 122: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	108, // 123: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	100, // 124: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	84,  // 125: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 126: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	113, // 127: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	112, // 128: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	112, // 129: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	113, // 130: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 131: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	116, // 132: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	116, // 133: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	36,  // 134: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	74,  // 135: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	76,  // 136: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	120, // 137: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	10,  // 138: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	37,  // 139: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	75,  // 140: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	77,  // 141: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	121, // 142: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	124, // 143: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	144, // 144: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 145: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	100, // 146: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	116, // 147: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	88,  // 148: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	105, // 149: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 150: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	130, // 151: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	131, // 152: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	145, // 153: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	134, // 154: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	13,  // 155: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	15,  // 156: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	17,  // 157: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	19,  // 158: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	88,  // 159: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	21,  // 160: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 161: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	25,  // 162: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	27,  // 163: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	36,  // 164: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	91,  // 165: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	32,  // 166: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	40,  // 167: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	101, // 168: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	43,  // 169: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	51,  // 170: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	54,  // 171: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	58,  // 172: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	55,  // 173: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	60,  // 174: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	63,  // 175: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	67,  // 176: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	79,  // 177: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	82,  // 178: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	65,  // 179: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	125, // 180: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	127, // 181: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	128, // 182: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	114, // 183: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	117, // 184: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	129, // 185: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	133, // 186: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	140, // 187: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 188: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	16,  // 189: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	18,  // 190: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	20,  // 191: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	90,  // 192: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	22,  // 193: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 194: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	26,  // 195: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	28,  // 196: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	37,  // 197: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	92,  // 198: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	33,  // 199: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	42,  // 200: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	102, // 201: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	46,  // 202: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	52,  // 203: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	56,  // 204: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	59,  // 205: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	56,  // 206: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	61,  // 207: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	64,  // 208: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	68,  // 209: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	80,  // 210: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	83,  // 211: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	66,  // 212: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	126, // 213: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	90,  // 214: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	14,  // 215: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	112, // 216: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	118, // 217: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	132, // 218: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	135, // 219: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	136, // 220: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	7,   // 221: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	8,   // 222: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	139, // 223: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	145, // 224: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	143, // 225: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	62,  // 226: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	116, // 227: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	142, // 228: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	140, // 229: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	144, // 230: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	145, // 231: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	146, // 232: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	13,  // 233: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	15,  // 234: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	17,  // 235: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	19,  // 236: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	21,  // 237: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 238: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	25,  // 239: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	27,  // 240: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	29,  // 241: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	36,  // 242: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	40,  // 243: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	84,  // 244: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	86,  // 245: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	93,  // 246: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	95,  // 247: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	103, // 248: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	109, // 249: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	106, // 250: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	110, // 251: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	72,  // 252: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	74,  // 253: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	76,  // 254: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	114, // 255: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	119, // 256: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	117, // 257: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	137, // 258: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	137, // 259: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	14,  // 260: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	16,  // 261: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	18,  // 262: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	20,  // 263: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	22,  // 264: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 265: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	26,  // 266: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	28,  // 267: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	30,  // 268: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	37,  // 269: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	42,  // 270: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	85,  // 271: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	87,  // 272: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	94,  // 273: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	97,  // 274: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	104, // 275: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	85,  // 276: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	107, // 277: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	111, // 278: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	73,  // 279: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	75,  // 280: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	77,  // 281: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	115, // 282: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	122, // 283: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	118, // 284: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	138, // 285: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	138, // 286: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	260, // [260:287] is the sub-list for method output_type
-	233, // [233:260] is the sub-list for method input_type
-	233, // [233:233] is the sub-list for extension type_name
-	233, // [233:233] is the sub-list for extension extendee
-	0,   // [0:233] is the sub-list for field type_name
+	39,  // 48: miruvor.kv.v1.Compare.range:type_name -> miruvor.kv.v1.RangeCondition
+	40,  // 49: miruvor.kv.v1.RangeCondition.records:type_name -> miruvor.kv.v1.KeyVersion
+	13,  // 50: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	34,  // 51: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	38,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	41,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	41,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	150, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	35,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	43,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	150, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	42,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	47,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
+	46,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
+	44,  // 63: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	42,  // 64: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	12,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	51,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	51,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	49,  // 68: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 69: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	52,  // 70: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	52,  // 71: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	49,  // 72: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 73: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	55,  // 74: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	55,  // 75: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	49,  // 76: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	143, // 77: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	59,  // 78: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	64,  // 79: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	52,  // 80: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	49,  // 81: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	49,  // 82: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	49,  // 83: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	14,  // 84: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	71,  // 85: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	49,  // 86: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 87: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	73,  // 88: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	11,  // 89: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	72,  // 90: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	72,  // 91: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	10,  // 92: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	9,   // 93: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	76,  // 94: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	80,  // 95: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	77,  // 96: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	150, // 97: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 98: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	83,  // 99: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	11,  // 100: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	12,  // 101: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	143, // 102: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	11,  // 103: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	91,  // 104: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	12,  // 105: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	117, // 106: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	102, // 107: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	101, // 108: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	98,  // 109: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	95,  // 110: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	100, // 111: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	96,  // 112: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	150, // 113: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 114: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 115: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 116: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	102, // 117: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	154, // 118: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	104, // 119: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	102, // 120: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	86,  // 121: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	114, // 122: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	125, // 123: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	154, // 124: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	102, // 125: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	114, // 126: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 127: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	117, // 128: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	102, // 129: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	86,  // 130: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 131: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	122, // 132: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	121, // 133: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	121, // 134: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	122, // 135: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	5,   // 136: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	125, // 137: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	125, // 138: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	36,  // 139: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	76,  // 140: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	78,  // 141: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	129, // 142: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	10,  // 143: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	37,  // 144: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	77,  // 145: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	79,  // 146: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	130, // 147: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	134, // 148: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	133, // 149: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	154, // 150: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 151: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	133, // 152: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	102, // 153: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	125, // 154: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	90,  // 155: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	114, // 156: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 157: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	140, // 158: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	141, // 159: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	155, // 160: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	144, // 161: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	13,  // 162: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	15,  // 163: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	17,  // 164: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	19,  // 165: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	90,  // 166: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	21,  // 167: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 168: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	25,  // 169: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	27,  // 170: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	36,  // 171: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	93,  // 172: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	32,  // 173: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	42,  // 174: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	103, // 175: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	45,  // 176: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	53,  // 177: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	56,  // 178: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	60,  // 179: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	57,  // 180: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	62,  // 181: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	65,  // 182: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	69,  // 183: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	81,  // 184: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	84,  // 185: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	67,  // 186: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	135, // 187: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	137, // 188: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	138, // 189: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	123, // 190: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	126, // 191: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	139, // 192: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	143, // 193: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	150, // 194: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 195: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	16,  // 196: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	18,  // 197: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	20,  // 198: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	92,  // 199: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	22,  // 200: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 201: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	26,  // 202: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	28,  // 203: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	37,  // 204: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	94,  // 205: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	33,  // 206: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	44,  // 207: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	105, // 208: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	48,  // 209: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	54,  // 210: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	58,  // 211: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	61,  // 212: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	58,  // 213: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	63,  // 214: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	66,  // 215: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	70,  // 216: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	82,  // 217: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	85,  // 218: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	68,  // 219: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	136, // 220: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	92,  // 221: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	14,  // 222: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	121, // 223: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	127, // 224: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	142, // 225: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	145, // 226: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	146, // 227: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	7,   // 228: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	8,   // 229: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	149, // 230: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	155, // 231: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	153, // 232: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	64,  // 233: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	125, // 234: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	152, // 235: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	150, // 236: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	154, // 237: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	155, // 238: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	156, // 239: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	13,  // 240: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	15,  // 241: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	17,  // 242: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	19,  // 243: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	21,  // 244: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 245: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	25,  // 246: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	27,  // 247: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	29,  // 248: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	36,  // 249: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	42,  // 250: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	86,  // 251: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	88,  // 252: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	95,  // 253: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	97,  // 254: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	106, // 255: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	108, // 256: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	109, // 257: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	110, // 258: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	112, // 259: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	118, // 260: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	115, // 261: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	119, // 262: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	74,  // 263: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	76,  // 264: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	78,  // 265: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	123, // 266: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	128, // 267: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	126, // 268: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	147, // 269: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	147, // 270: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	14,  // 271: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	16,  // 272: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	18,  // 273: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	20,  // 274: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	22,  // 275: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 276: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	26,  // 277: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	28,  // 278: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	30,  // 279: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	37,  // 280: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	44,  // 281: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	87,  // 282: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	89,  // 283: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	96,  // 284: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	99,  // 285: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	107, // 286: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	30,  // 287: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	87,  // 288: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	111, // 289: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	113, // 290: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	87,  // 291: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	116, // 292: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	120, // 293: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	75,  // 294: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	77,  // 295: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	79,  // 296: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	124, // 297: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	131, // 298: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	127, // 299: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	148, // 300: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	148, // 301: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	271, // [271:302] is the sub-list for method output_type
+	240, // [240:271] is the sub-list for method input_type
+	240, // [240:240] is the sub-list for extension type_name
+	240, // [240:240] is the sub-list for extension extendee
+	0,   // [0:240] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -13316,32 +14198,32 @@ func file_kvpb_kv_proto_init() {
 		(*WriteAnswer_Expire)(nil),
 		(*WriteAnswer_Generic)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[30].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[32].OneofWrappers = []any{
 		(*TxnOp_Get)(nil),
 		(*TxnOp_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[32].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[34].OneofWrappers = []any{
 		(*TxnAnswer_Error)(nil),
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[69].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[71].OneofWrappers = []any{
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[110].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[119].OneofWrappers = []any{
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
 		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[113].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[122].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[126].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[136].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -13374,7 +14256,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_SetGate)(nil),
 		(*Request_Evict)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[127].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[137].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -13414,7 +14296,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   135,
+			NumMessages:   145,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

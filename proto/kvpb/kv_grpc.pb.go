@@ -21,32 +21,36 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	KV_Get_FullMethodName            = "/miruvor.kv.v1.KV/Get"
-	KV_Put_FullMethodName            = "/miruvor.kv.v1.KV/Put"
-	KV_Delete_FullMethodName         = "/miruvor.kv.v1.KV/Delete"
-	KV_Increment_FullMethodName      = "/miruvor.kv.v1.KV/Increment"
-	KV_IncrementFloat_FullMethodName = "/miruvor.kv.v1.KV/IncrementFloat"
-	KV_Append_FullMethodName         = "/miruvor.kv.v1.KV/Append"
-	KV_SetRange_FullMethodName       = "/miruvor.kv.v1.KV/SetRange"
-	KV_Expire_FullMethodName         = "/miruvor.kv.v1.KV/Expire"
-	KV_BatchGet_FullMethodName       = "/miruvor.kv.v1.KV/BatchGet"
-	KV_BatchWrite_FullMethodName     = "/miruvor.kv.v1.KV/BatchWrite"
-	KV_Txn_FullMethodName            = "/miruvor.kv.v1.KV/Txn"
-	KV_Scan_FullMethodName           = "/miruvor.kv.v1.KV/Scan"
-	KV_DeleteRange_FullMethodName    = "/miruvor.kv.v1.KV/DeleteRange"
-	KV_Watch_FullMethodName          = "/miruvor.kv.v1.KV/Watch"
-	KV_Watches_FullMethodName        = "/miruvor.kv.v1.KV/Watches"
-	KV_CreateCut_FullMethodName      = "/miruvor.kv.v1.KV/CreateCut"
-	KV_ScanCut_FullMethodName        = "/miruvor.kv.v1.KV/ScanCut"
-	KV_CutChanges_FullMethodName     = "/miruvor.kv.v1.KV/CutChanges"
-	KV_ReleaseCut_FullMethodName     = "/miruvor.kv.v1.KV/ReleaseCut"
-	KV_Dump_FullMethodName           = "/miruvor.kv.v1.KV/Dump"
-	KV_Load_FullMethodName           = "/miruvor.kv.v1.KV/Load"
-	KV_BatchLoad_FullMethodName      = "/miruvor.kv.v1.KV/BatchLoad"
-	KV_SetMode_FullMethodName        = "/miruvor.kv.v1.KV/SetMode"
-	KV_StandbyWrite_FullMethodName   = "/miruvor.kv.v1.KV/StandbyWrite"
-	KV_SetGate_FullMethodName        = "/miruvor.kv.v1.KV/SetGate"
-	KV_Stream_FullMethodName         = "/miruvor.kv.v1.KV/Stream"
+	KV_Get_FullMethodName             = "/miruvor.kv.v1.KV/Get"
+	KV_Put_FullMethodName             = "/miruvor.kv.v1.KV/Put"
+	KV_Delete_FullMethodName          = "/miruvor.kv.v1.KV/Delete"
+	KV_Increment_FullMethodName       = "/miruvor.kv.v1.KV/Increment"
+	KV_IncrementFloat_FullMethodName  = "/miruvor.kv.v1.KV/IncrementFloat"
+	KV_Append_FullMethodName          = "/miruvor.kv.v1.KV/Append"
+	KV_SetRange_FullMethodName        = "/miruvor.kv.v1.KV/SetRange"
+	KV_Expire_FullMethodName          = "/miruvor.kv.v1.KV/Expire"
+	KV_BatchGet_FullMethodName        = "/miruvor.kv.v1.KV/BatchGet"
+	KV_BatchWrite_FullMethodName      = "/miruvor.kv.v1.KV/BatchWrite"
+	KV_Txn_FullMethodName             = "/miruvor.kv.v1.KV/Txn"
+	KV_Scan_FullMethodName            = "/miruvor.kv.v1.KV/Scan"
+	KV_DeleteRange_FullMethodName     = "/miruvor.kv.v1.KV/DeleteRange"
+	KV_Watch_FullMethodName           = "/miruvor.kv.v1.KV/Watch"
+	KV_Watches_FullMethodName         = "/miruvor.kv.v1.KV/Watches"
+	KV_CreateSnapshot_FullMethodName  = "/miruvor.kv.v1.KV/CreateSnapshot"
+	KV_GetSnapshot_FullMethodName     = "/miruvor.kv.v1.KV/GetSnapshot"
+	KV_ScanSnapshot_FullMethodName    = "/miruvor.kv.v1.KV/ScanSnapshot"
+	KV_ReleaseSnapshot_FullMethodName = "/miruvor.kv.v1.KV/ReleaseSnapshot"
+	KV_CreateCut_FullMethodName       = "/miruvor.kv.v1.KV/CreateCut"
+	KV_ScanCut_FullMethodName         = "/miruvor.kv.v1.KV/ScanCut"
+	KV_CutChanges_FullMethodName      = "/miruvor.kv.v1.KV/CutChanges"
+	KV_ReleaseCut_FullMethodName      = "/miruvor.kv.v1.KV/ReleaseCut"
+	KV_Dump_FullMethodName            = "/miruvor.kv.v1.KV/Dump"
+	KV_Load_FullMethodName            = "/miruvor.kv.v1.KV/Load"
+	KV_BatchLoad_FullMethodName       = "/miruvor.kv.v1.KV/BatchLoad"
+	KV_SetMode_FullMethodName         = "/miruvor.kv.v1.KV/SetMode"
+	KV_StandbyWrite_FullMethodName    = "/miruvor.kv.v1.KV/StandbyWrite"
+	KV_SetGate_FullMethodName         = "/miruvor.kv.v1.KV/SetGate"
+	KV_Stream_FullMethodName          = "/miruvor.kv.v1.KV/Stream"
 )
 
 // KVClient is the client API for KV service.
@@ -85,6 +89,15 @@ type KVClient interface {
 	// Carries many watches on one stream, which costs the router much less than a call for each.
 	// The watches end with the stream. Needs feature level 5.
 	Watches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchesRequest, WatchesResponse], error)
+	// Fixes the state of a range at one moment. It needs read on the range. The snapshot lasts until
+	// ReleaseSnapshot, for 30 s without a read, and for at most 5 minutes. Later reads fail with CUT_LOST.
+	CreateSnapshot(ctx context.Context, in *CreateSnapshotRequest, opts ...grpc.CallOption) (*CreateSnapshotResponse, error)
+	// BatchGet, of the keys as they are in a snapshot. Any router serves it.
+	GetSnapshot(ctx context.Context, in *GetSnapshotRequest, opts ...grpc.CallOption) (*BatchGetResponse, error)
+	// Scan, of the keys as they are in a snapshot. Any router serves it.
+	ScanSnapshot(ctx context.Context, in *ScanSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error)
+	// Ends a snapshot. It succeeds also if the snapshot has ended already.
+	ReleaseSnapshot(ctx context.Context, in *ReleaseSnapshotRequest, opts ...grpc.CallOption) (*ReleaseSnapshotResponse, error)
 	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
 	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
 	CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error)
@@ -300,6 +313,55 @@ func (c *kVClient) Watches(ctx context.Context, opts ...grpc.CallOption) (grpc.B
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_WatchesClient = grpc.BidiStreamingClient[WatchesRequest, WatchesResponse]
 
+func (c *kVClient) CreateSnapshot(ctx context.Context, in *CreateSnapshotRequest, opts ...grpc.CallOption) (*CreateSnapshotResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateSnapshotResponse)
+	err := c.cc.Invoke(ctx, KV_CreateSnapshot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) GetSnapshot(ctx context.Context, in *GetSnapshotRequest, opts ...grpc.CallOption) (*BatchGetResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BatchGetResponse)
+	err := c.cc.Invoke(ctx, KV_GetSnapshot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) ScanSnapshot(ctx context.Context, in *ScanSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[4], KV_ScanSnapshot_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[ScanSnapshotRequest, ScanResponse]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_ScanSnapshotClient = grpc.ServerStreamingClient[ScanResponse]
+
+func (c *kVClient) ReleaseSnapshot(ctx context.Context, in *ReleaseSnapshotRequest, opts ...grpc.CallOption) (*ReleaseSnapshotResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseSnapshotResponse)
+	err := c.cc.Invoke(ctx, KV_ReleaseSnapshot_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) CreateCut(ctx context.Context, in *CreateCutRequest, opts ...grpc.CallOption) (*CreateCutResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CreateCutResponse)
@@ -312,7 +374,7 @@ func (c *kVClient) CreateCut(ctx context.Context, in *CreateCutRequest, opts ...
 
 func (c *kVClient) ScanCut(ctx context.Context, in *ScanCutRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanResponse], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[4], KV_ScanCut_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[5], KV_ScanCut_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -411,7 +473,7 @@ func (c *kVClient) SetGate(ctx context.Context, in *SetGateRequest, opts ...grpc
 
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[5], KV_Stream_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[6], KV_Stream_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -458,6 +520,15 @@ type KVServer interface {
 	// Carries many watches on one stream, which costs the router much less than a call for each.
 	// The watches end with the stream. Needs feature level 5.
 	Watches(grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]) error
+	// Fixes the state of a range at one moment. It needs read on the range. The snapshot lasts until
+	// ReleaseSnapshot, for 30 s without a read, and for at most 5 minutes. Later reads fail with CUT_LOST.
+	CreateSnapshot(context.Context, *CreateSnapshotRequest) (*CreateSnapshotResponse, error)
+	// BatchGet, of the keys as they are in a snapshot. Any router serves it.
+	GetSnapshot(context.Context, *GetSnapshotRequest) (*BatchGetResponse, error)
+	// Scan, of the keys as they are in a snapshot. Any router serves it.
+	ScanSnapshot(*ScanSnapshotRequest, grpc.ServerStreamingServer[ScanResponse]) error
+	// Ends a snapshot. It succeeds also if the snapshot has ended already.
+	ReleaseSnapshot(context.Context, *ReleaseSnapshotRequest) (*ReleaseSnapshotResponse, error)
 	// Fixes the state of all keys at one moment, for ScanCut. It pauses writes briefly, and so needs
 	// admin on all keys. The cut lasts until ReleaseCut, or for 2 minutes without a scan.
 	CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error)
@@ -537,6 +608,18 @@ func (UnimplementedKVServer) Watch(*WatchRequest, grpc.ServerStreamingServer[Wat
 }
 func (UnimplementedKVServer) Watches(grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]) error {
 	return status.Error(codes.Unimplemented, "method Watches not implemented")
+}
+func (UnimplementedKVServer) CreateSnapshot(context.Context, *CreateSnapshotRequest) (*CreateSnapshotResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateSnapshot not implemented")
+}
+func (UnimplementedKVServer) GetSnapshot(context.Context, *GetSnapshotRequest) (*BatchGetResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetSnapshot not implemented")
+}
+func (UnimplementedKVServer) ScanSnapshot(*ScanSnapshotRequest, grpc.ServerStreamingServer[ScanResponse]) error {
+	return status.Error(codes.Unimplemented, "method ScanSnapshot not implemented")
+}
+func (UnimplementedKVServer) ReleaseSnapshot(context.Context, *ReleaseSnapshotRequest) (*ReleaseSnapshotResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseSnapshot not implemented")
 }
 func (UnimplementedKVServer) CreateCut(context.Context, *CreateCutRequest) (*CreateCutResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateCut not implemented")
@@ -830,6 +913,71 @@ func _KV_Watches_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type KV_WatchesServer = grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]
 
+func _KV_CreateSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateSnapshotRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).CreateSnapshot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_CreateSnapshot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).CreateSnapshot(ctx, req.(*CreateSnapshotRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_GetSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetSnapshotRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).GetSnapshot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_GetSnapshot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).GetSnapshot(ctx, req.(*GetSnapshotRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_ScanSnapshot_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(ScanSnapshotRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(KVServer).ScanSnapshot(m, &grpc.GenericServerStream[ScanSnapshotRequest, ScanResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type KV_ScanSnapshotServer = grpc.ServerStreamingServer[ScanResponse]
+
+func _KV_ReleaseSnapshot_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseSnapshotRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).ReleaseSnapshot(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_ReleaseSnapshot_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).ReleaseSnapshot(ctx, req.(*ReleaseSnapshotRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_CreateCut_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CreateCutRequest)
 	if err := dec(in); err != nil {
@@ -1062,6 +1210,18 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _KV_Txn_Handler,
 		},
 		{
+			MethodName: "CreateSnapshot",
+			Handler:    _KV_CreateSnapshot_Handler,
+		},
+		{
+			MethodName: "GetSnapshot",
+			Handler:    _KV_GetSnapshot_Handler,
+		},
+		{
+			MethodName: "ReleaseSnapshot",
+			Handler:    _KV_ReleaseSnapshot_Handler,
+		},
+		{
 			MethodName: "CreateCut",
 			Handler:    _KV_CreateCut_Handler,
 		},
@@ -1119,6 +1279,11 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 			Handler:       _KV_Watches_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
+		},
+		{
+			StreamName:    "ScanSnapshot",
+			Handler:       _KV_ScanSnapshot_Handler,
+			ServerStreams: true,
 		},
 		{
 			StreamName:    "ScanCut",

@@ -19,6 +19,13 @@ inputs:
       - miruvor.kv.v1.ScanResponse
       - miruvor.kv.v1.WatchRequest
       - miruvor.kv.v1.WatchResponse
+      - miruvor.kv.v1.CreateSnapshotRequest
+      - miruvor.kv.v1.CreateSnapshotResponse
+      - miruvor.kv.v1.GetSnapshotRequest
+      - miruvor.kv.v1.BatchGetResponse
+      - miruvor.kv.v1.ScanSnapshotRequest
+      - miruvor.kv.v1.ReleaseSnapshotRequest
+      - miruvor.kv.v1.ReleaseSnapshotResponse
       - miruvor.kv.v1.DumpRequest
       - miruvor.kv.v1.DumpResponse
       - miruvor.kv.v1.ErrorTrailer

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file kvpb/kv.proto.
  */
 export const file_kvpb_kv: GenFile = /*@__PURE__*/
-  fileDesc("Cg1rdnBiL2t2LnByb3RvEg1taXJ1dm9yLmt2LnYxIm4KCUNvbmRpdGlvbhIQCgZhYnNlbnQYASABKAhIABIRCgdwcmVzZW50GAIgASgISAASEQoHdmVyc2lvbhgDIAEoBEgAEg8KBXZhbHVlGAQgASgMSAASEgoKb21pdF92YWx1ZRgFIAEoCEIECgJpcyJSCgZFeHBpcnkSEAoGdHRsX21zGAEgASgESAASDwoFYXRfbXMYAiABKARIABIOCgRrZWVwGAMgASgISAASDwoFbmV2ZXIYBCABKAhIAEIECgJpcyIbCgVTdGFsZRISCgptYXhfYWdlX21zGAEgASgNItMBCgZSZWNvcmQSCwoDa2V5GAEgASgMEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQSEQoJZXhwaXJ5X21zGAQgASgEEhUKDXZhbHVlX29taXR0ZWQYBSABKAgSJgoEdHlwZRgGIAEoDjIYLm1pcnV2b3Iua3YudjEuVmFsdWVUeXBlEgwKBHNpemUYFCABKAQSDwoHZGVsZXRlZBgVIAEoCBIrCgRlZGl0GBYgASgLMh0ubWlydXZvci5rdi52MS5Db2xsZWN0aW9uRWRpdCLBAQoKR2V0UmVxdWVzdBILCgNrZXkYASABKAwSIwoFc3RhbGUYAiABKAsyFC5taXJ1dm9yLmt2LnYxLlN0YWxlEhIKCm9taXRfdmFsdWUYAyABKAgSCgoCb3AYBCABKAwSEQoJd2l0aF9oZWFkGAUgASgIEhIKCndpdGhfdHlwZXMYBiABKAgSEwoLdW5jb25maXJtZWQYByABKAgSEwoLd2l0aF9jaHVua3MYCCABKAgSEAoIbm9fdG91Y2gYLSABKAgiyAEKC0dldFJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQSEQoJZXhwaXJ5X21zGAQgASgEEg4KBnR0bF9tcxgFIAEoBBIOCgZsZW5ndGgYBiABKAQSJgoEdHlwZRgHIAEoDjIYLm1pcnV2b3Iua3YudjEuVmFsdWVUeXBlEhAKCGlzX3JlcGx5GAggASgIEg0KBWxldmVsGAkgASgNEg4KBm5vd19tcxgKIAEoBCKVAQoKUHV0UmVxdWVzdBILCgNrZXkYASABKAwSDQoFdmFsdWUYAiABKAwSKwoJY29uZGl0aW9uGAMgASgLMhgubWlydXZvci5rdi52MS5Db25kaXRpb24SFwoPcmV0dXJuX3ByZXZpb3VzGAQgASgIEiUKBmV4cGlyeRgFIAEoCzIVLm1pcnV2b3Iua3YudjEuRXhwaXJ5ImsKC1B1dFJlc3BvbnNlEg8KB2FwcGxpZWQYASABKAgSDwoHdmVyc2lvbhgCIAEoBBInCghwcmV2aW91cxgDIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhEKCWV4cGlyeV9tcxgEIAEoBCJiCg1EZWxldGVSZXF1ZXN0EgsKA2tleRgBIAEoDBIrCgljb25kaXRpb24YAiABKAsyGC5taXJ1dm9yLmt2LnYxLkNvbmRpdGlvbhIXCg9yZXR1cm5fcHJldmlvdXMYAyABKAgiWwoORGVsZXRlUmVzcG9uc2USDwoHYXBwbGllZBgBIAEoCBIPCgdleGlzdGVkGAIgASgIEicKCHByZXZpb3VzGAMgASgLMhUubWlydXZvci5rdi52MS5SZWNvcmQiWwoQSW5jcmVtZW50UmVxdWVzdBILCgNrZXkYASABKAwSDQoFZGVsdGEYAiABKBISKwoJY29uZGl0aW9uGAMgASgLMhgubWlydXZvci5rdi52MS5Db25kaXRpb24igAEKEUluY3JlbWVudFJlc3BvbnNlEg0KBXZhbHVlGAEgASgDEg8KB3ZlcnNpb24YAiABKAQSDwoHYXBwbGllZBgDIAEoCBInCghwcmV2aW91cxgEIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhEKCWV4cGlyeV9tcxgFIAEoBCJgChVJbmNyZW1lbnRGbG9hdFJlcXVlc3QSCwoDa2V5GAEgASgMEg0KBWRlbHRhGAIgASgJEisKCWNvbmRpdGlvbhgDIAEoCzIYLm1pcnV2b3Iua3YudjEuQ29uZGl0aW9uIoUBChZJbmNyZW1lbnRGbG9hdFJlc3BvbnNlEg0KBXZhbHVlGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDwoHYXBwbGllZBgDIAEoCBInCghwcmV2aW91cxgEIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhEKCWV4cGlyeV9tcxgFIAEoBCJYCg1BcHBlbmRSZXF1ZXN0EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIrCgljb25kaXRpb24YAyABKAsyGC5taXJ1dm9yLmt2LnYxLkNvbmRpdGlvbiJ+Cg5BcHBlbmRSZXNwb25zZRIOCgZsZW5ndGgYASABKAQSDwoHdmVyc2lvbhgCIAEoBBIPCgdhcHBsaWVkGAMgASgIEicKCHByZXZpb3VzGAQgASgLMhUubWlydXZvci5rdi52MS5SZWNvcmQSEQoJZXhwaXJ5X21zGAUgASgEImoKD1NldFJhbmdlUmVxdWVzdBILCgNrZXkYASABKAwSDgoGb2Zmc2V0GAIgASgEEg0KBXZhbHVlGAMgASgMEisKCWNvbmRpdGlvbhgEIAEoCzIYLm1pcnV2b3Iua3YudjEuQ29uZGl0aW9uIoABChBTZXRSYW5nZVJlc3BvbnNlEg4KBmxlbmd0aBgBIAEoBBIPCgd2ZXJzaW9uGAIgASgEEg8KB2FwcGxpZWQYAyABKAgSJwoIcHJldmlvdXMYBCABKAsyFS5taXJ1dm9yLmt2LnYxLlJlY29yZBIRCglleHBpcnlfbXMYBSABKAQisgEKDUV4cGlyZVJlcXVlc3QSCwoDa2V5GAEgASgMEiUKBmV4cGlyeRgCIAEoCzIVLm1pcnV2b3Iua3YudjEuRXhwaXJ5EicKBHdoZW4YAyABKA4yGS5taXJ1dm9yLmt2LnYxLkV4cGlyZVdoZW4SKwoJY29uZGl0aW9uGAQgASgLMhgubWlydXZvci5rdi52MS5Db25kaXRpb24SFwoPcmV0dXJuX3ByZXZpb3VzGAUgASgIIn8KDkV4cGlyZVJlc3BvbnNlEg8KB2FwcGxpZWQYASABKAgSDwoHZXhpc3RlZBgCIAEoCBIPCgd2ZXJzaW9uGAMgASgEEhEKCWV4cGlyeV9tcxgEIAEoBBInCghwcmV2aW91cxgFIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkIvMCCgVXcml0ZRIoCgNwdXQYASABKAsyGS5taXJ1dm9yLmt2LnYxLlB1dFJlcXVlc3RIABIuCgZkZWxldGUYAiABKAsyHC5taXJ1dm9yLmt2LnYxLkRlbGV0ZVJlcXVlc3RIABI0CglpbmNyZW1lbnQYAyABKAsyHy5taXJ1dm9yLmt2LnYxLkluY3JlbWVudFJlcXVlc3RIABI/Cg9pbmNyZW1lbnRfZmxvYXQYBCABKAsyJC5taXJ1dm9yLmt2LnYxLkluY3JlbWVudEZsb2F0UmVxdWVzdEgAEi4KBmFwcGVuZBgFIAEoCzIcLm1pcnV2b3Iua3YudjEuQXBwZW5kUmVxdWVzdEgAEjMKCXNldF9yYW5nZRgGIAEoCzIeLm1pcnV2b3Iua3YudjEuU2V0UmFuZ2VSZXF1ZXN0SAASLgoGZXhwaXJlGAcgASgLMhwubWlydXZvci5rdi52MS5FeHBpcmVSZXF1ZXN0SABCBAoCaXMirQMKC1dyaXRlQW5zd2VyEisKBWVycm9yGAEgASgLMhoubWlydXZvci5rdi52MS5FcnJvckRldGFpbEgAEikKA3B1dBgCIAEoCzIaLm1pcnV2b3Iua3YudjEuUHV0UmVzcG9uc2VIABIvCgZkZWxldGUYAyABKAsyHS5taXJ1dm9yLmt2LnYxLkRlbGV0ZVJlc3BvbnNlSAASNQoJaW5jcmVtZW50GAQgASgLMiAubWlydXZvci5rdi52MS5JbmNyZW1lbnRSZXNwb25zZUgAEkAKD2luY3JlbWVudF9mbG9hdBgFIAEoCzIlLm1pcnV2b3Iua3YudjEuSW5jcmVtZW50RmxvYXRSZXNwb25zZUgAEi8KBmFwcGVuZBgGIAEoCzIdLm1pcnV2b3Iua3YudjEuQXBwZW5kUmVzcG9uc2VIABI0CglzZXRfcmFuZ2UYByABKAsyHy5taXJ1dm9yLmt2LnYxLlNldFJhbmdlUmVzcG9uc2VIABIvCgZleHBpcmUYCCABKAsyHS5taXJ1dm9yLmt2LnYxLkV4cGlyZVJlc3BvbnNlSABCBAoCaXMiSQoRQmF0Y2hXcml0ZVJlcXVlc3QSJAoGd3JpdGVzGAEgAygLMhQubWlydXZvci5rdi52MS5Xcml0ZRIOCgZhdG9taWMYAiABKAgiUgoSQmF0Y2hXcml0ZVJlc3BvbnNlEisKB2Fuc3dlcnMYASADKAsyGi5taXJ1dm9yLmt2LnYxLldyaXRlQW5zd2VyEg8KB2FwcGxpZWQYAiABKAgiQwoHQ29tcGFyZRILCgNrZXkYASABKAwSKwoJY29uZGl0aW9uGAIgASgLMhgubWlydXZvci5rdi52MS5Db25kaXRpb24iXgoFVHhuT3ASKAoDZ2V0GAEgASgLMhkubWlydXZvci5rdi52MS5HZXRSZXF1ZXN0SAASJQoFd3JpdGUYAiABKAsyFC5taXJ1dm9yLmt2LnYxLldyaXRlSABCBAoCaXMimQEKClR4blJlcXVlc3QSJwoHY29tcGFyZRgBIAMoCzIWLm1pcnV2b3Iua3YudjEuQ29tcGFyZRImCgh0aGVuX29wcxgCIAMoCzIULm1pcnV2b3Iua3YudjEuVHhuT3ASJgoIZWxzZV9vcHMYAyADKAsyFC5taXJ1dm9yLmt2LnYxLlR4bk9wEhIKCm5vbl9hdG9taWMYBCABKAgilgEKCVR4bkFuc3dlchIrCgVlcnJvchgBIAEoCzIaLm1pcnV2b3Iua3YudjEuRXJyb3JEZXRhaWxIABIpCgNnZXQYAiABKAsyGi5taXJ1dm9yLmt2LnYxLkdldFJlc3BvbnNlSAASKwoFd3JpdGUYAyABKAsyGi5taXJ1dm9yLmt2LnYxLldyaXRlQW5zd2VySABCBAoCaXMibwoLVHhuUmVzcG9uc2USEQoJc3VjY2VlZGVkGAEgASgIEg8KB2FwcGxpZWQYAiABKAgSKQoHYW5zd2VycxgDIAMoCzIYLm1pcnV2b3Iua3YudjEuVHhuQW5zd2VyEhEKCWZhaWxlZF9vcBgEIAEoDSJ3CgVQaWVjZRImCgR0eXBlGAEgASgOMhgubWlydXZvci5rdi52MS5WYWx1ZVR5cGUSDgoGb2Zmc2V0GAIgASgEEigKCGVsZW1lbnRzGAMgAygLMhYubWlydXZvci5rdi52MS5FbGVtZW50EgwKBGxhc3QYBCABKAgiGAoHRWxlbWVudBINCgV3b3JkcxgBIAMoDCKHAQoLRHVtcFJlcXVlc3QSCwoDa2V5GAEgASgMEg4KBm9mZnNldBgCIAEoBBIRCgljdXRfdG9rZW4YAyABKAwSIwoFc3RhbGUYBCABKAsyFC5taXJ1dm9yLmt2LnYxLlN0YWxlEhEKCXN0cmV0Y2hlcxgFIAMoBBIQCghub190b3VjaBgtIAEoCCJXCgxEdW1wUmVzcG9uc2USIwoFcGllY2UYASABKAsyFC5taXJ1dm9yLmt2LnYxLlBpZWNlEg8KB3ZlcnNpb24YAiABKAQSEQoJZXhwaXJ5X21zGAMgASgEIuIBCgtTY2FuUmVxdWVzdBINCgVzdGFydBgBIAEoDBILCgNlbmQYAiABKAwSDgoGcHJlZml4GAMgASgMEg0KBWxpbWl0GAQgASgEEg8KB3JldmVyc2UYBSABKAgSEQoJa2V5c19vbmx5GAYgASgIEhIKCnBhZ2VfdG9rZW4YByABKAwSIwoFc3RhbGUYCCABKAsyFC5taXJ1dm9yLmt2LnYxLlN0YWxlEhIKCndpdGhfdHlwZXMYCSABKAgSEwoLd2l0aF9waWVjZXMYCiABKAgSEgoKd2l0aF9zaXplcxgLIAEoCCJPCgxTY2FuUmVzcG9uc2USJgoHcmVjb3JkcxgBIAMoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCKEAQoMV2F0Y2hSZXF1ZXN0EgsKA2tleRgBIAEoDBIOCgZwcmVmaXgYAiABKAwSDQoFc3RhcnQYAyABKAwSCwoDZW5kGAQgASgMEhQKDHJlc3VtZV90b2tlbhgFIAEoDBISCgp3aXRoX3N0YXRlGAYgASgIEhEKCWtleXNfb25seRgHIAEoCCKQAQoNV2F0Y2hSZXNwb25zZRImCgdjaGFuZ2VzGAEgAygLMhUubWlydXZvci5rdi52MS5DaGFuZ2USFAoMcmVzdW1lX3Rva2VuGAIgASgMEhQKDHN0YXRlX2JlZ2lucxgDIAEoCBIWCg5zdGF0ZV9jb21wbGV0ZRgEIAEoCBITCgtjYXRjaGluZ191cBgFIAEoCCKAAgoGQ2hhbmdlEicKBGtpbmQYASABKA4yGS5taXJ1dm9yLmt2LnYxLkNoYW5nZUtpbmQSCwoDa2V5GAIgASgMEg0KBXZhbHVlGAMgASgMEg8KB3ZlcnNpb24YBCABKAQSEQoJZXhwaXJ5X21zGAUgASgEEhUKDXZhbHVlX29taXR0ZWQYBiABKAgSKQoFY2F1c2UYByABKA4yGi5taXJ1dm9yLmt2LnYxLkNoYW5nZUNhdXNlEhQKDGV4cGlyeV9naXZlbhgIIAEoCBImCgR0eXBlGAkgASgOMhgubWlydXZvci5rdi52MS5WYWx1ZVR5cGUSDQoFZXZlbnQYCiABKAkiVQoOQ29sbGVjdGlvbkVkaXQSCwoDa2V5GAEgASgMEhQKDGZyb21fdmVyc2lvbhgCIAEoBBISCgp0b192ZXJzaW9uGAMgASgEEgwKBHJ1bnMYBCABKAwieAoETW9kZRIlCgRraW5kGAEgASgOMhcubWlydXZvci5rdi52MS5Nb2RlS2luZBINCgVlcG9jaBgCIAEoBBIMCgRub3RlGAMgASgMEiwKCmxvc3Nfc2lnbnMYBCABKAsyGC5taXJ1dm9yLmt2LnYxLkxvc3NTaWducyJACglMb3NzU2lnbnMSDwoHdGltZV9tcxgBIAEoBBIOCgZyZXNldHMYAiABKAQSEgoKcmVjb3ZlcmllcxgDIAEoBCJkCg5TZXRNb2RlUmVxdWVzdBIhCgRtb2RlGAEgASgLMhMubWlydXZvci5rdi52MS5Nb2RlEhUKDXZlcnNpb25fZmxvb3IYAiABKAQSGAoQd2FudHNfbG9zc19zaWducxgDIAEoCCJaCgdTZXNzaW9uEg4KBmNsaWVudBgBIAEoBhIQCghzZXF1ZW5jZRgCIAEoBBIWCg5hbnN3ZXJlZF9iZWxvdxgDIAEoBBIVCg1maXJzdF9zZW50X21zGAQgASgEIsMFCgdSZXF1ZXN0EgoKAmlkGAEgASgEEhIKCnRpbWVvdXRfbXMYAyABKA0SKAoDZ2V0GAQgASgLMhkubWlydXZvci5rdi52MS5HZXRSZXF1ZXN0SAASKAoDcHV0GAUgASgLMhkubWlydXZvci5rdi52MS5QdXRSZXF1ZXN0SAASLgoGZGVsZXRlGAYgASgLMhwubWlydXZvci5rdi52MS5EZWxldGVSZXF1ZXN0SAASNAoJaW5jcmVtZW50GAcgASgLMh8ubWlydXZvci5rdi52MS5JbmNyZW1lbnRSZXF1ZXN0SAASPwoPaW5jcmVtZW50X2Zsb2F0GAogASgLMiQubWlydXZvci5rdi52MS5JbmNyZW1lbnRGbG9hdFJlcXVlc3RIABIuCgZhcHBlbmQYCyABKAsyHC5taXJ1dm9yLmt2LnYxLkFwcGVuZFJlcXVlc3RIABIzCglzZXRfcmFuZ2UYDCABKAsyHi5taXJ1dm9yLmt2LnYxLlNldFJhbmdlUmVxdWVzdEgAEi4KBmV4cGlyZRgNIAEoCzIcLm1pcnV2b3Iua3YudjEuRXhwaXJlUmVxdWVzdEgAEjcKC2JhdGNoX3dyaXRlGA4gASgLMiAubWlydXZvci5rdi52MS5CYXRjaFdyaXRlUmVxdWVzdEgAEigKA3R4bhgSIAEoCzIZLm1pcnV2b3Iua3YudjEuVHhuUmVxdWVzdEgAEjEKCHNldF9tb2RlGCsgASgLMh0ubWlydXZvci5rdi52MS5TZXRNb2RlUmVxdWVzdEgAEicKB3Nlc3Npb24YCSABKAsyFi5taXJ1dm9yLmt2LnYxLlNlc3Npb24SFQoNbG9uZ2VzdF92YWx1ZRgQIAEoDRITCgt0cmFjZXBhcmVudBg8IAEoCRIVCg1zdGFuZGJ5X2Vwb2NoGD0gASgEQgYKBGNhbGwi2AUKCFJlc3BvbnNlEgoKAmlkGAEgASgEEg8KB3Rvb2tfdXMYAyABKA0SDAoEd29yaxgyIAEoDRIVCg1jcmVhdGVkX2J5dGVzGDMgASgNEisKBWVycm9yGAIgASgLMhoubWlydXZvci5rdi52MS5FcnJvckRldGFpbEgAEikKA2dldBgEIAEoCzIaLm1pcnV2b3Iua3YudjEuR2V0UmVzcG9uc2VIABIpCgNwdXQYBSABKAsyGi5taXJ1dm9yLmt2LnYxLlB1dFJlc3BvbnNlSAASLwoGZGVsZXRlGAYgASgLMh0ubWlydXZvci5rdi52MS5EZWxldGVSZXNwb25zZUgAEjUKCWluY3JlbWVudBgHIAEoCzIgLm1pcnV2b3Iua3YudjEuSW5jcmVtZW50UmVzcG9uc2VIABJACg9pbmNyZW1lbnRfZmxvYXQYCiABKAsyJS5taXJ1dm9yLmt2LnYxLkluY3JlbWVudEZsb2F0UmVzcG9uc2VIABIvCgZhcHBlbmQYCyABKAsyHS5taXJ1dm9yLmt2LnYxLkFwcGVuZFJlc3BvbnNlSAASNAoJc2V0X3JhbmdlGAwgASgLMh8ubWlydXZvci5rdi52MS5TZXRSYW5nZVJlc3BvbnNlSAASLwoGZXhwaXJlGA0gASgLMh0ubWlydXZvci5rdi52MS5FeHBpcmVSZXNwb25zZUgAEjgKC2JhdGNoX3dyaXRlGA4gASgLMiEubWlydXZvci5rdi52MS5CYXRjaFdyaXRlUmVzcG9uc2VIABIpCgN0eG4YESABKAsyGi5taXJ1dm9yLmt2LnYxLlR4blJlc3BvbnNlSAASLQoHcGluX2dldBgqIAEoCzIaLm1pcnV2b3Iua3YudjEuR2V0UmVzcG9uc2VIABInCghzZXRfbW9kZRgrIAEoCzITLm1pcnV2b3Iua3YudjEuTW9kZUgAQggKBmFuc3dlciI0CghSZXF1ZXN0cxIoCghyZXF1ZXN0cxgBIAMoCzIWLm1pcnV2b3Iua3YudjEuUmVxdWVzdCI3CglSZXNwb25zZXMSKgoJcmVzcG9uc2VzGAEgAygLMhcubWlydXZvci5rdi52MS5SZXNwb25zZSLpAQoLRXJyb3JEZXRhaWwSIQoEa2luZBgBIAEoDjITLm1pcnV2b3Iua3YudjEuS2luZBIlCgZyZWFzb24YAiABKA4yFS5taXJ1dm9yLmt2LnYxLlJlYXNvbhIPCgdtZXNzYWdlGAMgASgJEg0KBXNoYXJkGAQgASgEEg0KBXN0b3JlGAUgASgEEgwKBHRlcm0YBiABKAQSFgoOcmV0cnlfYWZ0ZXJfbXMYByABKA0SDgoGbm93X21zGAogASgEEhIKCndyb25nX3R5cGUYDSABKAgSFwoPcmVzdWx0X25vdF9rZXB0GA4gASgIIjsKDEVycm9yVHJhaWxlchIrCgdkZXRhaWxzGAMgAygLMhoubWlydXZvci5rdi52MS5QYWNrZWRFcnJvciJKCgtQYWNrZWRFcnJvchIQCgh0eXBlX3VybBgBIAEoCRIpCgV2YWx1ZRgCIAEoCzIaLm1pcnV2b3Iua3YudjEuRXJyb3JEZXRhaWwqjAEKCVZhbHVlVHlwZRIVChFWQUxVRV9UWVBFX1NUUklORxAAEhMKD1ZBTFVFX1RZUEVfSEFTSBABEhIKDlZBTFVFX1RZUEVfU0VUEAISEwoPVkFMVUVfVFlQRV9aU0VUEAMSEwoPVkFMVUVfVFlQRV9MSVNUEAQSFQoRVkFMVUVfVFlQRV9TVFJFQU0QBSqmAQoKRXhwaXJlV2hlbhIbChdFWFBJUkVfV0hFTl9VTlNQRUNJRklFRBAAEhgKFEVYUElSRV9XSEVOX0hBU19OT05FEAESFwoTRVhQSVJFX1dIRU5fSEFTX09ORRACEhUKEUVYUElSRV9XSEVOX0xBVEVSEAMSFgoSRVhQSVJFX1dIRU5fU09PTkVSEAQSGQoVRVhQSVJFX1dIRU5fQ1VUX1NIT1JUEAUqbgoKQ2hhbmdlS2luZBIbChdDSEFOR0VfS0lORF9VTlNQRUNJRklFRBAAEhMKD0NIQU5HRV9LSU5EX1BVVBABEhYKEkNIQU5HRV9LSU5EX0RFTEVURRACEhYKEkNIQU5HRV9LSU5EX0VYUElSRRADKogDCgtDaGFuZ2VDYXVzZRIcChhDSEFOR0VfQ0FVU0VfVU5TUEVDSUZJRUQQABIWChJDSEFOR0VfQ0FVU0VfU1RBVEUQARIUChBDSEFOR0VfQ0FVU0VfUFVUEAISFwoTQ0hBTkdFX0NBVVNFX0RFTEVURRADEhoKFkNIQU5HRV9DQVVTRV9JTkNSRU1FTlQQBBIgChxDSEFOR0VfQ0FVU0VfSU5DUkVNRU5UX0ZMT0FUEAUSFwoTQ0hBTkdFX0NBVVNFX0FQUEVORBAGEhoKFkNIQU5HRV9DQVVTRV9TRVRfUkFOR0UQBxIYChRDSEFOR0VfQ0FVU0VfU0VUX0JJVBAIEhcKE0NIQU5HRV9DQVVTRV9FWFBJUkUQCRIdChlDSEFOR0VfQ0FVU0VfREVMRVRFX1JBTkdFEAoSGAoUQ0hBTkdFX0NBVVNFX0VYUElSRUQQCxIbChdDSEFOR0VfQ0FVU0VfQ09MTEVDVElPThAMEhgKFENIQU5HRV9DQVVTRV9FVklDVEVEEA0qVAoITW9kZUtpbmQSGAoUTU9ERV9LSU5EX1JFQURfV1JJVEUQABIXChNNT0RFX0tJTkRfUkVBRF9PTkxZEAESFQoRTU9ERV9LSU5EX1NUQU5EQlkQAipQCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABIQCgxLSU5EX1JFRlVTRUQQARIQCgxLSU5EX1VOS05PV04QAhIOCgpLSU5EX0ZBVUxUEAMq4AUKBlJlYXNvbhIWChJSRUFTT05fVU5TUEVDSUZJRUQQABIVChFSRUFTT05fTk9UX0xFQURFUhABEhYKElJFQVNPTl9FUE9DSF9TVEFMRRACEg8KC1JFQVNPTl9CVVNZEAMSEwoPUkVBU09OX05PX1NIQVJEEAQSFAoQUkVBU09OX1RPT19MQVJHRRAFEhYKElJFQVNPTl9DUk9TU19TSEFSRBAGEhgKFFJFQVNPTl9XUk9OR19DTFVTVEVSEAcSGwoXUkVBU09OX0lOVkFMSURfQVJHVU1FTlQQCBIZChVSRUFTT05fTk9UX0FOX0lOVEVHRVIQCRIUChBSRUFTT05fTk9fUVVPUlVNEAoSFAoQUkVBU09OX05PVF9SRUFEWRALEhgKFFJFQVNPTl9TSFVUVElOR19ET1dOEAwSEwoPUkVBU09OX0RFQURMSU5FEA0SGAoUUkVBU09OX1VOSU1QTEVNRU5URUQQDhIXChNSRUFTT05fTk9UX0FfTlVNQkVSEA8SEwoPUkVBU09OX09WRVJGTE9XEBASFQoRUkVBU09OX0NMT0NLX1NLRVcQERIUChBSRUFTT05fVE9PX1NUQUxFEBISFwoTUkVBU09OX0hJU1RPUllfR09ORRATEhMKD1JFQVNPTl9DVVRfTE9TVBAYEhQKEFJFQVNPTl9SRUFEX09OTFkQGRIaChZSRUFTT05fTEVBREVSU0hJUF9MT1NUECASGgoWUkVBU09OX0RFQURMSU5FX1BBU1NFRBAhEhoKFlJFQVNPTl9DT05ORUNUSU9OX0xPU1QQIhIaChZSRUFTT05fU0VTU0lPTl9FWFBJUkVEECMSEAoMUkVBU09OX0ZBVUxUEEASGgoWUkVBU09OX1VOQVVUSEVOVElDQVRFRBBVEhwKGFJFQVNPTl9QRVJNSVNTSU9OX0RFTklFRBBWEhkKFVJFQVNPTl9RVU9UQV9FWENFRURFRBBXQidaJWdpdGh1Yi5jb20vbWlydXZvci9taXJ1dm9yL3Byb3RvL2t2cGJiBnByb3RvMw");
+  fileDesc("Cg1rdnBiL2t2LnByb3RvEg1taXJ1dm9yLmt2LnYxIm4KCUNvbmRpdGlvbhIQCgZhYnNlbnQYASABKAhIABIRCgdwcmVzZW50GAIgASgISAASEQoHdmVyc2lvbhgDIAEoBEgAEg8KBXZhbHVlGAQgASgMSAASEgoKb21pdF92YWx1ZRgFIAEoCEIECgJpcyJSCgZFeHBpcnkSEAoGdHRsX21zGAEgASgESAASDwoFYXRfbXMYAiABKARIABIOCgRrZWVwGAMgASgISAASDwoFbmV2ZXIYBCABKAhIAEIECgJpcyIbCgVTdGFsZRISCgptYXhfYWdlX21zGAEgASgNItMBCgZSZWNvcmQSCwoDa2V5GAEgASgMEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQSEQoJZXhwaXJ5X21zGAQgASgEEhUKDXZhbHVlX29taXR0ZWQYBSABKAgSJgoEdHlwZRgGIAEoDjIYLm1pcnV2b3Iua3YudjEuVmFsdWVUeXBlEgwKBHNpemUYFCABKAQSDwoHZGVsZXRlZBgVIAEoCBIrCgRlZGl0GBYgASgLMh0ubWlydXZvci5rdi52MS5Db2xsZWN0aW9uRWRpdCLBAQoKR2V0UmVxdWVzdBILCgNrZXkYASABKAwSIwoFc3RhbGUYAiABKAsyFC5taXJ1dm9yLmt2LnYxLlN0YWxlEhIKCm9taXRfdmFsdWUYAyABKAgSCgoCb3AYBCABKAwSEQoJd2l0aF9oZWFkGAUgASgIEhIKCndpdGhfdHlwZXMYBiABKAgSEwoLdW5jb25maXJtZWQYByABKAgSEwoLd2l0aF9jaHVua3MYCCABKAgSEAoIbm9fdG91Y2gYLSABKAgiyAEKC0dldFJlc3BvbnNlEg0KBWZvdW5kGAEgASgIEg0KBXZhbHVlGAIgASgMEg8KB3ZlcnNpb24YAyABKAQSEQoJZXhwaXJ5X21zGAQgASgEEg4KBnR0bF9tcxgFIAEoBBIOCgZsZW5ndGgYBiABKAQSJgoEdHlwZRgHIAEoDjIYLm1pcnV2b3Iua3YudjEuVmFsdWVUeXBlEhAKCGlzX3JlcGx5GAggASgIEg0KBWxldmVsGAkgASgNEg4KBm5vd19tcxgKIAEoBCKVAQoKUHV0UmVxdWVzdBILCgNrZXkYASABKAwSDQoFdmFsdWUYAiABKAwSKwoJY29uZGl0aW9uGAMgASgLMhgubWlydXZvci5rdi52MS5Db25kaXRpb24SFwoPcmV0dXJuX3ByZXZpb3VzGAQgASgIEiUKBmV4cGlyeRgFIAEoCzIVLm1pcnV2b3Iua3YudjEuRXhwaXJ5ImsKC1B1dFJlc3BvbnNlEg8KB2FwcGxpZWQYASABKAgSDwoHdmVyc2lvbhgCIAEoBBInCghwcmV2aW91cxgDIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhEKCWV4cGlyeV9tcxgEIAEoBCJiCg1EZWxldGVSZXF1ZXN0EgsKA2tleRgBIAEoDBIrCgljb25kaXRpb24YAiABKAsyGC5taXJ1dm9yLmt2LnYxLkNvbmRpdGlvbhIXCg9yZXR1cm5fcHJldmlvdXMYAyABKAgiWwoORGVsZXRlUmVzcG9uc2USDwoHYXBwbGllZBgBIAEoCBIPCgdleGlzdGVkGAIgASgIEicKCHByZXZpb3VzGAMgASgLMhUubWlydXZvci5rdi52MS5SZWNvcmQiWwoQSW5jcmVtZW50UmVxdWVzdBILCgNrZXkYASABKAwSDQoFZGVsdGEYAiABKBISKwoJY29uZGl0aW9uGAMgASgLMhgubWlydXZvci5rdi52MS5Db25kaXRpb24igAEKEUluY3JlbWVudFJlc3BvbnNlEg0KBXZhbHVlGAEgASgDEg8KB3ZlcnNpb24YAiABKAQSDwoHYXBwbGllZBgDIAEoCBInCghwcmV2aW91cxgEIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhEKCWV4cGlyeV9tcxgFIAEoBCJgChVJbmNyZW1lbnRGbG9hdFJlcXVlc3QSCwoDa2V5GAEgASgMEg0KBWRlbHRhGAIgASgJEisKCWNvbmRpdGlvbhgDIAEoCzIYLm1pcnV2b3Iua3YudjEuQ29uZGl0aW9uIoUBChZJbmNyZW1lbnRGbG9hdFJlc3BvbnNlEg0KBXZhbHVlGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDwoHYXBwbGllZBgDIAEoCBInCghwcmV2aW91cxgEIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhEKCWV4cGlyeV9tcxgFIAEoBCJYCg1BcHBlbmRSZXF1ZXN0EgsKA2tleRgBIAEoDBINCgV2YWx1ZRgCIAEoDBIrCgljb25kaXRpb24YAyABKAsyGC5taXJ1dm9yLmt2LnYxLkNvbmRpdGlvbiJ+Cg5BcHBlbmRSZXNwb25zZRIOCgZsZW5ndGgYASABKAQSDwoHdmVyc2lvbhgCIAEoBBIPCgdhcHBsaWVkGAMgASgIEicKCHByZXZpb3VzGAQgASgLMhUubWlydXZvci5rdi52MS5SZWNvcmQSEQoJZXhwaXJ5X21zGAUgASgEImoKD1NldFJhbmdlUmVxdWVzdBILCgNrZXkYASABKAwSDgoGb2Zmc2V0GAIgASgEEg0KBXZhbHVlGAMgASgMEisKCWNvbmRpdGlvbhgEIAEoCzIYLm1pcnV2b3Iua3YudjEuQ29uZGl0aW9uIoABChBTZXRSYW5nZVJlc3BvbnNlEg4KBmxlbmd0aBgBIAEoBBIPCgd2ZXJzaW9uGAIgASgEEg8KB2FwcGxpZWQYAyABKAgSJwoIcHJldmlvdXMYBCABKAsyFS5taXJ1dm9yLmt2LnYxLlJlY29yZBIRCglleHBpcnlfbXMYBSABKAQisgEKDUV4cGlyZVJlcXVlc3QSCwoDa2V5GAEgASgMEiUKBmV4cGlyeRgCIAEoCzIVLm1pcnV2b3Iua3YudjEuRXhwaXJ5EicKBHdoZW4YAyABKA4yGS5taXJ1dm9yLmt2LnYxLkV4cGlyZVdoZW4SKwoJY29uZGl0aW9uGAQgASgLMhgubWlydXZvci5rdi52MS5Db25kaXRpb24SFwoPcmV0dXJuX3ByZXZpb3VzGAUgASgIIn8KDkV4cGlyZVJlc3BvbnNlEg8KB2FwcGxpZWQYASABKAgSDwoHZXhpc3RlZBgCIAEoCBIPCgd2ZXJzaW9uGAMgASgEEhEKCWV4cGlyeV9tcxgEIAEoBBInCghwcmV2aW91cxgFIAEoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkIlYKEEJhdGNoR2V0UmVzcG9uc2USLgoHYW5zd2VycxgBIAMoCzIdLm1pcnV2b3Iua3YudjEuQmF0Y2hHZXRBbnN3ZXISEgoKb25lX21vbWVudBgCIAEoCCJwCg5CYXRjaEdldEFuc3dlchIrCgV2YWx1ZRgBIAEoCzIaLm1pcnV2b3Iua3YudjEuR2V0UmVzcG9uc2VIABIrCgVlcnJvchgCIAEoCzIaLm1pcnV2b3Iua3YudjEuRXJyb3JEZXRhaWxIAEIECgJpcyLzAgoFV3JpdGUSKAoDcHV0GAEgASgLMhkubWlydXZvci5rdi52MS5QdXRSZXF1ZXN0SAASLgoGZGVsZXRlGAIgASgLMhwubWlydXZvci5rdi52MS5EZWxldGVSZXF1ZXN0SAASNAoJaW5jcmVtZW50GAMgASgLMh8ubWlydXZvci5rdi52MS5JbmNyZW1lbnRSZXF1ZXN0SAASPwoPaW5jcmVtZW50X2Zsb2F0GAQgASgLMiQubWlydXZvci5rdi52MS5JbmNyZW1lbnRGbG9hdFJlcXVlc3RIABIuCgZhcHBlbmQYBSABKAsyHC5taXJ1dm9yLmt2LnYxLkFwcGVuZFJlcXVlc3RIABIzCglzZXRfcmFuZ2UYBiABKAsyHi5taXJ1dm9yLmt2LnYxLlNldFJhbmdlUmVxdWVzdEgAEi4KBmV4cGlyZRgHIAEoCzIcLm1pcnV2b3Iua3YudjEuRXhwaXJlUmVxdWVzdEgAQgQKAmlzIq0DCgtXcml0ZUFuc3dlchIrCgVlcnJvchgBIAEoCzIaLm1pcnV2b3Iua3YudjEuRXJyb3JEZXRhaWxIABIpCgNwdXQYAiABKAsyGi5taXJ1dm9yLmt2LnYxLlB1dFJlc3BvbnNlSAASLwoGZGVsZXRlGAMgASgLMh0ubWlydXZvci5rdi52MS5EZWxldGVSZXNwb25zZUgAEjUKCWluY3JlbWVudBgEIAEoCzIgLm1pcnV2b3Iua3YudjEuSW5jcmVtZW50UmVzcG9uc2VIABJACg9pbmNyZW1lbnRfZmxvYXQYBSABKAsyJS5taXJ1dm9yLmt2LnYxLkluY3JlbWVudEZsb2F0UmVzcG9uc2VIABIvCgZhcHBlbmQYBiABKAsyHS5taXJ1dm9yLmt2LnYxLkFwcGVuZFJlc3BvbnNlSAASNAoJc2V0X3JhbmdlGAcgASgLMh8ubWlydXZvci5rdi52MS5TZXRSYW5nZVJlc3BvbnNlSAASLwoGZXhwaXJlGAggASgLMh0ubWlydXZvci5rdi52MS5FeHBpcmVSZXNwb25zZUgAQgQKAmlzIkkKEUJhdGNoV3JpdGVSZXF1ZXN0EiQKBndyaXRlcxgBIAMoCzIULm1pcnV2b3Iua3YudjEuV3JpdGUSDgoGYXRvbWljGAIgASgIIlIKEkJhdGNoV3JpdGVSZXNwb25zZRIrCgdhbnN3ZXJzGAEgAygLMhoubWlydXZvci5rdi52MS5Xcml0ZUFuc3dlchIPCgdhcHBsaWVkGAIgASgIInEKB0NvbXBhcmUSCwoDa2V5GAEgASgMEisKCWNvbmRpdGlvbhgCIAEoCzIYLm1pcnV2b3Iua3YudjEuQ29uZGl0aW9uEiwKBXJhbmdlGAMgASgLMh0ubWlydXZvci5rdi52MS5SYW5nZUNvbmRpdGlvbiJoCg5SYW5nZUNvbmRpdGlvbhINCgVzdGFydBgBIAEoDBILCgNlbmQYAiABKAwSDgoGcHJlZml4GAMgASgMEioKB3JlY29yZHMYBCADKAsyGS5taXJ1dm9yLmt2LnYxLktleVZlcnNpb24iKgoKS2V5VmVyc2lvbhILCgNrZXkYASABKAwSDwoHdmVyc2lvbhgCIAEoBCJeCgVUeG5PcBIoCgNnZXQYASABKAsyGS5taXJ1dm9yLmt2LnYxLkdldFJlcXVlc3RIABIlCgV3cml0ZRgCIAEoCzIULm1pcnV2b3Iua3YudjEuV3JpdGVIAEIECgJpcyKoAQoKVHhuUmVxdWVzdBInCgdjb21wYXJlGAEgAygLMhYubWlydXZvci5rdi52MS5Db21wYXJlEiYKCHRoZW5fb3BzGAIgAygLMhQubWlydXZvci5rdi52MS5UeG5PcBImCghlbHNlX29wcxgDIAMoCzIULm1pcnV2b3Iua3YudjEuVHhuT3ASEgoKbm9uX2F0b21pYxgEIAEoCBINCgVxdWlldBgFIAEoCCKWAQoJVHhuQW5zd2VyEisKBWVycm9yGAEgASgLMhoubWlydXZvci5rdi52MS5FcnJvckRldGFpbEgAEikKA2dldBgCIAEoCzIaLm1pcnV2b3Iua3YudjEuR2V0UmVzcG9uc2VIABIrCgV3cml0ZRgDIAEoCzIaLm1pcnV2b3Iua3YudjEuV3JpdGVBbnN3ZXJIAEIECgJpcyKcAQoLVHhuUmVzcG9uc2USEQoJc3VjY2VlZGVkGAEgASgIEg8KB2FwcGxpZWQYAiABKAgSKQoHYW5zd2VycxgDIAMoCzIYLm1pcnV2b3Iua3YudjEuVHhuQW5zd2VyEhEKCWZhaWxlZF9vcBgEIAEoDRIrCgdyZWZ1c2FsGAUgASgLMhoubWlydXZvci5rdi52MS5FcnJvckRldGFpbCJ3CgVQaWVjZRImCgR0eXBlGAEgASgOMhgubWlydXZvci5rdi52MS5WYWx1ZVR5cGUSDgoGb2Zmc2V0GAIgASgEEigKCGVsZW1lbnRzGAMgAygLMhYubWlydXZvci5rdi52MS5FbGVtZW50EgwKBGxhc3QYBCABKAgiGAoHRWxlbWVudBINCgV3b3JkcxgBIAMoDCKHAQoLRHVtcFJlcXVlc3QSCwoDa2V5GAEgASgMEg4KBm9mZnNldBgCIAEoBBIRCgljdXRfdG9rZW4YAyABKAwSIwoFc3RhbGUYBCABKAsyFC5taXJ1dm9yLmt2LnYxLlN0YWxlEhEKCXN0cmV0Y2hlcxgFIAMoBBIQCghub190b3VjaBgtIAEoCCJXCgxEdW1wUmVzcG9uc2USIwoFcGllY2UYASABKAsyFC5taXJ1dm9yLmt2LnYxLlBpZWNlEg8KB3ZlcnNpb24YAiABKAQSEQoJZXhwaXJ5X21zGAMgASgEIuIBCgtTY2FuUmVxdWVzdBINCgVzdGFydBgBIAEoDBILCgNlbmQYAiABKAwSDgoGcHJlZml4GAMgASgMEg0KBWxpbWl0GAQgASgEEg8KB3JldmVyc2UYBSABKAgSEQoJa2V5c19vbmx5GAYgASgIEhIKCnBhZ2VfdG9rZW4YByABKAwSIwoFc3RhbGUYCCABKAsyFC5taXJ1dm9yLmt2LnYxLlN0YWxlEhIKCndpdGhfdHlwZXMYCSABKAgSEwoLd2l0aF9waWVjZXMYCiABKAgSEgoKd2l0aF9zaXplcxgLIAEoCCJPCgxTY2FuUmVzcG9uc2USJgoHcmVjb3JkcxgBIAMoCzIVLm1pcnV2b3Iua3YudjEuUmVjb3JkEhcKD25leHRfcGFnZV90b2tlbhgCIAEoDCKbAQoMV2F0Y2hSZXF1ZXN0EgsKA2tleRgBIAEoDBIOCgZwcmVmaXgYAiABKAwSDQoFc3RhcnQYAyABKAwSCwoDZW5kGAQgASgMEhQKDHJlc3VtZV90b2tlbhgFIAEoDBISCgp3aXRoX3N0YXRlGAYgASgIEhEKCWtleXNfb25seRgHIAEoCBIVCg13aG9sZV9jb21taXRzGAggASgIIqcBCg1XYXRjaFJlc3BvbnNlEiYKB2NoYW5nZXMYASADKAsyFS5taXJ1dm9yLmt2LnYxLkNoYW5nZRIUCgxyZXN1bWVfdG9rZW4YAiABKAwSFAoMc3RhdGVfYmVnaW5zGAMgASgIEhYKDnN0YXRlX2NvbXBsZXRlGAQgASgIEhMKC2NhdGNoaW5nX3VwGAUgASgIEhUKDXdob2xlX2NvbW1pdHMYBiABKAgilQIKBkNoYW5nZRInCgRraW5kGAEgASgOMhkubWlydXZvci5rdi52MS5DaGFuZ2VLaW5kEgsKA2tleRgCIAEoDBINCgV2YWx1ZRgDIAEoDBIPCgd2ZXJzaW9uGAQgASgEEhEKCWV4cGlyeV9tcxgFIAEoBBIVCg12YWx1ZV9vbWl0dGVkGAYgASgIEikKBWNhdXNlGAcgASgOMhoubWlydXZvci5rdi52MS5DaGFuZ2VDYXVzZRIUCgxleHBpcnlfZ2l2ZW4YCCABKAgSJgoEdHlwZRgJIAEoDjIYLm1pcnV2b3Iua3YudjEuVmFsdWVUeXBlEg0KBWV2ZW50GAogASgJEhMKC2VuZHNfY29tbWl0GAsgASgIIlcKFUNyZWF0ZVNuYXBzaG90UmVxdWVzdBINCgVzdGFydBgBIAEoDBILCgNlbmQYAiABKAwSDgoGcHJlZml4GAMgASgMEhIKCndpdGhfd2F0Y2gYBCABKAgiPQoWQ3JlYXRlU25hcHNob3RSZXNwb25zZRINCgV0b2tlbhgBIAEoDBIUCgxyZXN1bWVfdG9rZW4YAiABKAwiWgoSR2V0U25hcHNob3RSZXF1ZXN0Eg0KBXRva2VuGAEgASgMEgwKBGtleXMYAiADKAwSEwoLb21pdF92YWx1ZXMYAyABKAgSEgoKd2l0aF90eXBlcxgEIAEoCCJOChNTY2FuU25hcHNob3RSZXF1ZXN0Eg0KBXRva2VuGAEgASgMEigKBHNjYW4YAiABKAsyGi5taXJ1dm9yLmt2LnYxLlNjYW5SZXF1ZXN0IicKFlJlbGVhc2VTbmFwc2hvdFJlcXVlc3QSDQoFdG9rZW4YASABKAwiGQoXUmVsZWFzZVNuYXBzaG90UmVzcG9uc2UiVQoOQ29sbGVjdGlvbkVkaXQSCwoDa2V5GAEgASgMEhQKDGZyb21fdmVyc2lvbhgCIAEoBBISCgp0b192ZXJzaW9uGAMgASgEEgwKBHJ1bnMYBCABKAwieAoETW9kZRIlCgRraW5kGAEgASgOMhcubWlydXZvci5rdi52MS5Nb2RlS2luZBINCgVlcG9jaBgCIAEoBBIMCgRub3RlGAMgASgMEiwKCmxvc3Nfc2lnbnMYBCABKAsyGC5taXJ1dm9yLmt2LnYxLkxvc3NTaWducyJACglMb3NzU2lnbnMSDwoHdGltZV9tcxgBIAEoBBIOCgZyZXNldHMYAiABKAQSEgoKcmVjb3ZlcmllcxgDIAEoBCJkCg5TZXRNb2RlUmVxdWVzdBIhCgRtb2RlGAEgASgLMhMubWlydXZvci5rdi52MS5Nb2RlEhUKDXZlcnNpb25fZmxvb3IYAiABKAQSGAoQd2FudHNfbG9zc19zaWducxgDIAEoCCJaCgdTZXNzaW9uEg4KBmNsaWVudBgBIAEoBhIQCghzZXF1ZW5jZRgCIAEoBBIWCg5hbnN3ZXJlZF9iZWxvdxgDIAEoBBIVCg1maXJzdF9zZW50X21zGAQgASgEIsMFCgdSZXF1ZXN0EgoKAmlkGAEgASgEEhIKCnRpbWVvdXRfbXMYAyABKA0SKAoDZ2V0GAQgASgLMhkubWlydXZvci5rdi52MS5HZXRSZXF1ZXN0SAASKAoDcHV0GAUgASgLMhkubWlydXZvci5rdi52MS5QdXRSZXF1ZXN0SAASLgoGZGVsZXRlGAYgASgLMhwubWlydXZvci5rdi52MS5EZWxldGVSZXF1ZXN0SAASNAoJaW5jcmVtZW50GAcgASgLMh8ubWlydXZvci5rdi52MS5JbmNyZW1lbnRSZXF1ZXN0SAASPwoPaW5jcmVtZW50X2Zsb2F0GAogASgLMiQubWlydXZvci5rdi52MS5JbmNyZW1lbnRGbG9hdFJlcXVlc3RIABIuCgZhcHBlbmQYCyABKAsyHC5taXJ1dm9yLmt2LnYxLkFwcGVuZFJlcXVlc3RIABIzCglzZXRfcmFuZ2UYDCABKAsyHi5taXJ1dm9yLmt2LnYxLlNldFJhbmdlUmVxdWVzdEgAEi4KBmV4cGlyZRgNIAEoCzIcLm1pcnV2b3Iua3YudjEuRXhwaXJlUmVxdWVzdEgAEjcKC2JhdGNoX3dyaXRlGA4gASgLMiAubWlydXZvci5rdi52MS5CYXRjaFdyaXRlUmVxdWVzdEgAEigKA3R4bhgSIAEoCzIZLm1pcnV2b3Iua3YudjEuVHhuUmVxdWVzdEgAEjEKCHNldF9tb2RlGCsgASgLMh0ubWlydXZvci5rdi52MS5TZXRNb2RlUmVxdWVzdEgAEicKB3Nlc3Npb24YCSABKAsyFi5taXJ1dm9yLmt2LnYxLlNlc3Npb24SFQoNbG9uZ2VzdF92YWx1ZRgQIAEoDRITCgt0cmFjZXBhcmVudBg8IAEoCRIVCg1zdGFuZGJ5X2Vwb2NoGD0gASgEQgYKBGNhbGwi2AUKCFJlc3BvbnNlEgoKAmlkGAEgASgEEg8KB3Rvb2tfdXMYAyABKA0SDAoEd29yaxgyIAEoDRIVCg1jcmVhdGVkX2J5dGVzGDMgASgNEisKBWVycm9yGAIgASgLMhoubWlydXZvci5rdi52MS5FcnJvckRldGFpbEgAEikKA2dldBgEIAEoCzIaLm1pcnV2b3Iua3YudjEuR2V0UmVzcG9uc2VIABIpCgNwdXQYBSABKAsyGi5taXJ1dm9yLmt2LnYxLlB1dFJlc3BvbnNlSAASLwoGZGVsZXRlGAYgASgLMh0ubWlydXZvci5rdi52MS5EZWxldGVSZXNwb25zZUgAEjUKCWluY3JlbWVudBgHIAEoCzIgLm1pcnV2b3Iua3YudjEuSW5jcmVtZW50UmVzcG9uc2VIABJACg9pbmNyZW1lbnRfZmxvYXQYCiABKAsyJS5taXJ1dm9yLmt2LnYxLkluY3JlbWVudEZsb2F0UmVzcG9uc2VIABIvCgZhcHBlbmQYCyABKAsyHS5taXJ1dm9yLmt2LnYxLkFwcGVuZFJlc3BvbnNlSAASNAoJc2V0X3JhbmdlGAwgASgLMh8ubWlydXZvci5rdi52MS5TZXRSYW5nZVJlc3BvbnNlSAASLwoGZXhwaXJlGA0gASgLMh0ubWlydXZvci5rdi52MS5FeHBpcmVSZXNwb25zZUgAEjgKC2JhdGNoX3dyaXRlGA4gASgLMiEubWlydXZvci5rdi52MS5CYXRjaFdyaXRlUmVzcG9uc2VIABIpCgN0eG4YESABKAsyGi5taXJ1dm9yLmt2LnYxLlR4blJlc3BvbnNlSAASLQoHcGluX2dldBgqIAEoCzIaLm1pcnV2b3Iua3YudjEuR2V0UmVzcG9uc2VIABInCghzZXRfbW9kZRgrIAEoCzITLm1pcnV2b3Iua3YudjEuTW9kZUgAQggKBmFuc3dlciI0CghSZXF1ZXN0cxIoCghyZXF1ZXN0cxgBIAMoCzIWLm1pcnV2b3Iua3YudjEuUmVxdWVzdCI3CglSZXNwb25zZXMSKgoJcmVzcG9uc2VzGAEgAygLMhcubWlydXZvci5rdi52MS5SZXNwb25zZSLpAQoLRXJyb3JEZXRhaWwSIQoEa2luZBgBIAEoDjITLm1pcnV2b3Iua3YudjEuS2luZBIlCgZyZWFzb24YAiABKA4yFS5taXJ1dm9yLmt2LnYxLlJlYXNvbhIPCgdtZXNzYWdlGAMgASgJEg0KBXNoYXJkGAQgASgEEg0KBXN0b3JlGAUgASgEEgwKBHRlcm0YBiABKAQSFgoOcmV0cnlfYWZ0ZXJfbXMYByABKA0SDgoGbm93X21zGAogASgEEhIKCndyb25nX3R5cGUYDSABKAgSFwoPcmVzdWx0X25vdF9rZXB0GA4gASgIIjsKDEVycm9yVHJhaWxlchIrCgdkZXRhaWxzGAMgAygLMhoubWlydXZvci5rdi52MS5QYWNrZWRFcnJvciJKCgtQYWNrZWRFcnJvchIQCgh0eXBlX3VybBgBIAEoCRIpCgV2YWx1ZRgCIAEoCzIaLm1pcnV2b3Iua3YudjEuRXJyb3JEZXRhaWwqjAEKCVZhbHVlVHlwZRIVChFWQUxVRV9UWVBFX1NUUklORxAAEhMKD1ZBTFVFX1RZUEVfSEFTSBABEhIKDlZBTFVFX1RZUEVfU0VUEAISEwoPVkFMVUVfVFlQRV9aU0VUEAMSEwoPVkFMVUVfVFlQRV9MSVNUEAQSFQoRVkFMVUVfVFlQRV9TVFJFQU0QBSqmAQoKRXhwaXJlV2hlbhIbChdFWFBJUkVfV0hFTl9VTlNQRUNJRklFRBAAEhgKFEVYUElSRV9XSEVOX0hBU19OT05FEAESFwoTRVhQSVJFX1dIRU5fSEFTX09ORRACEhUKEUVYUElSRV9XSEVOX0xBVEVSEAMSFgoSRVhQSVJFX1dIRU5fU09PTkVSEAQSGQoVRVhQSVJFX1dIRU5fQ1VUX1NIT1JUEAUqbgoKQ2hhbmdlS2luZBIbChdDSEFOR0VfS0lORF9VTlNQRUNJRklFRBAAEhMKD0NIQU5HRV9LSU5EX1BVVBABEhYKEkNIQU5HRV9LSU5EX0RFTEVURRACEhYKEkNIQU5HRV9LSU5EX0VYUElSRRADKogDCgtDaGFuZ2VDYXVzZRIcChhDSEFOR0VfQ0FVU0VfVU5TUEVDSUZJRUQQABIWChJDSEFOR0VfQ0FVU0VfU1RBVEUQARIUChBDSEFOR0VfQ0FVU0VfUFVUEAISFwoTQ0hBTkdFX0NBVVNFX0RFTEVURRADEhoKFkNIQU5HRV9DQVVTRV9JTkNSRU1FTlQQBBIgChxDSEFOR0VfQ0FVU0VfSU5DUkVNRU5UX0ZMT0FUEAUSFwoTQ0hBTkdFX0NBVVNFX0FQUEVORBAGEhoKFkNIQU5HRV9DQVVTRV9TRVRfUkFOR0UQBxIYChRDSEFOR0VfQ0FVU0VfU0VUX0JJVBAIEhcKE0NIQU5HRV9DQVVTRV9FWFBJUkUQCRIdChlDSEFOR0VfQ0FVU0VfREVMRVRFX1JBTkdFEAoSGAoUQ0hBTkdFX0NBVVNFX0VYUElSRUQQCxIbChdDSEFOR0VfQ0FVU0VfQ09MTEVDVElPThAMEhgKFENIQU5HRV9DQVVTRV9FVklDVEVEEA0qVAoITW9kZUtpbmQSGAoUTU9ERV9LSU5EX1JFQURfV1JJVEUQABIXChNNT0RFX0tJTkRfUkVBRF9PTkxZEAESFQoRTU9ERV9LSU5EX1NUQU5EQlkQAipQCgRLaW5kEhQKEEtJTkRfVU5TUEVDSUZJRUQQABIQCgxLSU5EX1JFRlVTRUQQARIQCgxLSU5EX1VOS05PV04QAhIOCgpLSU5EX0ZBVUxUEAMq4AUKBlJlYXNvbhIWChJSRUFTT05fVU5TUEVDSUZJRUQQABIVChFSRUFTT05fTk9UX0xFQURFUhABEhYKElJFQVNPTl9FUE9DSF9TVEFMRRACEg8KC1JFQVNPTl9CVVNZEAMSEwoPUkVBU09OX05PX1NIQVJEEAQSFAoQUkVBU09OX1RPT19MQVJHRRAFEhYKElJFQVNPTl9DUk9TU19TSEFSRBAGEhgKFFJFQVNPTl9XUk9OR19DTFVTVEVSEAcSGwoXUkVBU09OX0lOVkFMSURfQVJHVU1FTlQQCBIZChVSRUFTT05fTk9UX0FOX0lOVEVHRVIQCRIUChBSRUFTT05fTk9fUVVPUlVNEAoSFAoQUkVBU09OX05PVF9SRUFEWRALEhgKFFJFQVNPTl9TSFVUVElOR19ET1dOEAwSEwoPUkVBU09OX0RFQURMSU5FEA0SGAoUUkVBU09OX1VOSU1QTEVNRU5URUQQDhIXChNSRUFTT05fTk9UX0FfTlVNQkVSEA8SEwoPUkVBU09OX09WRVJGTE9XEBASFQoRUkVBU09OX0NMT0NLX1NLRVcQERIUChBSRUFTT05fVE9PX1NUQUxFEBISFwoTUkVBU09OX0hJU1RPUllfR09ORRATEhMKD1JFQVNPTl9DVVRfTE9TVBAYEhQKEFJFQVNPTl9SRUFEX09OTFkQGRIaChZSRUFTT05fTEVBREVSU0hJUF9MT1NUECASGgoWUkVBU09OX0RFQURMSU5FX1BBU1NFRBAhEhoKFlJFQVNPTl9DT05ORUNUSU9OX0xPU1QQIhIaChZSRUFTT05fU0VTU0lPTl9FWFBJUkVEECMSEAoMUkVBU09OX0ZBVUxUEEASGgoWUkVBU09OX1VOQVVUSEVOVElDQVRFRBBVEhwKGFJFQVNPTl9QRVJNSVNTSU9OX0RFTklFRBBWEhkKFVJFQVNPTl9RVU9UQV9FWENFRURFRBBXQidaJWdpdGh1Yi5jb20vbWlydXZvci9taXJ1dm9yL3Byb3RvL2t2cGJiBnByb3RvMw");
 
 /**
  * @generated from message miruvor.kv.v1.Condition
@@ -751,6 +751,57 @@ export const ExpireResponseSchema: GenMessage<ExpireResponse> = /*@__PURE__*/
   messageDesc(file_kvpb_kv, 19);
 
 /**
+ * @generated from message miruvor.kv.v1.BatchGetResponse
+ */
+export type BatchGetResponse = Message<"miruvor.kv.v1.BatchGetResponse"> & {
+  /**
+   * @generated from field: repeated miruvor.kv.v1.BatchGetAnswer answers = 1;
+   */
+  answers: BatchGetAnswer[];
+
+  /**
+   * @generated from field: bool one_moment = 2;
+   */
+  oneMoment: boolean;
+};
+
+/**
+ * Describes the message miruvor.kv.v1.BatchGetResponse.
+ * Use `create(BatchGetResponseSchema)` to create a new message.
+ */
+export const BatchGetResponseSchema: GenMessage<BatchGetResponse> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 20);
+
+/**
+ * @generated from message miruvor.kv.v1.BatchGetAnswer
+ */
+export type BatchGetAnswer = Message<"miruvor.kv.v1.BatchGetAnswer"> & {
+  /**
+   * @generated from oneof miruvor.kv.v1.BatchGetAnswer.is
+   */
+  is: {
+    /**
+     * @generated from field: miruvor.kv.v1.GetResponse value = 1;
+     */
+    value: GetResponse;
+    case: "value";
+  } | {
+    /**
+     * @generated from field: miruvor.kv.v1.ErrorDetail error = 2;
+     */
+    value: ErrorDetail;
+    case: "error";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message miruvor.kv.v1.BatchGetAnswer.
+ * Use `create(BatchGetAnswerSchema)` to create a new message.
+ */
+export const BatchGetAnswerSchema: GenMessage<BatchGetAnswer> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 21);
+
+/**
  * @generated from message miruvor.kv.v1.Write
  */
 export type Write = Message<"miruvor.kv.v1.Write"> & {
@@ -807,7 +858,7 @@ export type Write = Message<"miruvor.kv.v1.Write"> & {
  * Use `create(WriteSchema)` to create a new message.
  */
 export const WriteSchema: GenMessage<Write> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 20);
+  messageDesc(file_kvpb_kv, 22);
 
 /**
  * @generated from message miruvor.kv.v1.WriteAnswer
@@ -872,7 +923,7 @@ export type WriteAnswer = Message<"miruvor.kv.v1.WriteAnswer"> & {
  * Use `create(WriteAnswerSchema)` to create a new message.
  */
 export const WriteAnswerSchema: GenMessage<WriteAnswer> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 21);
+  messageDesc(file_kvpb_kv, 23);
 
 /**
  * @generated from message miruvor.kv.v1.BatchWriteRequest
@@ -894,7 +945,7 @@ export type BatchWriteRequest = Message<"miruvor.kv.v1.BatchWriteRequest"> & {
  * Use `create(BatchWriteRequestSchema)` to create a new message.
  */
 export const BatchWriteRequestSchema: GenMessage<BatchWriteRequest> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 22);
+  messageDesc(file_kvpb_kv, 24);
 
 /**
  * @generated from message miruvor.kv.v1.BatchWriteResponse
@@ -916,7 +967,7 @@ export type BatchWriteResponse = Message<"miruvor.kv.v1.BatchWriteResponse"> & {
  * Use `create(BatchWriteResponseSchema)` to create a new message.
  */
 export const BatchWriteResponseSchema: GenMessage<BatchWriteResponse> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 23);
+  messageDesc(file_kvpb_kv, 25);
 
 /**
  * @generated from message miruvor.kv.v1.Compare
@@ -931,6 +982,11 @@ export type Compare = Message<"miruvor.kv.v1.Compare"> & {
    * @generated from field: miruvor.kv.v1.Condition condition = 2;
    */
   condition?: Condition;
+
+  /**
+   * @generated from field: miruvor.kv.v1.RangeCondition range = 3;
+   */
+  range?: RangeCondition;
 };
 
 /**
@@ -938,7 +994,61 @@ export type Compare = Message<"miruvor.kv.v1.Compare"> & {
  * Use `create(CompareSchema)` to create a new message.
  */
 export const CompareSchema: GenMessage<Compare> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 24);
+  messageDesc(file_kvpb_kv, 26);
+
+/**
+ * @generated from message miruvor.kv.v1.RangeCondition
+ */
+export type RangeCondition = Message<"miruvor.kv.v1.RangeCondition"> & {
+  /**
+   * @generated from field: bytes start = 1;
+   */
+  start: Uint8Array;
+
+  /**
+   * @generated from field: bytes end = 2;
+   */
+  end: Uint8Array;
+
+  /**
+   * @generated from field: bytes prefix = 3;
+   */
+  prefix: Uint8Array;
+
+  /**
+   * @generated from field: repeated miruvor.kv.v1.KeyVersion records = 4;
+   */
+  records: KeyVersion[];
+};
+
+/**
+ * Describes the message miruvor.kv.v1.RangeCondition.
+ * Use `create(RangeConditionSchema)` to create a new message.
+ */
+export const RangeConditionSchema: GenMessage<RangeCondition> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 27);
+
+/**
+ * @generated from message miruvor.kv.v1.KeyVersion
+ */
+export type KeyVersion = Message<"miruvor.kv.v1.KeyVersion"> & {
+  /**
+   * @generated from field: bytes key = 1;
+   */
+  key: Uint8Array;
+
+  /**
+   * @generated from field: uint64 version = 2;
+   */
+  version: bigint;
+};
+
+/**
+ * Describes the message miruvor.kv.v1.KeyVersion.
+ * Use `create(KeyVersionSchema)` to create a new message.
+ */
+export const KeyVersionSchema: GenMessage<KeyVersion> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 28);
 
 /**
  * @generated from message miruvor.kv.v1.TxnOp
@@ -967,7 +1077,7 @@ export type TxnOp = Message<"miruvor.kv.v1.TxnOp"> & {
  * Use `create(TxnOpSchema)` to create a new message.
  */
 export const TxnOpSchema: GenMessage<TxnOp> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 25);
+  messageDesc(file_kvpb_kv, 29);
 
 /**
  * @generated from message miruvor.kv.v1.TxnRequest
@@ -992,6 +1102,11 @@ export type TxnRequest = Message<"miruvor.kv.v1.TxnRequest"> & {
    * @generated from field: bool non_atomic = 4;
    */
   nonAtomic: boolean;
+
+  /**
+   * @generated from field: bool quiet = 5;
+   */
+  quiet: boolean;
 };
 
 /**
@@ -999,7 +1114,7 @@ export type TxnRequest = Message<"miruvor.kv.v1.TxnRequest"> & {
  * Use `create(TxnRequestSchema)` to create a new message.
  */
 export const TxnRequestSchema: GenMessage<TxnRequest> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 26);
+  messageDesc(file_kvpb_kv, 30);
 
 /**
  * @generated from message miruvor.kv.v1.TxnAnswer
@@ -1034,7 +1149,7 @@ export type TxnAnswer = Message<"miruvor.kv.v1.TxnAnswer"> & {
  * Use `create(TxnAnswerSchema)` to create a new message.
  */
 export const TxnAnswerSchema: GenMessage<TxnAnswer> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 27);
+  messageDesc(file_kvpb_kv, 31);
 
 /**
  * @generated from message miruvor.kv.v1.TxnResponse
@@ -1059,6 +1174,11 @@ export type TxnResponse = Message<"miruvor.kv.v1.TxnResponse"> & {
    * @generated from field: uint32 failed_op = 4;
    */
   failedOp: number;
+
+  /**
+   * @generated from field: miruvor.kv.v1.ErrorDetail refusal = 5;
+   */
+  refusal?: ErrorDetail;
 };
 
 /**
@@ -1066,7 +1186,7 @@ export type TxnResponse = Message<"miruvor.kv.v1.TxnResponse"> & {
  * Use `create(TxnResponseSchema)` to create a new message.
  */
 export const TxnResponseSchema: GenMessage<TxnResponse> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 28);
+  messageDesc(file_kvpb_kv, 32);
 
 /**
  * @generated from message miruvor.kv.v1.Piece
@@ -1098,7 +1218,7 @@ export type Piece = Message<"miruvor.kv.v1.Piece"> & {
  * Use `create(PieceSchema)` to create a new message.
  */
 export const PieceSchema: GenMessage<Piece> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 29);
+  messageDesc(file_kvpb_kv, 33);
 
 /**
  * @generated from message miruvor.kv.v1.Element
@@ -1115,7 +1235,7 @@ export type Element = Message<"miruvor.kv.v1.Element"> & {
  * Use `create(ElementSchema)` to create a new message.
  */
 export const ElementSchema: GenMessage<Element> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 30);
+  messageDesc(file_kvpb_kv, 34);
 
 /**
  * @generated from message miruvor.kv.v1.DumpRequest
@@ -1157,7 +1277,7 @@ export type DumpRequest = Message<"miruvor.kv.v1.DumpRequest"> & {
  * Use `create(DumpRequestSchema)` to create a new message.
  */
 export const DumpRequestSchema: GenMessage<DumpRequest> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 31);
+  messageDesc(file_kvpb_kv, 35);
 
 /**
  * @generated from message miruvor.kv.v1.DumpResponse
@@ -1184,7 +1304,7 @@ export type DumpResponse = Message<"miruvor.kv.v1.DumpResponse"> & {
  * Use `create(DumpResponseSchema)` to create a new message.
  */
 export const DumpResponseSchema: GenMessage<DumpResponse> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 32);
+  messageDesc(file_kvpb_kv, 36);
 
 /**
  * @generated from message miruvor.kv.v1.ScanRequest
@@ -1251,7 +1371,7 @@ export type ScanRequest = Message<"miruvor.kv.v1.ScanRequest"> & {
  * Use `create(ScanRequestSchema)` to create a new message.
  */
 export const ScanRequestSchema: GenMessage<ScanRequest> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 33);
+  messageDesc(file_kvpb_kv, 37);
 
 /**
  * @generated from message miruvor.kv.v1.ScanResponse
@@ -1273,7 +1393,7 @@ export type ScanResponse = Message<"miruvor.kv.v1.ScanResponse"> & {
  * Use `create(ScanResponseSchema)` to create a new message.
  */
 export const ScanResponseSchema: GenMessage<ScanResponse> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 34);
+  messageDesc(file_kvpb_kv, 38);
 
 /**
  * @generated from message miruvor.kv.v1.WatchRequest
@@ -1313,6 +1433,11 @@ export type WatchRequest = Message<"miruvor.kv.v1.WatchRequest"> & {
    * @generated from field: bool keys_only = 7;
    */
   keysOnly: boolean;
+
+  /**
+   * @generated from field: bool whole_commits = 8;
+   */
+  wholeCommits: boolean;
 };
 
 /**
@@ -1320,7 +1445,7 @@ export type WatchRequest = Message<"miruvor.kv.v1.WatchRequest"> & {
  * Use `create(WatchRequestSchema)` to create a new message.
  */
 export const WatchRequestSchema: GenMessage<WatchRequest> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 35);
+  messageDesc(file_kvpb_kv, 39);
 
 /**
  * @generated from message miruvor.kv.v1.WatchResponse
@@ -1350,6 +1475,11 @@ export type WatchResponse = Message<"miruvor.kv.v1.WatchResponse"> & {
    * @generated from field: bool catching_up = 5;
    */
   catchingUp: boolean;
+
+  /**
+   * @generated from field: bool whole_commits = 6;
+   */
+  wholeCommits: boolean;
 };
 
 /**
@@ -1357,7 +1487,7 @@ export type WatchResponse = Message<"miruvor.kv.v1.WatchResponse"> & {
  * Use `create(WatchResponseSchema)` to create a new message.
  */
 export const WatchResponseSchema: GenMessage<WatchResponse> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 36);
+  messageDesc(file_kvpb_kv, 40);
 
 /**
  * @generated from message miruvor.kv.v1.Change
@@ -1412,6 +1542,11 @@ export type Change = Message<"miruvor.kv.v1.Change"> & {
    * @generated from field: string event = 10;
    */
   event: string;
+
+  /**
+   * @generated from field: bool ends_commit = 11;
+   */
+  endsCommit: boolean;
 };
 
 /**
@@ -1419,7 +1554,145 @@ export type Change = Message<"miruvor.kv.v1.Change"> & {
  * Use `create(ChangeSchema)` to create a new message.
  */
 export const ChangeSchema: GenMessage<Change> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 37);
+  messageDesc(file_kvpb_kv, 41);
+
+/**
+ * @generated from message miruvor.kv.v1.CreateSnapshotRequest
+ */
+export type CreateSnapshotRequest = Message<"miruvor.kv.v1.CreateSnapshotRequest"> & {
+  /**
+   * @generated from field: bytes start = 1;
+   */
+  start: Uint8Array;
+
+  /**
+   * @generated from field: bytes end = 2;
+   */
+  end: Uint8Array;
+
+  /**
+   * @generated from field: bytes prefix = 3;
+   */
+  prefix: Uint8Array;
+
+  /**
+   * @generated from field: bool with_watch = 4;
+   */
+  withWatch: boolean;
+};
+
+/**
+ * Describes the message miruvor.kv.v1.CreateSnapshotRequest.
+ * Use `create(CreateSnapshotRequestSchema)` to create a new message.
+ */
+export const CreateSnapshotRequestSchema: GenMessage<CreateSnapshotRequest> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 42);
+
+/**
+ * @generated from message miruvor.kv.v1.CreateSnapshotResponse
+ */
+export type CreateSnapshotResponse = Message<"miruvor.kv.v1.CreateSnapshotResponse"> & {
+  /**
+   * @generated from field: bytes token = 1;
+   */
+  token: Uint8Array;
+
+  /**
+   * @generated from field: bytes resume_token = 2;
+   */
+  resumeToken: Uint8Array;
+};
+
+/**
+ * Describes the message miruvor.kv.v1.CreateSnapshotResponse.
+ * Use `create(CreateSnapshotResponseSchema)` to create a new message.
+ */
+export const CreateSnapshotResponseSchema: GenMessage<CreateSnapshotResponse> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 43);
+
+/**
+ * @generated from message miruvor.kv.v1.GetSnapshotRequest
+ */
+export type GetSnapshotRequest = Message<"miruvor.kv.v1.GetSnapshotRequest"> & {
+  /**
+   * @generated from field: bytes token = 1;
+   */
+  token: Uint8Array;
+
+  /**
+   * @generated from field: repeated bytes keys = 2;
+   */
+  keys: Uint8Array[];
+
+  /**
+   * @generated from field: bool omit_values = 3;
+   */
+  omitValues: boolean;
+
+  /**
+   * @generated from field: bool with_types = 4;
+   */
+  withTypes: boolean;
+};
+
+/**
+ * Describes the message miruvor.kv.v1.GetSnapshotRequest.
+ * Use `create(GetSnapshotRequestSchema)` to create a new message.
+ */
+export const GetSnapshotRequestSchema: GenMessage<GetSnapshotRequest> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 44);
+
+/**
+ * @generated from message miruvor.kv.v1.ScanSnapshotRequest
+ */
+export type ScanSnapshotRequest = Message<"miruvor.kv.v1.ScanSnapshotRequest"> & {
+  /**
+   * @generated from field: bytes token = 1;
+   */
+  token: Uint8Array;
+
+  /**
+   * @generated from field: miruvor.kv.v1.ScanRequest scan = 2;
+   */
+  scan?: ScanRequest;
+};
+
+/**
+ * Describes the message miruvor.kv.v1.ScanSnapshotRequest.
+ * Use `create(ScanSnapshotRequestSchema)` to create a new message.
+ */
+export const ScanSnapshotRequestSchema: GenMessage<ScanSnapshotRequest> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 45);
+
+/**
+ * @generated from message miruvor.kv.v1.ReleaseSnapshotRequest
+ */
+export type ReleaseSnapshotRequest = Message<"miruvor.kv.v1.ReleaseSnapshotRequest"> & {
+  /**
+   * @generated from field: bytes token = 1;
+   */
+  token: Uint8Array;
+};
+
+/**
+ * Describes the message miruvor.kv.v1.ReleaseSnapshotRequest.
+ * Use `create(ReleaseSnapshotRequestSchema)` to create a new message.
+ */
+export const ReleaseSnapshotRequestSchema: GenMessage<ReleaseSnapshotRequest> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 46);
+
+/**
+ * @generated from message miruvor.kv.v1.ReleaseSnapshotResponse
+ */
+export type ReleaseSnapshotResponse = Message<"miruvor.kv.v1.ReleaseSnapshotResponse"> & {
+};
+
+/**
+ * Describes the message miruvor.kv.v1.ReleaseSnapshotResponse.
+ * Use `create(ReleaseSnapshotResponseSchema)` to create a new message.
+ */
+export const ReleaseSnapshotResponseSchema: GenMessage<ReleaseSnapshotResponse> = /*@__PURE__*/
+  messageDesc(file_kvpb_kv, 47);
 
 /**
  * @generated from message miruvor.kv.v1.CollectionEdit
@@ -1451,7 +1724,7 @@ export type CollectionEdit = Message<"miruvor.kv.v1.CollectionEdit"> & {
  * Use `create(CollectionEditSchema)` to create a new message.
  */
 export const CollectionEditSchema: GenMessage<CollectionEdit> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 38);
+  messageDesc(file_kvpb_kv, 48);
 
 /**
  * @generated from message miruvor.kv.v1.Mode
@@ -1483,7 +1756,7 @@ export type Mode = Message<"miruvor.kv.v1.Mode"> & {
  * Use `create(ModeSchema)` to create a new message.
  */
 export const ModeSchema: GenMessage<Mode> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 39);
+  messageDesc(file_kvpb_kv, 49);
 
 /**
  * @generated from message miruvor.kv.v1.LossSigns
@@ -1510,7 +1783,7 @@ export type LossSigns = Message<"miruvor.kv.v1.LossSigns"> & {
  * Use `create(LossSignsSchema)` to create a new message.
  */
 export const LossSignsSchema: GenMessage<LossSigns> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 40);
+  messageDesc(file_kvpb_kv, 50);
 
 /**
  * @generated from message miruvor.kv.v1.SetModeRequest
@@ -1537,7 +1810,7 @@ export type SetModeRequest = Message<"miruvor.kv.v1.SetModeRequest"> & {
  * Use `create(SetModeRequestSchema)` to create a new message.
  */
 export const SetModeRequestSchema: GenMessage<SetModeRequest> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 41);
+  messageDesc(file_kvpb_kv, 51);
 
 /**
  * @generated from message miruvor.kv.v1.Session
@@ -1569,7 +1842,7 @@ export type Session = Message<"miruvor.kv.v1.Session"> & {
  * Use `create(SessionSchema)` to create a new message.
  */
 export const SessionSchema: GenMessage<Session> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 42);
+  messageDesc(file_kvpb_kv, 52);
 
 /**
  * @generated from message miruvor.kv.v1.Request
@@ -1682,7 +1955,7 @@ export type Request = Message<"miruvor.kv.v1.Request"> & {
  * Use `create(RequestSchema)` to create a new message.
  */
 export const RequestSchema: GenMessage<Request> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 43);
+  messageDesc(file_kvpb_kv, 53);
 
 /**
  * @generated from message miruvor.kv.v1.Response
@@ -1797,7 +2070,7 @@ export type Response = Message<"miruvor.kv.v1.Response"> & {
  * Use `create(ResponseSchema)` to create a new message.
  */
 export const ResponseSchema: GenMessage<Response> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 44);
+  messageDesc(file_kvpb_kv, 54);
 
 /**
  * @generated from message miruvor.kv.v1.Requests
@@ -1814,7 +2087,7 @@ export type Requests = Message<"miruvor.kv.v1.Requests"> & {
  * Use `create(RequestsSchema)` to create a new message.
  */
 export const RequestsSchema: GenMessage<Requests> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 45);
+  messageDesc(file_kvpb_kv, 55);
 
 /**
  * @generated from message miruvor.kv.v1.Responses
@@ -1831,7 +2104,7 @@ export type Responses = Message<"miruvor.kv.v1.Responses"> & {
  * Use `create(ResponsesSchema)` to create a new message.
  */
 export const ResponsesSchema: GenMessage<Responses> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 46);
+  messageDesc(file_kvpb_kv, 56);
 
 /**
  * @generated from message miruvor.kv.v1.ErrorDetail
@@ -1893,7 +2166,7 @@ export type ErrorDetail = Message<"miruvor.kv.v1.ErrorDetail"> & {
  * Use `create(ErrorDetailSchema)` to create a new message.
  */
 export const ErrorDetailSchema: GenMessage<ErrorDetail> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 47);
+  messageDesc(file_kvpb_kv, 57);
 
 /**
  * @generated from message miruvor.kv.v1.ErrorTrailer
@@ -1910,7 +2183,7 @@ export type ErrorTrailer = Message<"miruvor.kv.v1.ErrorTrailer"> & {
  * Use `create(ErrorTrailerSchema)` to create a new message.
  */
 export const ErrorTrailerSchema: GenMessage<ErrorTrailer> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 48);
+  messageDesc(file_kvpb_kv, 58);
 
 /**
  * @generated from message miruvor.kv.v1.PackedError
@@ -1932,7 +2205,7 @@ export type PackedError = Message<"miruvor.kv.v1.PackedError"> & {
  * Use `create(PackedErrorSchema)` to create a new message.
  */
 export const PackedErrorSchema: GenMessage<PackedError> = /*@__PURE__*/
-  messageDesc(file_kvpb_kv, 49);
+  messageDesc(file_kvpb_kv, 59);
 
 /**
  * @generated from enum miruvor.kv.v1.ValueType

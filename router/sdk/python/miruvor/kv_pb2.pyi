@@ -709,6 +709,39 @@ class ExpireResponse(google.protobuf.message.Message):
     def ClearField(self, field_name: typing_extensions.Literal["applied",b"applied","existed",b"existed","expiry_ms",b"expiry_ms","previous",b"previous","version",b"version"]) -> None: ...
 global___ExpireResponse = ExpireResponse
 
+class BatchGetResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    ANSWERS_FIELD_NUMBER: builtins.int
+    ONE_MOMENT_FIELD_NUMBER: builtins.int
+    @property
+    def answers(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___BatchGetAnswer]: ...
+    one_moment: builtins.bool
+    def __init__(self,
+        *,
+        answers: typing.Optional[typing.Iterable[global___BatchGetAnswer]] = ...,
+        one_moment: builtins.bool = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["answers",b"answers","one_moment",b"one_moment"]) -> None: ...
+global___BatchGetResponse = BatchGetResponse
+
+class BatchGetAnswer(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    VALUE_FIELD_NUMBER: builtins.int
+    ERROR_FIELD_NUMBER: builtins.int
+    @property
+    def value(self) -> global___GetResponse: ...
+    @property
+    def error(self) -> global___ErrorDetail: ...
+    def __init__(self,
+        *,
+        value: typing.Optional[global___GetResponse] = ...,
+        error: typing.Optional[global___ErrorDetail] = ...,
+        ) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["error",b"error","is",b"is","value",b"value"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["error",b"error","is",b"is","value",b"value"]) -> None: ...
+    def WhichOneof(self, oneof_group: typing_extensions.Literal["is",b"is"]) -> typing.Optional[typing_extensions.Literal["value","error"]]: ...
+global___BatchGetAnswer = BatchGetAnswer
+
 class Write(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
     PUT_FIELD_NUMBER: builtins.int
@@ -823,17 +856,56 @@ class Compare(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
     KEY_FIELD_NUMBER: builtins.int
     CONDITION_FIELD_NUMBER: builtins.int
+    RANGE_FIELD_NUMBER: builtins.int
     key: builtins.bytes
     @property
     def condition(self) -> global___Condition: ...
+    @property
+    def range(self) -> global___RangeCondition: ...
     def __init__(self,
         *,
         key: builtins.bytes = ...,
         condition: typing.Optional[global___Condition] = ...,
+        range: typing.Optional[global___RangeCondition] = ...,
         ) -> None: ...
-    def HasField(self, field_name: typing_extensions.Literal["condition",b"condition"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["condition",b"condition","key",b"key"]) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["condition",b"condition","range",b"range"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["condition",b"condition","key",b"key","range",b"range"]) -> None: ...
 global___Compare = Compare
+
+class RangeCondition(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    START_FIELD_NUMBER: builtins.int
+    END_FIELD_NUMBER: builtins.int
+    PREFIX_FIELD_NUMBER: builtins.int
+    RECORDS_FIELD_NUMBER: builtins.int
+    start: builtins.bytes
+    end: builtins.bytes
+    prefix: builtins.bytes
+    @property
+    def records(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___KeyVersion]: ...
+    def __init__(self,
+        *,
+        start: builtins.bytes = ...,
+        end: builtins.bytes = ...,
+        prefix: builtins.bytes = ...,
+        records: typing.Optional[typing.Iterable[global___KeyVersion]] = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","prefix",b"prefix","records",b"records","start",b"start"]) -> None: ...
+global___RangeCondition = RangeCondition
+
+class KeyVersion(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    KEY_FIELD_NUMBER: builtins.int
+    VERSION_FIELD_NUMBER: builtins.int
+    key: builtins.bytes
+    version: builtins.int
+    def __init__(self,
+        *,
+        key: builtins.bytes = ...,
+        version: builtins.int = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["key",b"key","version",b"version"]) -> None: ...
+global___KeyVersion = KeyVersion
 
 class TxnOp(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
@@ -859,6 +931,7 @@ class TxnRequest(google.protobuf.message.Message):
     THEN_OPS_FIELD_NUMBER: builtins.int
     ELSE_OPS_FIELD_NUMBER: builtins.int
     NON_ATOMIC_FIELD_NUMBER: builtins.int
+    QUIET_FIELD_NUMBER: builtins.int
     @property
     def compare(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Compare]: ...
     @property
@@ -866,14 +939,16 @@ class TxnRequest(google.protobuf.message.Message):
     @property
     def else_ops(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TxnOp]: ...
     non_atomic: builtins.bool
+    quiet: builtins.bool
     def __init__(self,
         *,
         compare: typing.Optional[typing.Iterable[global___Compare]] = ...,
         then_ops: typing.Optional[typing.Iterable[global___TxnOp]] = ...,
         else_ops: typing.Optional[typing.Iterable[global___TxnOp]] = ...,
         non_atomic: builtins.bool = ...,
+        quiet: builtins.bool = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["compare",b"compare","else_ops",b"else_ops","non_atomic",b"non_atomic","then_ops",b"then_ops"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["compare",b"compare","else_ops",b"else_ops","non_atomic",b"non_atomic","quiet",b"quiet","then_ops",b"then_ops"]) -> None: ...
 global___TxnRequest = TxnRequest
 
 class TxnAnswer(google.protobuf.message.Message):
@@ -904,19 +979,24 @@ class TxnResponse(google.protobuf.message.Message):
     APPLIED_FIELD_NUMBER: builtins.int
     ANSWERS_FIELD_NUMBER: builtins.int
     FAILED_OP_FIELD_NUMBER: builtins.int
+    REFUSAL_FIELD_NUMBER: builtins.int
     succeeded: builtins.bool
     applied: builtins.bool
     @property
     def answers(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TxnAnswer]: ...
     failed_op: builtins.int
+    @property
+    def refusal(self) -> global___ErrorDetail: ...
     def __init__(self,
         *,
         succeeded: builtins.bool = ...,
         applied: builtins.bool = ...,
         answers: typing.Optional[typing.Iterable[global___TxnAnswer]] = ...,
         failed_op: builtins.int = ...,
+        refusal: typing.Optional[global___ErrorDetail] = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["answers",b"answers","applied",b"applied","failed_op",b"failed_op","succeeded",b"succeeded"]) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["refusal",b"refusal"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["answers",b"answers","applied",b"applied","failed_op",b"failed_op","refusal",b"refusal","succeeded",b"succeeded"]) -> None: ...
 global___TxnResponse = TxnResponse
 
 class Piece(google.protobuf.message.Message):
@@ -1067,6 +1147,7 @@ class WatchRequest(google.protobuf.message.Message):
     RESUME_TOKEN_FIELD_NUMBER: builtins.int
     WITH_STATE_FIELD_NUMBER: builtins.int
     KEYS_ONLY_FIELD_NUMBER: builtins.int
+    WHOLE_COMMITS_FIELD_NUMBER: builtins.int
     key: builtins.bytes
     prefix: builtins.bytes
     start: builtins.bytes
@@ -1074,6 +1155,7 @@ class WatchRequest(google.protobuf.message.Message):
     resume_token: builtins.bytes
     with_state: builtins.bool
     keys_only: builtins.bool
+    whole_commits: builtins.bool
     def __init__(self,
         *,
         key: builtins.bytes = ...,
@@ -1083,8 +1165,9 @@ class WatchRequest(google.protobuf.message.Message):
         resume_token: builtins.bytes = ...,
         with_state: builtins.bool = ...,
         keys_only: builtins.bool = ...,
+        whole_commits: builtins.bool = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","key",b"key","keys_only",b"keys_only","prefix",b"prefix","resume_token",b"resume_token","start",b"start","with_state",b"with_state"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","key",b"key","keys_only",b"keys_only","prefix",b"prefix","resume_token",b"resume_token","start",b"start","whole_commits",b"whole_commits","with_state",b"with_state"]) -> None: ...
 global___WatchRequest = WatchRequest
 
 class WatchResponse(google.protobuf.message.Message):
@@ -1094,12 +1177,14 @@ class WatchResponse(google.protobuf.message.Message):
     STATE_BEGINS_FIELD_NUMBER: builtins.int
     STATE_COMPLETE_FIELD_NUMBER: builtins.int
     CATCHING_UP_FIELD_NUMBER: builtins.int
+    WHOLE_COMMITS_FIELD_NUMBER: builtins.int
     @property
     def changes(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Change]: ...
     resume_token: builtins.bytes
     state_begins: builtins.bool
     state_complete: builtins.bool
     catching_up: builtins.bool
+    whole_commits: builtins.bool
     def __init__(self,
         *,
         changes: typing.Optional[typing.Iterable[global___Change]] = ...,
@@ -1107,8 +1192,9 @@ class WatchResponse(google.protobuf.message.Message):
         state_begins: builtins.bool = ...,
         state_complete: builtins.bool = ...,
         catching_up: builtins.bool = ...,
+        whole_commits: builtins.bool = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["catching_up",b"catching_up","changes",b"changes","resume_token",b"resume_token","state_begins",b"state_begins","state_complete",b"state_complete"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["catching_up",b"catching_up","changes",b"changes","resume_token",b"resume_token","state_begins",b"state_begins","state_complete",b"state_complete","whole_commits",b"whole_commits"]) -> None: ...
 global___WatchResponse = WatchResponse
 
 class Change(google.protobuf.message.Message):
@@ -1123,6 +1209,7 @@ class Change(google.protobuf.message.Message):
     EXPIRY_GIVEN_FIELD_NUMBER: builtins.int
     TYPE_FIELD_NUMBER: builtins.int
     EVENT_FIELD_NUMBER: builtins.int
+    ENDS_COMMIT_FIELD_NUMBER: builtins.int
     kind: global___ChangeKind.ValueType
     key: builtins.bytes
     value: builtins.bytes
@@ -1133,6 +1220,7 @@ class Change(google.protobuf.message.Message):
     expiry_given: builtins.bool
     type: global___ValueType.ValueType
     event: typing.Text
+    ends_commit: builtins.bool
     def __init__(self,
         *,
         kind: global___ChangeKind.ValueType = ...,
@@ -1145,9 +1233,98 @@ class Change(google.protobuf.message.Message):
         expiry_given: builtins.bool = ...,
         type: global___ValueType.ValueType = ...,
         event: typing.Text = ...,
+        ends_commit: builtins.bool = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["cause",b"cause","event",b"event","expiry_given",b"expiry_given","expiry_ms",b"expiry_ms","key",b"key","kind",b"kind","type",b"type","value",b"value","value_omitted",b"value_omitted","version",b"version"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["cause",b"cause","ends_commit",b"ends_commit","event",b"event","expiry_given",b"expiry_given","expiry_ms",b"expiry_ms","key",b"key","kind",b"kind","type",b"type","value",b"value","value_omitted",b"value_omitted","version",b"version"]) -> None: ...
 global___Change = Change
+
+class CreateSnapshotRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    START_FIELD_NUMBER: builtins.int
+    END_FIELD_NUMBER: builtins.int
+    PREFIX_FIELD_NUMBER: builtins.int
+    WITH_WATCH_FIELD_NUMBER: builtins.int
+    start: builtins.bytes
+    end: builtins.bytes
+    prefix: builtins.bytes
+    with_watch: builtins.bool
+    def __init__(self,
+        *,
+        start: builtins.bytes = ...,
+        end: builtins.bytes = ...,
+        prefix: builtins.bytes = ...,
+        with_watch: builtins.bool = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["end",b"end","prefix",b"prefix","start",b"start","with_watch",b"with_watch"]) -> None: ...
+global___CreateSnapshotRequest = CreateSnapshotRequest
+
+class CreateSnapshotResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    TOKEN_FIELD_NUMBER: builtins.int
+    RESUME_TOKEN_FIELD_NUMBER: builtins.int
+    token: builtins.bytes
+    resume_token: builtins.bytes
+    def __init__(self,
+        *,
+        token: builtins.bytes = ...,
+        resume_token: builtins.bytes = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["resume_token",b"resume_token","token",b"token"]) -> None: ...
+global___CreateSnapshotResponse = CreateSnapshotResponse
+
+class GetSnapshotRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    TOKEN_FIELD_NUMBER: builtins.int
+    KEYS_FIELD_NUMBER: builtins.int
+    OMIT_VALUES_FIELD_NUMBER: builtins.int
+    WITH_TYPES_FIELD_NUMBER: builtins.int
+    token: builtins.bytes
+    @property
+    def keys(self) -> google.protobuf.internal.containers.RepeatedScalarFieldContainer[builtins.bytes]: ...
+    omit_values: builtins.bool
+    with_types: builtins.bool
+    def __init__(self,
+        *,
+        token: builtins.bytes = ...,
+        keys: typing.Optional[typing.Iterable[builtins.bytes]] = ...,
+        omit_values: builtins.bool = ...,
+        with_types: builtins.bool = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["keys",b"keys","omit_values",b"omit_values","token",b"token","with_types",b"with_types"]) -> None: ...
+global___GetSnapshotRequest = GetSnapshotRequest
+
+class ScanSnapshotRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    TOKEN_FIELD_NUMBER: builtins.int
+    SCAN_FIELD_NUMBER: builtins.int
+    token: builtins.bytes
+    @property
+    def scan(self) -> global___ScanRequest: ...
+    def __init__(self,
+        *,
+        token: builtins.bytes = ...,
+        scan: typing.Optional[global___ScanRequest] = ...,
+        ) -> None: ...
+    def HasField(self, field_name: typing_extensions.Literal["scan",b"scan"]) -> builtins.bool: ...
+    def ClearField(self, field_name: typing_extensions.Literal["scan",b"scan","token",b"token"]) -> None: ...
+global___ScanSnapshotRequest = ScanSnapshotRequest
+
+class ReleaseSnapshotRequest(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    TOKEN_FIELD_NUMBER: builtins.int
+    token: builtins.bytes
+    def __init__(self,
+        *,
+        token: builtins.bytes = ...,
+        ) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["token",b"token"]) -> None: ...
+global___ReleaseSnapshotRequest = ReleaseSnapshotRequest
+
+class ReleaseSnapshotResponse(google.protobuf.message.Message):
+    DESCRIPTOR: google.protobuf.descriptor.Descriptor
+    def __init__(self,
+        ) -> None: ...
+global___ReleaseSnapshotResponse = ReleaseSnapshotResponse
 
 class CollectionEdit(google.protobuf.message.Message):
     DESCRIPTOR: google.protobuf.descriptor.Descriptor
