@@ -10,7 +10,7 @@ image:
 shards: 16 # initial ones; docs/operations/stores.md shows how to split them
 clusterDomain: cluster.local
 
-# The durability of a new cluster; see docs/guides/guarantees.md#power-failures. To change that of an
+# The durability of a new cluster; see docs/operations/durability.md#power-failures. To change that of an
 # existing one, run miructl config set, and then update or remove these values.
 raft:
   log: "" # memory if empty, or disk
