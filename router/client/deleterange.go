@@ -46,6 +46,9 @@ func (c *Client) DeleteFrom(ctx context.Context, start []byte, progress func(del
 // Deprecated: It ignores r.Limit, and empty bounds select all keys. Use [Client.DeletePrefix], [Client.DeleteBetween]
 // or [Client.DeleteFrom].
 func (c *Client) DeleteRange(ctx context.Context, r Range, progress func(deleted uint64)) (deleted uint64, err error) {
+	if len(r.After) > 0 {
+		return 0, invalid("DeleteRange takes no After: use DeleteBetween or DeleteFrom")
+	}
 	if r.Limit > 0 {
 		c.warn(warnLimit)
 	}

@@ -7,7 +7,10 @@
 //
 // A Client is safe for concurrent use. Concurrent calls are batched automatically, and a single call is sent without
 // delay. Given a comma-separated list of routers, the client balances calls over the reachable ones. An address may
-// be that of a TCP load balancer.
+// be that of a TCP load balancer. Of a host name's addresses, each connection uses a random one.
+//
+// [Client.Scan] does not read one state. To read a range as it was at one moment, take a [Snapshot]. To write depending
+// on a range, scan it with the [Tx] of [Client.Transact].
 //
 // Writes are sent in a session. If a broken connection or a leader change leaves the outcome of a write unknown, the
 // client retries it until the deadline. The write takes effect once, and a retry returns the original result.
@@ -43,8 +46,10 @@ package client
 //	batching, message size, keepalive               internal/net/callstream/config.go
 //	Get, BatchGet; a write and its options          kv.go; write.go, wire.go
 //	BatchWrite; Txn; Transact and its retries       batch.go; txn.go; transact.go
+//	Tx; its scans; what its commit compares         transact_tx.go; transact_scan.go; transact_view.go
+//	snapshots; the bounds of a Range                snapshot.go; keyrange.go
 //	Scan; DeleteRange; when either has stalled      scan.go; deleterange.go; watchdog.go
-//	Watch; its connections                          watch.go; watch_stream.go
+//	Watch; whole commits; its connections           watch.go; watch_commits.go; watch_stream.go
 //	how many large writes are in flight             largewrites.go
 //	spans                                           tracing.go
 //	warnings and errors about options               mistakes.go

@@ -35,12 +35,16 @@ type endpoint struct {
 	watches watchStreams
 }
 
+// shuffleAddresses makes each connection try the addresses of a host name in random order. Otherwise all clients
+// would use the first router of that name.
+const shuffleAddresses = `{"loadBalancingConfig": [{"pick_first": {"shuffleAddressList": true}}]}`
+
 func newEndpoint(addr string, network dial.Func, o Options, tokens *tokens, selection *selection) (*endpoint, error) {
 	authorization := dial.Authorization(o.User, o.Password, o.Token)
 	if o.TokenSource != nil {
 		authorization = grpc.WithPerRPCCredentials(tokens)
 	}
-	options := append(callstream.DialOptions(o.Credentials), authorization, network.Option())
+	options := append(callstream.DialOptions(o.Credentials), authorization, network.Option(), grpc.WithDefaultServiceConfig(shuffleAddresses))
 	options = append(options, selection.dialOptions()...)
 	newConn := func() (*hedge.Conn, error) { return hedge.New("dns:///"+addr, options...) }
 	conn, err := newConn()

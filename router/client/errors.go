@@ -40,6 +40,8 @@ type Error struct {
 	nowMs uint64 // the store's time; set if the reason is CLOCK_SKEW or SESSION_EXPIRED
 	cause error  // the underlying error, such as context.Canceled
 
+	also error // ErrConflict or ErrConditionFailed, if a refusal matches that too
+
 	tokenReplaced bool // set if the authentication token was refused, and a retry would send a new one
 }
 
@@ -48,14 +50,14 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("%s %s: %s", e.Kind.Word(), kvpb.RowOf(e.Reason).Name(), e.Message)
 }
 
-// Is lets errors.Is match e against ErrRefused, ErrUnknown, ErrFault, ErrTemporary, ErrHistoryGone, ErrCutLost and
-// ErrWrongType.
+// Is lets errors.Is match e against ErrRefused, ErrUnknown, ErrFault, ErrTemporary, ErrHistoryGone, ErrCutLost,
+// ErrWrongType, ErrConflict and ErrConditionFailed.
 func (e *Error) Is(target error) bool {
 	switch e.Kind {
 	case kvpb.Kind_KIND_REFUSED:
 		return target == ErrRefused || (target == ErrTemporary && e.mayPass()) || (target == ErrWrongType && e.WrongType) ||
 			(target == ErrHistoryGone && e.Reason == kvpb.Reason_REASON_HISTORY_GONE) ||
-			(target == ErrCutLost && e.Reason == kvpb.Reason_REASON_CUT_LOST)
+			(target == ErrCutLost && e.Reason == kvpb.Reason_REASON_CUT_LOST) || (e.also != nil && target == e.also)
 	case kvpb.Kind_KIND_FAULT:
 		return target == ErrFault
 	default:
@@ -83,5 +85,15 @@ func fromDetail(d *kvpb.ErrorDetail) *Error {
 func failure(cause error, r kvpb.Reason, format string, args ...any) *Error {
 	e := fromDetail(kvpb.Detail(r, format, args...))
 	e.cause = cause
+	return e
+}
+
+func invalid(message string) *Error {
+	return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", message)
+}
+
+func conditionFailed(message string) *Error {
+	e := invalid(message)
+	e.also = ErrConditionFailed
 	return e
 }

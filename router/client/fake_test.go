@@ -28,6 +28,9 @@ type fake struct {
 	scanned int
 	// deletions are the calls to delete a range.
 	deletions []*kvpb.DeleteRangeRequest
+	// watches has the messages for each of the next calls to watch, and resumedFrom the tokens of all calls so far.
+	watches     [][]*kvpb.WatchResponse
+	resumedFrom []string
 }
 
 // newData returns what fake routers serve; several may share it.

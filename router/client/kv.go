@@ -90,7 +90,7 @@ func OmitValue() ReadOption { return func(o *readOptions) { o.omitValue = true }
 
 // OneMoment makes [Client.BatchGet] read all keys at the same moment, so that the batch never sees half of a
 // transaction. The batch then runs as a [Txn] of gets, and has the limits of a Txn. Any error except [ErrWrongType]
-// fails the whole batch. This option cannot be combined with [Stale].
+// fails the whole batch. This option cannot be combined with [Stale]. For more keys or a range, use a [Snapshot].
 func OneMoment() ReadOption { return func(o *readOptions) { o.oneMoment = true } }
 
 // Get reads a key. Unless Stale is given, it sees every write acknowledged before the call.
@@ -132,13 +132,25 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, options ...ReadOpt
 	if o.oneMoment && len(keys) > 0 {
 		return c.getAtOneMoment(ctx, keys, options)
 	}
+	return c.getEach(ctx, keys, batchWidth, options)
+}
+
+// getEach reads the keys concurrently, at most width at a time.
+func (c *Client) getEach(ctx context.Context, keys [][]byte, width int, options []ReadOption) []Answer {
 	answers := make([]Answer, len(keys))
+	get := func(i int) {
+		a := &answers[i]
+		a.Record, a.Found, a.Err = c.Get(ctx, keys[i], options...)
+	}
+	if len(keys) == 1 {
+		get(0)
+		return answers
+	}
 	var group errgroup.Group
-	group.SetLimit(batchWidth)
-	for i, key := range keys {
+	group.SetLimit(width)
+	for i := range keys {
 		group.Go(func() error {
-			a := &answers[i]
-			a.Record, a.Found, a.Err = c.Get(ctx, key, options...)
+			get(i)
 			return nil // errors are reported per key
 		})
 	}

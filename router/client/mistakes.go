@@ -19,6 +19,7 @@ type refusal string
 
 const (
 	refuseConditions refusal = "a write takes one condition, and this one has several: use Txn"
+	refuseVersion0   refusal = "no record has version 0, so the condition could never hold: use IfAbsent for a key that does not exist"
 	refuseOnlyWhen   refusal = "only Expire takes OnlyWhen: use IfAbsent, IfPresent, IfVersion or IfValue"
 	refuseExpiry     refusal = "only Put and Expire set an expiry: add an ExpireOp, and apply both with Atomically"
 )
@@ -33,7 +34,7 @@ type mistakes struct {
 // warning. Call it before the write is sent.
 func (c *Client) checkMistakes(m mistakes) error {
 	if m.refusal != "" {
-		return failure(nil, kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", m.refusal)
+		return invalid(string(m.refusal))
 	}
 	c.warn(m.warning)
 	return nil

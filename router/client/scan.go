@@ -13,10 +13,11 @@ import (
 
 // Range selects keys for Scan. The zero value selects all keys.
 type Range struct {
-	// Start is inclusive and End exclusive; empty means unbounded. They cannot be combined with
-	// Prefix.
+	// Start is inclusive and End exclusive; empty means unbounded. With Prefix, a key must satisfy both.
 	Start, End []byte
 	Prefix     []byte
+	// After continues a scan behind this key, also in reverse. Set it to the last key of one page to get the next.
+	After []byte
 	// Limit is the maximum number of records to yield. Zero means no limit.
 	Limit uint64
 	// Reverse goes from the last key to the first.
@@ -41,17 +42,48 @@ type Range struct {
 }
 
 // Scan yields the records of all shards in key order. A key that exists throughout the scan is yielded exactly once.
-// The records form a consistent snapshot only if [Range.Cut] is set. A collection is yielded with its [Record.Type]
-// and no value.
+// The records form a consistent snapshot only if [Range.Cut] is set, so a scan may see half of a transaction.
+// [Snapshot.Scan] and [Tx.Scan] do not. A collection is yielded with its [Record.Type] and no value.
 //
 // If a router fails, the scan resumes on another. An error ends the iteration. ctx bounds the whole scan; without a
 // deadline, the scan runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
+	return c.scan(ctx, r.simplified(), func(ctx context.Context, router kvpb.KVClient, request *kvpb.ScanRequest) (kvpb.KV_ScanClient, error) {
+		if r.Cut != nil {
+			return router.ScanCut(ctx, &kvpb.ScanCutRequest{Token: r.Cut, Scan: request})
+		}
+		return router.Scan(ctx, request)
+	})
+}
+
+// Count returns the number of records that [Client.Scan] yields. It reads every key, but no values. For the number at
+// one moment, use [Snapshot.Count].
+func (c *Client) Count(ctx context.Context, r Range) (uint64, error) { return count(ctx, r, c.Scan) }
+
+func count(ctx context.Context, r Range, scan func(context.Context, Range) iter.Seq2[Record, error]) (n uint64, _ error) {
+	r.KeysOnly = true
+	for _, err := range scan(ctx, r) {
+		if err != nil {
+			return 0, err
+		}
+		n++
+	}
+	return n, nil
+}
+
+// openScan makes the gRPC call for one attempt of a scan.
+type openScan func(context.Context, kvpb.KVClient, *kvpb.ScanRequest) (kvpb.KV_ScanClient, error)
+
+// scan reads a simplified range.
+func (c *Client) scan(ctx context.Context, r Range, open openScan) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
+		if r.bounds().isEmpty() {
+			return
+		}
 		span := startSpan(ctx, "scan")
 		defer span.end()
 		ctx := span.outgoing(ctx)
-		s := &scan{watchdog: c.watchdog(), cut: r.Cut, request: &kvpb.ScanRequest{
+		s := &scan{watchdog: c.watchdog(), open: open, request: &kvpb.ScanRequest{
 			Start: r.Start, End: r.End, Prefix: r.Prefix, Limit: r.Limit, Reverse: r.Reverse, KeysOnly: r.KeysOnly,
 			WithTypes: r.WithTypes || r.WithPieces || c.metCollection.Load(), WithPieces: r.WithPieces, WithSizes: r.WithSizes,
 		}}
@@ -92,13 +124,13 @@ type scan struct {
 	*watchdog
 
 	request *kvpb.ScanRequest
-	cut     []byte
+	open    openScan
 	yielded uint64
 }
 
 // run reads records from one router until the scan is complete, an error occurs, or the callback returns false.
 func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record, error) bool) error {
-	stream, err := s.open(ctx, router)
+	stream, err := s.open(ctx, router, s.request)
 	if err != nil {
 		return err
 	}
@@ -120,13 +152,6 @@ func (s *scan) run(ctx context.Context, router kvpb.KVClient, yield func(Record,
 		// does not count.
 		s.progressed()
 	}
-}
-
-func (s *scan) open(ctx context.Context, router kvpb.KVClient) (kvpb.KV_ScanClient, error) {
-	if s.cut != nil {
-		return router.ScanCut(ctx, &kvpb.ScanCutRequest{Token: s.cut, Scan: s.request})
-	}
-	return router.Scan(ctx, s.request)
 }
 
 // skipPast narrows the request's range to the keys that follow the given key, so that a retry resumes there. It

@@ -3,6 +3,7 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -127,5 +128,62 @@ func TestTransactReturnsTheRefusalOfAWrite(t *testing.T) {
 	})
 	if !errors.Is(err, client.ErrRefused) || !strings.Contains(err.Error(), "holds a hash") {
 		t.Errorf("nothing was written, and the result is %v", err)
+	}
+}
+
+func TestAPanicOnAStateThatNeverExistedRunsTheFunctionAgain(t *testing.T) {
+	kv := open(t, client.Options{}, start(t, newData()))
+	runs := 0
+	defer func() {
+		if recover() == nil || runs != 2 {
+			t.Errorf("want a panic in run 2, whose reads are right, and got %d runs", runs)
+		}
+	}()
+	_ = kv.Transact(t.Context(), func(tx *client.Tx) error {
+		tx.GetMany([][]byte{hot, []byte("other")})
+		if runs++; runs == 1 {
+			kv.Put(t.Context(), hot, nil)
+		}
+		panic("the total is wrong")
+	})
+}
+
+func TestARequiredConditionThatFailsIsNoConflict(t *testing.T) {
+	kv := open(t, client.Options{}, start(t, newData()))
+	lock := []byte("lock")
+	runs := 0
+	err := kv.Transact(t.Context(), func(tx *client.Tx) error {
+		tx.Require(client.Compare(lock, client.IfAbsent()))
+		err := extend(tx)
+		runs++
+		kv.Put(t.Context(), [][]byte{hot, lock}[min(runs, 2)-1], nil)
+		return err
+	})
+	if !errors.Is(err, client.ErrConditionFailed) || errors.Is(err, client.ErrConflict) || errors.Is(err, client.ErrTemporary) || runs != 2 {
+		t.Errorf("after %d runs: %v", runs, err)
+	}
+}
+
+func TestTxnResultErrExplainsARollback(t *testing.T) {
+	kv := open(t, client.Options{}, start(t, newData()))
+	put := client.PutOp(hot, []byte("text"))
+	for want, last := range map[string]client.Op{
+		"<nil>": client.GetOp(hot), "NOT_AN_INTEGER": client.IncrementOp(hot, 1), "condition of operation 1": client.PutOp(hot, nil, client.IfAbsent()),
+	} {
+		result, err := kv.Txn(t.Context(), client.Txn{Then: []client.Op{put, last}})
+		if err != nil || !strings.Contains(fmt.Sprint(result.Err()), want) {
+			t.Errorf("got %v and %v, want %s", err, result.Err(), want)
+		}
+	}
+}
+
+func TestVersionZeroIsRefused(t *testing.T) {
+	kv := open(t, client.Options{}, start(t, newData()))
+	_, inPut := kv.Put(t.Context(), hot, nil, client.IfVersion(0))
+	_, inTxn := kv.Txn(t.Context(), client.Txn{If: []client.Comparison{client.Compare(hot, client.IfVersion(0))}})
+	for _, err := range []error{inPut, inTxn} {
+		if !errors.Is(err, client.ErrRefused) || !strings.Contains(err.Error(), "IfAbsent") {
+			t.Error(err)
+		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -20,13 +21,37 @@ type Txn struct {
 }
 
 // Comparison is one condition of a [Txn].
-type Comparison struct{ compare *kvpb.Compare }
+type Comparison struct {
+	compare *kvpb.Compare
+	refusal refusal
+}
 
 // Compare tests a key with [IfAbsent], [IfPresent], [IfVersion] or [IfValue].
 func Compare(key []byte, condition WriteOption) Comparison {
 	var o writeOptions
 	condition(&o)
-	return Comparison{&kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}}
+	return Comparison{compare: &kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}, refusal: o.refusal}
+}
+
+// CompareRange tests that a scan of r would yield exactly these keys and versions: none has changed or gone, and no
+// other has come. Without records, it tests that the range is empty. If the records fill r.Limit, keys behind the last
+// one do not matter.
+//
+// The transaction cannot have Txn.Else, and each record counts as one comparison. It needs feature level 14.
+func CompareRange(r Range, records []Record) Comparison {
+	versions := make([]*kvpb.KeyVersion, len(records))
+	for i, record := range records {
+		versions[i] = &kvpb.KeyVersion{Key: bytes.Clone(record.Key), Version: record.Version}
+	}
+	b := r.bounds()
+	if r.Limit > 0 && uint64(len(records)) == r.Limit {
+		b = b.intersect(b.through(string(records[len(records)-1].Key), r.Reverse))
+	}
+	return b.holds(versions)
+}
+
+func (b keyRange) holds(records []*kvpb.KeyVersion) Comparison {
+	return Comparison{compare: &kvpb.Compare{Range: &kvpb.RangeCondition{Start: []byte(b.start), End: []byte(b.end), Records: records}}}
 }
 
 // GetOp returns an operation that reads a key within a [Txn], like [Client.Get]. It does not support stale reads.
@@ -38,8 +63,8 @@ func GetOp(key []byte, options ...ReadOption) Op {
 	return Op{get: &kvpb.GetRequest{Key: bytes.Clone(key), Stale: o.stale, OmitValue: o.omitValue, WithTypes: o.withTypes}}
 }
 
-// TxnResult is the result of a [Txn]. The operations in Txn.Then took effect if the fields Succeeded and Applied are
-// both true.
+// TxnResult is the result of a [Txn]. Check [TxnResult.Err] first. If that is nil, the operations in Txn.Then took
+// effect if Succeeded is true, and otherwise those in Txn.Else.
 type TxnResult struct {
 	// Succeeded says that all comparisons held.
 	Succeeded bool
@@ -52,6 +77,18 @@ type TxnResult struct {
 	Outcomes []TxnOutcome
 }
 
+// Err returns nil unless the transaction was rolled back. It is then the refusal of the write that has failed, or
+// [ErrConditionFailed] if that write was only not applied. A get that fails rolls nothing back: see [TxnOutcome].
+func (r TxnResult) Err() error {
+	if r.Applied || r.FailedOp >= len(r.Outcomes) {
+		return nil
+	}
+	if err := r.Outcomes[r.FailedOp].Err; err != nil {
+		return err
+	}
+	return conditionFailed(fmt.Sprintf("the condition of operation %d does not hold, or it sets the expiry of a missing key; nothing was written", r.FailedOp))
+}
+
 // TxnOutcome is the result of one operation. A [GetOp] sets the fields Record and Found, and any other operation sets
 // the field Write.
 type TxnOutcome struct {
@@ -62,35 +99,57 @@ type TxnOutcome struct {
 }
 
 // Txn runs a transaction in one atomic step. The cluster must be at feature level 3 or higher.
+//
+// A nil error means only that the transaction ran. One of its writes may have rolled it back, so check
+// [TxnResult.Err] too.
 func (c *Client) Txn(ctx context.Context, t Txn) (TxnResult, error) {
-	for _, branch := range [][]Op{t.Then, t.Else} {
-		for _, op := range branch {
-			if err := c.checkMistakes(op.mistakes); err != nil {
-				return TxnResult{}, err
-			}
-		}
-	}
-	r := &kvpb.TxnRequest{ThenOps: txnOps(t.Then), ElseOps: txnOps(t.Else)}
-	for _, comparison := range t.If {
-		r.Compare = append(r.Compare, comparison.compare)
-	}
-	writes := slices.ContainsFunc(t.Then, Op.isWrite) || slices.ContainsFunc(t.Else, Op.isWrite)
-	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: r}}, writes)
+	got, err := c.sendTxn(ctx, t, false)
 	if err != nil {
 		return TxnResult{}, err
 	}
-	got, branch := answer.GetTxn(), t.Else
-	if got.GetSucceeded() {
+	branch := t.Else
+	if got.Succeeded {
 		branch = t.Then
 	}
-	if got == nil || len(got.Answers) != len(branch) {
-		return TxnResult{}, failure(nil, kvpb.Reason_REASON_FAULT, "the router's response does not match the transaction")
+	if len(got.Answers) != len(branch) {
+		return TxnResult{}, mismatchedTxn()
 	}
 	result := TxnResult{Succeeded: got.Succeeded, Applied: got.Applied, FailedOp: int(got.FailedOp)}
 	for i, op := range branch {
 		result.Outcomes = append(result.Outcomes, op.txnOutcome(got.Answers[i]))
 	}
 	return result, nil
+}
+
+// sendTxn runs a transaction. A quiet one may be much larger, and its response need not answer the writes.
+func (c *Client) sendTxn(ctx context.Context, t Txn, quiet bool) (*kvpb.TxnResponse, error) {
+	for _, branch := range [][]Op{t.Then, t.Else} {
+		for _, op := range branch {
+			if err := c.checkMistakes(op.mistakes); err != nil {
+				return nil, err
+			}
+		}
+	}
+	r := &kvpb.TxnRequest{ThenOps: txnOps(t.Then), ElseOps: txnOps(t.Else), Quiet: quiet}
+	for _, comparison := range t.If {
+		if err := c.checkMistakes(mistakes{refusal: comparison.refusal}); err != nil {
+			return nil, err
+		}
+		r.Compare = append(r.Compare, comparison.compare)
+	}
+	writes := slices.ContainsFunc(t.Then, Op.isWrite) || slices.ContainsFunc(t.Else, Op.isWrite)
+	answer, err := c.do(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: r}}, writes)
+	if err != nil {
+		return nil, err
+	}
+	if answer.GetTxn() == nil {
+		return nil, mismatchedTxn()
+	}
+	return answer.GetTxn(), nil
+}
+
+func mismatchedTxn() error {
+	return failure(nil, kvpb.Reason_REASON_FAULT, "the router's response does not match the transaction")
 }
 
 func (o Op) isWrite() bool { return o.get == nil }

@@ -7,6 +7,8 @@ import (
 	"iter"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -34,10 +36,10 @@ type EventKind int
 
 const (
 	// EventPut reports a write, and carries the key's new record. If the value is left out (Record.ValueOmitted),
-	// another event for the same key follows later.
+	// another event for the same key follows later. [Client.WatchCommits] leaves no value out.
 	EventPut EventKind = iota + 1
 	// EventDelete and EventExpire report that a key was deleted or has expired. They carry the key, and the version
-	// at which it was removed.
+	// at which it was removed, but not the former value.
 	EventDelete
 	EventExpire
 	// EventReset announces that the watch will now yield the current record of every watched key. The caller must
@@ -92,35 +94,27 @@ var ErrHistoryGone = errors.New("history gone")
 //
 // The watch yields an error only if it cannot go on, and then ends. That error is the context's error,
 // [ErrHistoryGone], or a refusal such as PERMISSION_DENIED.
+//
+// The watch begins with the caller's loop, and reports every write after [EventReady]. To write first and read the
+// events later, use [Client.StartWatch]. To get whole transactions and every value, use [Client.WatchCommits].
 func (c *Client) Watch(ctx context.Context, w Watch) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
-		s := &watcher{client: c, yield: yield, since: time.Now(), request: &kvpb.WatchRequest{
-			Key: w.Key, Prefix: w.Prefix, Start: w.Start, End: w.End, WithState: w.WithState, ResumeToken: w.ResumeToken, KeysOnly: w.KeysOnly,
-		}}
-		s.reportOutages, s.behind = w.ReportOutages, len(w.ResumeToken) > 0
-		for {
-			err := s.run(ctx)
-			if err == nil {
-				return
-			}
-			failed := c.selection.skipOldRouter(explainWatch(ctx, err), s.router)
-			c.tokens.replaceRefused(ctx, failed, s.token, time.Now().Add(c.options.Timeout))
-			if !s.mayRetry(ctx, failed) {
-				yield(Event{}, failed)
-				return
-			}
-			if !s.beginOutage(failed) {
-				return
-			}
-			if !s.prepareRetry(ctx, failed) {
-				yield(Event{}, explain(ctx, ctx.Err()))
-				return
-			}
-		}
+		s := c.newWatcher(w)
+		s.follow(ctx, yield, s.deliver)
 	}
 }
 
-// watcher holds the state of one call of Client.Watch, across its reconnects.
+// StartWatch is like [Client.Watch], but returns once the watch is established, so the watch reports every write that
+// follows the call. Its events can be ranged over once. It ends with that loop, or with ctx.
+func (c *Client) StartWatch(ctx context.Context, w Watch) (iter.Seq2[Event, error], error) {
+	s := c.newWatcher(w)
+	if err := s.establish(ctx); err != nil {
+		return nil, err
+	}
+	return func(yield func(Event, error) bool) { s.resume(ctx, yield, s.deliver) }, nil
+}
+
+// watcher holds the state of one watch, across its reconnects.
 type watcher struct {
 	client  *Client
 	yield   func(Event, error) bool
@@ -129,6 +123,12 @@ type watcher struct {
 	token   *token    // the authentication token that the last attempt sent
 	since   time.Time // when Watch was called
 
+	// connect leaves these for run.
+	subscription *subscription
+	first        *kvpb.WatchResponse
+	// claim takes over the subscription of an established watch. It succeeds once, and only until the context ends.
+	claim func() bool
+
 	reportOutages bool
 	interrupted   time.Time // when the current outage began; zero if there is no outage
 	behind        bool      // true while the watch has yet to catch up after an outage, or after resuming from a token
@@ -136,6 +136,7 @@ type watcher struct {
 	established bool // set once a router has answered
 	ready       bool // set if EventReady has been yielded since the last EventReset
 	attempts    int  // failed attempts since the watch was last up to date
+	oldRouters  int  // attempts in a row whose router did not know whole commits
 
 	// After a reconnect, the router resends all changes since the last resume token. These maps let the watch skip
 	// the duplicates. For each key, they hold the newest version that has arrived since that token. "recent" covers
@@ -143,28 +144,99 @@ type watcher struct {
 	recent, repeats map[string]uint64
 }
 
-// run reads events from one router until an error occurs, or the caller of Watch leaves its loop.
-func (s *watcher) run(ctx context.Context) error {
+func (c *Client) newWatcher(w Watch) *watcher {
+	request := proto.CloneOf(&kvpb.WatchRequest{
+		Key: w.Key, Prefix: w.Prefix, Start: w.Start, End: w.End, WithState: w.WithState, ResumeToken: w.ResumeToken, KeysOnly: w.KeysOnly,
+	})
+	return &watcher{client: c, request: request, since: time.Now(), reportOutages: w.ReportOutages, behind: len(w.ResumeToken) > 0}
+}
+
+// establish starts the watch ahead of the caller's loop, which must then call resume.
+func (s *watcher) establish(ctx context.Context) error {
+	if failed := s.retry(ctx, func() error { return s.connect(ctx) }); failed != nil {
+		return failed
+	}
+	s.claim = context.AfterFunc(ctx, s.subscription.close)
+	return nil
+}
+
+// resume is follow for an established watch.
+func (s *watcher) resume(ctx context.Context, yield func(Event, error) bool, deliver func(*kvpb.WatchResponse) bool) {
+	switch {
+	case s.claim():
+		s.follow(ctx, yield, deliver)
+	case ctx.Err() != nil:
+		yield(Event{}, explain(ctx, ctx.Err()))
+	default:
+		yield(Event{}, invalid("the watch has ended with its first loop: start another one, with the last ResumeToken"))
+	}
+}
+
+// follow passes the watch's messages to deliver until that returns false. It yields outages and the final error.
+func (s *watcher) follow(ctx context.Context, yield func(Event, error) bool, deliver func(*kvpb.WatchResponse) bool) {
+	s.yield = yield
+	if failed := s.retry(ctx, func() error { return s.run(ctx, deliver) }); failed != nil {
+		yield(Event{}, failed)
+	}
+}
+
+// retry repeats an attempt until it returns nil, the caller leaves its loop, or the watch cannot go on.
+func (s *watcher) retry(ctx context.Context, attempt func() error) *Error {
+	for {
+		err := attempt()
+		if err == nil {
+			return nil
+		}
+		failed := s.client.selection.skipOldRouter(explainWatch(ctx, err), s.router)
+		s.client.tokens.replaceRefused(ctx, failed, s.token, time.Now().Add(s.client.options.Timeout))
+		if !s.mayRetry(ctx, failed) {
+			return failed
+		}
+		if !s.beginOutage(failed) {
+			return nil
+		}
+		if !s.prepareRetry(ctx, failed) {
+			return explain(ctx, ctx.Err())
+		}
+	}
+}
+
+// connect starts the watch on a router, and waits for its first message.
+func (s *watcher) connect(ctx context.Context) error {
 	s.router = s.client.pick(s.router)
 	subscription, err := s.router.watches.subscribe(s.request)
 	if err != nil {
 		return err
 	}
-	defer subscription.close()
 	s.token = subscription.stream.token
-	for {
-		m, err := subscription.receive(ctx)
-		if err != nil {
+	first, err := subscription.receive(ctx)
+	if err == nil {
+		err = s.checkWholeCommits(first)
+	}
+	if err != nil {
+		subscription.close()
+		return err
+	}
+	s.subscription, s.first, s.established = subscription, first, true
+	return nil
+}
+
+// run reads messages from one router until an error occurs, or the caller leaves its loop.
+func (s *watcher) run(ctx context.Context, deliver func(*kvpb.WatchResponse) bool) (err error) {
+	if s.subscription == nil {
+		if err := s.connect(ctx); err != nil {
 			return err
 		}
-		s.established = true
-		if !s.deliver(m) {
-			return nil
-		}
-		if len(m.ResumeToken) > 0 && !m.CatchingUp && !s.endOutage() {
+	}
+	subscription, m := s.subscription, s.first
+	s.subscription, s.first = nil, nil
+	defer subscription.close()
+	for ; err == nil; m, err = subscription.receive(ctx) {
+		if !deliver(m) || (len(m.ResumeToken) > 0 && !m.CatchingUp && !s.endOutage()) {
 			return nil
 		}
 	}
+	return err
 }
 
 // deliver yields the events of a message, and reports whether to go on.

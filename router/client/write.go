@@ -89,8 +89,12 @@ func IfPresent() WriteOption {
 	return when(&kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}})
 }
 
-// IfVersion applies the write only to this version of the record.
+// IfVersion applies the write only to this version of the record. No record has version 0, so the client refuses it:
+// use [IfAbsent] for a key that a read did not find.
 func IfVersion(version uint64) WriteOption {
+	if version == 0 {
+		return func(o *writeOptions) { o.refusal = refuseVersion0 }
+	}
 	return when(&kvpb.Condition{Is: &kvpb.Condition_Version{Version: version}})
 }
 

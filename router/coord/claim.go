@@ -110,7 +110,8 @@ func (c *Claim) Fence() uint64 { return c.fence }
 // Held returns a condition that lets a transaction succeed only while this claim still holds its key. The condition
 // does not rely on clocks. It works for locks and elections; for a claim from [Register] it is always false.
 //
-// The transaction may use any keys, but is cheapest if they share a hash tag with the claim's key.
+// Use it in Txn.If, or pass it to [client.Tx.Require]. The transaction may use any keys, but is cheapest if they
+// share a hash tag with the claim's key.
 func (c *Claim) Held() client.Comparison {
 	if c.owner == nil {
 		// A claim without an owner comes from the function Register, and is not a lock: any process may overwrite its

@@ -42,8 +42,8 @@ var probes = map[string]func(context.Context, *client.Client, [][]byte) error{
 		return err
 	},
 	transactionProbe: func(ctx context.Context, kv *client.Client, keys [][]byte) error {
-		_, err := kv.Txn(ctx, client.Txn{Then: puts(keys)})
-		return err
+		result, err := kv.Txn(ctx, client.Txn{Then: puts(keys)})
+		return cmp.Or(err, result.Err())
 	},
 }
 

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -26,7 +27,7 @@ func (s stream) Swap(ctx context.Context, changes ...Change) (bool, error) {
 		txn.Then = append(txn.Then, client.PutOp(c.Key, c.New))
 	}
 	result, err := s.client.Txn(ctx, txn)
-	return result.Succeeded && result.Applied, err
+	return result.Succeeded && result.Applied, cmp.Or(err, result.Err())
 }
 
 func (e etcd) Swap(ctx context.Context, changes ...Change) (bool, error) {

@@ -21,8 +21,8 @@ func allow(ctx context.Context, kv *client.Client, user string, limit int64, win
 	switch {
 	case err != nil:
 		return false, err
-	case !result.Applied:
-		return false, result.Outcomes[result.FailedOp].Err
+	case result.Err() != nil:
+		return false, result.Err()
 	case result.Succeeded:
 		return true, nil
 	}
