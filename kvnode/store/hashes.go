@@ -19,11 +19,24 @@ func (h *replicaHandle) checkHashes(c *command.Command) *kvpb.ErrorDetail {
 		return h.checkHash(c.Key)
 	}
 	for i := range c.Writes {
-		if d := h.checkHash(c.Writes[i].Key); d != nil {
+		if d := h.checkHashesOf(c, &c.Writes[i]); d != nil {
 			return d
 		}
 	}
 	return nil
+}
+
+// checkHashesOf checks one comparison or operation of c. The bounds of a range are no keys. Only a part of a transaction
+// may have a range that reaches beyond the shard, and the epoch proves that the other parts have the rest.
+func (h *replicaHandle) checkHashesOf(c, op *command.Command) *kvpb.ErrorDetail {
+	if op.Kind != command.CompareCount {
+		return h.checkHash(op.Key)
+	}
+	owned, needed := h.hashes(), partition.OfKeys(op.Key, op.Value)
+	if (c.Step != nil && needed == partition.Whole) || (owned.Contains(needed.First) && owned.Contains(needed.Last)) {
+		return nil
+	}
+	return refused(kvpb.Reason_REASON_EPOCH_STALE, h.shard, "the range from %.64q has keys outside the hash range %v of shard %v", op.Key, owned, h.shard)
 }
 
 // checkRead refuses a read that is not for this shard.

@@ -31,7 +31,8 @@ import (
 //	spiller       spillRead
 //	other workers pageShared
 //	readers       expiryAwaited, leaseExpired
-//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, unsyncedGate, writeLocked
+//	proposals     expiryCommitted, heldWriteEnded, preparesEnded, evictionStep, unsyncedGate, writeLocked,
+//	              turnBegan, turnEnded
 //	repairs       copySettled, damageFound, machineStopped, runsDropped
 //	any loop      callback
 //	reply budget  writeReserved

@@ -17,6 +17,7 @@ import (
 //	txn.go            which steps are admitted
 //	response_sync.go  their responses wait until they are durable
 //	txn_locks.go      other requests wait for locks
+//	txn_turns.go      transactions that a locked range has aborted go first
 //	txn_drain.go      a shard stops taking parts, for a split or a backup
 //	txn_reads.go      reads of many keys that need no lock; the list of open transactions
 //	txn_report.go     abandoned transactions go to routers, figures to the driver and the metrics
@@ -31,6 +32,7 @@ type replicaTxns struct {
 	// held maps each key to the number of unanswered writes that have had to wait for a lock. New transactions may
 	// not lock these keys, so that the writes do not starve.
 	held   map[string]int
+	turns  turns
 	drains drains
 	// ending is true while a split waits for the shard's prepared transactions to finish. Once they have finished,
 	// the leader ends the shard by proposing EndShard, and the two new shards take over.
@@ -114,11 +116,12 @@ func (wt *workerTxns) admitStep(h *replicaHandle, r *Request) *kvpb.ErrorDetail 
 		}
 	}
 	if c.Kind == command.TxnPrepare {
-		if d := wt.checkNewPart(h, c); d != nil {
+		if d := wt.checkNewPart(h, c, r.beganUs()); d != nil {
 			return d
 		}
 		h.txns.preparing.Add(1)
 	}
+	h.txns.turns.noteStep(c, r.beganUs())
 	wt.store.responseSyncer.expect()
 	r.proposal.Done = stepDone
 	return nil
@@ -140,7 +143,7 @@ func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.Err
 // checkNewPart decides whether this shard may prepare its part of a new transaction. It refuses if memory is short.
 // It also refuses if the transaction would delay a split, backup or write that is already waiting for locks to be
 // released.
-func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.ErrorDetail {
+func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs uint64) *kvpb.ErrorDetail {
 	s := wt.store
 	switch limit := s.config.MaxInFlightBytes / 4; {
 	// Refuse if prepared transactions already use too much memory. They keep it until they are finished (X3).
@@ -151,8 +154,8 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command) *kvpb.E
 	case wt.worker.drains.draining(h):
 		s.metrics.txns.refusedForDrain.Inc()
 		return busy(h.shard, 10, "shard %v takes no new transactions for a moment, because of a split or a backup", h.shard)
-	// Refuse if an earlier write is waiting for one of the keys. Otherwise new locks could starve that write (X6).
-	case h.txns.holdsKeyOf(c):
+	// Refuse if an earlier write is waiting for one of the keys. Otherwise new locks could starve that write (X6, X40).
+	case h.txns.holdsKeyOf(c), h.txns.turns.precede(c, beganUs, s.config.Raft.Elapsed()):
 		s.metrics.txns.refusedForWrite.Inc()
 		return busy(h.shard, 1, "an earlier write waits for a key of the transaction in shard %v", h.shard)
 	}
@@ -177,6 +180,7 @@ func stepDone(p *fsm.Proposal) {
 		h.txns.conflicts.Add(1)
 		s.metrics.txns.conflicts.Inc()
 	}
+	r.reportTurn()
 	response := responseOf(r, &p.Command, &p.Outcome)
 	// If this step of the transaction was refused, respond as for an ordinary write. Only a successful step may have
 	// to wait for a disk sync, because later steps rely on it.

@@ -147,13 +147,16 @@ func (e writeLocked) handle(w *worker) {
 func (e writeLocked) abandon() { e.request.refuse(e.request.store.shuttingDown(e.request.shard())) }
 
 // heldKeys lists the keys to reserve for a write that is waiting for a lock. New transactions may not lock these
-// keys. A range deletion or a transaction in pieces reserves only the key at which it was blocked.
+// keys. A range deletion, a transaction in pieces and a compared range reserve only the key at which they were blocked.
 func heldKeys(c *command.Command, lock *effect.Lock) (keys []string) {
 	if c.Kind == command.DeleteRange || c.Kind == command.TxnPiece {
 		return []string{string(lock.Key)}
 	}
 	for key := range c.Accesses() {
 		keys = append(keys, string(key))
+	}
+	if len(c.Counts()) > 0 {
+		keys = append(keys, string(lock.Key))
 	}
 	return keys
 }
@@ -199,7 +202,7 @@ func (t *replicaTxns) unhold(keys []string) {
 }
 
 // holdsKeyOf reports whether the command needs a key that is reserved for a blocked write. New transactions may not
-// lock reserved keys.
+// lock reserved keys, nor a range that has one.
 func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 	if len(t.held) == 0 {
 		return false
@@ -207,6 +210,13 @@ func (t *replicaTxns) holdsKeyOf(c *command.Command) bool {
 	for key := range c.Accesses() {
 		if t.held[string(key)] > 0 {
 			return true
+		}
+	}
+	if spans := c.Spans(); len(spans) > 0 {
+		for key := range t.held {
+			if spans.Contains(key) {
+				return true
+			}
 		}
 	}
 	return false

@@ -124,6 +124,9 @@ const (
 	SetGate
 	// EndRedating ends the pass that sets expiries back after the reset from the time Command.Number (R86). It has no key.
 	EndRedating
+	// CompareCount is a comparison inside a LargeTxn or a part. It holds if [Command.Key, Command.Value) has
+	// Command.Number unexpired records. An empty bound leaves that end open (X36).
+	CompareCount
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -175,6 +178,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	TxnPiece:       {level: level.Large, operands: numberAndValue, rewrites: true},
 	SetGate:        {level: level.Spread, operands: numberAndValue},
 	EndRedating:    {level: level.TimeJumps, operands: signedNumber},
+	CompareCount:   {level: level.Ranges, operands: numberAndValue},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.
@@ -226,7 +230,10 @@ func (k Kind) RewritesString() bool { return kinds[k].rewrites && k.IsWrite() &&
 func (k Kind) IsRead() bool { return k == Read || k == CollectionRead }
 
 // IsComparison reports whether the kind decides which branch a transaction runs.
-func (k Kind) IsComparison() bool { return k == Compare || k == CompareRange }
+func (k Kind) IsComparison() bool { return k == Compare || k.IsRange() }
+
+// IsRange reports whether the kind compares a range of keys.
+func (k Kind) IsRange() bool { return k == CompareRange || k == CompareCount }
 
 // Kinds lists every kind, ascending.
 func Kinds() (all []Kind) {

@@ -63,9 +63,15 @@ const (
 	// MaxWideWork is how many bytes a LargeTxn may process if it contains a CompareRange. Other transactions have the
 	// lower limit MaxOutput. To give a sense of scale, 10,000 changes to a long Redis list fit within MaxWideWork.
 	MaxWideWork = 2 * MaxOutput
-	// MaxRangeRecords limits the CompareRange comparisons of one LargeTxn. Together, the ranges may hold at most this
-	// many records.
+	// MaxRangeRecords limits the records that the ranges of one command hold together. For a CompareCount it includes
+	// the expired ones that are still stored (X39).
 	MaxRangeRecords = 256 << 10
+	// MaxRanges limits the CompareCount comparisons of one command.
+	MaxRanges = 4096
+	// MaxSpanningRanges limits the ranges of one transaction that span all shards. Routers check it.
+	MaxSpanningRanges = 64
+	// MaxBound is the size of the longest bound of a CompareCount. A zero byte behind a key gives the next key.
+	MaxBound = MaxKey + 1
 	// MaxTxnRead limits the total size of the values that one branch of a transaction reads. This bounds the time
 	// needed to apply the branch. A plain Txn has too few operations to exceed the limit.
 	MaxTxnRead uint64 = MaxBatch * MaxValue

@@ -69,24 +69,6 @@ func (c *Command) checkParts() (size int, err error) {
 	return size, nil
 }
 
-// checkRanges allows comparisons of ranges only as the last comparisons of a LargeTxn. A transaction over several
-// shards cannot compare ranges: it would have to lock them, and only single keys can be locked.
-func (c *Command) checkRanges(compares []Command) error {
-	records := int64(0)
-	for i := range compares {
-		switch part := &compares[i]; {
-		case part.Kind != CompareRange:
-		case c.Kind != LargeTxn, i+1 < len(compares) && compares[i+1].Kind != CompareRange:
-			return fmt.Errorf("part %d: ranges are the last comparisons of a transaction in one shard", i)
-		case part.Number < 0, part.Number > MaxRangeRecords-records:
-			return TooLargeError(fmt.Sprintf("the transaction compares ranges of more than %d records", MaxRangeRecords))
-		default:
-			records += part.Number
-		}
-	}
-	return nil
-}
-
 // ValidateInTxn checks that c is a well-formed comparison, read or write for use inside a Txn.
 func (c *Command) ValidateInTxn() error {
 	guarded := c.Condition.Guard != Unguarded
@@ -99,6 +81,8 @@ func (c *Command) ValidateInTxn() error {
 		return errors.Join(c.checkOp(), c.checkExpiry())
 	case c.Kind == CompareRange && c.Condition.Guard == IfVersion && bytes.Compare(c.Key, c.Value) <= 0:
 		return errors.Join(CheckKey(c.Key), CheckKey(c.Value), c.checkExpiry())
+	case c.Kind == CompareCount && !guarded && max(len(c.Key), len(c.Value)) <= MaxBound:
+		return c.checkExpiry()
 	case c.Kind == Compare && guarded, c.Kind == Read && !guarded:
 		return errors.Join(CheckKey(c.Key), c.checkCondition(), c.checkExpiry())
 	}

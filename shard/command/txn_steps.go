@@ -33,7 +33,8 @@ type Attempt struct {
 type Step struct {
 	Attempt // used by every kind of command that has a Step, except TxnForget
 
-	// These fields are the arguments of a TxnFinish command.
+	// These fields are the arguments of a TxnFinish command. A TxnPrepare with a CompareCount has the Hash too, because
+	// it may have no key in its shard (X37).
 	Hash   partition.Hash // the hash by which the command was routed to its shard
 	Commit bool
 	// Else tells a TxnFinish to run the transaction's "else" branch. In a TxnDecide, it says that a comparison has
@@ -81,6 +82,10 @@ func (c *Command) Hashes() (hashes []partition.Hash) {
 		return []partition.Hash{c.Step.Home}
 	case TxnFinish:
 		return []partition.Hash{c.Step.Hash}
+	case TxnPrepare:
+		if len(c.Counts()) > 0 {
+			return []partition.Hash{c.Step.Hash}
+		}
 	case TxnForget:
 		for _, a := range c.Step.Forget {
 			hashes = append(hashes, a.Home)
@@ -91,14 +96,15 @@ func (c *Command) Hashes() (hashes []partition.Hash) {
 }
 
 // Accesses yields each key that a command names, and whether the command may change that key. It yields nothing for a
-// DeleteRange, and only the first key of the range for a CompareRange.
+// DeleteRange or a CompareCount, and only the first key of the range for a CompareRange.
 func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 	return func(yield func([]byte, bool) bool) {
 		if (c.Kind.IsWrite() || c.Kind.IsRemoval()) && (!yield(c.Key, true) || !c.yieldSource(yield)) {
 			return
 		}
 		for i := range c.Writes {
-			if op := &c.Writes[i]; !yield(op.Key, !op.Kind.IsComparison() && !op.Kind.IsRead()) || !op.yieldSource(yield) {
+			op := &c.Writes[i]
+			if op.Kind != CompareCount && (!yield(op.Key, !op.Kind.IsComparison() && !op.Kind.IsRead()) || !op.yieldSource(yield)) {
 				return
 			}
 		}
@@ -106,9 +112,12 @@ func (c *Command) Accesses() iter.Seq2[[]byte, bool] {
 }
 
 // PartMayAmplify reports whether any operation in either branch of the transaction c may write or return far more
-// bytes than its own encoded size.
+// bytes than its own encoded size. So may the walk of a range.
 func (c *Command) PartMayAmplify() bool {
-	_, then, otherwise := c.Parts()
+	compares, then, otherwise := c.Parts()
+	if n := len(compares); n > 0 && compares[n-1].Kind == CompareCount {
+		return true
+	}
 	for _, branch := range [...][]Command{then, otherwise} {
 		for i := range branch {
 			if !branch[i].Kind.IsWrite() || branch[i].MayAmplify() {

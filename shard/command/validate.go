@@ -51,7 +51,7 @@ func (c *Command) checkKey() error {
 		return c.checkOp()
 	case Reclaim:
 		return c.checkReclaim()
-	case Compare, CompareRange, Read, CollectionRead:
+	case Compare, CompareRange, CompareCount, Read, CollectionRead:
 		return fmt.Errorf("a command of kind %d is valid only in a transaction", c.Kind)
 	case RaiseLevel:
 		return c.checkRaiseLevel()

@@ -86,6 +86,14 @@ type Change struct {
 	KeepsVersion bool
 }
 
+// Walk is the result of comparing ranges.
+type Walk struct {
+	Held bool
+	// TooLarge says that the walk has met its limit before it had a result (X39).
+	TooLarge bool
+	Work     int
+}
+
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
 type Evaluator struct {
 	Store Store
@@ -94,9 +102,8 @@ type Evaluator struct {
 	// A shard's state machine must leave it nil. An edit in place has a lower cost (Evaluator.Work) than a copy.
 	// Replicas could then disagree on whether a command exceeds its cost limit.
 	Editor Editor
-	// RangesHold reports whether all the given CompareRange comparisons of a transaction hold. Only a shard's state
-	// machine sets this function.
-	RangesHold func(ranges []command.Command) (bool, error)
+	// WalkRanges tests a transaction's comparisons of ranges at the given time. Only a shard's state machine sets it.
+	WalkRanges func(ranges []command.Command, nowMs uint64) (Walk, error)
 	// Large gives transactions and ops the limits of a large job (X33).
 	Large bool
 	// Enlarger, if set, may give those limits to an op that exceeds the usual ones.

@@ -24,6 +24,8 @@ type Outcome struct {
 	OldBit    uint8             // SetBit: the bit before the write
 	Type      collection.Type   // Read, CollectionRead: the type of the record
 	OpRefused collection.Reason // Collection: why the op failed, or zero
+	// FailedBecause is the Refusal of the write at FailedOp, in a quiet transaction (X42).
+	FailedBecause Refusal
 	// Length has two meanings:
 	//   - Append, SetRange and reads: the length of the value after the command.
 	//   - Reclaim: how many lists of unused B+tree nodes the command has fully deleted.
@@ -77,7 +79,10 @@ func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 	case command.DeleteRange:
 		return int64(o.Deleted), o.ResumeKey
 	case command.Txn, command.LargeTxn, command.TxnDecide:
-		return int64(o.FailedHash)<<32 | int64(o.FailedOp), ""
+		if o.FailedBecause != 0 {
+			text = string([]byte{byte(o.FailedBecause)})
+		}
+		return int64(o.FailedHash)<<32 | int64(o.FailedOp), text
 	case AnyKind: // Without the kind, return the sum of the fields. That works because the unused fields are zero.
 		return o.Sum + int64(o.Type)<<32 + int64(o.Length) + int64(o.OldBit) + int64(o.OpRefused), o.FloatSum + o.Reply
 	case command.Increment:
@@ -102,6 +107,9 @@ func (o *Outcome) SetResult(kind command.Kind, number int64, text string) {
 		o.Deleted, o.ResumeKey = uint32(number), text
 	case command.Txn, command.LargeTxn, command.TxnDecide:
 		o.FailedOp, o.FailedHash = uint32(number), partition.Hash(number>>32)
+		if len(text) == 1 {
+			o.FailedBecause = Refusal(text[0])
+		}
 	case AnyKind:
 		o.Sum, o.FloatSum = number, text
 	case command.Increment:
@@ -170,7 +178,7 @@ const (
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel
-	// TxnTooLarge: the Txn would exceed MaxOutput, MaxTxnReturned or MaxTxnRead.
+	// TxnTooLarge: the Txn would exceed MaxOutput, MaxTxnReturned, MaxTxnRead or MaxRangeRecords.
 	TxnTooLarge
 	// Unsupported: the evaluator does not know the kind of the command, or of one of its conditions.
 	Unsupported

@@ -16,8 +16,8 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 		return Outcome{Refusal: Unsupported}, nil
 	}
 	compared, err := e.Compare(c)
-	if err != nil {
-		return Outcome{}, err
+	if err != nil || compared.Refusal != 0 {
+		return compared, err
 	}
 	if compared.Else {
 		branch = otherwise
@@ -30,7 +30,7 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	}
 	out.Else, out.FailedHash = compared.Else, compared.FailedHash
 	out.Time = e.Store.Now()
-	out.silence(c)
+	e.silence(c, &out)
 	return out, err
 }
 
@@ -50,15 +50,15 @@ func (e *Evaluator) maxWork(compares []command.Command) int64 {
 // comparison that has no condition is refused too, because it would always hold.
 func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 	_, known := holds(&c.Condition, nil)
-	return !known || c.Condition.Guard == command.Unguarded || (c.Kind == command.CompareRange && e.RangesHold == nil)
+	return !known || (c.Condition.Guard == command.Unguarded && c.Kind != command.CompareCount) || (c.Kind.IsRange() && e.WalkRanges == nil)
 }
 
 // Compare tests a transaction's comparisons in this shard. If one fails, the result has Outcome.Else set, and may
-// identify the key in Outcome.FailedHash. No other field is set.
+// identify the key in Outcome.FailedHash. If the ranges are too large, it has only a Refusal.
 func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 	compares, _, _ := c.Parts()
 	for i := range compares {
-		if compares[i].Kind == command.CompareRange { // all further comparisons are ranges too
+		if compares[i].Kind.IsRange() { // all further comparisons are ranges too
 			return e.compareRanges(compares[i:])
 		}
 		r, err := e.live(compares[i].Key)
@@ -83,8 +83,13 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 }
 
 func (e *Evaluator) compareRanges(ranges []command.Command) (Outcome, error) {
-	if held, err := e.RangesHold(ranges); held || err != nil {
+	walk, err := e.WalkRanges(ranges, e.Store.Now())
+	e.Work += walk.Work
+	switch {
+	case walk.Held || err != nil:
 		return Outcome{}, err
+	case walk.TooLarge:
+		return Outcome{Refusal: TxnTooLarge}, nil
 	}
 	return Outcome{Else: true, FailedHash: partition.Of(ranges[0].Key)}, nil
 }

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -48,6 +49,8 @@ type Lock struct {
 	PreparedMs uint64
 	Key        []byte
 	Hash       partition.Hash // the hash of the locked key
+	// HasRanges says that the transaction locks ranges in this shard.
+	HasRanges bool
 }
 
 // Branch is the outcome that one branch of a prepared transaction will have in this shard. Its writes have no
@@ -78,7 +81,11 @@ func (e *Evaluator) Prepare(c *command.Command) (Outcome, error) {
 		return Outcome{}, err
 	}
 	out.Applied, out.Step = true, &StepOutcome{}
-	if !out.Else {
+	switch {
+	// The part is stored already, because followers do not compare. So only its branch can be refused.
+	case out.Refusal != 0:
+		out.Step.Then, out.Refusal = &Branch{Outcome: Outcome{Refusal: out.Refusal}}, 0
+	case !out.Else:
 		if out.Step.Then, err = e.try(c, false); err != nil {
 			return Outcome{}, err
 		}
@@ -144,7 +151,7 @@ func (e *Evaluator) runPart(c *command.Command, otherwise bool, others *command.
 		out, err = e.txnPart(c.Branch(otherwise), c.Atomic, others)
 	}
 	out.Else, out.Time = otherwise, e.Store.Now()
-	out.silence(c)
+	e.silence(c, &out)
 	return out, err
 }
 
@@ -176,9 +183,12 @@ func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.
 
 // silence keeps only the results of reads in a transaction's outcome, if the transaction asks for that with c.Quiet
 // (X16).
-func (o *Outcome) silence(c *command.Command) {
+func (e *Evaluator) silence(c *command.Command, o *Outcome) {
 	if !c.Quiet {
 		return
+	}
+	if !o.Applied && uint64(o.FailedOp) < uint64(len(o.Writes)) && e.Store.Level() >= level.Ranges {
+		o.FailedBecause = o.Writes[o.FailedOp].Refusal
 	}
 	var reads []Outcome
 	ops := c.Branch(o.Else)

@@ -15,7 +15,8 @@ import (
 // the engine yet, so all replicas get the same result. Expired keys are removed, but not counted in Outcome.Deleted.
 //
 // The deletion stops at the first locked key, even if that key does not exist yet (X6). The lock may belong to a
-// committed transaction that is about to create the key. Going past the lock would leave that key undeleted.
+// committed transaction that is about to create the key. Going past the lock would leave that key undeleted. It also
+// stops at a locked range.
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit, bytesLeft := int(c.Number), math.MaxInt
 	if c.StandbyEpoch != 0 && m.state.Level >= level.Spread { // Only clients are promised that a whole step is atomic.
@@ -24,6 +25,12 @@ func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)
 	if locked != nil {
 		end = []byte(locked.key)
+	}
+	if l := m.firstRangeLock(c.Key, end); l != nil {
+		end, locked = []byte(l.key), l
+	}
+	if locked != nil && locked.key == string(c.Key) {
+		return m.refuseLocked(locked), nil
 	}
 	found, err := m.first(c.Key, end, limit+1, bytesLeft)
 	if err != nil {
@@ -116,7 +123,8 @@ func (m *Machine) overlaid(start, end []byte) []foundRecord {
 		if bytes.Compare(w.key, start) < 0 || (len(end) > 0 && bytes.Compare(w.key, end) >= 0) {
 			continue
 		}
-		if r, _ := m.overlay.get(w.key); r != nil && r.Version == w.record.Version {
+		// Versions cannot tell the last write of a key, because a prune keeps the version.
+		if r, _ := m.overlay.get(w.key); r != nil && m.overlay.index[string(w.key)] == i {
 			found = append(found, foundRecord{key: w.key, record: *r})
 		}
 	}

@@ -30,6 +30,7 @@
 //	its copy; the writes during the copy          split_copy.go; split_track.go
 //	transactions over shards: their steps; locks  txn_steps.go; txn_locks.go
 //	what readers see of them; their records       txn_table.go; txn_format.go
+//	comparisons of ranges, and their locks        txn_ranges.go
 //	transactions in pieces                        txn_pieces.go
 //	collections: their writes; their nodes        collection.go; collection_trees.go
 //	their garbage, and how it is reclaimed        collection_reclaim.go

@@ -49,6 +49,15 @@ func (m *Machine) gateOf(c *command.Command) command.Gate {
 			return g
 		}
 	}
+	counts := c.Counts()
+	for i := range counts {
+		for g := range m.state.Gates.All() {
+			// A moved gate stays for good, so a wider range must pass it, as a scan does.
+			if r := &counts[i]; g.Contains(r.Key, r.Value) || (g.Kind != command.GateMoved && g.Overlaps(r.Key, r.Value)) {
+				return g
+			}
+		}
+	}
 	return command.Gate{}
 }
 

@@ -95,7 +95,7 @@ func NewMachine(shard ident.ShardID, peer ident.PeerID, view engine.View, s Stat
 	m.storedTimeline = m.timeline
 	m.observer, _ = view.(Observer)
 	m.evaluator.Store = records{m}
-	m.evaluator.RangesHold = m.rangesHold
+	m.evaluator.WalkRanges = m.walkRanges
 	m.evaluator.Glance = records{m}.glance
 	m.txns = txns{table: newTxns(s.Version()), limits: defaultTxnLimits}
 	return m

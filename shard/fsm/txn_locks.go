@@ -23,7 +23,10 @@ func (m *Machine) conflict(c *command.Command) *lock {
 			return l
 		}
 	}
-	return m.firstLockInRanges(c)
+	if l := m.rangeLockOn(c); l != nil {
+		return l
+	}
+	return m.lockInRanges(c)
 }
 
 // lockOn returns a lock that blocks access to a key, or nil. "changes" is true if the access is a write, and false if

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -27,70 +28,161 @@ func (s *rangeSum) add(r *keys.Record, nowMs uint64) {
 	}
 }
 
-// rangesHold reports whether the key ranges that a transaction has read are all unchanged. It looks at buffered
-// writes as well as at the engine. Replicas commit their buffered writes at different moments, so they could
-// otherwise get different answers.
-func (m *Machine) rangesHold(compares []command.Command) (bool, error) {
-	overlaid := m.overlaid(nil, nil)
-	slices.SortFunc(overlaid, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
-	for i := range compares {
-		c := &compares[i]
-		sum, err := m.sumStored(c)
-		if err != nil {
-			return false, err
+// walkRanges implements effect.Evaluator.WalkRanges.
+//
+// Only the walk of a CompareCount has a limit and a cost. Both depend on the stored records alone, which all replicas
+// meet in the same order. They must not depend on tombstones, or on which records are still buffered (X39).
+func (m *Machine) walkRanges(ranges []command.Command, nowMs uint64) (w effect.Walk, err error) {
+	buffered := m.overlaidAround(ranges)
+	records, size := 0, uint64(0)
+	for i := range ranges {
+		c, sum := &ranges[i], rangeSum{}
+		isCount := c.Kind == command.CompareCount
+		err := m.walk(c.Key, endOfRange(c), buffered, func(f *foundRecord) bool {
+			sum.add(&f.record, nowMs)
+			if isCount {
+				records++
+				size += uint64(f.stringBytes())
+				w.TooLarge = records > m.txns.limits.rangeRecords || size > m.txns.limits.rangeBytes
+			}
+			return sum.records <= c.Number && !w.TooLarge
+		})
+		if isCount {
+			w.Work = (i+1)*minNodeBytes + int((uint64(records)*minNodeBytes+size)/copyDiscount)
 		}
-		at, _ := slices.BinarySearchFunc(overlaid, c.Key, func(f foundRecord, key []byte) int { return bytes.Compare(f.key, key) })
-		for ; at < len(overlaid) && bytes.Compare(overlaid[at].key, c.Value) <= 0; at++ {
-			sum.add(&overlaid[at].record, m.state.Time)
-		}
-		if sum != (rangeSum{c.Number, c.Condition.Version}) {
-			return false, nil
+		if err != nil || w.TooLarge || sum.records != c.Number || (!isCount && sum.versions != c.Condition.Version) {
+			return w, err
 		}
 	}
-	return true, nil
+	w.Held = true
+	return w, nil
 }
 
-// sumStored counts the engine's records in the range of a CompareRange command, and adds up their versions. Keys with
-// buffered writes are skipped, so the caller must add those. The scan stops early once the count exceeds the expected
-// count, c.Number.
-func (m *Machine) sumStored(c *command.Command) (sum rangeSum, err error) {
-	it, err := m.Iterate(keys.DataBounds(c.Key, endOfRange(c)))
+// overlaidAround returns the buffered records from the lowest start of the ranges to their highest end, sorted by key.
+func (m *Machine) overlaidAround(ranges []command.Command) []foundRecord {
+	start, end := ranges[0].Key, endOfRange(&ranges[0])
+	for i := range ranges {
+		if bytes.Compare(ranges[i].Key, start) < 0 {
+			start = ranges[i].Key
+		}
+		if e := endOfRange(&ranges[i]); len(e) == 0 || !precedes(e, end) {
+			end = e
+		}
+	}
+	found := m.overlaid(start, end)
+	slices.SortFunc(found, func(a, b foundRecord) int { return bytes.Compare(a.key, b.key) })
+	return found
+}
+
+// precedes is [below] for bytes.
+func precedes(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
+
+// walk visits the records in [start, end) in the order of their keys, expired or not, until visit returns false. It
+// merges those of the engine with the sorted ones that are still buffered.
+func (m *Machine) walk(start, end []byte, buffered []foundRecord, visit func(*foundRecord) bool) error {
+	if !precedes(start, end) {
+		return nil
+	}
+	at, _ := slices.BinarySearchFunc(buffered, start, func(f foundRecord, key []byte) int { return bytes.Compare(f.key, key) })
+	visitBuffered := func(before []byte) bool {
+		for ; at < len(buffered) && precedes(buffered[at].key, before); at++ {
+			if !visit(&buffered[at]) {
+				return false
+			}
+		}
+		return true
+	}
+	it, err := m.Iterate(keys.DataBounds(start, end))
 	if err != nil {
-		return sum, err
+		return err
 	}
 	defer it.Close()
-	for ok := it.First(); ok && sum.records <= c.Number; ok = it.Next() {
-		if _, decided := m.overlay.get(keys.UserKey(it.Key())); decided {
+	var stored foundRecord
+	for ok := it.First(); ok; ok = it.Next() {
+		stored.key = keys.UserKey(it.Key())
+		if _, decided := m.overlay.get(stored.key); decided {
 			continue
 		}
-		record, err := keys.ParseRecord(it.Value())
-		if err != nil {
-			return sum, err
+		if stored.record, err = keys.ParseRecord(it.Value()); err != nil {
+			return err
 		}
-		sum.add(&record, m.state.Time)
-		if err := m.pauses.count(record.Value); err != nil {
-			return sum, err
+		if !visitBuffered(stored.key) || !visit(&stored) {
+			return nil
+		}
+		if err := m.pauses.count(stored.record.Value); err != nil {
+			return err
 		}
 	}
-	return sum, it.Err()
+	visitBuffered(end)
+	return it.Err()
 }
 
-// firstLockInRanges looks for locks in the key ranges of the command's CompareRange comparisons. It returns the first
-// lock that it finds, or nil.
+// lockInRanges returns a lock on a key that blocks one of the command's comparisons of ranges, or nil.
 //
 // A lock on an absent key counts too. The lock's holder may have committed already, and be about to create the key in
-// this shard (X6).
-func (m *Machine) firstLockInRanges(c *command.Command) *lock {
+// this shard (X6). A CompareCount passes shared locks, so that the readers of a range do not abort each other.
+func (m *Machine) lockInRanges(c *command.Command) *lock {
 	for i := range c.Writes {
-		if part := &c.Writes[i]; part.Kind == command.CompareRange {
-			if l := m.firstLock(part.Key, endOfRange(part)); l != nil {
-				return l
+		var l *lock
+		switch r := &c.Writes[i]; r.Kind {
+		case command.CompareRange:
+			l = m.firstLock(r.Key, endOfRange(r))
+		case command.CompareCount:
+			l = m.exclusiveLockIn(string(r.Key), string(r.Value))
+		default: // conflict has checked its key
+		}
+		if l != nil {
+			return l
+		}
+	}
+	return nil
+}
+
+func (m *Machine) exclusiveLockIn(start, end string) *lock {
+	for _, p := range m.txns.table.parts {
+		if l := p.excludingReaders(start, end, m.state.Time); l != nil && !p.finished {
+			return l
+		}
+	}
+	return nil
+}
+
+// rangeLockOn returns a lock for a key that the command writes, if that key lies in a locked range (X37).
+//
+// Expiry and eviction pass, or steady readers of a range would stop them. They create no key, and each key that the
+// holder has seen has a lock of its own.
+func (m *Machine) rangeLockOn(c *command.Command) *lock {
+	ranged := m.txns.table.ranged
+	if len(ranged) == 0 || (!c.Kind.IsWrite() && !slices.ContainsFunc(c.Writes, isWrite)) {
+		return nil
+	}
+	for key, changes := range c.Accesses() {
+		for i, key := 0, string(key); changes && i < len(ranged); i++ {
+			if ranged[i].spans.Contains(key) {
+				return &lock{key: key, part: ranged[i]}
 			}
 		}
 	}
 	return nil
 }
 
-// endOfRange returns the exclusive end of the key range that a CompareRange command checks. The command itself holds
-// the inclusive end, in c.Value.
-func endOfRange(c *command.Command) []byte { return append(slices.Clip(c.Value), 0) }
+func isWrite(c command.Command) bool { return c.Kind.IsWrite() }
+
+// firstRangeLock returns a lock for the first key of [start, end) that lies in a locked range, or nil.
+func (m *Machine) firstRangeLock(start, end []byte) (first *lock) {
+	to := string(end)
+	for _, p := range m.txns.table.ranged {
+		if key, found := p.spans.First(string(start)); found && below(key, to) && (first == nil || key < first.key) {
+			first = &lock{key: key[:min(len(key), command.MaxKey)], part: p, isBound: true}
+		}
+	}
+	return first
+}
+
+// endOfRange returns the exclusive end of a compared range. A CompareRange holds the inclusive one.
+func endOfRange(c *command.Command) []byte {
+	if c.Kind == command.CompareCount {
+		return c.Value
+	}
+	return append(slices.Clip(c.Value), 0)
+}

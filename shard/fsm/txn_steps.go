@@ -47,16 +47,23 @@ type txns struct {
 	flushed []*Part
 }
 
-// txnLimits holds three limits for a shard: the number of prepared transactions, their total size, and the number of
+// txnLimits holds the limits of a shard, such as the number of prepared transactions, their total size, and the number of
 // stored commit decisions (X3). The limits affect outcomes, so changing a limit needs a new feature level.
 //
 // Abort decisions count towards no limit, for three reasons:
 //   - An abort must never be refused.
 //   - Its record expires within seconds.
 //   - Refused transactions are aborted, so counting aborts could keep a full shard full.
-type txnLimits struct{ parts, partBytes, commits int }
+type txnLimits struct {
+	parts, partBytes, commits int
+	// These bound the records and the bytes of strings that the ranges of one command may have (X39).
+	rangeRecords int
+	rangeBytes   uint64
+}
 
-var defaultTxnLimits = txnLimits{parts: 4096, partBytes: 64 << 20, commits: 65536}
+var defaultTxnLimits = txnLimits{
+	parts: 4096, partBytes: 64 << 20, commits: 65536, rangeRecords: command.MaxRangeRecords, rangeBytes: command.MaxTxnRead,
+}
 
 // Txns returns the table of the shard's open transactions. Every call returns the same pointer, so the caller may
 // keep it.
@@ -196,8 +203,8 @@ func (m *Machine) runAtHome(c *command.Command) (effect.Outcome, error) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
 	}
 	compared, err := m.evaluator.Compare(c)
-	if err != nil {
-		return effect.Outcome{}, err
+	if err != nil || compared.Refusal != 0 {
+		return compared, err
 	}
 	if !compared.Else && c.Step.Else {
 		compared.Else, compared.FailedHash = true, c.Step.Hash
@@ -273,7 +280,7 @@ func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Com
 	if err != nil {
 		return effect.Outcome{}, fmt.Errorf("transaction %v: %w", p.ID, err)
 	}
-	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: p.PreparedMs, level: p.level}}
+	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: p.PreparedMs, level: p.level}, WalkRanges: m.evaluator.WalkRanges}
 	out, err := run(&e, &c)
 	m.evaluator.Work += e.Work
 	m.evaluator.Copied += e.Copied

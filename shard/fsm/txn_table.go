@@ -41,6 +41,9 @@ type Txns struct {
 	partBytes int                     // the total size of the prepared transactions
 	commits   map[command.TxnID]*Decision
 	aborts    map[command.TxnID]*Decision
+
+	// ranged has the prepared transactions that lock ranges, oldest first. Readers never wait for those locks.
+	ranged []*Part
 }
 
 // Part is this shard's part of a prepared transaction over several shards. It holds the operations to run here, and
@@ -49,11 +52,12 @@ type Part struct {
 	command.Attempt
 	// PreparedMs is the time on the shard's clock at which the transaction was prepared.
 	PreparedMs uint64
-	// Hash is the hash of one of the transaction's keys in this shard.
+	// Hash is a hash of this shard. It is that of one of the transaction's keys, unless the part has a range.
 	Hash partition.Hash
 
-	data     []byte // the encoded TxnPrepare, as the engine stores it
-	locks    []lock // sorted by key
+	data     []byte        // the encoded TxnPrepare, as the engine stores it
+	locks    []lock        // sorted by key
+	spans    command.Spans // the ranges on which the part holds a shared lock
 	released atomic.Bool
 
 	// Only the goroutine that applies the shard's entries may use the following fields.
@@ -67,6 +71,8 @@ type lock struct {
 	part      *Part
 	next      *lock // next links the locks on one key, from oldest to newest. It is guarded by Txns.mu.
 	exclusive bool
+	// isBound says that the key is only the place where a locked range begins, and so may hash into another shard.
+	isBound bool
 	// expiry is the time from which a shared lock blocks readers too. That is when the key, or one of its Redis hash
 	// fields, expires. Readers would otherwise see data vanish while the transaction still relies on it.
 	//
@@ -83,6 +89,9 @@ func (l *lock) excludesReaders(nowMs uint64) bool {
 
 func (l *lock) blocker() Blocker {
 	key := []byte(l.key)
+	if l.isBound {
+		return Blocker{Part: l.part, Hash: l.part.Hash, key: key}
+	}
 	return Blocker{Part: l.part, Hash: partition.Of(key), key: key}
 }
 
@@ -98,12 +107,23 @@ func (p *Part) Keys() int { return len(p.locks) }
 const lockBytes = 128
 
 // Bytes returns the approximate memory that the prepared transaction and its locks take.
-func (p *Part) Bytes() int { return len(p.data) + lockBytes*len(p.locks) }
+func (p *Part) Bytes() int { return len(p.data) + lockBytes*(len(p.locks)+len(p.spans)) }
 
 // locksFrom returns those locks of the prepared transaction whose keys are >= start.
 func (p *Part) locksFrom(start string) []lock {
 	at, _ := slices.BinarySearchFunc(p.locks, start, func(l lock, key string) int { return cmp.Compare(l.key, key) })
 	return p.locks[at:]
+}
+
+// excludingReaders returns the part's first lock in [start, end) that blocks reads, or nil.
+func (p *Part) excludingReaders(start, end string, nowMs uint64) *lock {
+	locks := p.locksFrom(start)
+	for i := 0; i < len(locks) && below(locks[i].key, end); i++ {
+		if locks[i].excludesReaders(nowMs) {
+			return &locks[i]
+		}
+	}
+	return nil
 }
 
 // Decision records whether an attempt at a transaction over several shards has committed or aborted. Just one of
@@ -127,7 +147,7 @@ type Blocker struct {
 
 // Lock returns a description of the blocking transaction and its locked key, to be sent to a router.
 func (b Blocker) Lock() *effect.Lock {
-	return &effect.Lock{Attempt: b.Part.Attempt, PreparedMs: b.Part.PreparedMs, Hash: b.Hash, Key: b.key}
+	return &effect.Lock{Attempt: b.Part.Attempt, PreparedMs: b.Part.PreparedMs, Hash: b.Hash, Key: b.key, HasRanges: len(b.Part.spans) > 0}
 }
 
 // Loaded reports whether the machine has read the table from its space. Until then the table is empty, even if the
@@ -166,12 +186,8 @@ func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []
 	defer t.mu.RUnlock()
 	from, to := string(start), string(end)
 	for _, p := range t.parts {
-		locks := p.locksFrom(from)
-		for i := 0; i < len(locks) && below(locks[i].key, to); i++ {
-			if locks[i].excludesReaders(nowMs) {
-				into = append(into, locks[i].blocker())
-				break
-			}
+		if l := p.excludingReaders(from, to, nowMs); l != nil {
+			into = append(into, l.blocker())
 		}
 	}
 	return into
@@ -287,6 +303,9 @@ func (t *Txns) addPart(p *Part) {
 		t.lock(&p.locks[i])
 	}
 	t.parts = append(t.parts, p)
+	if len(p.spans) > 0 {
+		t.ranged = append(t.ranged, p)
+	}
 	t.prepared[p.ID] = p
 	t.partBytes += p.Bytes()
 	t.locked.Store(true)
@@ -298,6 +317,9 @@ func (t *Txns) finishPart(p *Part) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p.finished = true
+	if len(p.spans) > 0 {
+		t.ranged = slices.DeleteFunc(t.ranged, func(other *Part) bool { return other == p })
+	}
 	delete(t.prepared, p.ID)
 	t.partBytes -= p.Bytes()
 }

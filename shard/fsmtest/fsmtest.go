@@ -76,6 +76,12 @@ func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
 	if get := r.GetGet(); get != nil {
 		return s.get(get, nowMs)
 	}
+	if txn := r.GetTxn(); txn.GetQuiet() || write.HasRanges(txn) { // A router does this, and the fake ones rely on it here.
+		if d := write.CheckTxn(txn); d != nil {
+			return kvpb.ErrorResponse(d)
+		}
+		return write.FromOneShard(txn, s.Do(write.ToOneShard(r), nowMs))
+	}
 	c, known := write.CommandOf(r)
 	if !known {
 		return write.Response(&c, &effect.Outcome{Refusal: effect.Unsupported}, s.id)

@@ -89,7 +89,9 @@ func (s *Store) check(r *kvpb.Request) *kvpb.ErrorDetail {
 		hashes = append(hashes, partition.Of(key))
 	}
 	for i := 0; c.Kind.Level() >= level.Transactions && i < len(c.Writes); i++ {
-		hashes = append(hashes, partition.Of(c.Writes[i].Key))
+		if c.Writes[i].Kind != command.CompareCount {
+			hashes = append(hashes, partition.Of(c.Writes[i].Key))
+		}
 	}
 	for _, hash := range hashes {
 		if !s.hashes.Contains(hash) {

@@ -98,8 +98,9 @@ func storesData(op *kvpb.TxnOp) bool { return op.GetGet() == nil && !addsNoData(
 
 func txnParts(r *kvpb.Request) (all, run int) {
 	t := TxnOf(r)
-	all = len(t.GetCompare()) + len(t.GetThenOps()) + len(t.GetElseOps())
-	run = len(t.GetCompare()) + max(len(t.GetThenOps()), len(t.GetElseOps()))
+	compares := write.CountComparisons(t)
+	all = compares + len(t.GetThenOps()) + len(t.GetElseOps())
+	run = compares + max(len(t.GetThenOps()), len(t.GetElseOps()))
 	return all, run
 }
 

@@ -62,7 +62,14 @@ func txnResponse(c *command.Command, out *effect.Outcome, shard ident.ShardID) *
 			answers[i].Is = &kvpb.TxnAnswer_Write{Write: result.BatchItem()}
 		}
 	}
-	return &kvpb.TxnResponse{Succeeded: !out.Else, Applied: out.Applied, FailedOp: out.FailedOp, Answers: answers}
+	return &kvpb.TxnResponse{Succeeded: !out.Else, Applied: out.Applied, FailedOp: out.FailedOp, Answers: answers, Refusal: refusedIf(out.FailedBecause, shard)}
+}
+
+func refusedIf(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
+	if why == 0 {
+		return nil
+	}
+	return refused(why, shard)
 }
 
 // ReadResponse converts the outcome of a read to a GetResponse. The remaining TTL is computed from nowMs, and is at
@@ -130,8 +137,9 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the values that the batch makes would exceed %d bytes", command.MaxOutput)
 	case effect.TxnTooLarge:
 		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
-			"the transaction would return more than %d MiB of values, write more than %d MiB or read more than %d GiB; nothing was written: split it",
-			command.MaxTxnReturned>>20, command.MaxOutput>>20, command.MaxTxnRead>>30)
+			"the transaction would return more than %d MiB of values, write more than %d MiB or read more than %d GiB, "+
+				"or its ranges have more than %d records, expired ones included; nothing was written: split it",
+			command.MaxTxnReturned>>20, command.MaxOutput>>20, command.MaxTxnRead>>30, command.MaxRangeRecords)
 	case effect.EntryBudgetExceeded:
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "concurrent writes produced %d MiB of values: retry", command.MaxOutput>>20)
 	case effect.AboveLevel:

@@ -28,13 +28,18 @@ func FromTxn(a *kvpb.TxnAnswer) *kvpb.Response {
 	return FromBatch(a.GetWrite())
 }
 
-// TxnKeys yields the key of each comparison, and of each operation in both branches. The second value is true for a
-// write.
+// TxnKeys yields the key of each comparison, of each record in a range, and of each operation in both branches. The
+// second value is true for a write.
 func TxnKeys(r *kvpb.TxnRequest) iter.Seq2[[]byte, bool] {
 	return func(yield func([]byte, bool) bool) {
 		for _, c := range r.GetCompare() {
-			if !yield(c.GetKey(), false) {
+			if c.GetRange() == nil && !yield(c.GetKey(), false) {
 				return
+			}
+			for _, record := range c.GetRange().GetRecords() {
+				if !yield(record.GetKey(), false) {
+					return
+				}
 			}
 		}
 		for _, branch := range [...][]*kvpb.TxnOp{r.GetThenOps(), r.GetElseOps()} {
@@ -92,8 +97,14 @@ func OmitValues(got *kvpb.TxnResponse, why *kvpb.ErrorDetail) {
 	}
 }
 
-// CheckTxn refuses a transaction that is incomplete or exceeds a limit (T1).
+// CheckTxn refuses a transaction that is incomplete or exceeds a limit (T1, X42).
 func CheckTxn(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
+	switch {
+	case r.GetQuiet() && r.NonAtomic:
+		return invalid("a quiet transaction would hide the writes that fail alone: leave out quiet or non_atomic")
+	case r.GetQuiet():
+		return CheckLargeTxn(&kvpb.LargeTxnRequest{Txn: r})
+	}
 	if err := command.CheckTxn(countParts(r), command.MaxBatch, r.SizeVT()); err != nil {
 		return Refusal(err)
 	}
@@ -102,6 +113,9 @@ func CheckTxn(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 
 func checkParts(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	if d := checkEach("compare", r.Compare, checkCompare); d != nil {
+		return d
+	}
+	if d := checkRanges(r); d != nil {
 		return d
 	}
 	if d := checkEach("then", r.ThenOps, checkTxnOp); d != nil {
@@ -124,7 +138,7 @@ func CheckOneHash(r *kvpb.TxnRequest) *kvpb.ErrorDetail {
 }
 
 func countParts(r *kvpb.TxnRequest) int {
-	return len(r.GetCompare()) + len(r.GetThenOps()) + len(r.GetElseOps())
+	return CountComparisons(r) + len(r.GetThenOps()) + len(r.GetElseOps())
 }
 
 func checkEach[T any](list string, parts []T, check func(T) *kvpb.ErrorDetail) *kvpb.ErrorDetail {
@@ -138,6 +152,9 @@ func checkEach[T any](list string, parts []T, check func(T) *kvpb.ErrorDetail) *
 }
 
 func checkCompare(compare *kvpb.Compare) *kvpb.ErrorDetail {
+	if compare.GetRange() != nil {
+		return checkRange(compare)
+	}
 	if isEmpty(compare.GetCondition()) {
 		return invalid("the condition is empty: give absent=true, present=true, a version or a value")
 	}
@@ -177,13 +194,9 @@ func rangeCommand(r *kvpb.RangeCompare) command.Command {
 }
 
 func txnCommand(r *kvpb.TxnRequest, ranges ...*kvpb.RangeCompare) (c command.Command, ok bool) {
-	c = command.Command{
-		Kind: command.Txn, Atomic: !r.GetNonAtomic(), Number: int64(len(r.GetCompare()) + len(ranges) + len(r.GetThenOps())),
-		Writes: make([]command.Command, 0, countParts(r)+len(ranges)),
-	}
-	for _, compare := range r.GetCompare() {
-		c.Writes = append(c.Writes, compareCommand(compare))
-	}
+	parts := countParts(r) + len(ranges)
+	c = command.Command{Kind: command.Txn, Atomic: !r.GetNonAtomic(), Number: int64(parts - len(r.GetElseOps()))}
+	c.Writes = appendComparisons(make([]command.Command, 0, parts), r.GetCompare())
 	for _, compare := range ranges {
 		c.Writes = append(c.Writes, rangeCommand(compare))
 	}

@@ -32,7 +32,7 @@ type Division struct {
 type Part struct {
 	Shard ident.ShardID
 	// Hash routes requests for this Part to the right shard, even after a split. It is the hash of one of the
-	// transaction's keys in the shard.
+	// transaction's keys in the shard, or any hash of the shard if a range spans all.
 	//
 	// One shard, the home, decides whether the transaction commits. The other shards receive the home's Hash in
 	// command.Attempt.Home, so that the decision can be found later.
@@ -51,14 +51,13 @@ type Part struct {
 }
 
 // Divide divides a request into one part for each shard that holds some of its keys. The request must be a valid Txn,
-// LargeTxn or atomic BatchWrite.
-func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Division {
+// LargeTxn or atomic BatchWrite. If one of its ranges spans all shards, everyShard must have one hash of each.
+func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID, everyShard ...partition.Hash) *Division {
 	d := &Division{request: r, whole: wholeOf(r)}
 	byShard := map[ident.ShardID]*Part{}
 	var home *Part
 	var homeHash partition.Hash
-	partOf := func(key []byte, written bool) *Part {
-		hash := partition.Of(key)
+	partOf := func(hash partition.Hash, written bool) *Part {
 		shard := shardOf(hash)
 		p := byShard[shard]
 		if p == nil {
@@ -75,13 +74,25 @@ func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID) *Divisi
 		return p
 	}
 	for _, compare := range d.whole.Txn.Compare {
-		txn := partOf(compare.Key, false).Message.Txn
-		txn.Compare = append(txn.Compare, compare)
+		switch r := compare.Range; {
+		case r == nil:
+			partOf(partition.Of(compare.Key), false).compare(compare)
+		case HashesOf(r) != partition.Whole:
+			partOf(HashesOf(r).First, false).compare(compare)
+		default:
+			invariant.True(len(everyShard) > 0, "a range of all shards is divided among none")
+			for _, hash := range everyShard {
+				partOf(hash, false).compare(&kvpb.Compare{Range: &kvpb.RangeCondition{Start: r.Start, End: r.End, Prefix: r.Prefix}})
+			}
+			for _, record := range r.Records {
+				partOf(partition.Of(record.Key), false).addToLastRange(record)
+			}
+		}
 	}
 	for _, succeeded := range [...]bool{true, false} {
 		for i, op := range branchOf(d.whole.Txn, succeeded) {
 			w := ofTxnOp(op)
-			partOf(w.Key, !w.Op.IsRead()).add(op, uint32(i), succeeded)
+			partOf(partition.Of(w.Key), !w.Op.IsRead()).add(op, uint32(i), succeeded)
 		}
 	}
 	home.Hash = homeHash
@@ -102,6 +113,14 @@ func wholeOf(r *kvpb.Request) *kvpb.TxnPart {
 		txn.ThenOps = append(txn.ThenOps, &kvpb.TxnOp{Is: &kvpb.TxnOp_Write{Write: w}})
 	}
 	return &kvpb.TxnPart{Txn: txn, Batch: true}
+}
+
+func (p *Part) compare(c *kvpb.Compare) { p.Message.Txn.Compare = append(p.Message.Txn.Compare, c) }
+
+func (p *Part) addToLastRange(record *kvpb.KeyVersion) {
+	compares := p.Message.Txn.Compare
+	r := compares[len(compares)-1].Range
+	r.Records = append(r.Records, record)
 }
 
 func (p *Part) add(op *kvpb.TxnOp, position uint32, succeeded bool) {
@@ -128,7 +147,11 @@ func (d *Division) Writes() bool { return d.writes }
 // Prepare returns the TxnPrepare request for this shard's part of the transaction. It leaves the request's fields
 // Target and Session unset.
 func (p *Part) Prepare(a *kvpb.TxnAttempt) *kvpb.Request {
-	return &kvpb.Request{Call: &kvpb.Request_TxnPrepare{TxnPrepare: &kvpb.TxnPrepareRequest{Attempt: a, Part: p.Message}}}
+	m := &kvpb.TxnPrepareRequest{Attempt: a, Part: p.Message}
+	if HasRanges(p.Message.Txn) {
+		m.Hash = uint32(p.Hash)
+	}
+	return &kvpb.Request{Call: &kvpb.Request_TxnPrepare{TxnPrepare: m}}
 }
 
 // Decide builds the TxnDecide request that commits the transaction. The request is for the shard of d.Parts[0].
@@ -194,8 +217,8 @@ func (d *Division) others(succeeded bool) *kvpb.TxnBranch {
 		}
 		all.Applied = all.Applied && b.GetApplied()
 		all.TooLarge = all.TooLarge || b.GetTooLarge()
-		if !b.GetApplied() && int(b.GetFailedOp()) < len(positions) {
-			all.FailedOp = min(all.FailedOp, positions[b.GetFailedOp()])
+		if at := int(b.GetFailedOp()); !b.GetApplied() && at < len(positions) && positions[at] < all.FailedOp {
+			all.FailedOp, all.Refusal = positions[at], b.GetRefusal()
 		}
 		reported := d.reported(positions, succeeded)
 		for i, r := range b.GetResults()[:min(len(reported), len(b.GetResults()))] {

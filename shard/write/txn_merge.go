@@ -95,7 +95,12 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 
 	txn := &kvpb.TxnResponse{Succeeded: outcome.Succeeded, Applied: outcome.Home.GetApplied()}
 	if !txn.Applied {
-		txn.FailedOp = min(others.FailedOp, d.failedAtHome(outcome, atHome))
+		why := others.Refusal
+		txn.FailedOp = others.FailedOp
+		if at := d.failedAtHome(outcome, atHome); at < txn.FailedOp {
+			txn.FailedOp, why = at, outcome.Home.GetRefusal()
+		}
+		txn.Refusal = refusedIf(effect.Refusal(why), d.Parts[0].Shard)
 	}
 	for i, r := range results {
 		if r == nil {

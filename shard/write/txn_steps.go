@@ -41,7 +41,8 @@ func stepCommand(r *kvpb.Request) (c command.Command, ok bool) {
 		c.Kind, c.Quiet = command.LargeTxn, call.LargeTxn.GetQuiet()
 		return c, ok
 	case *kvpb.Request_TxnPrepare:
-		return partCommand(command.TxnPrepare, call.TxnPrepare.GetPart(), &command.Step{Attempt: AttemptOf(call.TxnPrepare.GetAttempt())})
+		m := call.TxnPrepare
+		return partCommand(command.TxnPrepare, m.GetPart(), &command.Step{Attempt: AttemptOf(m.GetAttempt()), Hash: partition.Hash(m.GetHash())})
 	case *kvpb.Request_TxnDecide:
 		return partCommand(command.TxnDecide, call.TxnDecide.GetPart(), decideStep(call.TxnDecide))
 	case *kvpb.Request_TxnFinish:
@@ -132,7 +133,7 @@ func branchMessage(b *effect.Branch) *kvpb.TxnBranch {
 		return nil
 	}
 	m := &kvpb.TxnBranch{Applied: b.Applied, FailedOp: b.FailedOp, TooLarge: b.Refusal != 0, Results: make([]*kvpb.TxnResult, len(b.Writes))}
-	m.ResultNotKept = b.Refusal == effect.ResultNotKept
+	m.ResultNotKept, m.Refusal = b.Refusal == effect.ResultNotKept, uint32(b.FailedBecause)
 	for i := range b.Writes {
 		m.Results[i] = resultMessage(&b.Writes[i], b.Time)
 		if unchanged, differs := b.Unchanged[i]; differs {

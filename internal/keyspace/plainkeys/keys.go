@@ -94,6 +94,12 @@ func (k *Keyspace) AddToRequest(r *kvpb.Request) *kvpb.ErrorDetail {
 	txn := r.GetTxn()
 	for _, compare := range txn.GetCompare() {
 		d = cmp.Or(d, k.add(&compare.Key))
+		for _, record := range compare.GetRange().GetRecords() {
+			d = cmp.Or(d, k.add(&record.Key))
+		}
+	}
+	if slices.ContainsFunc(txn.GetCompare(), func(c *kvpb.Compare) bool { return c.GetRange() != nil }) {
+		txn.Compare = k.fullRanges(txn.Compare)
 	}
 	for _, branch := range [...][]*kvpb.TxnOp{txn.GetThenOps(), txn.GetElseOps()} {
 		for _, op := range branch {

@@ -75,6 +75,9 @@ func withKey[M proto.Message](empty M, p path, key string) M {
 func TestEveryKeyOfARequestAndAResponseIsTranslated(t *testing.T) {
 	request, response := &kvpb.Request{}, &kvpb.Response{}
 	for _, p := range keyPaths(request.ProtoReflect().Descriptor()) {
+		if strings.HasPrefix(p.String(), "txn.compare.range.") {
+			continue // ranges_test.go has these
+		}
 		got := withKey(request, p, "k")
 		if d := shop.AddToRequest(got); d != nil || !proto.Equal(got, withKey(request, p, prefix+"k")) {
 			t.Errorf("Request.%v is not translated: %v, %v", p, got, d)

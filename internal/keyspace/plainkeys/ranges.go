@@ -54,6 +54,40 @@ func (k *Keyspace) DeleteRange(r *kvpb.DeleteRangeRequest, report func(*kvpb.Del
 	return remove(r, report)
 }
 
+// fullRanges converts the bounds of a transaction's ranges, whose records have full keys already. A range that has
+// the keys of other databases between its own becomes several.
+func (k *Keyspace) fullRanges(compares []*kvpb.Compare) (full []*kvpb.Compare) {
+	for _, c := range compares {
+		full = append(full, c)
+		r := c.GetRange()
+		if r == nil {
+			continue
+		}
+		parts, divided := k.Divide(r.Prefix, r.Start, r.End)
+		if !divided {
+			r.Prefix, r.Start, r.End = k.fullBounds(r.Prefix, r.Start, r.End)
+			continue
+		}
+		if len(parts) == 0 {
+			parts = []keyspace.Range{{Start: []byte{0}, End: []byte{0}}}
+		}
+		// The first part keeps the records that lie in no part, so that validation refuses them.
+		r.Prefix, r.Start, r.End = nil, parts[0].Start, parts[0].End
+		for _, part := range parts[1:] {
+			other := &kvpb.RangeCondition{Start: part.Start, End: part.End}
+			r.Records = slices.DeleteFunc(r.Records, func(record *kvpb.KeyVersion) bool {
+				moves := part.Contains(record.Key)
+				if moves {
+					other.Records = append(other.Records, record)
+				}
+				return moves
+			})
+			full = append(full, &kvpb.Compare{Range: other})
+		}
+	}
+	return full
+}
+
 // fullBounds converts a client's key range to stored keys, by prepending k.prefix. A missing bound becomes the start
 // or end of the database.
 //

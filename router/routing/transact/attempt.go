@@ -1,6 +1,7 @@
 package transact
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -68,7 +69,7 @@ const (
 )
 
 func (t *Txn) beginAttempt() phase {
-	division := write.Divide(t.wide(), func(h partition.Hash) ident.ShardID { return t.table.FindHash(h).Shard })
+	division := t.divide()
 	t.result.Shards = len(division.Parts)
 	for _, p := range division.Parts {
 		if t.doubt == nil && t.coordinator.isUnavailable(p.Shard, t.now) {
@@ -77,7 +78,7 @@ func (t *Txn) beginAttempt() phase {
 		}
 	}
 	t.result.Attempts++
-	t.result.LockedRead = !t.writes()
+	t.result.LockedRead = !t.writes() && !t.hasRanges
 	home := division.Parts[0]
 	a := &attempt{
 		id: t.coordinator.newAttempt(home.Hash, t.now), division: division,
@@ -88,6 +89,24 @@ func (t *Txn) beginAttempt() phase {
 		a.others[i] = participant{Part: p, prepare: t.send(prepare)}
 	}
 	return a
+}
+
+func (t *Txn) divide() *write.Division {
+	var everyShard []partition.Hash
+	if t.hasRanges && Hashes(t.call.Request) == partition.Whole {
+		for _, route := range t.table.Routes() {
+			everyShard = append(everyShard, route.Range.First)
+		}
+	}
+	division := write.Divide(t.wide(), func(h partition.Hash) ident.ShardID { return t.table.FindHash(h).Shard }, everyShard...)
+	t.beganUs = cmp.Or(t.beganUs, t.coordinator.storesUs(t.now))
+	// Most transactions commit at once, and need no turn (X40).
+	if t.hasRanges || t.result.Attempts > 0 {
+		for _, p := range division.Parts {
+			p.Message.BeganUs = t.beganUs
+		}
+	}
+	return division
 }
 
 func (a *attempt) advance(t *Txn) bool {
@@ -278,6 +297,8 @@ func (a *attempt) abort(t *Txn, failed *Step) {
 	case failed.moved: // the shard was replaced; the retry uses the new routes
 	case d.Lock != nil:
 		t.conflict(d.Lock)
+	case t.hasRanges && write.LacksRanges(d) != nil:
+		t.fail(write.LacksRanges(d))
 	case t.lacksTransactions(d):
 		t.coordinator.markUnavailable(failed.Pin.Shard, t.now)
 		t.unavailable(failed.Pin.Shard)

@@ -39,6 +39,9 @@ const (
 	// mode, stores delay their last responses to save a disk sync. The router holds the transaction's memory during
 	// the delay, so a larger transaction could starve other requests of memory.
 	maxBackgroundBytes = 64 << 10
+	// maxRangePause bounds the mean pause of a transaction with ranges. It must come back within the 500 ms for which
+	// a store keeps its turn (X40).
+	maxRangePause = 200 * time.Millisecond
 )
 
 // Limits of the read-only transactions in read.go.

@@ -70,6 +70,18 @@ func (c *Coordinator) pause(before int) time.Duration {
 	return backoff.Delay(c.config.FirstPause, c.config.MaxPause, before, c.config.Random())
 }
 
+// pauseAfter is the pause of a transaction with ranges. Its attempt may lock every shard, and takes as long again to
+// release them. Rivals that paused for less would meet each other every time (X41).
+func (c *Coordinator) pauseAfter(attempt time.Duration, before int) time.Duration {
+	longest := min(max(c.config.MaxPause, 8*attempt), maxRangePause)
+	return backoff.Delay(min(max(c.config.FirstPause, 2*attempt), longest), longest, before, c.config.Random())
+}
+
+// storesUs estimates the stores' time, in microseconds since 1970.
+func (c *Coordinator) storesUs(now time.Time) uint64 {
+	return uint64(now.UnixMicro() + 1000*c.aheadMs.Load())
+}
+
 func (c *Coordinator) markUnavailable(shard ident.ShardID, now time.Time) {
 	c.unavailable.Store(shard, now.Add(c.config.Unavailable))
 }

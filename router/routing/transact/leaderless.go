@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -13,32 +14,41 @@ import (
 type leaderWait struct{ step *Step }
 
 // leaderless checks whether the transaction should wait for one of its shards to elect a leader. If so, it returns
-// one of the transaction's keys in that shard, and otherwise nil. It always returns nil once such a wait has failed
+// that shard, and one of the transaction's keys there if it has any. It finds none once such a wait has failed
 // (t.cannotWait).
-func (t *Txn) leaderless() []byte {
+func (t *Txn) leaderless() (*routes.Route, []byte) {
 	if t.cannotWait {
-		return nil
+		return nil, nil
 	}
-	lacksLeader := func(key []byte) bool { return t.table.Find(key).Leaderless }
 	for _, w := range t.call.Request.GetBatchWrite().GetWrites() {
-		if key := write.Of(w).Key; lacksLeader(key) {
-			return key
+		if key := write.Of(w).Key; t.table.Find(key).Leaderless {
+			return t.table.Find(key), key
 		}
 	}
 	for key := range write.TxnKeys(t.call.Request.GetTxn()) {
-		if lacksLeader(key) {
-			return key
+		if route := t.table.Find(key); route.Leaderless {
+			return route, key
 		}
 	}
-	return nil
+	for keys := range write.Ranges(t.call.Request.GetTxn()) {
+		for _, route := range t.table.Overlapping(write.HashesOf(keys)) {
+			if route.Leaderless {
+				return route, nil
+			}
+		}
+	}
+	return nil, nil
 }
 
-func (t *Txn) beginLeaderWait(key []byte) phase {
-	route := t.table.Find(key)
+func (t *Txn) beginLeaderWait(route *routes.Route, key []byte) phase {
 	if t.givesUpAt(route.Shard) {
 		return nil
 	}
-	read := &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: &kvpb.FetchRequest{Keys: [][]byte{key}, OmitValues: true}}}
+	fetch := &kvpb.FetchRequest{OmitValues: true}
+	if key != nil {
+		fetch.Keys = [][]byte{key}
+	}
+	read := &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: fetch}}
 	return leaderWait{t.send(&Step{Request: read, Pin: parts.PinOf(route), Deadline: t.call.Deadline})}
 }
 

@@ -28,6 +28,9 @@ func (t *Txn) answer(r *kvpb.Response) {
 			t.result.Conflict = new(partition.Hash(large.FailedHash))
 		}
 	}
+	if got := r.GetTxn(); got != nil && t.silent {
+		write.Silence(t.call.Request.GetTxn(), got)
+	}
 	t.result.Response = r
 	t.work.Result = &t.result
 }
@@ -67,9 +70,12 @@ func (t *Txn) expire() {
 func (t *Txn) conflict(lock *kvpb.TxnLock) {
 	t.result.Conflicts++
 	t.result.Conflict = new(partition.Hash(lock.Hash))
-	d := kvpb.Detail(kvpb.Reason_REASON_BUSY,
-		"other transactions had locked its keys in %d of %d attempts; nothing was written: try again, or give keys that change together one {tag}",
-		t.result.Conflicts, t.result.Attempts)
+	locked, remedy := "keys", "give keys that change together one {tag}"
+	if t.hasRanges {
+		locked, remedy = "keys or ranges", "compare smaller ranges, each within one {tag}"
+	}
+	d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "other transactions had locked its %s in %d of %d attempts; nothing was written: try again, or %s",
+		locked, t.result.Conflicts, t.result.Attempts, remedy)
 	d.Shard = uint64(t.table.FindHash(partition.Hash(lock.Hash)).Shard)
 	if t.doubt == nil && t.call.MaxAborts > 0 && t.result.Conflicts >= t.call.MaxAborts {
 		t.fail(d)
@@ -87,6 +93,10 @@ func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
 
 // unavailable ends a transaction that needs a higher feature level than a shard has (X13).
 func (t *Txn) unavailable(shard ident.ShardID) {
+	if t.hasRanges {
+		t.fail(write.LacksRanges(&kvpb.ErrorDetail{Reason: kvpb.Reason_REASON_UNIMPLEMENTED, Shard: uint64(shard)}))
+		return
+	}
 	d := t.refusalBelowLevel()
 	d.Message += fmt.Sprintf(", or wait until shard %v has feature level %d (miructl cluster level)", shard, level.Transactions)
 	d.Shard = uint64(shard)

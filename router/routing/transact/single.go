@@ -4,9 +4,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/parts"
 	"github.com/miruvor/miruvor/router/routing/routes"
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
-	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -15,12 +13,12 @@ import (
 type single struct{ step *Step }
 
 // beginSingle starts a transaction whose keys all lie in one shard. Where possible it sends the client's request as
-// it is, which works even at low feature levels (X13). If a Txn request has keys with different hashes, or too many
+// it is, which works even at low feature levels (X13). If a Txn request has keys with different hashes, a range or too many
 // operations, it must be sent as the newer request type LargeTxn.
 func (t *Txn) beginSingle(route *routes.Route, oneHash bool) phase {
 	t.result.Shards = 1
 	r := t.call.Request
-	if size, _ := request.Parts(r); r.GetTxn() != nil && (!oneHash || size > command.MaxBatch) {
+	if txn := r.GetTxn(); txn != nil && (!oneHash || write.NeedsLargeTxn(txn)) {
 		if t.doubt == nil && t.coordinator.isUnavailable(route.Shard, t.now) {
 			t.unavailable(route.Shard)
 			return nil
@@ -55,6 +53,8 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 		t.answer(s.step.response)
 	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW, d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && s.step.FirstTry:
 		t.restamp(d, d.NowMs)
+	case t.hasRanges && write.LacksRanges(d) != nil:
+		t.fail(write.LacksRanges(d))
 	case t.lacksTransactions(d) && s.step.Request.GetLargeTxn() != nil:
 		t.coordinator.markUnavailable(s.step.Pin.Shard, t.now)
 		t.unavailable(s.step.Pin.Shard)
@@ -71,13 +71,7 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 func (s single) answerOneHash(t *Txn, got *kvpb.TxnResponse) {
 	txn := t.call.Request.GetTxn()
 	if t.call.Quiet {
-		gets := got.Answers[:0]
-		for i, op := range write.Branch(txn, got) {
-			if op.GetGet() != nil {
-				gets = append(gets, got.Answers[i])
-			}
-		}
-		got.Answers = gets
+		write.Silence(txn, got)
 	}
 	t.answerTxn(got, partition.Of(write.TxnKey(txn)))
 }

@@ -94,6 +94,11 @@ type Txn struct {
 	machine
 	call    Call
 	session *kvpb.Session // nil for a read-only transaction
+	// silent is the client's TxnRequest.quiet, which call.Request lacks (X42).
+	silent, hasRanges bool
+	// beganUs is when the first attempt over shards began, by the stores' time. attemptAt is when the latest phase did.
+	beganUs   uint64
+	attemptAt time.Time
 
 	// "phase" is what the transaction is doing now. It is nil during the pause before a retry.
 	phase    phase
@@ -129,9 +134,16 @@ type phase interface {
 
 // Begin creates the state machine of a transaction. Nothing is sent until the caller calls Next.
 func (c *Coordinator) Begin(call Call) *Txn {
-	t := &Txn{machine: machine{coordinator: c}, call: call}
-	if request.Writes(call.Request) {
+	txn := call.Request.GetTxn()
+	t := &Txn{machine: machine{coordinator: c}, call: call, silent: txn.GetQuiet(), hasRanges: write.HasRanges(txn)}
+	t.call.Request = write.WithoutQuiet(call.Request)
+	t.call.Quiet = call.Quiet || write.QuietAtShards(txn)
+	t.call.NoVersions = call.NoVersions || t.silent
+	writes := request.Writes(call.Request)
+	if writes {
 		t.session = call.Request.Session
+	}
+	if writes || t.hasRanges {
 		t.failedReads = maxReads
 	}
 	return t
@@ -173,6 +185,7 @@ func (t *Txn) Next(now time.Time, table *routes.Table) Work {
 // plan starts the transaction's next phase. It returns nil if it has started nothing, for example because the deadline
 // has passed.
 func (t *Txn) plan() phase {
+	t.attemptAt = t.now
 	if t.isLate() {
 		t.expire()
 		return nil
@@ -183,8 +196,8 @@ func (t *Txn) plan() phase {
 	if route, oneHash := t.onlyShard(); route != nil {
 		return t.beginSingle(route, oneHash)
 	}
-	if key := t.leaderless(); key != nil {
-		return t.beginLeaderWait(key)
+	if route, key := t.leaderless(); route != nil {
+		return t.beginLeaderWait(route, key)
 	}
 	return t.beginAttempt()
 }
@@ -200,7 +213,7 @@ func (t *Txn) onlyShard() (route *routes.Route, oneHash bool) {
 	return route, hashes.First == hashes.Last
 }
 
-// Hashes returns the lowest and the highest hash of the keys in a valid Txn or BatchWrite request.
+// Hashes returns the lowest and the highest hash of the keys and ranges in a valid Txn or BatchWrite request.
 func Hashes(r *kvpb.Request) partition.Range {
 	hashes := partition.Range{First: partition.Whole.Last}
 	add := func(key []byte) {
@@ -213,6 +226,10 @@ func Hashes(r *kvpb.Request) partition.Range {
 	}
 	for key := range write.TxnKeys(r.GetTxn()) {
 		add(key)
+	}
+	for keys := range write.Ranges(r.GetTxn()) {
+		of := write.HashesOf(keys)
+		hashes = partition.Range{First: min(hashes.First, of.First), Last: max(hashes.Last, of.Last)}
 	}
 	return hashes
 }
@@ -258,6 +275,9 @@ func (t *Txn) retry(why *kvpb.ErrorDetail) {
 
 func (t *Txn) nextPause() time.Duration {
 	t.pauses++
+	if t.hasRanges {
+		return t.coordinator.pauseAfter(t.now.Sub(t.attemptAt), t.pauses-1)
+	}
 	return t.coordinator.pause(t.pauses - 1)
 }
 

@@ -2,7 +2,9 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -69,9 +71,9 @@ func parseTxn(body []byte, maxValueBytes int64) (*kvpb.TxnRequest, *kvpb.ErrorDe
 }
 
 type txnParser struct {
-	txn           *kvpb.TxnRequest
-	parts         int
-	maxValueBytes int64
+	txn            *kvpb.TxnRequest
+	parts, records int
+	maxValueBytes  int64
 }
 
 func (p *txnParser) addAll(list string, array jsonValue) *kvpb.ErrorDetail {
@@ -102,8 +104,13 @@ func (p *txnParser) addAll(list string, array jsonValue) *kvpb.ErrorDetail {
 // because the JSON fields for the key and the condition are the same.
 func (p *txnParser) addCompare(v jsonValue) *kvpb.ErrorDetail {
 	var o operation
+	var keys jsonValue
 	err := v.fields(func(name string, v jsonValue) error {
-		if !strings.HasPrefix(name, "key") && !strings.HasPrefix(name, "if_") {
+		switch {
+		case name == "range":
+			keys = v
+			return nil
+		case !strings.HasPrefix(name, "key") && !strings.HasPrefix(name, "if_"):
 			return errUnknownField
 		}
 		return o.set(name, v)
@@ -111,11 +118,69 @@ func (p *txnParser) addCompare(v jsonValue) *kvpb.ErrorDetail {
 	if err != nil {
 		return invalid("%v", err)
 	}
-	if len(o.key) == 0 || len(o.conditionNames()) != 1 {
-		return invalid(`give "key" and exactly one of "if_absent", "if_present", "if_version" and "if_value"`)
+	if keys != nil && o.key == nil && len(o.conditionNames()) == 0 {
+		return p.addRange(keys)
+	}
+	if keys != nil || len(o.key) == 0 || len(o.conditionNames()) != 1 {
+		return invalid(`give "key" and exactly one of "if_absent", "if_present", "if_version" and "if_value", or only "range"`)
 	}
 	p.txn.Compare = append(p.txn.Compare, &kvpb.Compare{Key: o.key, Condition: o.condition()})
 	return o.checkSizes(p.maxValueBytes)
+}
+
+func (p *txnParser) addRange(v jsonValue) *kvpb.ErrorDetail {
+	r := &kvpb.RangeCondition{}
+	bounds := map[string]*[]byte{"prefix": &r.Prefix, "start": &r.Start, "end": &r.End}
+	var records jsonValue
+	err := v.fields(func(name string, v jsonValue) error {
+		switch plain, isBase64 := strings.CutSuffix(name, "_base64"); {
+		case name == "records" && v[0] != '[':
+			return v.want("an array")
+		case name == "records":
+			records = v
+			return nil
+		case bounds[plain] == nil:
+			return errUnknownField
+		case isBase64:
+			return setOnce(bounds[plain], v.base64, plain)
+		}
+		return setOnce(bounds[name], v.text, name+"_base64")
+	})
+	if err != nil {
+		return invalid("the range: %v", err)
+	}
+	if records == nil {
+		return invalid(`the range needs "records": give those of a scan, or [] if it must be empty`)
+	}
+	for _, v := range records.children() {
+		if p.records++; p.records > maxOperations {
+			return tooLarge("the ranges have more than %d records, the maximum", maxOperations)
+		}
+		record, err := parseKeyVersion(v)
+		if err != nil {
+			return invalid("records[%d]: %v", len(r.Records), err)
+		}
+		r.Records = append(r.Records, record)
+	}
+	p.txn.Compare = append(p.txn.Compare, &kvpb.Compare{Range: r})
+	return nil
+}
+
+func parseKeyVersion(v jsonValue) (*kvpb.KeyVersion, error) {
+	var o operation
+	err := v.fields(func(name string, v jsonValue) error {
+		switch name {
+		case "key", "key_base64":
+			return o.set(name, v)
+		case "version":
+			return o.set("if_version", v)
+		}
+		return errUnknownField
+	})
+	if err != nil || len(o.key) == 0 || o.ifVersion == nil {
+		return nil, cmp.Or(err, errors.New(`give "key" and "version"`))
+	}
+	return &kvpb.KeyVersion{Key: o.key, Version: *o.ifVersion}, nil
 }
 
 func (p *txnParser) addOp(branch *[]*kvpb.TxnOp, v jsonValue) *kvpb.ErrorDetail {

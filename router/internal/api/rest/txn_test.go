@@ -29,6 +29,16 @@ func TestATransactionIsParsedIntoItsThreeLists(t *testing.T) {
 	}
 }
 
+func TestARangeIsParsedWithItsRecords(t *testing.T) {
+	got, d := parseTxn([]byte(`{"compare":[{"range":{"prefix":"a","records":[]}},
+		{"range":{"start_base64":"YQ==","end":"c","records":[{"key":"b","version":"7"},{"key_base64":"YQ==","version":8}]}}]}`), 100)
+	want := fromText(t, &kvpb.TxnRequest{}, `compare{range{prefix:"a"}}
+		compare{range{start:"a" end:"c" records{key:"b" version:7} records{key:"a" version:8}}}`)
+	if d != nil || !proto.Equal(got, want) {
+		t.Errorf("%v, %v", got, d)
+	}
+}
+
 func TestOnlyAnAppliedThenBranchIsOK(t *testing.T) {
 	for _, c := range []struct {
 		response string
@@ -61,6 +71,10 @@ func TestABadPartRefusesTheTransaction(t *testing.T) {
 		{`{"compare":[{"key":"k","if_absent":false}]}`, "exactly one"},
 		{`{"compare":[{"key":"k","if_absent":true,"if_value":""}]}`, "exactly one"},
 		{`{"compare":[{"key":"k","if_present":true,"value":"v"}]}`, `"value" is not a known field`},
+		{`{"compare":[{"range":{"prefix":"k"}}]}`, `needs "records"`},
+		{`{"compare":[{"range":{"records":[{"key":"k"}]}}]}`, `records[0]: give "key" and "version"`},
+		{`{"compare":[{"range":{"records":[],"limit":1}}]}`, "not a known field"},
+		{`{"compare":[{"range":{"records":[]},"key":"k","if_absent":true}]}`, `or only "range"`},
 		{`{"then":[{"op":"get","key":"k"}],"else":[{"op":"put","key":"k"}]}`, "else[0]: put needs"},
 	} {
 		if got := h.do("POST", "/v1/txn", c[0]).want(t, http.StatusBadRequest).message(); !strings.Contains(got, c[1]) {

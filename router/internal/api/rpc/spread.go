@@ -112,7 +112,8 @@ func (s *service) recall(ctx context.Context, keys *plainkeys.Keyspace, plain *k
 	}
 	responses := make(chan *kvpb.Response, 1)
 	s.calls.Dispatcher.StartPinned(guard.ForStandby(ctx, command.RecallEpoch), dispatch.Pinned{
-		Pin: parts.PinOf(table.Find(anyKey)), Request: r, Deadline: s.calls.Deadline(ctx), Respond: func(r *kvpb.Response) { responses <- r },
+		Pin: parts.PinOf(table.Find(anyKey)), Request: write.ToOneShard(r), Deadline: s.calls.Deadline(ctx),
+		Respond: func(r *kvpb.Response) { responses <- r },
 		Moved: func(*parts.Doubt) {
 			responses <- kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "the namespace's former shard has split: retry"))
 		},
@@ -122,6 +123,7 @@ func (s *service) recall(ctx context.Context, keys *plainkeys.Keyspace, plain *k
 	if d := stored.GetError(); d.GetReason() == kvpb.Reason_REASON_INVALID_ARGUMENT && !d.IsOutcome() {
 		return nil
 	}
+	stored = write.FromOneShard(r.GetTxn(), stored)
 	former.RemoveFromResponse(stored)
 	return stored
 }

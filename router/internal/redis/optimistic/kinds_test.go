@@ -46,7 +46,7 @@ var compositeKinds = []command.Kind{command.Batch, command.Txn, command.Compare,
 // stepKinds make up transactions over any keys. The tests of packages fsm and fsmtest cover them.
 var stepKinds = []command.Kind{
 	command.LargeTxn, command.CompareRange, command.TxnPrepare, command.TxnDecide, command.TxnFinish, command.TxnAbort, command.TxnForget,
-	command.TxnPiece,
+	command.TxnPiece, command.CompareCount,
 }
 
 // collectionKinds have tests of their own, here and in package fsmtest.

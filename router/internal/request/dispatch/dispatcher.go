@@ -230,6 +230,9 @@ func (d *Dispatcher) launch(f *flight) {
 	ops, keys := request.Parts(f.req)
 	f.keys = int32(max(1, keys))
 	f.memory = int(f.bytes) + ops*opBytes
+	if f.txn != nil {
+		f.memory += f.txn.fanOutBytes
+	}
 	// Authorize the request before admitting it. Authorizing may wait for a password to be hashed, and the request
 	// should not count towards the limit on requests in flight meanwhile.
 	denied := f.authorize(guard.NoWait)

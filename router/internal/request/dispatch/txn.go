@@ -6,7 +6,9 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // transaction connects a client's request to the state machine (transact.Txn) that executes it.
@@ -28,6 +30,8 @@ type transaction struct {
 	// transaction was never counted.
 	leaveWindow func()
 	answered    bool
+	// spanning counts the ranges that go to all shards. fanOutBytes is the memory of their copies.
+	spanning, fanOutBytes int
 }
 
 // StartTxn starts a Txn or an atomic batch with the given options, and passes the result to the callback. The keys
@@ -37,6 +41,7 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 		d.metrics.multiHashBatches.Inc()
 	}
 	x := &transaction{options: o}
+	x.countRanges(d, req.GetTxn())
 	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, costlyFor: o.CostlyFor, respond: func(r *kvpb.Response) {
 		x.result.Response = r
 		respond(x.result)
@@ -44,14 +49,32 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 	d.launch(x.flight)
 }
 
-// startAtomic starts a Txn or an atomic batch. A Txn whose keys all have one hash is sent as a single request,
+func (x *transaction) countRanges(d *Dispatcher, txn *kvpb.TxnRequest) {
+	for r := range write.Ranges(txn) {
+		if write.HashesOf(r) != partition.Whole {
+			d.metrics.txns.rangesOfOneShard.Inc()
+			continue
+		}
+		d.metrics.txns.rangesOfAllShards.Inc()
+		x.spanning++
+		if table := d.cache.Table(); table != nil {
+			x.fanOutBytes += len(table.Routes()) * (opBytes + len(r.Prefix) + len(r.Start) + len(r.End))
+		}
+	}
+}
+
+// startAtomic starts a Txn or an atomic batch. A small Txn whose keys all have one hash is sent as a single request,
 // because those keys lie in one shard even after a split.
 func (d *Dispatcher) startAtomic(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	if req.GetTxn() != nil && hasOneHash(req) {
+	switch txn := req.GetTxn(); {
+	case txn == nil, !hasOneHash(req), write.NeedsLargeTxn(txn):
+		d.StartTxn(ctx, req, transact.Options{}, deadline, func(r transact.Result) { respond(r.Response) })
+	case txn.Quiet:
+		silence := func(r *kvpb.Response) { respond(write.FromOneShard(txn, r)) }
+		d.launch(&flight{dispatcher: d, ctx: ctx, req: write.WithoutQuiet(req), deadline: deadline, respond: silence})
+	default:
 		d.launch(&flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond})
-		return
 	}
-	d.StartTxn(ctx, req, transact.Options{}, deadline, func(r transact.Result) { respond(r.Response) })
 }
 
 func hasOneHash(req *kvpb.Request) bool {
@@ -133,6 +156,9 @@ func (x *transaction) finish(result *transact.Result) {
 	x.result = *result
 	f.attempts.Count = max(f.attempts.Count, result.Attempts)
 	x.releaseValues()
+	if x.spanning > 0 && result.Shards > 1 { // The call has paid for one shard.
+		f.caller.ChargeMore(x.spanning*(result.Shards-1), 0)
+	}
 	f.dispatcher.metrics.txns.record(result, f.attempts.Writes())
 	f.finish(result.Response)
 }

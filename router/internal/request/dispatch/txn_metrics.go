@@ -12,6 +12,7 @@ import (
 type txnMetrics struct {
 	committed, read, rolledBack, refused, unknown prometheus.Counter
 	attempts, conflicts, lockedReads              prometheus.Counter
+	rangesOfOneShard, rangesOfAllShards           prometheus.Counter
 	resolved                                      *prometheus.CounterVec
 }
 
@@ -22,7 +23,12 @@ func newTxnMetrics(r prometheus.Registerer) *txnMetrics {
 		Name: "miruvor_router_transactions_total",
 		Help: "Transactions over several shards by outcome: committed (either branch), read (it had no write), rolled_back, refused or unknown.",
 	}, []string{"outcome"})
+	ranges := prometheus.NewCounterVec(prometheus.CounterOpts{
+		Name: "miruvor_router_transaction_ranges_total",
+		Help: "Ranges that transactions compared, by the shards that each spans: one (it lies within a {tag} or a namespace of one shard) or all.",
+	}, []string{"shards"})
 	m := &txnMetrics{
+		rangesOfOneShard: ranges.WithLabelValues("one"), rangesOfAllShards: ranges.WithLabelValues("all"),
 		committed: outcomes.WithLabelValues("committed"), read: outcomes.WithLabelValues("read"), rolledBack: outcomes.WithLabelValues("rolled_back"),
 		refused: outcomes.WithLabelValues("refused"), unknown: outcomes.WithLabelValues("unknown"),
 		attempts: prometheus.NewCounter(prometheus.CounterOpts{
@@ -45,7 +51,7 @@ func newTxnMetrics(r prometheus.Registerer) *txnMetrics {
 			m.resolved.WithLabelValues(cause, outcome) // start at zero, so rate() sees the first increase
 		}
 	}
-	r.MustRegister(outcomes, m.attempts, m.conflicts, m.lockedReads, m.resolved)
+	r.MustRegister(outcomes, ranges, m.attempts, m.conflicts, m.lockedReads, m.resolved)
 	return m
 }
 

@@ -195,7 +195,13 @@ func (k check) batch(b *kvpb.BatchWriteRequest) *kvpb.ErrorDetail {
 // will run.
 func (k check) txn(t *kvpb.TxnRequest) (d *kvpb.ErrorDetail) {
 	for _, compare := range t.GetCompare() {
-		if d = k.key(access.Read, compare.GetKey()); d != nil {
+		if r := compare.GetRange(); r != nil {
+			start, end := write.Bounds(r)
+			d = k.span(access.Read, Span{start, end}) // The records lie within it.
+		} else {
+			d = k.key(access.Read, compare.GetKey())
+		}
+		if d != nil {
 			return d
 		}
 	}

@@ -57,10 +57,16 @@ func (q Request) operation(i int) (key []byte, writes bool) {
 // comparisons come first, followed by those of the branch that ran ("then" or "else"). If that branch has too few
 // keys for i, the result is nil and false.
 func txnOperation(txn *kvpb.TxnRequest, result *kvpb.TxnResponse, i int) (key []byte, writes bool) {
-	if i < len(txn.Compare) {
-		return txn.Compare[i].GetKey(), false
+	for _, c := range txn.Compare {
+		switch records := c.GetRange().GetRecords(); {
+		case i == 0:
+			return c.GetKey(), false // A range has none.
+		case i <= len(records):
+			return records[i-1].GetKey(), false
+		default:
+			i -= 1 + len(records)
+		}
 	}
-	i -= len(txn.Compare)
 	// Find the branch that ran. If the transaction has ended with an error, there is no result, so assume the "then"
 	// branch.
 	ops := txn.ThenOps
