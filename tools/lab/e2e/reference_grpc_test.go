@@ -20,13 +20,32 @@ A failed call carries an [ErrorDetail](#errordetail), whose reasons are explaine
 The names are those of [kv.proto](../../proto/kvpb/kv.proto), or with a prefix those of [meta.proto](../../proto/metapb/meta.proto).
 
 The services that administer a cluster are described in their files: [pd.proto](../../proto/pdpb/pd.proto),
-[admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) and [load.proto](../../proto/loadpb/load.proto).`
+[admin.proto](../../proto/pdpb/admin.proto), [access.proto](../../proto/pdpb/access.proto) and [load.proto](../../proto/loadpb/load.proto).
+This page leaves out what only miructl uses, and what passes only between routers and stores.`
+
+// internalComment matches the phrases with which kv.proto says that a call, message or field is not for applications.
+var internalComment = regexp.MustCompile(`(?i)^Set by routers|^For routers|^Likewise|for miructl|` +
+	`from (a store|stores|a router to a store)\b|not meant for clients`)
+
+// internalNames has those whose comments do not say it.
+var internalNames = []string{
+	"KV.CutChanges", "CreateCutRequest.hold_history", "CreateCutRequest.urgent", "CreateCutResponse.positions", "CreateCutResponse.gates",
+	"Record.deleted", "Record.edit", "GetResponse.now_ms", "WriteAnswer.generic", "ErrorDetail.leader", "ErrorDetail.epoch", "ErrorDetail.successors",
+}
+
+func isInternal(d protoreflect.Descriptor) bool {
+	return d != nil && (internalComment.MatchString(protoComment(d)) || slices.Contains(internalNames, protoName(d)))
+}
 
 func TestReferenceOfGRPCIsCurrent(t *testing.T) {
 	find := compileProtos(t)
-	page := grpcPage{newReferencePage("gRPC", "the .proto files", grpcIntroduction), map[string]protoreflect.Descriptor{}}
+	for _, name := range internalNames {
+		find(protoreflect.FullName("miruvor.kv.v1." + name)) // fails if the name is gone
+	}
+	kv := find("miruvor.kv.v1.KV").(protoreflect.ServiceDescriptor)
+	page := grpcPage{newReferencePage("gRPC", "the .proto files", grpcIntroduction), publicCalls(kv), map[string]protoreflect.Descriptor{}}
 	page.paragraph("## Service")
-	page.service(find("miruvor.kv.v1.KV").(protoreflect.ServiceDescriptor))
+	page.service(kv)
 	page.use(find("miruvor.kv.v1.ErrorDetail"))
 
 	page.paragraph("## Messages and enums")
@@ -64,17 +83,26 @@ func compileProtos(t *testing.T) (find func(protoreflect.FullName) protoreflect.
 	}
 }
 
+func publicCalls(s protoreflect.ServiceDescriptor) (calls []protoreflect.MethodDescriptor) {
+	for i := range s.Methods().Len() {
+		if m := s.Methods().Get(i); !isInternal(m) {
+			calls = append(calls, m)
+		}
+	}
+	return calls
+}
+
 type grpcPage struct {
 	*referencePage
-	types map[string]protoreflect.Descriptor // the messages and enums that the service uses, by protoName
+	calls []protoreflect.MethodDescriptor
+	types map[string]protoreflect.Descriptor // the messages and enums that the calls use, by protoName
 }
 
 func (p grpcPage) service(s protoreflect.ServiceDescriptor) {
 	stream := map[bool]string{true: "stream of "}
 	p.heading(s)
 	p.table("call", "request", "response", "notes")
-	for i := range s.Methods().Len() {
-		m := s.Methods().Get(i)
+	for _, m := range p.calls {
 		p.use(m.Input())
 		p.use(m.Output())
 		p.row(markdownCode(string(m.Name())),
@@ -89,10 +117,29 @@ func (p grpcPage) use(d protoreflect.Descriptor) {
 	}
 	p.types[protoName(d)] = d
 	if m, ok := d.(protoreflect.MessageDescriptor); ok {
-		for i := range m.Fields().Len() {
-			p.use(namedType(m.Fields().Get(i)))
+		for _, f := range p.publicFields(m) {
+			p.use(namedType(f))
 		}
 	}
+}
+
+func (p grpcPage) publicFields(m protoreflect.MessageDescriptor) (fields []protoreflect.FieldDescriptor) {
+	for i := range m.Fields().Len() {
+		if f := m.Fields().Get(i); !isInternal(f) && !isInternal(namedType(f)) && !p.isStoreCall(f) {
+			fields = append(fields, f)
+		}
+	}
+	return fields
+}
+
+// isStoreCall reports whether a field is a call or an answer that only stores serve. KV.Stream shares its messages
+// with the stream to a store, and serves only calls that KV also has as methods.
+func (p grpcPage) isStoreCall(f protoreflect.FieldDescriptor) bool {
+	oneof := f.ContainingOneof()
+	if oneof == nil || f.Name() == "error" || !slices.Contains([]string{"Request.call", "Response.answer"}, protoName(oneof)) {
+		return false
+	}
+	return !slices.ContainsFunc(p.calls, func(m protoreflect.MethodDescriptor) bool { return strings.EqualFold(string(m.Name()), f.JSONName()) })
 }
 
 func (p grpcPage) message(m protoreflect.MessageDescriptor) {
@@ -102,14 +149,17 @@ func (p grpcPage) message(m protoreflect.MessageDescriptor) {
 		return
 	}
 	p.table("field", "type", "notes")
-	for i := range m.Fields().Len() {
-		f := m.Fields().Get(i)
+	for _, f := range p.publicFields(m) {
 		p.row(markdownCode(string(f.Name())), fieldType(f), protoComment(f))
 	}
 }
 
 func (p grpcPage) enum(e protoreflect.EnumDescriptor) {
 	p.heading(e)
+	if e.Name() == "Reason" {
+		p.paragraph("Its values are the reasons of [Errors](errors.md), with the prefix `REASON_`.")
+		return
+	}
 	p.table("value", "number", "notes")
 	for i := range e.Values().Len() {
 		v := e.Values().Get(i)
