@@ -257,7 +257,7 @@ sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their te
 lint-reference: build $(BUF)
 	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" $(GO) test -count=1 -run '^TestReference' ./tools/lab/e2e
 
-reference: build $(BUF) ## Generate the pages on flags, metrics and gRPC in docs/reference.
+reference: build $(BUF) ## Generate the pages on flags, settings, metrics, health and gRPC in docs/reference.
 	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" E2E_UPDATE=1 $(GO) test -count=1 -run '^TestReference' ./tools/lab/e2e
 
 interfaces: build ## Add new verbs, flags, settings, routes, Redis commands and metrics to the list that lint protects.

@@ -1,73 +1,73 @@
 package pdpb
 
 // These are the kinds of Finding, which is an issue or a notice in the cluster's health report.
-// docs/operations/monitoring.md explains each.
+// `make reference` copies their comments into docs/reference/health.md.
 const (
-	FindingStoreLink         = "store_link"
-	FindingRouterLink        = "router_link"
-	FindingLinksPending      = "links_pending"
-	FindingStoreMissing      = "store_missing"
-	FindingStoreSucceeded    = "store_succeeded"
-	FindingRouterLost        = "router_lost"
-	FindingRequestsTimeOut   = "requests_time_out"
-	FindingReplicaRebuilding = "replica_rebuilding"
-	FindingSyncLagWaived     = "sync_lag_waived"
-	FindingRoomNeeded        = "room_needed"
-	FindingConflict          = "conflict"
-	FindingTxnStuck          = "txn_stuck"
-	FindingShardTimeAhead    = "shard_time_ahead"
-	FindingKeysExpiredEarly  = "keys_expired_early"
-	FindingQuotaIgnored      = "quota_ignored"
+	FindingStoreLink         = "store_link"         // a store cannot reach another that runs
+	FindingRouterLink        = "router_link"        // a router cannot reach a store that runs
+	FindingLinksPending      = "links_pending"      // links between stores have been down for less than 4 s, as after a start
+	FindingStoreMissing      = "store_missing"      // a store is disconnected or down
+	FindingStoreSucceeded    = "store_succeeded"    // a new store is taking the place of this one
+	FindingRouterLost        = "router_lost"        // a router fell silent without announcing a stop
+	FindingRequestsTimeOut   = "requests_time_out"  // the requests of routers keep timing out
+	FindingReplicaRebuilding = "replica_rebuilding" // a suspended replica is being rebuilt from a good copy
+	FindingSyncLagWaived     = "sync_lag_waived"    // new writes reach only a minority of disks until a rebuild ends
+	FindingRoomNeeded        = "room_needed"        // a store has no room for a second copy of a shard that it must rebuild
+	FindingConflict          = "conflict"           // processes disagree about the cluster's past, as after a start on copied volumes
+	FindingTxnStuck          = "txn_stuck"          // a transaction has held locks for over 10 s; the entry has the shard that decides it
+	FindingShardTimeAhead    = "shard_time_ahead"   // the time of shards is ahead of the stores' clocks, so their keys do not expire
+	FindingKeysExpiredEarly  = "keys_expired_early" // clocks that were ahead may have ended TTLs early
+	FindingQuotaIgnored      = "quota_ignored"      // a router or placement driver is too old for quotas of storage
 
-	FindingDurabilityChanging = "durability_changing"
-	FindingLeasesChanging     = "leases_changing"
-	// FindingFlagIgnored means that a placement driver's command-line flag has no effect. Usually the cluster still
-	// counts as healthy. It counts as unhealthy if the flag asks for writes to survive a power failure, but the
-	// actual settings do not guarantee that.
+	FindingDurabilityChanging = "durability_changing" // a change of raft.log or wal.sync waits for stores
+	FindingLeasesChanging     = "leases_changing"     // a change of reads.lease waits for stores, or must be repeated
+	// FindingFlagIgnored means that a daemon's flag has no effect, because the cluster's settings differ from it.
+	// That is only a note, unless the flag asks for writes to survive a power failure and the settings do not
+	// guarantee that.
 	FindingFlagIgnored = "flag_ignored"
 
-	NoticeStoreAvoided = "store_avoided"
-	NoticeStopGranted  = "stop_granted"
+	NoticeStoreAvoided = "store_avoided" // a slow or unsteady store gets no leaders or new replicas
+	NoticeStopGranted  = "stop_granted"  // a store holds the grant to stop
 
-	FindingBackupLate = "backup_late"
-	// FindingBackupLacksBase means that incremental backups are being taken, but there is no full backup to apply
-	// them to. If the full backup is already being written, the cluster still counts as healthy.
+	FindingBackupLate = "backup_late" // a continuous backup writes no deltas
+	// FindingBackupLacksBase means that a continuous backup cannot restore the present. That is only a note while
+	// the first base of a chain is being written.
 	FindingBackupLacksBase = "backup_lacks_base"
-	NoticeBackupFailed     = "backup_failed"
-	NoticeBackupBroken     = "backup_chain_ended"
+	NoticeBackupFailed     = "backup_failed"      // a backup process has met an error, and will try again
+	NoticeBackupBroken     = "backup_chain_ended" // a continuous backup has begun a new chain
 
-	FindingReplicaDiffers   = "replica_differs"
-	FindingReplicasDisagree = "replicas_disagree"
-	FindingKeptCopy         = "kept_copy"
+	FindingReplicaDiffers   = "replica_differs"   // a replica holds other data than the majority
+	FindingReplicasDisagree = "replicas_disagree" // replicas differ, and no majority agrees
+	FindingKeptCopy         = "kept_copy"         // a store keeps a copy that may hold writes which the cluster lacks
 
-	FindingReadOnly       = "read_only"
-	NoticeStandby         = "standby"
-	FindingStandbyLate    = "standby_late"
-	FindingStandbyStopped = "standby_stopped"
+	FindingReadOnly       = "read_only"       // the cluster was made read-only
+	NoticeStandby         = "standby"         // the cluster is a standby
+	FindingStandbyLate    = "standby_late"    // the standby is behind or half loaded, or may lack keys
+	FindingStandbyStopped = "standby_stopped" // the standby has stopped, and needs a decision
 
-	FindingNamespaceRestoring = "namespace_restoring"
+	FindingNamespaceRestoring = "namespace_restoring" // a namespace is closed while a backup replaces its keys
 
-	NoticeKeyspacesBlocked  = "keyspaces_blocked"
-	NoticeNamespaceRemoving = "namespace_removing"
-	NoticeNamespaceFull     = "namespace_full"
-	NoticeNamespaceHot      = "namespace_hot"
-	NoticeNamespaceLarge    = "namespace_large"
-	NoticeNamespaceShared   = "namespace_shared"
+	NoticeKeyspacesBlocked  = "keyspaces_blocked"  // keys with reserved prefixes prevent databases and namespaces
+	NoticeNamespaceRemoving = "namespace_removing" // a namespace is being removed
+	NoticeNamespaceFull     = "namespace_full"     // a namespace has reached its quota of keys or storage
+	NoticeNamespaceHot      = "namespace_hot"      // a namespace of one shard gets so many requests that it should be spread
+	NoticeNamespaceLarge    = "namespace_large"    // a namespace of one shard is so large that it should be spread
+	NoticeNamespaceShared   = "namespace_shared"   // a busy or large namespace shares its shard with others
 
-	NoticeSpreading        = "namespace_spreading"
-	FindingSpreadAbandoned = "spread_abandoned"
+	NoticeSpreading        = "namespace_spreading" // a namespace is being spread
+	FindingSpreadAbandoned = "spread_abandoned"    // the command that spreads a namespace has stopped before its end
 
-	NoticeLimitRefusals = "limit_refusals"
+	NoticeLimitRefusals = "limit_refusals" // Redis commands keep meeting a limit that Redis lacks
 
-	NoticeIsolationUnused      = "isolation_unused"
-	NoticeIsolationEndedSplits = "isolation_ended_splits"
+	NoticeIsolationUnused      = "isolation_unused"       // the shard of an isolated namespace has outlived it
+	NoticeIsolationEndedSplits = "isolation_ended_splits" // isolations have filled a store with replicas, so its shards do not split
 
-	NoticeSplitOneNamespace = "split_one_namespace"
-	NoticeSplitOff          = "split_off"
-	NoticeSplitOneTag       = "split_one_tag"
-	NoticeSplitNeedsStores  = "split_needs_stores"
-	NoticeSplitUnderScans   = "split_under_scans"
-	NoticeSplitFailing      = "split_failing"
+	NoticeSplitOneNamespace = "split_one_namespace" // a shard does not split, because one namespace holds most of it
+	NoticeSplitOff          = "split_off"           // a shard is above split.bytes, and automatic splits are off
+	NoticeSplitOneTag       = "split_one_tag"       // a shard does not split, because one key or tag holds most of it
+	NoticeSplitNeedsStores  = "split_needs_stores"  // a store has split.max-replicas, or no room for twice the size of a shard
+	NoticeSplitUnderScans   = "split_under_scans"   // splits wait, because short scans over all shards were over 5 % of a day's requests
+	NoticeSplitFailing      = "split_failing"       // three attempts to split a shard were aborted
 )
 
 // SplitNotices lists the kinds of health notice that explain why a shard is not being split although it needs to be.
