@@ -74,12 +74,12 @@ func TestEveryBudgetIsUnderTheCeiling(t *testing.T) {
 	if joined, all := strings.Count(metrics, "memory_used_bytes{"), reflect.TypeFor[plans.Accounts]().NumField(); joined != all {
 		t.Errorf("budgets have joined %d of %d accounts", joined, all)
 	}
-	manual, _ := os.ReadFile("../docs/operations/sizing.md")
+	manual, _ := os.ReadFile("../docs/reference/memory.md")
 	for name, accounts := range joinedBudgets {
 		for account := range strings.FieldsSeq(accounts) {
 			joined, documented := strings.Contains(metrics, `budget="`+account+`"`), strings.Contains(string(manual), "`"+account+"`")
 			if !declared[name] || !joined || !documented {
-				t.Errorf("%s with the account %s: exists %v, has joined %v, is in sizing.md %v", name, account, declared[name], joined, documented)
+				t.Errorf("%s with the account %s: exists %v, has joined %v, is in memory.md %v", name, account, declared[name], joined, documented)
 			}
 		}
 	}

@@ -42,7 +42,7 @@ func TestTwoReleasesLeaveAnIntactDriverOfTheOldOneOut(t *testing.T) {
 	}
 }
 
-// The test follows "The PDs have different histories" in docs/operations/placement-driver.md.
+// The test follows "Different histories" in docs/operations/placement-driver.md.
 func TestEndToEndTwoEmptyDriversLeaveAnIntactOneOut(t *testing.T) {
 	skipIfShort(t)
 	c, drivers := planWithDrivers(t, 3)
