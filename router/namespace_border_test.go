@@ -28,8 +28,9 @@ import (
 
 const ownKey = "{__ns:shop__}3:k"
 
-// foreignKeys lie in the root, in another namespace, and in namespaces whose prefixes resemble that of shop.
-var foreignKeys = []string{"k", "__db:3__:k", "{__ns:wiki__}3:k", "__ns:shop__:3:k", "{__ns:shop2__}3:k"}
+// foreignKeys lie in the root, in another namespace, and in namespaces whose prefixes resemble that of shop. A tenant
+// cannot name the root's database 0, because a key without a prefix is its own.
+var foreignKeys = []string{"__db:3__:k", "{__ns:wiki__}3:k", "__ns:shop__:3:k", "{__ns:shop2__}3:k"}
 
 // openTenants returns a router, the token of a user with every role in shop, and that of an administrator.
 func openTenants(t *testing.T) (h *livetest.Fixture, tenant, admin string) {
@@ -156,7 +157,7 @@ func checkBorderCalls(t *testing.T, h *livetest.Fixture, tenant, admin string) {
 			}
 		}
 	}
-	for _, text := range []string{``, `prefix: "{__ns:shop"`, `start: "{__ns:shop__}"`, `end: "{__ns:shop__~"`} {
+	for _, text := range []string{`prefix: "{__ns:shop"`, `start: "{__ns:shop__}"`, `end: "{__ns:shop__~"`} {
 		for _, method := range []string{kvpb.KV_Scan_FullMethodName, kvpb.KV_Watch_FullMethodName, kvpb.KV_DeleteRange_FullMethodName} {
 			if !isDenied(withToken(t, tenant), t, h, method, text) {
 				t.Errorf("%s of {%s} is allowed", method, text)

@@ -75,6 +75,41 @@ func TestEveryCallUsesPlainKeys(t *testing.T) {
 	}
 }
 
+func TestTheCredentialsOfANamespaceAloneSelectIt(t *testing.T) {
+	withAndWithoutAuthentication(t, func(t *testing.T, h *livetest.Fixture, tenant, admin string) {
+		const plain, full = "k", "{__ns:shop__}0:k"
+		c := h.Client(t, client.Options{Token: tenant})
+		events, err := c.StartWatch(t.Context(), client.Watch{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, key := range []string{plain, full, plain} { // on one stream
+			w, err := c.Put(t.Context(), []byte(key), nil, client.ReturnPrevious())
+			if err != nil || (w.Previous != nil && string(w.Previous.Key) != key) {
+				t.Errorf("%s: %+v, %v", key, w.Previous, err)
+			}
+			if got := scannedKeys(t, c, client.Range{Prefix: []byte(key)}); !slices.Equal(got, []string{key}) {
+				t.Errorf("the prefix %s has %q", key, got)
+			}
+		}
+		for e, err := range events {
+			if err != nil || (e.Kind == client.EventPut && string(e.Key) != plain) {
+				t.Errorf("the watch yields %q, %v", e.Key, err)
+			}
+			if e.Kind == client.EventPut {
+				break
+			}
+		}
+		_, err = c.Txn(t.Context(), client.Txn{Then: []client.Op{client.PutOp([]byte("a"), nil), client.PutOp([]byte(full), nil)}})
+		if !strings.Contains(fmt.Sprint(err), "either all its keys") {
+			t.Errorf("plain and full keys in one request: %v", err)
+		}
+		if got := scannedKeys(t, h.Client(t, client.Options{Token: admin}), client.Range{}); !slices.Equal(got, []string{full}) {
+			t.Errorf("the cluster has %q", got)
+		}
+	})
+}
+
 // firstPlainResponse returns the response or the error of a call of KV as text without blanks.
 func firstPlainResponse(ctx context.Context, t *testing.T, h *livetest.Fixture, name, text string) string {
 	t.Helper()
@@ -110,7 +145,7 @@ func TestEveryRouteUsesPlainKeys(t *testing.T) {
 		if !strings.Contains(target, "?") {
 			target += "?"
 		}
-		for selection, denied := range map[string]bool{"": true, "&namespace=wiki": true, "&namespace=shop&database=3": false, "&database=3": false} {
+		for selection, denied := range map[string]bool{"": false, "&namespace=wiki": true, "&namespace=shop&database=3": false, "&database=3": false} {
 			url, body := "http://"+h.Router.HTTPAddr()+target+selection, strings.NewReader(strings.ReplaceAll(example[1], "KEY", "k"))
 			request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, url, body)
 			request.Header.Set("Authorization", "Bearer "+tenant)
@@ -169,7 +204,7 @@ func TestAUserOfANamespaceNeedsNoRoleForItsOwnKeysWhileAuthenticationIsOff(t *te
 		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
 		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
 	})
-	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("root")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
+	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("__db:1__:k")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
 		t.Errorf("a key of the root: %v", err)
 	}
 	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {

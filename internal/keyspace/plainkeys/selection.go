@@ -8,6 +8,7 @@
 //	to change                               edit
 //	how a client selects; its metadata      selection.go
 //	keys of requests, responses, changes    keys.go
+//	whether a request has full keys         fullkeys.go
 //	scans and range deletions               ranges.go
 //	which selection a caller may make       router/internal/tenant/guard/selection.go
 //

@@ -52,7 +52,7 @@ func TestEndToEndAnApplicationMovesFromRedisIntoANamespace(t *testing.T) {
 	c.expect("import redis "+addr+" --namespace shop", 0, "1 in database 0, 1 in database 3")
 	expectRedis(t, in(shop, 0), "get k", "zero")
 	expectRedis(t, in(shop, 3), "hget k f", "three")
-	c.expect("kv get k --token-file @shop", 3, "belong to namespace shop")
+	c.expect("kv get k --token-file @shop", 0, "zero")
 	c.expect("cluster status --token-file @shop", 3, "needs the role monitor")
 	c.expect("namespace show shop --token-file @shop", 0, "2 keys")
 

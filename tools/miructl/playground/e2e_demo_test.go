@@ -60,12 +60,12 @@ func expectText(t *testing.T, got, want string) {
 
 func TestEndToEndTheDemoTokenStaysInItsNamespace(t *testing.T) {
 	d := startDemo(t)
-	expectText(t, d.put(t, "hello"), "403")
-	d.put(t, "a?database=0")
+	expectText(t, d.put(t, "__db:1__:hello"), "403")
+	d.put(t, "a")
 	expectText(t, d.redis.Do("get", "a"), "by-http")
 	for line, want := range map[string]string{
-		"kv put hello mine":         "miructl kv --namespace demo",
-		"kv scan":                   "belong to namespace demo",
+		"kv get a":                  "by-http",
+		"kv scan":                   "a by-http",
 		"kv get a --namespace demo": "by-http",
 		"kv get {__ns:demo__}0:a":   "by-http",
 		"namespace show demo":       "1 key",

@@ -35,6 +35,9 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
+	if !plainkeys.HasFullKey(b.writes) {
+		ctx = guard.SelectOwn(ctx, b.reads)
+	}
 	caller := guard.From(ctx)
 	keys, d := caller.Keyspace(ctx, "batch_get")
 	if d == nil {

@@ -24,6 +24,9 @@ func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.
 	if r.OneMoment && r.Stale != nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a read of one moment cannot be stale: give one_moment or stale")
 	}
+	if len(r.Keys) > 0 { // an empty batch only tests the credentials
+		ctx = guard.SelectOwn(ctx, r)
+	}
 	keys, d := guard.From(ctx).Keyspace(ctx, "batch_get")
 	if d == nil {
 		r.Keys, d = keys.FullKeys(r.Keys)

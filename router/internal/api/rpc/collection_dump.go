@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
@@ -24,6 +25,7 @@ func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResp
 	if len(r.Stretches) > collection.MaxStretches {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)
 	}
+	ctx = guard.SelectOwn(ctx, r)
 	key, d := fullKey(ctx, "dump", r.Key)
 	if d != nil {
 		return nil, kvpb.Error(d)

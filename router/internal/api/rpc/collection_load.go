@@ -17,6 +17,7 @@ import (
 // Load writes one chunk of a collection's elements, as returned by Dump. If the request has an expiry, that is set in
 // the same atomic step.
 func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResponse, error) {
+	ctx = guard.SelectOwn(ctx, r)
 	loads, d := s.admitLoads(ctx, r)
 	if d != nil {
 		return nil, kvpb.Error(d)
@@ -39,6 +40,7 @@ func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvp
 	if d := write.Refusal(command.CheckBatch(len(r.Loads), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)
 	}
+	ctx = guard.SelectOwn(ctx, r.Loads)
 	loads, d := s.admitLoads(ctx, r.Loads...)
 	if d != nil {
 		return nil, kvpb.Error(d)

@@ -218,6 +218,7 @@ func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreaming
 	if r.Stale != nil {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut cannot be stale: only one store has each shard's part")
 	}
+	ctx = guard.SelectOwn(ctx, r)
 	keys, d := guard.From(ctx).Keyspace(ctx, "scan")
 	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, call.SizeVT())); d != nil {
 		return kvpb.Error(d)

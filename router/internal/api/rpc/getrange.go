@@ -4,12 +4,14 @@ import (
 	"context"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
 // GetRange returns a string's version, and its bytes first to last as the value. It serves HTTP's header Range.
 func (s *service) GetRange(ctx context.Context, get *kvpb.GetRequest, first, last int64) (*kvpb.GetResponse, error) {
+	ctx = guard.SelectOwn(ctx, get)
 	key, d := fullKey(ctx, "get", get.Key)
 	if d != nil {
 		return nil, kvpb.Error(d)

@@ -34,6 +34,7 @@ func newService(c Config) *service {
 
 // Do executes one request and waits for its response.
 func (s *service) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
+	ctx = guard.SelectOwn(ctx, r)
 	keys, d := guard.From(ctx).Keyspace(ctx, "request")
 	if d == nil && guard.From(ctx).PredatesSpread(r.Session) {
 		if stored := s.recall(ctx, keys, r); stored != nil {

@@ -62,6 +62,7 @@ func (s *service) sendScanned(stream grpc.ServerStream, m *kvpb.ScanResponse) er
 
 // Records runs a scan, and passes the records to the callback in batches. The scan counts against the caller's quota.
 func (s *service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+	ctx = guard.SelectOwn(ctx, r)
 	keys, d := guard.From(ctx).Keyspace(ctx, "scan")
 	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, r.SizeVT())); d != nil {
 		return kvpb.Error(d)
@@ -73,7 +74,7 @@ func (s *service) Records(ctx context.Context, r *kvpb.ScanRequest, send func(*k
 
 // DeleteRange deletes a range of keys, and streams its progress to the client.
 func (s *service) DeleteRange(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
-	ctx := stream.Context()
+	ctx := guard.SelectOwn(stream.Context(), r)
 	keys, d := guard.From(ctx).Keyspace(ctx, "delete_range")
 	if d = cmp.Or(d, calls.ChargeMany(ctx, "delete_range", 1, r.SizeVT())); d != nil {
 		return kvpb.Error(d)

@@ -36,10 +36,17 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 
 func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 	received := time.Now()
-	caller := guard.From(ctx)
-	keys, refused := caller.Keyspace(ctx, "stream")
-	refused = cmp.Or(refused, claimSlot(ctx))
+	unclaimed := claimSlot(ctx)
+	var caller *guard.Caller
+	var keys *plainkeys.Keyspace
+	var refused *kvpb.ErrorDetail
 	for _, r := range requests {
+		ctx := guard.SelectOwn(ctx, r)
+		if next := guard.From(ctx); next != caller {
+			caller = next
+			keys, refused = caller.Keyspace(ctx, "stream")
+			refused = cmp.Or(refused, unclaimed)
+		}
 		if refused != nil {
 			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})
 			continue

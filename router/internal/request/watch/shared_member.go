@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // member is one of many watches that share a gRPC stream. It is always in one of three states:
@@ -37,7 +38,7 @@ const (
 )
 
 func newMember(s *shared, id uint64, r *kvpb.WatchRequest) (*member, *kvpb.ErrorDetail) {
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, cancel := context.WithCancel(guard.SelectOwn(s.ctx, r))
 	w, d := s.hub.open(ctx, r, Sink{Budget: s.stream.Budget, Copies: 1}, s)
 	if d != nil {
 		cancel()

@@ -104,7 +104,7 @@ type watch struct {
 //
 // Once the sink has received a message with a resume token, the watch misses no later write.
 func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {
-	w, d := h.open(ctx, r, sink, nil)
+	w, d := h.open(guard.SelectOwn(ctx, r), r, sink, nil)
 	if d != nil {
 		return kvpb.Error(d)
 	}

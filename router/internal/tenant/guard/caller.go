@@ -44,6 +44,8 @@ type Caller struct {
 
 	selection *selection   // the namespace and database that were passed to Select; may be nil
 	fullKeyAt atomic.Int64 // the Unix time at which NoteFullKeys last recorded the caller
+	// own is the same client with database 0 of its namespace selected. SelectOwn creates it.
+	own atomic.Pointer[Caller]
 
 	mu          sync.Mutex // held while the caller's cached permissions (view) are recomputed
 	credentials *access.Credentials

@@ -40,6 +40,36 @@ func (c *Caller) Select(namespace, database, confirmed []string) {
 	c.view.Store(nil)
 }
 
+// SelectOwn returns the context for one gRPC or HTTP request, given a message that has all its keys. If the credentials
+// belong to a namespace, the client has selected nothing, and none of the keys is a full key, the context's caller has
+// selected database 0 of that namespace. Without a selection the rights would refuse each of these keys.
+//
+// The choice is made for each request, because a client with full keys may send a stray plain one on the same stream.
+func SelectOwn(ctx context.Context, message any) context.Context {
+	c := From(ctx)
+	if c.selection != nil || !c.maySelect() {
+		return ctx
+	}
+	// A stream keeps the selection once it has used it. So it is refused if its user leaves the namespace, and does not
+	// continue in the root.
+	own, v := c.own.Load(), c.current()
+	if (own == nil && (v.user == nil || v.namespace == nil || v.err != nil)) || plainkeys.HasFullKey(message) {
+		return ctx
+	}
+	if own == nil {
+		c.own.CompareAndSwap(nil, c.withOwnSelected(v))
+	}
+	return With(ctx, c.own.Load())
+}
+
+func (c *Caller) withOwnSelected(v *view) *Caller {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	own := &Caller{guard: c.guard, listener: c.listener, remote: c.remote, credentials: c.credentials, certificate: c.certificate, selection: &selection{}}
+	own.view.Store(own.selection.apply(v))
+	return own
+}
+
 // Keyspace returns the translation between the client's keys and the stored keys. The result is nil if the client has
 // selected no namespace or database. It waits while the namespace switches its layout.
 func (c *Caller) Keyspace(ctx context.Context, action string) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
@@ -115,8 +145,8 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 	return plainkeys.New(access.NamespaceOf(namespace).Database(s.Database), policy.HasKeyspaces())
 }
 
-// forgotSelection helps to word a permission error. It guesses whether a gRPC or HTTP client has forgotten to select
-// its namespace. The result is true if all of these hold:
+// forgotSelection helps to word a permission error. It guesses whether a gRPC or HTTP client has mixed plain and full
+// keys in one request (see SelectOwn). The result is true if all of these hold:
 //   - The client's user belongs to a namespace.
 //   - The client has selected no namespace.
 //   - The key has no namespace or database prefix.
@@ -124,14 +154,15 @@ func (k check) forgotSelection(key []byte) bool {
 	if k.namespace == nil || k.keys != nil || keyspace.Reserved(key) {
 		return false
 	}
-	return k.caller.listener == "grpc" || k.caller.listener == "http"
+	return k.caller.maySelect()
 }
+
+func (c *Caller) maySelect() bool { return c.listener == "grpc" || c.listener == "http" }
 
 func (k check) refuseWithoutSelection(target string) *kvpb.ErrorDetail {
 	name := k.namespace.Name
 	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED,
-		"these credentials belong to namespace %s, and the request names %s outside it: give the client the option namespace "+
-			"(miructl kv --namespace %[1]s, HTTP ?namespace=%[1]s), or begin each key with %[3]s",
+		"these credentials belong to namespace %s, and the request names %s outside it: begin either all its keys with %s, or none",
 		name, target, access.NamespaceOf(k.namespace).Database(0).Prefix())
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }
