@@ -33,7 +33,7 @@ func (r *Request) readFeedPage() {
 	maxBytes := r.page.MaxBytes()
 	// If there is no memory for a full page, try a short page, which need not queue behind large replies.
 	if !r.reserveReply(maxBytes) {
-		maxBytes = min(maxBytes, shortPageBytes)
+		maxBytes = max(min(maxBytes, shortPageBytes), r.page.MinBytes())
 		if !r.reserveReply(maxBytes) {
 			r.awaitReservation()
 			return

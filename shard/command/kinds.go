@@ -127,6 +127,11 @@ const (
 	// CompareCount is a comparison inside a LargeTxn or a part. It holds if [Command.Key, Command.Value) has
 	// Command.Number unexpired records. An empty bound leaves that end open (X36).
 	CompareCount
+	// FeedKeepValues makes the shard record its changes and keep their values if Command.Number is 1. If it is 0, the
+	// shard keeps no further values (F24). It has no key.
+	FeedKeepValues
+	// FeedTrimValues deletes the kept values whose numbers are below Command.Number (F25). It has no key.
+	FeedTrimValues
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -179,6 +184,8 @@ var kinds = [math.MaxUint8 + 1]struct {
 	SetGate:        {level: level.Spread, operands: numberAndValue},
 	EndRedating:    {level: level.TimeJumps, operands: signedNumber},
 	CompareCount:   {level: level.Ranges, operands: numberAndValue},
+	FeedKeepValues: {level: level.WholeCommits, operands: signedNumber},
+	FeedTrimValues: {level: level.WholeCommits, operands: signedNumber},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.

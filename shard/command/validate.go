@@ -72,7 +72,7 @@ func (c *Command) checkKey() error {
 			return nil
 		}
 		return fmt.Errorf("a fence takes no key, no session, and returns nothing")
-	case FeedSet, FeedTrim:
+	case FeedSet, FeedTrim, FeedKeepValues, FeedTrimValues:
 		return c.checkFeed()
 	case DeleteRange:
 		if len(c.Key) <= MaxKey && len(c.Value) <= MaxKey {

@@ -25,6 +25,7 @@
 //	when keys count as expired early              time_jumps.go
 //	when expired keys are reaped                  kvnode/store/upkeep/expiry.go
 //	the history of changes; its pages             feed.go, feed_format.go; feed_page.go, feed_recent.go
+//	the values that are kept for whole commits    feed_values.go
 //	valid membership changes                      plan.go, configuration.go
 //	a split: its end; what a child inherits       split_end.go; split_inherit.go
 //	its copy; the writes during the copy          split_copy.go; split_track.go

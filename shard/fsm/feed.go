@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -37,6 +38,10 @@ type feed struct {
 	// "trimmed" is how many old records the next Flush must delete. Their numbers come directly before History.First.
 	trimmed       uint64
 	boundsChanged bool
+	// newValues holds the values that were kept since the last Flush, whose numbers come directly before Values.Next.
+	// trimmedValues is to the values what "trimmed" is to the records.
+	newValues     []historyRecord
+	trimmedValues uint64
 
 	// unpublished is set when the shard's history of recent writes has changed, but the store has not been told yet.
 	// The store asks by calling TakeHistory.
@@ -57,6 +62,7 @@ type History struct {
 	// been deleted again.
 	recordedBytes, trimmedBytes uint64
 
+	Values KeptValues
 	recent recent
 }
 
@@ -92,13 +98,24 @@ func (m *Machine) record(writes []write) {
 	if !leads {
 		f.recent = recent{}
 	}
+	var remaining uint64
 	for i := range writes {
+		if remaining == 0 {
+			remaining = commitLength(writes[i:])
+		}
 		if len(f.tail.changes) == 0 || len(f.tail.changes) >= limit || f.tail.last != version {
 			f.beginRecord(version + 1)
 		}
 		limit = maxRecordBytes
 		version++
 		change := writes[i].change()
+		if m.state.Level >= level.WholeCommits {
+			change.Remaining = remaining
+		}
+		remaining--
+		if writes[i].keepsValue {
+			change.Kept = f.keep(change.Value, version, m.state.Time)
+		}
 		f.add(&change, version, m.state.Time)
 		if leads {
 			// A leader also keeps its newest changes in memory, to serve watches quickly. Add this change there, but
@@ -107,6 +124,15 @@ func (m *Machine) record(writes []write) {
 			f.recent.add(&change, version)
 		}
 	}
+}
+
+// commitLength returns how many of the writes belong to the commit of the first.
+func commitLength(writes []write) uint64 {
+	n := 1
+	for n < len(writes) && writes[n].commit == writes[0].commit {
+		n++
+	}
+	return uint64(n)
 }
 
 func (f *feed) beginRecord(first uint64) {
@@ -169,6 +195,7 @@ func (m *Machine) setRecording(on bool) {
 		return
 	}
 	f.Recording = on
+	f.Values.Keeping = false
 	f.recent = recent{}
 	f.Floor = m.state.Version()
 	f.Version = f.Floor
@@ -239,6 +266,7 @@ func (m *Machine) flushFeed(b engine.Batch) {
 		m.key = keys.AppendHistory(m.key[:0], number)
 		b.Delete(space, m.key)
 	}
+	m.flushValues(b)
 	if f.boundsChanged {
 		b.Put(space, keys.HistoryBounds, f.encodeBounds())
 	}
@@ -262,8 +290,7 @@ func (m *Machine) loadFeed() error {
 	if !f.hasRecorded() {
 		return nil
 	}
-	_, end := keys.History.Bounds()
-	it, err := m.Iterate(keys.AppendHistory(nil, f.First), end)
+	it, err := m.Iterate(keys.AppendHistory(nil, f.First), keys.AppendKeptValue(nil, 0))
 	if err != nil {
 		return err
 	}
@@ -302,8 +329,8 @@ func (m *Machine) History() History {
 
 // Trim says which old records to delete from a shard's change history.
 type Trim struct {
-	// Below is the argument for a FeedTrim command. The command deletes the change history's records whose numbers
-	// are less than Below. Zero means that there is nothing to delete.
+	// Below is the argument for a FeedTrim or FeedTrimValues command, which deletes the records whose numbers are less
+	// than Below. Zero means that there is nothing to delete.
 	Below uint64
 	// OldestMs is the timestamp of the oldest record that remains in the change history after the deletion. A
 	// record's timestamp is the time of its last write. OldestMs is zero if the deletion goes as far as
@@ -321,27 +348,38 @@ func (m *Machine) PlanTrim(beforeMs, keepBytes uint64) (Trim, error) {
 		return Trim{}, err
 	}
 	f := &m.feed
-	var plan Trim
-	low, high := f.First, min(f.TrimLimit(), f.First+command.MaxTrim)
-	if !f.Recording {
-		low = high
+	if !f.Recording && f.First < f.Next {
+		return Trim{Below: min(f.Next, f.First+command.MaxTrim)}, nil
 	}
+	return m.planTrim(series{readHistoryRecord, f.First, f.TrimLimit(), f.recordedBytes}, beforeMs, keepBytes)
+}
+
+// series describes the history's records or the kept values, which are trimmed in the same way.
+type series struct {
+	read          func(view getter, number uint64) (historyRecord, error)
+	first, limit  uint64 // the records from first up to limit, which is excluded, may be deleted
+	recordedBytes uint64
+}
+
+func (m *Machine) planTrim(s series, beforeMs, keepBytes uint64) (Trim, error) {
+	var plan Trim
+	low, high := s.first, min(s.limit, s.first+command.MaxTrim)
 	for low < high {
 		middle := low + (high-low)/2
-		r, err := readHistoryRecord(m.view, middle)
+		r, err := s.read(m.view, middle)
 		if err != nil {
 			return Trim{}, err
 		}
 		if reset := m.state.LastReset; r.last <= reset.Version {
 			r.time = min(r.time, reset.ToMs)
 		}
-		if fromHere := f.recordedBytes - r.recordedBytes + uint64(len(r.changes)); r.time < beforeMs || fromHere > keepBytes {
+		if fromHere := s.recordedBytes - r.recordedBytes + uint64(len(r.changes)); r.time < beforeMs || fromHere > keepBytes {
 			low = middle + 1
 		} else {
 			high, plan.OldestMs = middle, r.time
 		}
 	}
-	if low > f.First {
+	if low > s.first {
 		plan.Below = low
 	}
 	return plan, nil

@@ -38,7 +38,7 @@ func (p Pinned) ReadChanged(q PageQuery, room func(bytes int) bool) (*kvpb.ScanP
 	if !p.History.Recording || q.After < p.History.Floor {
 		return nil, ErrHistoryGone
 	}
-	q.MaxBytes = changedHistoryBytes
+	q.MaxBytes, q.WithCommits = changedHistoryBytes, true
 	history, err := readPage(p.Snapshot, &p.History, &q)
 	if err != nil {
 		return nil, err

@@ -14,10 +14,14 @@ import (
 //   - A history record continues with the fields of historyRecord: first, last, time, recordedBytes and the encoded
 //     changes (keys.Change).
 //   - The metadata, under keys.HistoryBounds, continues with fields of History: Recording (u8), First, Floor and
-//     trimmedBytes. Format 2 adds HeldUntilMs.
+//     trimmedBytes. Format 2 adds HeldUntilMs. Format 3 adds to that the fields of KeptValues: Keeping (u8), First,
+//     Next, recordedBytes and trimmedBytes.
+//   - A kept value is stored like a history record of one version, with the value in place of the changes.
 const (
 	historyFormat     = 1
 	heldBoundsFormat  = 2
+	keptBoundsFormat  = 3
+	keptBoundBytes    = 1 + 4*8
 	historyHeadBytes  = 1 + 4*8
 	historyBoundBytes = 2 + 3*8
 )
@@ -56,7 +60,15 @@ func parseHistoryRecord(b []byte) (historyRecord, error) {
 }
 
 func readHistoryRecord(view getter, number uint64) (historyRecord, error) {
-	value, ok, err := view.Get(keys.AppendHistory(nil, number))
+	return readNumbered(view, keys.AppendHistory(nil, number))
+}
+
+func readKeptValue(view getter, number uint64) (historyRecord, error) {
+	return readNumbered(view, keys.AppendKeptValue(nil, number))
+}
+
+func readNumbered(view getter, key []byte) (historyRecord, error) {
+	value, ok, err := view.Get(key)
 	switch {
 	case err != nil:
 		return historyRecord{}, err
@@ -74,9 +86,26 @@ func (h *History) encodeBounds() []byte {
 	for _, v := range [...]uint64{h.First, h.Floor, h.trimmedBytes} {
 		b = binary.LittleEndian.AppendUint64(b, v)
 	}
-	if h.HeldUntilMs != 0 {
+	hasKept := h.Values != KeptValues{}
+	if h.HeldUntilMs != 0 || hasKept {
 		b[0] = heldBoundsFormat
 		b = binary.LittleEndian.AppendUint64(b, h.HeldUntilMs)
+	}
+	if hasKept {
+		b[0] = keptBoundsFormat
+		b = h.Values.appendTo(b)
+	}
+	return b
+}
+
+func (v *KeptValues) appendTo(b []byte) []byte {
+	var keeping byte
+	if v.Keeping {
+		keeping = 1
+	}
+	b = append(b, keeping)
+	for _, n := range [...]uint64{v.First, v.Next, v.recordedBytes, v.trimmedBytes} {
+		b = binary.LittleEndian.AppendUint64(b, n)
 	}
 	return b
 }
@@ -88,12 +117,15 @@ func readBounds(view engine.View) (History, error) {
 	if err != nil || !ok {
 		return History{}, err
 	}
-	if err := keys.CheckFormat(b, heldBoundsFormat); err != nil {
+	if err := keys.CheckFormat(b, keptBoundsFormat); err != nil {
 		return History{}, fmt.Errorf("the bounds of the history: %w", err)
 	}
-	held, size := b[0] == heldBoundsFormat, historyBoundBytes
+	held, hasKept, size := b[0] >= heldBoundsFormat, b[0] >= keptBoundsFormat, historyBoundBytes
 	if held {
 		size += 8
+	}
+	if hasKept {
+		size += keptBoundBytes
 	}
 	if len(b) != size {
 		return History{}, fmt.Errorf("the bounds of the history have %d bytes", len(b))
@@ -102,6 +134,9 @@ func readBounds(view engine.View) (History, error) {
 	h := History{Recording: b[1] == 1, First: p.uint64(), Floor: p.uint64(), trimmedBytes: p.uint64()}
 	if held {
 		h.HeldUntilMs = p.uint64()
+	}
+	if hasKept {
+		h.Values = KeptValues{Keeping: p.byte() == 1, First: p.uint64(), Next: p.uint64(), recordedBytes: p.uint64(), trimmedBytes: p.uint64()}
 	}
 	h.Next, h.recordedBytes = h.First, h.trimmedBytes
 	return h, nil

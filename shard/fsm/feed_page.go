@@ -19,12 +19,15 @@ type PageQuery struct {
 	MaxBytes   int
 	Hint       uint64 // Hint is the number of the history record at which the previous page ended. It saves a search.
 	Generation uint32 // the generation of the replica that serves the page
+	// WithCommits is false for a router that cannot decode keys.Change.Remaining and keys.Change.Kept.
+	WithCommits bool
 }
 
 // QueryOf turns a request for a page of the change history into a PageQuery. The generation is that of the replica
 // which serves the request. r.After must be set.
 func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	q := PageQuery{After: r.After.Version, Hashes: partition.Whole, MaxBytes: maxPageBytes, Hint: r.Hint, Generation: generation}
+	q.WithCommits = r.WithCommits
 	if r.Range != nil {
 		q.Hashes = partition.Range{First: partition.Hash(r.Range.First), Last: partition.Hash(r.Range.Last)}
 	}
@@ -118,9 +121,15 @@ func copyChanges(page *keys.Page, r *historyRecord, q *PageQuery, upTo uint64) (
 			return 0, err
 		}
 		version++
-		if version > q.After && (q.Hashes == partition.Whole || q.Hashes.Contains(partition.Of(c.Key))) {
-			page.Add(version, encoded[:len(encoded)-len(rest)])
+		if version <= q.After || (q.Hashes != partition.Whole && !q.Hashes.Contains(partition.Of(c.Key))) {
+			continue
 		}
+		encoded = encoded[:len(encoded)-len(rest)]
+		if !q.WithCommits && c.NeedsNewRouter() {
+			c.Remaining, c.Kept = 0, 0
+			encoded = keys.AppendChange(nil, &c, keys.MaxChangeValue)
+		}
+		page.Add(version, encoded)
 	}
 	return version, nil
 }

@@ -16,7 +16,7 @@ type recent struct {
 }
 
 // maxChangeHead is the largest size of an encoded keys.Change, not counting its key and value.
-const maxChangeHead = 32
+const maxChangeHead = 48
 
 // add appends a write to the in-memory list of recent changes. If its version does not directly follow the previous
 // one, the list is emptied first.

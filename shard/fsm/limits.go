@@ -141,6 +141,10 @@ const (
 	maxRecordBytes = 64 << 10
 )
 
+// maxKeptBytes bounds the values that a shard keeps of one log entry (feed_values.go). It bounds the memory of a
+// transaction that rewrites one value many times. Changing it needs a new feature level.
+const maxKeptBytes = 128 << 20
+
 // These limits apply to each page of changed records that an incremental backup reads (feed_changed.go).
 const (
 	// changedHistoryBytes is how much of the change history is read for one page of an incremental backup: some

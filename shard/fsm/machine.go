@@ -295,7 +295,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		}
 	}
 	m.sessions.writes, m.sessions.level = h.Count, m.state.Level
-	m.evaluator.Work, m.bytesReturned = 0, 0
+	m.evaluator.Work, m.bytesReturned, m.overlay.keptBytes = 0, 0, 0
 	if err == nil {
 		m.noteEntryTime(h.Time)
 		m.state.Time = max(m.state.Time, h.Time)
@@ -329,6 +329,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		}
 		run.SetsGate = run.SetsGate || c.Kind == command.SetGate
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
+		m.overlay.commit = uint32(n)
 		m.notePastExpiries(&c)
 		workBefore := m.beginCost()
 		outcome, err := m.applyOnce(&c, e.Index)
@@ -383,6 +384,11 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out.Applied = true
 	case command.FeedTrim:
 		out.Applied, err = true, m.trim(uint64(c.Number))
+	case command.FeedKeepValues:
+		m.setKeeping(c.Number != 0)
+		out.Applied = true
+	case command.FeedTrimValues:
+		out.Applied, err = true, m.trimValues(uint64(c.Number))
 	case command.DeleteRange:
 		out, err = m.deleteRange(c)
 	case command.Reclaim:

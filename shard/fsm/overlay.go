@@ -17,6 +17,9 @@ type overlay struct {
 	index   map[string]int // for each key, the index of its last write in overlay.written
 	indexed int            // The map "index" is updated only when a lookup needs it. So far it covers written[:indexed].
 	bytes   int            // the total size of the values in "written"
+
+	commit    uint32 // the position of the current command in its log entry
+	keptBytes int    // the total size of the values that the current entry keeps
 }
 
 // write is one buffered put or deletion of a key. Each write gets its own version number, except a prune.
@@ -35,6 +38,9 @@ type write struct {
 	// before is the 1-based position in overlay.written of the previous write to the same key, or 0 if none is known.
 	before   int
 	replaced bool
+	// keepsValue says that the value must survive until the entry's changes are recorded, even if it is replaced (F24).
+	keepsValue bool
+	commit     uint32 // the writes of an entry that have the same number are one commit (F23)
 }
 
 // cause describes the command that made a write, for the change history.
@@ -60,6 +66,10 @@ func (o *overlay) add(w write) {
 			w.before = at + 1
 		}
 	}
+	w.commit = o.commit
+	if w.keepsValue {
+		o.keptBytes += len(w.record.Value)
+	}
 	o.written = append(o.written, w)
 	o.bytes += len(w.record.Value)
 	if w.before > o.mark {
@@ -67,6 +77,12 @@ func (o *overlay) add(w write) {
 		// writes anyway.
 		o.replace(len(o.written) - 1)
 	}
+}
+
+// mayKeep reports whether w has a value that the history leaves out, and that the current entry has room to keep.
+func (o *overlay) mayKeep(w *write) bool {
+	size := len(w.record.Value)
+	return !w.deleted && !w.record.IsHead() && size > keys.MaxStoredValue && o.keptBytes+size <= maxKeptBytes
 }
 
 // accept makes the current command's writes final, so that they can no longer be rolled back.
@@ -88,6 +104,10 @@ func (o *overlay) replace(at int) {
 		return
 	}
 	w.former = former.former
+	if former.keepsValue {
+		former.replaced = true
+		return
+	}
 	o.bytes -= len(former.record.Value)
 	former.droppedBytes += uint32(former.record.Len())
 	former.replaced, former.record.Value = true, nil
@@ -114,7 +134,11 @@ func (o *overlay) get(key []byte) (r *keys.Record, decided bool) {
 // rollback discards the buffered writes, starting at the given index of o.written.
 func (o *overlay) rollback(to int) {
 	for i := range o.written[to:] {
-		o.bytes -= len(o.written[to+i].record.Value)
+		w := &o.written[to+i]
+		o.bytes -= len(w.record.Value)
+		if w.keepsValue {
+			o.keptBytes -= len(w.record.Value)
+		}
 	}
 	clear(o.written[to:])
 	o.written = o.written[:to]

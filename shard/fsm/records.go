@@ -143,6 +143,7 @@ func (m *Machine) stage(w write, stored *keys.Record) {
 	if stored != nil {
 		w.former = stored.Due()
 	}
+	w.keepsValue = m.feed.Values.Keeping && m.overlay.mayKeep(&w)
 	m.expiry.count(&w)
 	m.overlay.add(w)
 }

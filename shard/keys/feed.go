@@ -42,7 +42,15 @@ type Change struct {
 	// zero if there is no Edit.
 	Edit    []byte
 	EditAge uint64
+	// Remaining counts the changes from this one to the end of its commit, so it is 1 for the last (F23). It is zero
+	// for a change that was recorded below level.WholeCommits.
+	Remaining uint64
+	// Kept is the number under which the shard has kept the value apart from the history, or zero (F24).
+	Kept uint64
 }
+
+// NeedsNewRouter reports whether the encoding of c has fields that routers below level.WholeCommits cannot skip.
+func (c *Change) NeedsNewRouter() bool { return c.Remaining > 1 || c.Kept != 0 }
 
 // LacksValue reports whether c describes the write of a string, but omits the written value.
 func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
@@ -55,6 +63,7 @@ func (c *Change) LacksValue() bool { return len(c.Value) < c.Length }
 //	if changeOfCollection: Type (u8) and Op (u8)
 //	the key's length, and the key
 //	if changeExpires: Expiry
+//	if changeInCommit: Remaining and Kept
 //	if changeHasEdit: EditAge, the length of Edit, and Edit
 //	for a string that is not deleted: the value's length, and the value
 //
@@ -66,6 +75,8 @@ const (
 	changeOfCollection
 	changeLeavesOutValue
 	changeHasEdit
+	changeEndsCommit // Remaining is 1, and no value is kept
+	changeInCommit
 )
 
 var errShortChange = errors.New("a change ends early")
@@ -90,6 +101,11 @@ func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	if c.EditAge != 0 {
 		flags |= changeHasEdit
 	}
+	if c.NeedsNewRouter() {
+		flags |= changeInCommit
+	} else if c.Remaining == 1 {
+		flags |= changeEndsCommit
+	}
 	if c.Type == collection.String && c.Op == 0 {
 		b = append(b, c.Cause, flags)
 	} else {
@@ -99,6 +115,9 @@ func AppendChange(b []byte, c *Change, maxValue int) []byte {
 	b = append(b, c.Key...)
 	if c.Expiry != 0 {
 		b = binary.AppendUvarint(b, c.Expiry)
+	}
+	if flags&changeInCommit != 0 {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, c.Remaining), c.Kept)
 	}
 	if c.EditAge != 0 {
 		b = binary.AppendUvarint(b, c.EditAge)
@@ -136,6 +155,17 @@ func ParseChange(b []byte, c *Change) (rest []byte, err error) {
 	}
 	if flags&changeExpires != 0 {
 		if c.Expiry, b, ok = cutUvarint(b); !ok {
+			return nil, errShortChange
+		}
+	}
+	if flags&changeEndsCommit != 0 {
+		c.Remaining = 1
+	}
+	if flags&changeInCommit != 0 {
+		if c.Remaining, b, ok = cutUvarint(b); ok {
+			c.Kept, b, ok = cutUvarint(b)
+		}
+		if !ok {
 			return nil, errShortChange
 		}
 	}
@@ -206,6 +236,12 @@ func (p *Page) Next(c *Change) (err error) {
 // AppendHistory appends the engine key of one record in the shard's history of changes. These records are numbered.
 func AppendHistory(b []byte, number uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, byte(History)), number)
+}
+
+// AppendKeptValue appends the engine key of a kept value (F24). These keys follow those of the history's records. They
+// share the prefix History, so that splits and the verification of replicas treat both alike.
+func AppendKeptValue(b []byte, number uint64) []byte {
+	return binary.BigEndian.AppendUint64(append(b, byte(History), 0xff), number)
 }
 
 // ParseHistory decodes the engine key of a change history record, and returns the record's number.

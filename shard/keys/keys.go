@@ -4,6 +4,7 @@
 // The space holds replicated state only:
 //
 //	'c' + number              changes, for watches (feed.go)
+//	'c' + 0xff + number       the value of a change, for watches of whole commits (feed.go)
 //	'd' + user key            a record, in raw key order
 //	'g' + version + ...       garbage: unreachable nodes of a collection (collection.go)
 //	'k' + namespace           the counters of a namespace (counters.go)

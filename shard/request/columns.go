@@ -130,7 +130,9 @@ func pinValueBytes(r *kvpb.Response) int { return r.GetPinPage().SizeVT() }
 
 // The functions for requests of the kind FeedPage.
 
-func feedValueBytes(r *kvpb.Response) int { return len(r.GetFeedPage().GetChanges()) }
+func feedValueBytes(r *kvpb.Response) int {
+	return len(r.GetFeedPage().GetChanges()) + len(r.GetFeedPage().GetValue())
+}
 
 // The functions for requests of the kind Counters.
 

@@ -200,7 +200,7 @@ func (k *Keyspace) FullWatch(r *kvpb.WatchRequest) (full *kvpb.WatchRequest, d *
 	if k == nil {
 		return r, nil
 	}
-	full = &kvpb.WatchRequest{ResumeToken: r.ResumeToken, WithState: r.WithState, KeysOnly: r.KeysOnly}
+	full = &kvpb.WatchRequest{ResumeToken: r.ResumeToken, WithState: r.WithState, KeysOnly: r.KeysOnly, WholeCommits: r.WholeCommits}
 	full.Key, d = k.FullKey(r.Key)
 	if len(r.Key) == 0 || len(r.Prefix)+len(r.Start)+len(r.End) > 0 {
 		full.Prefix, full.Start, full.End = k.fullBounds(r.Prefix, r.Start, r.End)
@@ -217,7 +217,7 @@ func (k *Keyspace) PlainChanges(changes []*kvpb.Change) []*kvpb.Change {
 	for i, c := range changes {
 		changes[i] = &kvpb.Change{
 			Kind: c.Kind, Key: k.PlainKey(c.Key), Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs,
-			ValueOmitted: c.ValueOmitted, Cause: c.Cause, ExpiryGiven: c.ExpiryGiven, Type: c.Type, Event: c.Event,
+			ValueOmitted: c.ValueOmitted, Cause: c.Cause, ExpiryGiven: c.ExpiryGiven, Type: c.Type, Event: c.Event, EndsCommit: c.EndsCommit,
 		}
 	}
 	return changes

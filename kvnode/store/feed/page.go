@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -45,13 +46,15 @@ type Page struct {
 
 // NewPage starts to track a router's request for a page of changes. The caller must then call Serve on the result.
 func (r *Replica) NewPage(request Request, ask *kvpb.FeedPageRequest) *Page {
-	r.askedMs = r.service.config.Elapsed()
+	r.noteAsked(ask, r.service.config.Elapsed())
 	return &Page{replica: r, request: request, ask: ask, untilMs: request.WaitUntil(min(ask.WaitMs, maxPageWaitMs))}
 }
 
 // Serve answers or refuses a watch's request for changes, or makes it wait. The request has a position in the shard's
 // history of changes, and asks for what follows. These are the cases:
 //
+//	the request is for a kept value  a reader goroutine reads it, after a ReadIndex round if it is in the future
+//	the shard keeps no values        if the request wants that, it is turned on, and the request waits for that
 //	the shard records no changes     recording is turned on, and the request waits for that
 //	the request has no position      a ReadIndex round, then the shard's present position
 //	the position is in the future    a ReadIndex round, then HISTORY_GONE if that is still so
@@ -71,6 +74,13 @@ func (p *Page) Serve() {
 	switch history := r.history; {
 	case history == nil, r.switching:
 		r.holdPage(p)
+	case p.ask.Value != nil && !p.confirmed && p.ask.Value.Version > history.Version:
+		p.request.Confirm()
+	case p.ask.Value != nil:
+		p.request.PassToReader()
+	case p.ask.KeepValues && !history.Values.Keeping && r.marksCommits():
+		r.holdPage(p)
+		r.propose(command.Command{Kind: command.FeedKeepValues, Number: recordingOn})
 	case !history.Recording:
 		r.holdPage(p)
 		r.proposeSet(recordingOn)
@@ -122,11 +132,24 @@ func (p *Page) Confirmed() {
 	p.Serve()
 }
 
+// MinBytes is the size below which the answer cannot be shortened.
+func (p *Page) MinBytes() int { return min(int(p.ask.Value.GetLength()), command.MaxValue) }
+
 // MaxBytes is the largest size that the router accepts for the page.
-func (p *Page) MaxBytes() int { return p.query().MaxBytes }
+func (p *Page) MaxBytes() int {
+	if p.ask.Value != nil {
+		return p.MinBytes()
+	}
+	return p.query().MaxBytes
+}
 
 // Read answers the request with up to maxBytes of changes from the engine. It runs on a reader.
 func (p *Page) Read(view engine.View, maxBytes int) {
+	if v := p.ask.Value; v != nil {
+		value, err := fsm.ReadKeptValue(view, v.Number, v.Version)
+		p.finish(&kvpb.FeedPageResponse{Value: value}, err)
+		return
+	}
 	q := p.query()
 	q.MaxBytes = maxBytes
 	p.finish(fsm.ReadPage(view, *p.history, q))
@@ -158,7 +181,7 @@ func (p *Page) finish(page *kvpb.FeedPageResponse, err error) {
 // respondAt sends a response without changes, which tells the watch to continue after the given version.
 func (p *Page) respondAt(version uint64) {
 	reached := &kvpb.FeedPosition{Generation: p.replica.row.Generation, Version: version}
-	p.respond(&kvpb.FeedPageResponse{Reached: reached, Hint: p.ask.Hint})
+	p.respond(&kvpb.FeedPageResponse{Reached: reached, Hint: p.ask.Hint, MarksCommits: p.replica.marksCommits()})
 }
 
 func (p *Page) respond(page *kvpb.FeedPageResponse) {

@@ -47,10 +47,7 @@ func (x *rig) pass(d time.Duration) {
 }
 
 func (x *rig) ask(after *kvpb.FeedPosition) *call {
-	c := &call{}
-	c.page = x.NewPage(c, &kvpb.FeedPageRequest{After: after, WaitMs: 1000})
-	c.page.Serve()
-	return c
+	return x.askFor(&kvpb.FeedPageRequest{After: after, WaitMs: 1000})
 }
 
 func at(generation uint32, version uint64) *kvpb.FeedPosition {
@@ -129,5 +126,66 @@ func TestRecordingStopsOnceNoWatchAndNoBackupNeedsIt(t *testing.T) {
 		if early != 0 || len(x.proposals) != 1 || x.proposals[0].Command.Number != recordingOff {
 			t.Errorf("%d proposals before %v, and %d then", early, lasts, len(x.proposals))
 		}
+	}
+}
+
+func (x *rig) askFor(r *kvpb.FeedPageRequest) *call {
+	c := &call{}
+	c.page = x.NewPage(c, r)
+	c.page.Serve()
+	return c
+}
+
+func keepingValues() *fsm.History {
+	h := recordedUpTo(20)
+	h.Values.Keeping = true
+	return h
+}
+
+// F24.
+func TestValuesAreKeptFromTheFirstRequestUntilNoneHasComeForAWhile(t *testing.T) {
+	x := newRig()
+	c := x.askFor(&kvpb.FeedPageRequest{KeepValues: true})
+	if len(x.proposals) != 1 || x.proposals[0].Command.Kind != command.FeedKeepValues || c.trace != "" {
+		t.Fatalf("%d proposals, and the request got %q", len(x.proposals), c.trace)
+	}
+	x.NoteHistory(keepingValues())
+	x.proposals[0].Done(x.proposals[0])
+	if c.trace != "round, 20" {
+		t.Errorf("the request got %q", c.trace)
+	}
+	x.pass(time.Minute - time.Second)
+	x.ask(nil)
+	early := len(x.proposals)
+	x.pass(time.Second)
+	if last := x.proposals[len(x.proposals)-1].Command; early != 1 || last.Kind != command.FeedKeepValues || last.Number != recordingOff {
+		t.Errorf("%d proposals before the time, and then %+v", early, last)
+	}
+}
+
+// A new leader may not have applied the change yet.
+func TestAValueOfAFutureVersionTakesARound(t *testing.T) {
+	for version, want := range map[uint64]string{20: "reader", 21: "round, reader"} {
+		c := newRig().askFor(&kvpb.FeedPageRequest{Value: &kvpb.KeptValue{Number: 1, Version: version, Length: 2 << 20}})
+		if c.trace != want || c.page.MinBytes() != 2<<20 || c.page.MaxBytes() != 2<<20 {
+			t.Errorf("version %d: %q, with %d to %d bytes", version, c.trace, c.page.MinBytes(), c.page.MaxBytes())
+		}
+	}
+}
+
+// F25.
+func TestKeptValuesAreTrimmedAlsoWhileABackupHoldsTheHistory(t *testing.T) {
+	x := newRig()
+	x.NoteHistory(&fsm.History{Recording: true, HeldUntilMs: 1 << 40, Values: fsm.KeptValues{First: 1, Next: 9}})
+	task := &trim{replica: x.Replica, values: schedule{plan: fsm.Trim{Below: 5, OldestMs: 1}}}
+	commands := task.Commands()
+	if !task.Due() || len(commands) != 1 || commands[0].Kind != command.FeedTrimValues || commands[0].Number != 5 {
+		t.Fatalf("due: %v; commands: %+v", task.Due(), commands)
+	}
+	if again := task.Done(&fsm.Proposal{Command: commands[0]}); again || task.Due() {
+		t.Error("the values are trimmed again at once")
+	}
+	if x.nowMs += 70_000; !task.Due() {
+		t.Error("old values stay")
 	}
 }

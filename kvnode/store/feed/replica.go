@@ -44,7 +44,9 @@ type Replica struct {
 	// if this time is too long ago. A follower keeps the field at the current time, so that it does not stop the
 	// recording right after winning an election.
 	askedMs uint64
-	// switching is set while a FeedSet command, which turns the recording of changes on or off, is in flight.
+	// valuesAskedMs is like askedMs, for the requests that make the shard keep values (F24).
+	valuesAskedMs uint64
+	// switching is set while a command that turns the recording of changes or values on or off is in flight.
 	// Requests for changes wait for the command's result.
 	switching bool
 }
@@ -76,16 +78,30 @@ func (r *Replica) Hold() {
 	}
 }
 
+func (r *Replica) marksCommits() bool { return r.host.Level() >= level.WholeCommits }
+
+func (r *Replica) noteAsked(ask *kvpb.FeedPageRequest, now uint64) {
+	r.askedMs = now
+	if ask.KeepValues {
+		r.valuesAskedMs = now
+	}
+}
+
 // stopIfUnused makes the shard stop recording its changes if no backup needs them, and no router has asked for them
-// within the last Config.Retain.
+// within the last Config.Retain. Likewise, it makes the shard stop keeping values.
 func (r *Replica) stopIfUnused(now uint64) {
 	if !r.host.Leads() || r.askedMs == 0 {
 		r.askedMs = now
-		return
 	}
-	unused := now-r.askedMs >= uint64(r.service.config.Retain.Milliseconds())
-	if unused && r.history != nil && r.history.Recording && !r.history.IsHeld(r.host.Now()) {
+	if !r.host.Leads() || r.valuesAskedMs == 0 {
+		r.valuesAskedMs = now
+	}
+	switch retainMs := uint64(r.service.config.Retain.Milliseconds()); {
+	case r.history == nil, !r.host.Leads():
+	case now-r.askedMs >= retainMs && r.history.Recording && !r.history.IsHeld(r.host.Now()):
 		r.proposeSet(recordingOff)
+	case now-r.valuesAskedMs >= retainMs && r.history.Values.Keeping:
+		r.propose(command.Command{Kind: command.FeedKeepValues, Number: recordingOff})
 	}
 }
 
@@ -94,9 +110,13 @@ func (r *Replica) stopIfUnused(now uint64) {
 const recordingOff, recordingOn = 0, 1
 
 func (r *Replica) proposeSet(operand int64) {
+	r.propose(command.Command{Kind: command.FeedSet, Number: operand})
+}
+
+func (r *Replica) propose(c command.Command) {
 	if !r.switching {
 		r.switching = true
-		r.host.Propose(command.Command{Kind: command.FeedSet, Number: operand}, r.completeSet)
+		r.host.Propose(c, r.completeSet)
 	}
 }
 

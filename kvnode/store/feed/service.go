@@ -21,7 +21,7 @@ type Config struct {
 	Workers int
 	// Retain is how long changes are kept for watches, and Hold how long they are kept for a backup.
 	Retain, Hold time.Duration
-	// ShardBytes bounds the size of one shard's recorded changes.
+	// ShardBytes bounds the size of one shard's recorded changes, and separately that of its kept values.
 	ShardBytes uint64
 	// Elapsed is the store's monotonic clock, in milliseconds.
 	Elapsed func() uint64
@@ -86,8 +86,8 @@ func (w *Worker) checkWaitingPages(now uint64) {
 		if over || r.host.CheckLeader() != nil {
 			r.servePages()
 		}
-		if len(r.waiting) > 0 {
-			r.askedMs = now
+		for _, p := range r.waiting {
+			r.noteAsked(p.ask, now)
 		}
 	}
 	w.waiting = slices.DeleteFunc(w.waiting, func(r *Replica) bool {
@@ -105,7 +105,7 @@ func (w *Worker) measure() {
 		if r.history == nil {
 			continue
 		}
-		bytes += r.history.Bytes()
+		bytes += r.history.Bytes() + r.history.Values.Bytes()
 		if r.history.Recording {
 			recording++
 		}
@@ -144,6 +144,6 @@ func newMetrics(r prometheus.Registerer, waiting func() float64) metrics {
 		pages:     f.NewCounter(prometheus.CounterOpts(named("feed_pages_total", "Pages of changes served to routers, empty ones included."))),
 		gone:      f.NewCounter(prometheus.CounterOpts(named("feed_history_gone_total", "Pages of changes refused with HISTORY_GONE."))),
 		recording: f.NewGauge(prometheus.GaugeOpts(named("feed_recording_replicas", "Replicas that record their changes for watches."))),
-		bytes:     f.NewGauge(prometheus.GaugeOpts(named("feed_bytes", "Bytes of recorded changes in all replicas."))),
+		bytes:     f.NewGauge(prometheus.GaugeOpts(named("feed_bytes", "Bytes of recorded changes and their kept values in all replicas."))),
 	}
 }

@@ -30,6 +30,8 @@ type record struct {
 	// collection's type, such as "hash". Event appears only in a watch, and names the change, such as "hset".
 	Type  string `json:"type,omitempty"`
 	Event string `json:"event,omitempty"`
+	// EndsCommit appears only in a watch of whole commits.
+	EndsCommit bool `json:"ends_commit,omitempty"`
 }
 
 // typeName returns the name of a collection's type, or "" for a string.

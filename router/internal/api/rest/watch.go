@@ -25,7 +25,7 @@ func (h *handler) watch(w http.ResponseWriter, r *http.Request) {
 	q := queryOf(r)
 	request := &kvpb.WatchRequest{
 		Key: q.bytes("key"), Prefix: q.bytes("prefix"), Start: q.bytes("start"), End: q.bytes("end"),
-		WithState: q.flag("with_state"), KeysOnly: q.flag("keys_only"),
+		WithState: q.flag("with_state"), KeysOnly: q.flag("keys_only"), WholeCommits: q.flag("whole_commits"),
 	}
 	if q.values.Has("key") && len(request.Key) == 0 {
 		q.fail(invalid("the parameter key is empty: leave it out to watch all keys"))
@@ -191,7 +191,7 @@ func (o *eventOutput) token(m *kvpb.WatchResponse) {
 func (o *eventOutput) change(c *kvpb.Change) error {
 	r := &kvpb.Record{Key: c.Key, Value: c.Value, Version: c.Version, ExpiryMs: c.ExpiryMs, ValueOmitted: c.ValueOmitted, Type: c.Type}
 	data := recordOf(r, o.keysOnly || c.Kind != kvpb.ChangeKind_CHANGE_KIND_PUT)
-	data.Event = c.Event
+	data.Event, data.EndsCommit = c.Event, c.EndsCommit
 	o.buf.WriteString("event: " + eventNames[c.Kind] + "\ndata: ")
 	if len(c.Value) <= textPartBytes {
 		err := o.encode.Encode(data)

@@ -160,3 +160,11 @@ func TestTheLongestTokenAndBoundsFitTheHeadOfARequest(t *testing.T) {
 		t.Errorf("the token was not read: %d %s", status, body)
 	}
 }
+
+func TestAnEventSourceLearnsWhereACommitEnds(t *testing.T) {
+	h := livetest.Open(t, 1, router.Config{})
+	s := watchOverHTTP(t, h, "whole_commits", "")
+	s.want("ready", "")
+	h.Put(t, "k", "v")
+	s.want("put", `"ends_commit":true`)
+}

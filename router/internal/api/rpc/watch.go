@@ -28,7 +28,7 @@ func (s *service) Watch(r *kvpb.WatchRequest, stream grpc.ServerStreamingServer[
 // The records come from a scan, and a router runs only a limited number of scans. Without the timeout, clients that
 // stop reading could block all other scans forever.
 func (s *service) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, charged int) error {
-	own := &kvpb.WatchResponse{Changes: append([]*kvpb.Change(nil), m.Changes...), StateBegins: m.StateBegins}
+	own := &kvpb.WatchResponse{Changes: append([]*kvpb.Change(nil), m.Changes...), StateBegins: m.StateBegins, WholeCommits: m.WholeCommits}
 	taken := make(chan error, 1)
 	go func() { taken <- stream.SendMsg(vtcodec.Charge(own, s.responses.budget, charged)) }()
 	select {

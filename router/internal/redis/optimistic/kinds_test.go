@@ -70,6 +70,9 @@ var shardExamples = map[command.Kind]command.Command{
 	command.Count:       {Number: 1},
 	command.Evict:       {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
 	command.Reap:        {Key: testKey, Condition: command.Condition{Guard: command.IfVersion, Version: 1}},
+
+	command.FeedKeepValues: {Number: 1},
+	command.FeedTrimValues: {Number: 1},
 }
 
 const farFutureMs = 1 << 50

@@ -24,8 +24,10 @@ type cursor struct {
 	cancel context.CancelFunc
 	// users is the cursor's reference count. A watch adds one reference for each hash range that it reads through
 	// this cursor.
-	users    atomic.Int64
-	position atomic.Pointer[position] // how far the shard's changes are read; nil before the first response
+	users atomic.Int64
+	// valueUsers counts the references of watches for which the shard must keep values (F24).
+	valueUsers atomic.Int64
+	position   atomic.Pointer[position] // how far the shard's changes are read; nil before the first response
 
 	mu          sync.Mutex
 	ring        ring
@@ -63,7 +65,8 @@ func (c *cursor) run() {
 			c.cancel()
 			return
 		}
-		got, d := c.hub.fetch(c.ctx, c.hashes, &kvpb.FeedPageRequest{After: after, Hint: hint, WaitMs: uint32(pageWait.Milliseconds())})
+		ask := &kvpb.FeedPageRequest{After: after, Hint: hint, WaitMs: uint32(pageWait.Milliseconds()), KeepValues: c.valueUsers.Load() > 0}
+		got, d := c.hub.fetch(c.ctx, c.hashes, ask)
 		if d == nil {
 			d = c.publish(after, got)
 		}
@@ -121,7 +124,7 @@ func (c *cursor) distribute(p *page) *kvpb.ErrorDetail {
 			if w.keysOnly {
 				e = &bare
 			}
-			if *e == nil {
+			if *e == nil && !w.wholeCommits {
 				*e = newEvent(&change, at.version, w.keysOnly)
 			}
 			w.offer(c, hash, at, *e)

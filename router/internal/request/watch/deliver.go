@@ -65,6 +65,7 @@ func (w *watch) sendMessage(events []*event, bytes int, token []byte) error {
 	}
 	m.Changes = w.keys.PlainChanges(m.Changes)
 	m.ResumeToken, m.CatchingUp = token, w.catchingUp
+	m.WholeCommits, w.hasSent = w.wholeCommits && !w.hasSent, true
 	m.StateBegins, m.StateComplete = w.stateBegins, w.incomplete && token != nil
 	w.stateBegins, w.incomplete = false, w.incomplete && token == nil
 	if err := w.send(m, charged); err != nil {
@@ -135,10 +136,15 @@ func (w *watch) fill(m *kvpb.WatchResponse, events []*event) ([]*valueRead, *kvp
 			continue
 		}
 		<-next[0].done
-		if d := next[0].failure; d != nil {
-			return nil, d
+		switch read := next[0]; {
+		case read.failure != nil:
+			return nil, read.failure
+		case !w.wholeCommits || !read.change.ValueOmitted:
+			m.Changes = append(m.Changes, read.change)
+		// A replaced record of the state is left out, because its replacement follows before the state is complete (F9).
+		case e.change.Cause != kvpb.ChangeCause_CHANGE_CAUSE_STATE:
+			return nil, w.valueGone(e)
 		}
-		m.Changes = append(m.Changes, next[0].change)
 		next = next[1:]
 	}
 	return reads, nil

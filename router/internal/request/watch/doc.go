@@ -20,6 +20,8 @@
 //	how a watch begins; its state                 start.go
 //	how it resumes; when it has caught up         resume.go
 //	queues; catching up; when a token is sent     watch.go, parts.go
+//	whole commits                                 commits.go
+//	a token for the state of a snapshot           origin.go
 //	messages, their memory; reading values        deliver.go; values.go
 //	following a shard; the pages that are kept    cursor.go; ring.go
 //	how often a cursor asks for a page            pace.go, config.go

@@ -16,6 +16,8 @@ type event struct {
 	// otherwise zero. The router reads the value only when a watch is about to send it, and so never fetches
 	// unwatched values.
 	unread int
+	// kept is the keys.Change.Kept of an omitted value. It is set only for a watch of whole commits.
+	kept uint64
 }
 
 // eventOverhead is the memory that an event takes in addition to its key and value.

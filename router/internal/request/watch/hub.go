@@ -194,7 +194,7 @@ func (h *Hub) pageBytes() int { return min(max(h.ringShare()/4, minPageBytes), m
 // fetch requests a page of changes for a range of hashes. It retries for up to Config.Timeout.
 func (h *Hub) fetch(ctx context.Context, hashes partition.Range, r *kvpb.FeedPageRequest) (*kvpb.FeedPageResponse, *kvpb.ErrorDetail) {
 	r.Range = &metapb.HashRange{First: uint32(hashes.First), Last: uint32(hashes.Last)}
-	r.MaxBytes = uint32(h.pageBytes())
+	r.MaxBytes, r.WithCommits = uint32(h.pageBytes()), true
 	deadline := time.Now().Add(h.config.Timeout)
 	responses := make(chan *kvpb.Response, 1)
 	for {

@@ -110,6 +110,9 @@ func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 	w.parts = cut(w.parts, shards, func(p *part, i int) {
 		p.cursor = cursors[i]
 		p.cursor.users.Add(1)
+		if w.needsValues() {
+			p.cursor.valueUsers.Add(1)
+		}
 		p.listed = false
 	})
 	w.behind, w.unbound = len(w.parts), false
@@ -129,6 +132,9 @@ func (w *watch) unbind(parts []part) {
 		}
 		if p.live {
 			w.fallBehind(p, p.reached())
+		}
+		if w.needsValues() {
+			p.cursor.valueUsers.Add(-1)
 		}
 		p.cursor.release()
 		p.cursor = nil
@@ -168,6 +174,8 @@ func (w *watch) partAt(hash partition.Hash) []part {
 //   - The watch is not attached to c for the changed key's hash.
 //   - The watch is still catching up, and will reach the change later.
 //   - The watch has already passed the change.
+//
+// A watch of whole commits ignores e, and reads the change from the ring (see [openCommit]).
 func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -175,6 +183,9 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 	for i := range parts {
 		switch p := &parts[i]; {
 		case p.cursor != c || !p.live || at.version <= p.version:
+		case w.wholeCommits:
+			w.fallBehind(p, position{at.generation, at.version - 1})
+			w.notify()
 		case w.queuedBytes >= maxQueueBytes:
 			w.fallBehind(p, position{at.generation, at.version - 1})
 			w.hub.metrics.overflows.Inc()
@@ -207,7 +218,7 @@ func (w *watch) goLive(p *part, at *position) (from position, verified, live boo
 	if at != nil && p.position == *at {
 		p.verified = true
 	}
-	if at != nil && p.cursor != nil && p.verified && p.version >= max(at.version, p.until) {
+	if at != nil && p.cursor != nil && p.verified && p.version >= max(at.version, p.until) && !w.commit.isOpen() {
 		p.live = true
 		w.behind--
 		if p.position != *at {
@@ -255,9 +266,11 @@ func (w *watch) failIfBound(c *cursor, d *kvpb.ErrorDetail) {
 func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	w.mu.Lock()
 	behind, unbound := w.behind, w.unbound
+	// Go no further after the end of a commit that took several turns, so that a token can follow it.
+	ended := w.endCommitIfRead()
 	w.mu.Unlock()
-	if behind == 0 {
-		return false, nil
+	if behind == 0 || ended {
+		return ended, nil
 	}
 	if unbound {
 		if d := w.bind(nil); d != nil {
@@ -268,9 +281,9 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	for i := range w.parts {
 		p := &w.parts[(w.turn+i)%len(w.parts)]
 		w.mu.Lock()
-		c, live := p.cursor, p.live
+		c, skipped := p.cursor, p.live || w.commit.holdsBack(p)
 		w.mu.Unlock()
-		if c == nil || live {
+		if c == nil || skipped {
 			continue
 		}
 		if next := c.join(w, p); len(next) > 0 {
@@ -283,10 +296,17 @@ func (w *watch) catchUp(room int) (more bool, d *kvpb.ErrorDetail) {
 	return more, nil
 }
 
+func (w *watch) selects(p *part, key []byte) bool {
+	return w.selection.holds(key) && p.hashes.Contains(partition.Of(key))
+}
+
 // replay searches batches of missed changes for the watch's keys, and adds the matches to the watch's queue. It
 // advances the watch's position in the hash range p accordingly. It stops after queueing about "room" bytes, and
 // returns the unused room.
 func (w *watch) replay(p *part, next []page, room int) (int, *kvpb.ErrorDetail) {
+	if w.wholeCommits {
+		return w.replayCommits(p, next, room)
+	}
 	w.mu.Lock()
 	at := p.position
 	w.mu.Unlock()
@@ -298,7 +318,7 @@ func (w *watch) replay(p *part, next []page, room int) (int, *kvpb.ErrorDetail) 
 			if err := rest.Next(&change); err != nil {
 				return 0, malformedPage(p.hashes, err)
 			}
-			if rest.Version > at.version && w.selection.holds(change.Key) && p.hashes.Contains(partition.Of(change.Key)) {
+			if rest.Version > at.version && w.selects(p, change.Key) {
 				e := newEvent(&change, rest.Version, w.keysOnly)
 				events = append(events, e)
 				room -= e.queuedBytes()

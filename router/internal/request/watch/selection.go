@@ -2,6 +2,7 @@ package watch
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
 	"hash/crc32"
 
@@ -24,6 +25,17 @@ type selection struct {
 	// happens only in database 0 of the root namespace, whose keys are stored without a prefix.
 	skipsReserved bool
 	hashes        partition.Range
+}
+
+// resolve returns the caller's keyspace, the request with the keys as they are stored, and what it selects.
+func resolve(ctx context.Context, r *kvpb.WatchRequest) (keys *plainkeys.Keyspace, full *kvpb.WatchRequest, s selection, d *kvpb.ErrorDetail) {
+	if keys, d = guard.From(ctx).Keyspace(ctx, "watch"); d == nil {
+		full, d = keys.FullWatch(r)
+	}
+	if d == nil {
+		s, d = selectionOf(full, keys)
+	}
+	return keys, full, s, d
 }
 
 // selectionOf validates a watch request, and describes which keys it watches. The keys in the request must already

@@ -23,6 +23,7 @@ func TestWatchesBehaveAlikeOnASharedStream(t *testing.T) {
 		"state": TestTheStateAndTheChangesAddUpWhileKeysAreWritten, "large value": TestALargeValueIsSentUnlessItWasReplaced,
 		"refusals": TestBadWatchesAreRefusedWithTheRemedy, "revocation": TestAWatchEndsWhenItsRightIsRevoked,
 		"split": TestAWatchFollowsAParentThatReturnsAndSplitsAgain, "quota": TestAUserAtItsQuotaLeavesWatchesForOthers,
+		"commits": TestAWatchGetsEachCommitWithAllItsValues, "large commits": TestLargeCommitsOfSeveralShardsDoNotMix,
 	} {
 		t.Run(name, test)
 	}

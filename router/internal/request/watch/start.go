@@ -44,31 +44,41 @@ func partsAt(marks []mark, verified bool) []part {
 	return parts
 }
 
-// The method "now" returns the position of the latest change in each of the watch's shards. It asks the stores for
-// these positions.
+// The method "now" returns the position of the latest change in each of the watch's shards.
 func (w *watch) now(ctx context.Context) ([]mark, error) {
+	marks, marksCommits, err := w.hub.now(ctx, w.selection.hashes, w.needsValues())
+	if err == nil && w.wholeCommits && !marksCommits {
+		return nil, belowWholeCommits()
+	}
+	return marks, err
+}
+
+// The method "now" asks the shards of a range of hashes for the position of their latest change, which makes them
+// record the later ones. It also reports whether all of them mark the commits of those (F23).
+func (h *Hub) now(ctx context.Context, hashes partition.Range, keepValues bool) (marks []mark, marksCommits bool, err error) {
 	for retries := 0; ; retries++ {
-		shards, d := w.hub.shards(w.selection.hashes)
+		shards, d := h.shards(hashes)
 		if d != nil {
-			return nil, kvpb.Error(d)
+			return nil, false, kvpb.Error(d)
 		}
-		marks := make([]mark, len(shards))
+		marks = make([]mark, len(shards))
+		marking := make([]bool, len(shards))
 		reads, ctx := errgroup.WithContext(guard.Trusted(ctx))
 		reads.SetLimit(maxPositionReads)
 		for i := range marks {
-			marks[i].hashes = intersection(shards[i], w.selection.hashes)
+			marks[i].hashes = intersection(shards[i], hashes)
 			reads.Go(func() error {
-				got, d := w.hub.fetch(ctx, marks[i].hashes, &kvpb.FeedPageRequest{})
+				got, d := h.fetch(ctx, marks[i].hashes, &kvpb.FeedPageRequest{KeepValues: keepValues})
 				if d != nil {
 					return kvpb.Error(d)
 				}
-				marks[i].position = positionOf(got.Reached)
+				marks[i].position, marking[i] = positionOf(got.Reached), got.MarksCommits
 				return nil
 			})
 		}
-		err := reads.Wait()
+		err = reads.Wait()
 		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_EPOCH_STALE || retries == maxSplitRetries {
-			return marks, err
+			return marks, !slices.Contains(marking, false), err
 		}
 	}
 }

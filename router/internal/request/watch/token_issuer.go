@@ -47,12 +47,11 @@ func (i *issuer) sign(first partition.Hash, token []byte) {
 }
 
 func (i *issuer) check(from ident.ClusterID, first partition.Hash, ranges []byte) *kvpb.ErrorDetail {
-	const remedy = "watch again without the token, with the state first"
 	switch {
 	case uint64(from) == i.markFor(first, ranges):
 		return nil
 	case i.mac != nil:
-		return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token was not issued to a user of this namespace: %s", remedy)
+		return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token was not issued to a user of this namespace: %s", startOver)
 	}
-	return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token is of cluster %v or of a namespace, and this is cluster %v: %s", from, i.cluster, remedy)
+	return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token is of cluster %v or of a namespace, and this is cluster %v: %s", from, i.cluster, startOver)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // The type "values" fetches and caches large values for watches. A shard's history of changes omits such values, so
@@ -33,6 +34,9 @@ type valueID struct {
 	// cause says why the value is sent: because the key has changed, or because a new watch lists the existing
 	// records. The same version of a key can be sent for both reasons, and needs a cache entry for each.
 	cause kvpb.ChangeCause
+	// These are the fields of the event that a watch of whole commits adds.
+	kept       uint64
+	endsCommit bool
 }
 
 // knownRead is an entry in the cache of values that were read for watches. "kept" is set only for a small value, and
@@ -62,13 +66,13 @@ func (h *Hub) readValue(e *event, deadline time.Time) *valueRead {
 	r, isNew := h.values.find(e)
 	if isNew {
 		h.values.slots <- struct{}{}
-		h.getValue(r, &e.change, deadline)
+		h.getValue(r, e, deadline)
 	}
 	return r
 }
 
 func (v *values) find(e *event) (r *valueRead, isNew bool) {
-	id := valueID{string(e.change.Key), e.change.Version, e.change.Cause}
+	id := valueID{string(e.change.Key), e.change.Version, e.change.Cause, e.kept, e.change.EndsCommit}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, reads := range [...]map[valueID]knownRead{v.newer, v.older} {
@@ -99,25 +103,45 @@ func (r *valueRead) hasFailed() bool {
 }
 
 // getValue fetches a changed key's value into r. If the read is refused with BUSY, it is retried until the deadline.
+// If the key has changed again and its shard has kept the value, getValue reads that.
 //
 // The semaphore h.values.slots limits the concurrent reads. The caller must acquire it, and getValue releases it when
 // the read ends.
-func (h *Hub) getValue(r *valueRead, c *kvpb.Change, deadline time.Time) {
+func (h *Hub) getValue(r *valueRead, e *event, deadline time.Time) {
+	c := &e.change
 	// Set WithTypes, so that the Get does not fail if the key has meanwhile become a collection, such as a hash.
 	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}}
 	h.config.Dispatcher.Start(h.trusted, get, deadline, func(response *kvpb.Response) {
 		r.failure = response.GetError()
 		if r.failure.GetReason() == kvpb.Reason_REASON_BUSY && time.Until(deadline) > busyPause {
-			time.AfterFunc(busyPause, func() { h.getValue(r, c, deadline) })
+			time.AfterFunc(busyPause, func() { h.getValue(r, e, deadline) })
 			return
 		}
-		r.change = &kvpb.Change{Kind: c.Kind, Cause: c.Cause, Key: c.Key, Version: c.Version, ExpiryMs: c.ExpiryMs, ExpiryGiven: c.ExpiryGiven}
-		if got := response.GetGet(); got.GetVersion() == c.Version {
-			r.change.Value = got.Value
-		} else {
-			r.change.ValueOmitted = true
+		switch got := response.GetGet(); {
+		case got.GetVersion() == c.Version:
+			h.finishRead(r, c, got.Value)
+		case r.failure == nil && e.kept != 0:
+			go h.getKeptValue(r, e)
+		default:
+			h.finishRead(r, c, nil)
 		}
-		<-h.values.slots
-		close(r.done)
 	})
+}
+
+func (h *Hub) getKeptValue(r *valueRead, e *event) {
+	hash := partition.Of(e.change.Key)
+	kept := &kvpb.KeptValue{Number: e.kept, Version: e.change.Version, Length: uint32(e.unread)}
+	got, d := h.fetch(h.trusted, partition.Range{First: hash, Last: hash}, &kvpb.FeedPageRequest{Value: kept})
+	r.failure = d
+	h.finishRead(r, &e.change, got.GetValue())
+}
+
+// finishRead ends a read. The value is empty if it was not found, because no change omits an empty value.
+func (h *Hub) finishRead(r *valueRead, c *kvpb.Change, value []byte) {
+	r.change = &kvpb.Change{
+		Kind: c.Kind, Cause: c.Cause, Key: c.Key, Version: c.Version, ExpiryMs: c.ExpiryMs, ExpiryGiven: c.ExpiryGiven, EndsCommit: c.EndsCommit,
+		Value: value, ValueOmitted: len(value) == 0,
+	}
+	<-h.values.slots
+	close(r.done)
 }

@@ -32,10 +32,11 @@ type Sink struct {
 // A watch empties its queue of changes and builds its resume token in one critical section. A token therefore resumes
 // exactly after the changes that were sent before it (F10).
 type watch struct {
-	hub       *Hub
-	selection selection
-	keysOnly  bool
-	wake      chan struct{}
+	hub          *Hub
+	selection    selection
+	keysOnly     bool
+	wholeCommits bool
+	wake         chan struct{}
 	// slot is the watch's position among the watches of the same key or prefix in Hub.index. The index's lock guards
 	// it.
 	slot int
@@ -93,6 +94,8 @@ type watch struct {
 	// hasTarget is true while a starting watch works towards the shard versions that w.aimAt has set. Once the watch
 	// has reached those versions, it tells its client that it is up to date.
 	hasTarget bool
+	hasSent   bool // set once the first message is built
+	commit    openCommit
 	lastToken time.Time
 	// tokenTimer reminds the watch to send a resume token. It is nil unless the watch has sent changes since its last
 	// token.
@@ -120,19 +123,12 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 // open validates and admits a new watch, without waiting. The caller must close the watch. "stream" is nil unless the
 // watch shares a stream with others, in which case sink.Send may be nil.
 func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
-	keys, d := guard.From(ctx).Keyspace(ctx, "watch")
-	if d == nil {
-		r, d = keys.FullWatch(r)
-	}
-	if d != nil {
-		return nil, d
-	}
-	selected, d := selectionOf(r, keys)
+	keys, r, selected, d := resolve(ctx, r)
 	if d != nil {
 		return nil, d
 	}
 	w := h.newWatch(ctx, selected, sink, stream)
-	w.keysOnly, w.keys = r.KeysOnly, keys
+	w.keysOnly, w.wholeCommits, w.keys = r.KeysOnly, r.WholeCommits, keys
 	if d := w.admit(r); d != nil {
 		return nil, d
 	}
@@ -248,7 +244,7 @@ func (w *watch) take(now time.Time) delivery {
 	due.events = w.queue
 	w.queue, w.queuedBytes = w.spare, 0
 	w.reviewAhead()
-	if w.hasTarget && !slices.ContainsFunc(w.parts, func(p part) bool { return !p.verified || p.version < p.until }) {
+	if w.hasTarget && !w.commit.isOpen() && !slices.ContainsFunc(w.parts, func(p part) bool { return !p.verified || p.version < p.until }) {
 		w.hasTarget = false
 		w.tokenDue = true
 		due.reachesTarget = true
@@ -294,10 +290,14 @@ func (w *watch) deliver(due delivery) error {
 
 // wantsToken reports whether to send a resume token with the next message. The caller must hold mu.
 func (w *watch) wantsToken(hasChanges bool, now time.Time) bool {
+	if w.commit.isOpen() {
+		return false
+	}
 	if w.incomplete {
 		return !w.hasTarget
 	}
-	return w.tokenDue || w.err != nil || (hasChanges && (len(w.parts) == 1 || now.Sub(w.lastToken) >= tokenEvery))
+	// The clients deliver whole commits only with a token, so that a resumed watch repeats none.
+	return w.tokenDue || w.err != nil || (hasChanges && (len(w.parts) == 1 || w.wholeCommits || now.Sub(w.lastToken) >= tokenEvery))
 }
 
 // These pools hold the buffers in which watches build resume tokens and messages. With the pools, thousands of
