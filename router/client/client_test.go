@@ -13,13 +13,17 @@ import (
 	"time"
 
 	"go.uber.org/goleak"
+	"google.golang.org/grpc/resolver"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/fsmtest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	resolver.Register(portsResolver{resolver.Get("dns")})
+	goleak.VerifyTestMain(m)
+}
 
 func start(t *testing.T, d *fsmtest.Store) *fake {
 	t.Helper()

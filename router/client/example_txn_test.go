@@ -79,3 +79,31 @@ func ExampleClient_Transact() {
 	}
 	// Output: {user7}/order: 3 apples
 }
+
+// Remove a directory if it is empty. The function runs again if another client creates a file in it meanwhile.
+func ExampleTx_Scan() {
+	router := serve(newData(), "") // in your program: "localhost:7400"
+	defer router.server.Stop()
+	ctx := context.Background()
+	kv, err := client.Open(ctx, router.addr, client.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer kv.Close()
+	if _, err := kv.Put(ctx, []byte("{fs}/home/notes"), nil); err != nil {
+		log.Fatal(err)
+	}
+
+	err = kv.Transact(ctx, func(tx *client.Tx) error {
+		for file, err := range tx.Scan(client.Range{Prefix: []byte("{fs}/home/"), Limit: 1, KeysOnly: true}) {
+			if err != nil {
+				return err
+			}
+			return fmt.Errorf("the directory has %s", file.Key)
+		}
+		tx.Delete([]byte("{fs}/home"))
+		return nil
+	})
+	fmt.Println(err)
+	// Output: the directory has {fs}/home/notes
+}
