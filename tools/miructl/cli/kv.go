@@ -28,7 +28,7 @@ func newKV(e *env) *cobra.Command {
 // cannot select the wrong keys.
 func (e *env) addSelectionFlags(flags *pflag.FlagSet) {
 	var selection plainkeys.Selection
-	flags.Func("namespace", "use the plain keys of the namespace with this `name` (default full keys)", func(given string) error {
+	flags.Func("namespace", "use the plain keys of the namespace with this `name` (default that of the credentials, or else full keys)", func(given string) error {
 		e.Selection = &selection
 		selection.Namespace = given
 		return keyspace.CheckName(given)
