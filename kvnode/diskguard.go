@@ -19,6 +19,7 @@ type diskGuard struct {
 	space diskspace.Space
 	low   bool
 	room  peerpb.DiskRoom
+	tight bool // the engine reclaims space
 }
 
 // check measures the free space of the data and log directories. An error means that the store must stop.
@@ -48,13 +49,14 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 	return problems, nil
 }
 
-// judgeRoom decides how short of space the data disk is, and saves the result in g.low and g.room. It returns a
+// judgeRoom decides how short of space the data disk is, and saves the result in g.tight, g.low and g.room. It returns a
 // problem if the disk is low on space.
 func (g *diskGuard) judgeRoom() *pdpb.StoreProblem {
 	reserve := diskspace.ReserveOf(g.space)
 	if g.reserve != nil {
 		reserve = g.reserve()
 	}
+	g.tight = g.space.Below(reserve.Tight())
 	g.low = g.space.Below(reserve.Low()) || (g.low && g.space.Below(reserve.Resume()))
 	effect := "shards that need it for a majority accept no new data"
 	switch {

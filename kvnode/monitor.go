@@ -22,6 +22,7 @@ type monitored interface {
 	Problems() []*pdpb.StoreProblem
 	DiskProblem() *pdpb.StoreProblem
 	SetDiskRoom(peerpb.DiskRoom)
+	SetDiskTight(bool)
 	Fail(error)
 }
 
@@ -93,6 +94,7 @@ func (m *monitor) run(ctx context.Context) {
 func (m *monitor) check() {
 	problems, err := m.disk.check()
 	m.store.SetDiskRoom(m.disk.room)
+	m.store.SetDiskTight(m.disk.tight)
 	now := &pdpb.StoreStats{
 		CapacityBytes: m.disk.space.CapacityBytes, AvailableBytes: m.disk.space.FreeBytes, DiskLow: m.disk.low,
 		Problems: append(m.store.Problems(), problems...), Kernel: m.kernel,

@@ -26,6 +26,7 @@ type monitorRig struct {
 }
 
 func (r *monitorRig) Problems() []*pdpb.StoreProblem { return r.problems }
+func (r *monitorRig) SetDiskTight(bool)              {}
 func (r *monitorRig) SetDiskRoom(d peerpb.DiskRoom)  { r.low = d != 0 }
 func (r *monitorRig) Fail(err error)                 { r.failed = err }
 

@@ -65,8 +65,9 @@ func withToken(t *testing.T, token string) context.Context {
 	return metadata.AppendToOutgoingContext(livetest.Within(t, time.Minute), "authorization", "Bearer "+token)
 }
 
-// borderCalls has a request for each call of the router's services. KEY stands for a key, and CUT for
-// the token of an administrator's cut. A request without a key concerns the whole cluster, and must always be refused.
+// borderCalls has a request for each call of the router's services. KEY stands for a key, SNAPSHOT for the token of
+// the tenant's snapshot, and CUT for that of an administrator's cut.
+// A request without a key concerns the whole cluster, and must always be refused.
 var borderCalls = map[string]string{
 	"Get":            `key: "KEY"`,
 	"Put":            `key: "KEY" value: "1"`,
@@ -94,6 +95,9 @@ var borderCalls = map[string]string{
 	"SetMode":        `mode { kind: MODE_KIND_READ_ONLY epoch: 1 }`,
 	"StandbyWrite":   `epoch: 1 batch_write { writes { put { key: "{__ns:shop__}3:k" } } }`,
 	"ReleaseCut":     `token: CUT`,
+	"CreateSnapshot": `prefix: "KEY"`,
+	"GetSnapshot":    `token: SNAPSHOT keys: "KEY"`,
+	"ScanSnapshot":   `token: SNAPSHOT scan { prefix: "KEY" }`,
 	"ListClients":    ``,
 	"KillClients":    `filter { user: "admin" }`,
 }
@@ -132,6 +136,10 @@ func checkBorderCalls(t *testing.T, h *livetest.Fixture, tenant, admin string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	snapshot, err := h.KV.CreateSnapshot(withToken(t, tenant), &kvpb.CreateSnapshotRequest{Prefix: []byte(ownKey)})
+	if err != nil {
+		t.Fatal(err)
+	}
 	for _, service := range []grpc.ServiceDesc{kvpb.KV_ServiceDesc, loadpb.Load_ServiceDesc} {
 		var names []string
 		for _, m := range service.Methods {
@@ -143,14 +151,14 @@ func checkBorderCalls(t *testing.T, h *livetest.Fixture, tenant, admin string) {
 		for _, name := range names {
 			text, listed := borderCalls[name]
 			if !listed {
-				if name != "GetLoad" && name != "CountNamespace" { // these views have tests of their own
+				if name != "GetLoad" && name != "CountNamespace" && name != "ReleaseSnapshot" { // these have tests of their own
 					t.Errorf("%s is missing from borderCalls", name)
 				}
 				continue
 			}
 			for _, key := range append([]string{ownKey}, foreignKeys...) {
 				want := key != ownKey || !strings.Contains(text, "KEY")
-				request := strings.NewReplacer("KEY", key, "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(text)
+				request := strings.NewReplacer("KEY", key, "SNAPSHOT", protoText(snapshot.Token), "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(text)
 				if isDenied(withToken(t, tenant), t, h, "/"+service.ServiceName+"/"+name, request) != want {
 					t.Errorf("%s with %s: denied is %v", name, key, !want)
 				}

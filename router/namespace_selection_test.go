@@ -57,10 +57,14 @@ func TestEveryCallUsesPlainKeys(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	snapshot, err := h.KV.CreateSnapshot(selecting(withToken(t, tenant), "shop", "3"), &kvpb.CreateSnapshotRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
 	methods := kvpb.File_kvpb_kv_proto.Services().ByName("KV").Methods()
 	for i := range methods.Len() {
 		name := string(methods.Get(i).Name())
-		token, wantDenied := tenant, !strings.Contains(borderCalls[name], "KEY")
+		token, wantDenied := tenant, !strings.Contains(borderCalls[name], "KEY") && name != "ReleaseSnapshot"
 		if name == "CutChanges" || name == "StandbyWrite" || name == "SetGate" { // they have keys, and not even an administrator may select
 			token = admin
 		}
@@ -68,6 +72,7 @@ func TestEveryCallUsesPlainKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := strings.NewReplacer("KEY", "k", ownKey, "k", "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(borderCalls[name])
+		text = strings.Replace(text, "token: SNAPSHOT", "token: "+protoText(snapshot.Token), 1)
 		got := firstPlainResponse(selecting(withToken(t, token), "shop", "3"), t, h, name, text)
 		if strings.Contains(got, "PERMISSION_DENIED") != wantDenied || strings.Contains(got, `key:"{`) {
 			t.Errorf("%s: %s", name, got)

@@ -17,11 +17,12 @@ import (
 //
 // It holds a reference to its family, so the data stays readable even if the space is dropped.
 type snapshot struct {
-	family  *family
-	number  uint64
-	at      *grocksdb.Snapshot
-	read    *grocksdb.ReadOptions
-	holders atomic.Int64
+	family     *family
+	number     uint64
+	at         *grocksdb.Snapshot
+	read       *grocksdb.ReadOptions
+	holders    atomic.Int64
+	fillsCache bool
 }
 
 // Snapshot returns a consistent view of the present content of a space.
@@ -39,15 +40,18 @@ func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
 // Get fills the block cache, or it would read a filter and an index from the disk for each key.
 func (s *snapshot) Get(key []byte) ([]byte, bool, error) { return s.family.getWith(s.read, key) }
 
-// Iterate returns an iterator over a key range of the snapshot. It does not fill the block cache, because snapshots
-// serve backups, which read each block only once.
+// Iterate returns an iterator over a key range of the snapshot. By default it does not fill the block cache, because
+// backups read each block only once.
 func (s *snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	it := unopened(s.family)
 	it.read.SetSnapshot(s.at)
-	it.read.SetFillCache(false)
+	it.read.SetFillCache(s.fillsCache)
 	it.bound(lower, upper)
 	return it.openInSteps(), nil
 }
+
+// FillCache makes iterators fill the block cache, as those of a view do. Call it before sharing the snapshot.
+func (s *snapshot) FillCache() { s.fillsCache = true }
 
 func (s *snapshot) Retain() {
 	invariant.True(s.holders.Add(1) > 1, "rocks: snapshot of space %d retained after its last release", s.family.space)

@@ -313,6 +313,9 @@ func (a *applier) FlushEarly(m *fsm.Machine) error {
 // replica's state machine, and wakes any request that is waiting for a written key to change.
 func (a *applier) committed(h *replicaHandle) {
 	a.reportWrites(h)
+	if h.cuts.IsMarked() {
+		h.cuts.NoteWritten(h.machine.Written())
+	}
 	h.machine.Committed()
 }
 

@@ -127,16 +127,24 @@ func (r *Request) reply(k *keyReader, encoded []byte, got *kvpb.GetResponse) (wo
 	return result.Work, nil
 }
 
-// readPinGet runs a read-only op against a backup's snapshot. A key counts as expired if it had expired when the
-// snapshot was taken. The method runs on a reader goroutine.
+// readPinGet runs a get or a read-only op against a pin. A key counts as expired if it had expired when the
+// pin was taken. The method runs on a reader goroutine.
 func (r *Request) readPinGet() {
 	get, got := r.Call.GetPinGet().Get, &kvpb.GetResponse{}
 	r.at = readTime{shard: r.pin.TimeMs(), leader: r.pin.TimeMs()}
 	k := keyReader{key: get.Key, long: true, meter: opMeter{request: r}}
-	err := k.readSnapshot(r.pin.Snapshot(), r.at, func(k *keyReader) error {
-		_, err := r.reply(k, get.Op, got)
-		return err
-	})
+	var err error
+	if len(get.Op) > 0 {
+		err = k.readSnapshot(r.pin.Snapshot(), r.at, func(k *keyReader) error {
+			_, err := r.reply(k, get.Op, got)
+			return err
+		})
+	} else {
+		k.get = r.pin.Snapshot().Get
+		if err = k.readHead(r.at); k.exists {
+			err = r.answerGet(&k.record, &k, got)
+		}
+	}
 	if errors.Is(err, errReplyBudgetFull) {
 		r.awaitReservation()
 		return

@@ -211,7 +211,7 @@ func TestAPinKeepsACollectionThatIsReclaimed(t *testing.T) {
 	if got := letters(replyIn(t, x.must(pinGet(encodeOp(collection.HVals))))); got != "a100" || stored(t, x.handle().view, keys.Nodes) != 0 {
 		t.Errorf("the pin has %s", got)
 	}
-	x.wantRefusal(x.send(pinGet(nil)), reasonInvalid, "no op")
+	x.wantRefusal(x.send(pinGet(nil)), reasonInvalid, "holds a collection")
 	x.wantRefusal(x.send(pinGet(encodeOp(collection.HDel, "1"))), reasonInvalid, "no op")
 }
 

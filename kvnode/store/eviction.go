@@ -213,7 +213,7 @@ func (s *evictionStep) propose(w *worker) {
 	for _, v := range s.victims {
 		s.proposal.Command.Writes = append(s.proposal.Command.Writes, fsm.Evict(v.Key, v.Version))
 	}
-	s.replica.raft.Propose(s.proposal)
+	s.replica.propose(s.proposal)
 	w.touch(s.replica)
 }
 

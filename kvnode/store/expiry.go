@@ -100,7 +100,7 @@ func (e *expiryAwaited) handle(w *worker) {
 	if r.reaps != nil {
 		r.proposal.Command, r.reaps = *r.reaps, nil
 	}
-	h.raft.Propose(r.proposal)
+	h.propose(r.proposal)
 	w.touch(h)
 }
 

@@ -37,6 +37,8 @@ func newServices(s *Store) services {
 		cuts: cuts.New(cuts.Config{
 			Store: c.Store, Elapsed: c.Raft.Elapsed, DiskLow: s.diskLow.Load, Log: s.log, Metrics: c.Metrics,
 			MaxWait: c.CutWait, MaxPause: c.CutPause, PinLifetime: c.PinLifetime, TickEvery: c.TickEvery,
+			LockWait: c.LockWait, MaxDrain: c.MaxDrain, SnapshotIdle: c.SnapshotIdle, SnapshotLifetime: c.SnapshotLifetime,
+			DiskTight: func() bool { return s.diskTight.Load() || s.diskLow.Load() },
 		}),
 	}
 }
@@ -71,7 +73,7 @@ func (w *worker) attachServices(h *replicaHandle) {
 	host := &replicaHost{w, h}
 	h.feed = w.feed.NewReplica(h.shard, h.row, host)
 	h.waits = w.waits.NewReplica(h.shard, host)
-	h.cuts = w.cuts.NewReplica(h.shard, h.row, host)
+	h.cuts = w.cuts.NewReplica(h.shard, h.row, host, host)
 	h.upkeep = w.upkeep.NewReplica(h.shard, host, host, h.feed.NewTrim())
 }
 
@@ -93,7 +95,7 @@ func (rh *replicaHost) Now() uint64 { return rh.replica.raft.Now() }
 func (rh *replicaHost) Level() level.Level { return rh.replica.level.load() }
 
 func (rh *replicaHost) Propose(c command.Command, done func(*fsm.Proposal)) {
-	rh.replica.raft.Propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) {
+	rh.replica.propose(&fsm.Proposal{Command: c, Done: func(p *fsm.Proposal) {
 		rh.worker.inbox.post(callback(func() { done(p) }))
 	}})
 	rh.worker.touch(rh.replica)

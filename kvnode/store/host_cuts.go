@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -24,11 +25,11 @@ func (r *Request) isOfCut() bool {
 // replica of the shard.
 func (w *worker) handleCutRequest(h *replicaHandle, r *Request, now uint64) {
 	if ask := r.Call.GetPinPage(); ask != nil {
-		w.readPin(r, ask.Cut, ask.Index)
+		w.readPin(r, ask.Owner, ask.Cut, ask.Index)
 		return
 	}
 	if ask := r.Call.GetPinGet(); ask != nil {
-		w.readPin(r, ask.Cut, ask.Index)
+		w.readPin(r, ask.Owner, ask.Cut, ask.Index)
 		return
 	}
 	var replica *cuts.Replica
@@ -107,18 +108,22 @@ func (rh *replicaHost) ResumeWrites() {
 func (rh *replicaHost) AppliedAll() (index uint64, all bool) { return rh.replica.raft.AppliedAll() }
 
 func (rh *replicaHost) TakePin(needsHistory bool, done func(*cuts.Pin, error)) {
-	rh.worker.queueJob(job{replica: rh.replica, task: takePin{rh.replica, needsHistory, done}})
+	rh.OnApplier(func(e engine.Engine, m *fsm.Machine) (*cuts.Pin, error) { return cuts.Take(e, m, needsHistory) }, done)
 }
 
-// takePin is the applier's task that takes a shard's snapshot for a backup.
+func (rh *replicaHost) OnApplier(take cuts.TakeFunc, done func(*cuts.Pin, error)) {
+	rh.worker.queueJob(job{replica: rh.replica, task: takePin{rh.replica, take, done}})
+}
+
+// takePin is the applier's task that takes a pin.
 type takePin struct {
-	replica      *replicaHandle
-	needsHistory bool
-	done         func(*cuts.Pin, error)
+	replica *replicaHandle
+	take    cuts.TakeFunc
+	done    func(*cuts.Pin, error)
 }
 
 func (t takePin) execute(a *applier) bool {
-	pin, err := cuts.Take(a.store.config.Engine, t.replica.machine, t.needsHistory)
+	pin, err := t.take(a.store.config.Engine, t.replica.machine)
 	a.worker.inbox.post(pinTaken{pin, err, t.done})
 	return true
 }
@@ -149,23 +154,46 @@ func (t dropPin) execute(*applier) bool {
 
 func (t dropPin) abandon() { t.snapshot.Release() }
 
-// readPin passes a read of a backup's snapshot to a reader goroutine.
-func (w *worker) readPin(r *Request, cut, index uint64) {
-	pin, d := w.cuts.Use(r.shard(), cut, index)
-	switch code := collection.CodeOf(r.Call.GetPinGet().GetGet().GetOp()); {
+// readPin passes a read of a pin to a reader goroutine.
+func (w *worker) readPin(r *Request, owner, cut, index uint64) {
+	if !isReadOfPin(r.Call) {
+		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the read of a cut names no range, no key, and no op that only reads"))
+		return
+	}
+	switch pin, d := w.cuts.Use(r.shard(), owner, cut, index); {
 	case d != nil:
 		r.refuse(d)
-	case r.Call.GetPinPage().GetPage() == nil && r.Call.GetPinPage().GetChangedAfter() == nil && (!code.Known() || code.Writes()):
-		r.refuse(refused(kvpb.Reason_REASON_INVALID_ARGUMENT, r.shard(), "the read of a cut names no range, and no op that only reads"))
 	default:
-		pin.Snapshot().Retain()
 		r.pin = pin
+		r.addPinsToPage()
 		w.confirmed = append(w.confirmed, r)
 	}
 }
 
-// readPinPage reads a page from a backup's snapshot. It runs on a reader goroutine.
+func isReadOfPin(call *kvpb.Request) bool {
+	get := call.GetPinGet().GetGet()
+	switch code := collection.CodeOf(get.GetOp()); {
+	case get == nil:
+		return call.GetPinPage().GetPage() != nil || call.GetPinPage().GetChangedAfter() != nil
+	case len(get.Op) > 0:
+		return code.Known() && !code.Writes()
+	}
+	return command.CheckKey(get.Key) == nil && !get.WithHead && !get.WithChunks
+}
+
+// readsSnapshot reports whether the request reads the pin of a client's snapshot.
+func (r *Request) readsSnapshot() bool {
+	return r.Call.GetPinPage().GetOwner() != 0 || r.Call.GetPinGet().GetOwner() != 0
+}
+
+// readPinPage reads a page from a pin. It runs on a reader goroutine.
 func (r *Request) readPinPage() {
+	if r.merged != nil {
+		if page := r.readMergedPage(r.Call.GetPinPage().Page); page != nil {
+			r.respond(&kvpb.Response{Answer: &kvpb.Response_PinPage{PinPage: page}})
+		}
+		return
+	}
 	var page *kvpb.ScanPageResponse
 	var err error
 	if ask := r.Call.GetPinPage(); ask.Page != nil {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -184,7 +185,7 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 
 // answerGet fills in the response to a get whose key has a record, which may have expired.
 func (r *Request) answerGet(record *keys.Record, chunks collection.Nodes, response *kvpb.GetResponse) error {
-	ask := r.Call.GetGet()
+	ask := cmp.Or(r.Call.GetGet(), r.Call.GetPinGet().GetGet())
 	r.noteExpiry(ask.Key, record, r.at)
 	switch {
 	case r.at.undecided(record):

@@ -45,7 +45,7 @@ type Request struct {
 	// reaps is the command that removes the expired hash fields which a read has met (see noteExpiry).
 	reaps *command.Command
 	wait  *lockWait // nil until the request has run into a transaction's lock
-	// pin is set if the request reads for a backup. It is the snapshot to read instead of the shard's current data.
+	// pin is set if the request reads a cut or a snapshot. It is the snapshot to read instead of the shard's current data.
 	pin *cuts.Pin
 	// reserved is set if the request was admitted despite a full queue, and so counts against maxReservedBytes.
 	reserved bool
@@ -137,6 +137,9 @@ func (r *Request) isRead() bool { return request.IsRead(r.Call) }
 
 // isPage reports whether the read may be much slower than a get. A page of a scan is the typical example.
 func (r *Request) isPage() bool {
+	if get := r.Call.GetPinGet(); get != nil {
+		return len(get.Get.GetOp()) > 0
+	}
 	if r.page != nil || r.pin != nil || r.long {
 		return true
 	}

@@ -97,6 +97,8 @@ func (p syncPoint) reached() bool { return p.of != nil && p.batch <= p.of.synced
 func (r *Request) syncPoint() syncPoint {
 	u := &r.store.workerOf(r.shard()).applier.unsynced
 	switch {
+	case r.readsSnapshot(): // the response that handed out the pin has waited
+		return syncPoint{u, 0}
 	case r.merged != nil:
 		return syncPointOfAll(r.store.appliers)
 	case !r.isRead() || r.read.View == nil || r.pin != nil:

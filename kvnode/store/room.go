@@ -51,6 +51,9 @@ func (s *Store) SetDiskRoom(room peerpb.DiskRoom) {
 	s.diskScarce.Store(room >= roomScarce)
 }
 
+// SetDiskTight tells the store whether its engine reclaims space, which the snapshots of clients would prevent (B33).
+func (s *Store) SetDiskTight(tight bool) { s.diskTight.Store(tight) }
+
 func (s *Store) diskRoom() peerpb.DiskRoom {
 	switch {
 	case s.diskScarce.Load():

@@ -12,11 +12,17 @@ import (
 
 // serveMergedPage reads and answers a page of a scan over several shards. It runs on a reader.
 func (r *Request) serveMergedPage() {
-	ask := r.Call.GetScanPage()
+	if page := r.readMergedPage(r.Call.GetScanPage()); page != nil {
+		r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
+	}
+}
+
+// readMergedPage returns nil if it has queued the request for memory.
+func (r *Request) readMergedPage(ask *kvpb.ScanPageRequest) *kvpb.ScanPageResponse {
 	page := r.merged.read(r.newPageBuilder(ask), r.store.config.CacheFull)
 	if page == nil {
 		r.awaitReservation()
-		return
+		return nil
 	}
 	page.Merged = true
 	for i := range r.merged.shards {
@@ -29,7 +35,7 @@ func (r *Request) serveMergedPage() {
 		r.store.load.firstPages.Add(uint64(len(r.merged.shards) - len(page.LeftOut)))
 	}
 	r.store.metrics.mergedPage(len(r.merged.shards), len(page.LeftOut))
-	r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
+	return page
 }
 
 // read builds one scan page by merging the records of several shards. It returns nil if there is no memory for even
@@ -125,7 +131,9 @@ func (h *shardHeap) open(one *pageShard, lower, upper []byte) error {
 		return err
 	}
 	it.OnProgress(h.report)
-	one.at.leader = max(one.at.leader, one.replica.time.Load())
+	if one.replica != nil {
+		one.at.leader = max(one.at.leader, one.replica.time.Load())
+	}
 	if !seekStart(it, h.reverse) {
 		defer it.Close()
 		return it.Err()

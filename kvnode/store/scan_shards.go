@@ -35,10 +35,11 @@ type pageShard struct {
 	needsRound bool
 	worker     *worker // worker is the shard's worker. The field never changes, so all workers may read it.
 
+	// replica and locks are nil if the page reads a pin.
 	replica *replicaHandle
 	// view gives access to the shard's data. It is nil until retainView includes the shard in the scan page, and nil
 	// again if the shard is later left out.
-	view  engine.View
+	view  engine.Snapshot
 	locks *fsm.Txns // the transaction locks on the data in the view
 	at    readTime
 	term  uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.
@@ -188,7 +189,7 @@ func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 }
 
 func (p *pageShard) isLocked(ask *kvpb.ScanPageRequest) bool {
-	return p.locks.Locked() && len(p.locks.BlockingRange(ask.Start, ask.End, p.at.shard, nil)) > 0
+	return p.locks != nil && p.locks.Locked() && len(p.locks.BlockingRange(ask.Start, ask.End, p.at.shard, nil)) > 0
 }
 
 // workerDone records that one worker has prepared its shards for a scan page. The last call passes the request to a

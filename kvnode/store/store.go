@@ -105,6 +105,7 @@ type Store struct {
 	syncedRuns   uint64
 	stateSync    watchdog.Step // shows the state syncer's progress to the watchdog
 	stalledTicks atomic.Int64  // the number of ticks for which the engine has held writes back
+	diskTight    atomic.Bool
 	diskLow      atomic.Bool
 	diskScarce   atomic.Bool
 	load         loadCounters

@@ -154,6 +154,10 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs
 	case wt.worker.drains.draining(h):
 		s.metrics.txns.refusedForDrain.Inc()
 		return busy(h.shard, 10, "shard %v takes no new transactions for a moment, because of a split or a backup", h.shard)
+	// Refuse if a snapshot is waiting for a moment at which no key of its range is locked (B29).
+	case h.cuts.RefusesPrepare(c):
+		s.metrics.txns.refusedForDrain.Inc()
+		return busy(h.shard, 5, "shard %v takes no new transactions on these keys for a moment, because of a snapshot", h.shard)
 	// Refuse if an earlier write is waiting for one of the keys. Otherwise new locks could starve that write (X6, X40).
 	case h.txns.holdsKeyOf(c), h.txns.turns.precede(c, beganUs, s.config.Raft.Elapsed()):
 		s.metrics.txns.refusedForWrite.Inc()

@@ -260,7 +260,7 @@ func (wl *workerLocks) advanceWaiter(r *Request) {
 	if bytes := r.piecedMemory(); bytes > 0 {
 		wl.store.replies.resize(&r.reservation, min(bytes, wl.store.replies.maxLarge))
 	}
-	h.raft.Propose(r.proposal)
+	h.propose(r.proposal)
 	wl.worker.touch(h)
 }
 

@@ -52,7 +52,7 @@ func (w *worker) handleRequests(requests []*Request) {
 			w.read(h, r)
 		} else {
 			r.expectSync()
-			h.raft.Propose(r.proposal)
+			h.propose(r.proposal)
 		}
 		w.touch(h)
 	}

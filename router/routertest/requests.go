@@ -37,6 +37,11 @@ func (c *Cluster) Answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	}
 	// A cut is a consistent snapshot of all shards. Serve its requests before checking the leader and the epoch,
 	// because a snapshot stays readable after either has changed.
+	if step := r.GetCutStep(); step.GetOwner() != 0 && step.Step == kvpb.CutStep_CUT_STEP_RELEASE {
+		for _, other := range c.shards { // one request releases all shards that the store has of a snapshot
+			other.data.Cut(store, r)
+		}
+	}
 	if answer := s.data.Cut(store, r); answer != nil {
 		return answer
 	}

@@ -18,7 +18,7 @@ type pin struct {
 	generation uint32
 }
 
-// Cut serves the requests that create, read or release a cut. It returns nil for any other request. The argument "as"
+// Cut serves the requests that create, read or release a cut or a snapshot. It returns nil for any other request. The argument "as"
 // is the store ID to put into responses.
 //
 // This fake does not pause writes, so a test must not write while a cut is being created.
@@ -40,6 +40,9 @@ func (s *Store) Cut(as ident.StoreID, r *kvpb.Request) *kvpb.Response {
 		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_CUT_LOST, "shard %v has no such pin", s.shard.id))
 	case get != nil:
 		got := p.store.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: get.Get}})
+		if got.GetError() != nil {
+			return got
+		}
 		return &kvpb.Response{Answer: &kvpb.Response_PinGet{PinGet: got.GetGet()}}
 	case page.Page != nil:
 		got := p.store.Do(&kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: page.Page}})
@@ -56,15 +59,15 @@ func (s *Store) takeStep(step *kvpb.CutStepRequest, generation uint32) *kvpb.Cut
 		s.shard.Apply(command.Command{Kind: command.FeedSet, Number: s.now().Add(time.Hour).UnixMilli()}, s.nowMs())
 	case step.Step == kvpb.CutStep_CUT_STEP_RELEASE:
 		delete(s.pins, step.Cut)
-	case step.Step == kvpb.CutStep_CUT_STEP_PIN:
+	case step.Step == kvpb.CutStep_CUT_STEP_PIN, step.Step == kvpb.CutStep_CUT_STEP_SNAPSHOT_PIN, step.Step == kvpb.CutStep_CUT_STEP_SNAPSHOT_TAKE:
 		now := s.now()
 		copied := &Store{now: func() time.Time { return now }, shard: s.shard.child(s.shard.id, s.hashes), hashes: s.hashes}
 		if s.pins == nil {
 			s.pins = map[uint64]pin{}
 		}
 		s.pins[step.Cut] = pin{copied, generation}
-		if h := s.shard.machine.History(); h.IsHeld(s.nowMs()) {
-			return &kvpb.CutStepResponse{Position: &kvpb.FeedPosition{Generation: generation, Version: h.Version}}
+		if h, state := s.shard.machine.History(), s.shard.machine.State(); step.Owner != 0 || h.IsHeld(s.nowMs()) {
+			return &kvpb.CutStepResponse{Position: &kvpb.FeedPosition{Generation: generation, Version: state.Version()}}
 		}
 	}
 	return &kvpb.CutStepResponse{}

@@ -95,15 +95,18 @@ func TestEveryKeyOfARequestAndAResponseIsTranslated(t *testing.T) {
 // otherKeys lists the keys of the calls that do not consist of a Request and a Response. Package rpc
 // translates them, and TestEveryCallUsesPlainKeys of package router makes each call.
 var otherKeys = map[protoreflect.Name]string{
-	"BatchGet":    "keys",
-	"Scan":        "start end prefix records.key",
-	"ScanCut":     "scan.start scan.end scan.prefix records.key",
-	"DeleteRange": "start end prefix",
-	"Watch":       "key prefix start end changes.key",
-	"Watches":     "controls.start.key controls.start.prefix controls.start.start controls.start.end messages.response.changes.key",
-	"Dump":        "key",
-	"Load":        "key",
-	"BatchLoad":   "loads.key",
+	"BatchGet":       "keys",
+	"Scan":           "start end prefix records.key",
+	"ScanCut":        "scan.start scan.end scan.prefix records.key",
+	"CreateSnapshot": "start end prefix",
+	"GetSnapshot":    "keys",
+	"ScanSnapshot":   "scan.start scan.end scan.prefix records.key",
+	"DeleteRange":    "start end prefix",
+	"Watch":          "key prefix start end changes.key",
+	"Watches":        "controls.start.key controls.start.prefix controls.start.start controls.start.end messages.response.changes.key",
+	"Dump":           "key",
+	"Load":           "key",
+	"BatchLoad":      "loads.key",
 }
 
 func TestNoOtherCallHasAKeyThatIsForgotten(t *testing.T) {

@@ -2,12 +2,14 @@ package cuts
 
 import (
 	"slices"
+	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
+	"github.com/miruvor/miruvor/shard/fsm"
 )
 
 // Host is what this package needs from a replica in order to take the shard's snapshot for a backup.
@@ -33,7 +35,7 @@ type Host interface {
 	TakePin(needsHistory bool, done func(*Pin, error))
 }
 
-// Replica holds one replica's state for cuts.
+// Replica holds one replica's state for cuts and snapshots.
 type Replica struct {
 	service *Service
 	worker  *Worker
@@ -44,12 +46,20 @@ type Replica struct {
 	attempt *attempt // attempt is nil unless the replica is taking part in a cut, a backup's snapshot of all shards.
 	// notBeforeMs is the earliest time, by Config.Elapsed, for the next attempt.
 	notBeforeMs uint64
+
+	snapshotHost     SnapshotHost
+	snapshotAttempts []*snapshotAttempt
+	// marked lists the attempts that note writes. The applier reads the list, so it is replaced and never changed.
+	marked atomic.Pointer[[]*snapshotAttempt]
+	// holds has those that are open or not paid off.
+	holds, openHolds []*hold
+	parked           []*fsm.Proposal
 }
 
 // NewReplica returns the state that a newly started replica needs to take backup snapshots. "row" is the shard's
 // metadata from the placement driver.
-func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *Replica {
-	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host}
+func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host, snapshotHost SnapshotHost) *Replica {
+	return &Replica{service: w.service, worker: w, shard: shard, row: row, host: host, snapshotHost: snapshotHost}
 }
 
 // attempt is a leader's state while it takes its shard's snapshot for a backup. A router sends three requests:
@@ -170,13 +180,11 @@ func (a *attempt) check(now uint64) *kvpb.ErrorDetail {
 	return nil
 }
 
-// pause stops the shard's writes for at most MaxPause, so that a snapshot can be taken for a backup. Deadlines are
-// checked only once per tick, so pause sets its deadline one tick early.
+// pause stops the shard's writes for at most MaxPause, so that a snapshot can be taken for a backup.
 func (a *attempt) pause(request Request, now uint64) {
-	c := &a.replica.service.config
+	s := a.replica.service
 	a.stage, a.waiting = paused, request
-	a.pausedMs = now
-	a.untilMs = now + uint64(max(c.MaxPause-c.TickEvery, c.TickEvery).Milliseconds())
+	a.pausedMs, a.untilMs = now, s.afterTicks(s.config.MaxPause)
 	a.replica.host.PauseWrites()
 	a.pinIfApplied()
 }
@@ -186,6 +194,9 @@ func (a *attempt) pause(request Request, now uint64) {
 func (r *Replica) NoteApplied() {
 	if r.attempt != nil {
 		r.attempt.pinIfApplied()
+	}
+	for _, a := range r.snapshotAttempts {
+		a.reviewLocks()
 	}
 }
 

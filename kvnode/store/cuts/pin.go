@@ -2,6 +2,7 @@ package cuts
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -14,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Pin is an engine snapshot of one shard, from which a backup reads. The goroutines that serve reads may call the
+// Pin is an engine snapshot of one shard, from which a backup or a client reads. The goroutines that serve reads may call the
 // methods of a Pin.
 //
 // A Pin does not depend on its replica. It stays readable after the replica has stopped leading, has moved or has
@@ -29,6 +30,7 @@ type Pin struct {
 	index, timeMs uint64
 	history       fsm.History
 	gates         command.Gates
+	version       uint64
 	// untilMs is when this snapshot expires, on the store's monotonic clock. Each use extends it. Only the worker
 	// accesses the field.
 	untilMs uint64
@@ -37,24 +39,59 @@ type Pin struct {
 // Take takes a snapshot of a shard's state machine. It must run on the applier between two batches, when the
 // machine's state and locks match what the engine has stored.
 func Take(e engine.Engine, m *fsm.Machine, needsHistory bool) (*Pin, error) {
-	state, history := m.State(), m.History()
-	switch {
+	switch history := m.History(); {
 	case m.Stopped() != nil:
 		return nil, m.Stopped()
-	case m.Configuration().End != nil: // Fail if the shard has split, because its children may have newer values.
-		return nil, errors.New("the shard has split")
 	// Fail if a transaction is open here. Another shard may already have committed it, and the backup would then
 	// contain only some of the transaction's writes.
 	case m.Txns().Locked():
 		return nil, errors.New("a transaction is open")
-	case needsHistory && !history.IsHeld(state.Time):
+	case needsHistory && !history.IsHeld(m.State().Time):
 		return nil, errors.New("it does not hold its history yet")
+	}
+	return newPin(e, m)
+}
+
+// TakeFunc takes a pin, as Take does.
+type TakeFunc func(engine.Engine, *fsm.Machine) (*Pin, error)
+
+var errConflict = errors.New("the ranges are not ready for a pin")
+
+// takeRanges is Take for a client's snapshot, which only the locks in its ranges concern (B27).
+//
+// The state must be of the leader's term. One of an earlier term may lack the locks and the time that clients have seen,
+// and one of a later term may be lost (R12b).
+func takeRanges(keys ranges, term uint64) TakeFunc {
+	return func(e engine.Engine, m *fsm.Machine) (*Pin, error) {
+		state := m.State()
+		isLocked := func(r *kvpb.SnapshotRange) bool {
+			return len(m.Txns().BlockingRange(r.Start, r.End, state.Time, nil)) > 0
+		}
+		switch {
+		case m.Stopped() != nil:
+			return nil, m.Stopped()
+		case state.Applied.Term != term:
+			return nil, errConflict
+		case slices.ContainsFunc(keys, isLocked):
+			return nil, errConflict
+		}
+		return newPin(e, m)
+	}
+}
+
+func newPin(e engine.Engine, m *fsm.Machine) (*Pin, error) {
+	if m.Configuration().End != nil { // Its children may have newer values.
+		return nil, errors.New("the shard has split")
 	}
 	snapshot, err := e.Snapshot(m.Space())
 	if err != nil {
 		return nil, err
 	}
-	return &Pin{space: m.Space(), snapshot: snapshot, index: state.Applied.Index, timeMs: state.Time, history: history, gates: state.Gates}, nil
+	state := m.State()
+	return &Pin{
+		space: m.Space(), snapshot: snapshot,
+		index: state.Applied.Index, timeMs: state.Time, version: state.Version(), history: m.History(), gates: state.Gates,
+	}, nil
 }
 
 // ownGates leaves out a gate that the shard has inherited in a split, if the keys went to the other child.
@@ -68,7 +105,7 @@ func (p *Pin) ownGates() (own []*kvpb.Gate) {
 	return own
 }
 
-// Snapshot is the shard's data. It holds no prepared transaction, so reads need not check for locks.
+// Snapshot is the shard's data. Its keys, or those in the ranges of a client's snapshot, are not locked.
 func (p *Pin) Snapshot() engine.Snapshot { return p.snapshot }
 
 // Space is the space of the engine that the snapshot was taken of.

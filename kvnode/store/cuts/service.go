@@ -19,6 +19,17 @@ const (
 	// cooldownFactor limits how often backups may pause a shard's writes (B5). After a pause of length T, the next
 	// pause must wait for cooldownFactor*T. For example, a pause of 250 ms can occur only once in 5 s.
 	cooldownFactor = 19
+
+	// maxSnapshotsPerOwner and maxSnapshots bound the snapshots of clients on a store (B33). Each makes RocksDB keep at
+	// most one further version of a key.
+	maxSnapshotsPerOwner = 128
+	maxSnapshots         = 8192
+	// maxRanges is above the number of parts into which other databases divide database 0 of the root.
+	maxRanges = 16
+	// With holdCost, a key is under a [hold] for at most a fifth of the time. maxHoldDebtMs allows holds for 100 ms in a
+	// row, so that occasional snapshots never wait.
+	holdCost      = 5
+	maxHoldDebtMs = (holdCost - 1) * 100
 )
 
 // Config holds the settings and dependencies that the store gives to this package.
@@ -29,24 +40,40 @@ type Config struct {
 	MaxWait, MaxPause time.Duration
 	// PinLifetime is how long a shard's snapshot is kept without being read or renewed.
 	PinLifetime time.Duration
+	// LockWait bounds a snapshot's wait for locks, and MaxDrain the time for which it holds off transactions.
+	LockWait, MaxDrain time.Duration
+	// A client's snapshot is dropped after SnapshotIdle without a read or a renewal, and after SnapshotLifetime.
+	SnapshotIdle, SnapshotLifetime time.Duration
 	// TickEvery is the interval between two calls of Worker.Tick.
 	TickEvery time.Duration
 	// Elapsed is the store's monotonic clock, in milliseconds.
 	Elapsed func() uint64
-	// DiskLow reports whether the disk is almost full.
-	DiskLow func() bool
-	Log     *slog.Logger
-	Metrics prometheus.Registerer
+	// DiskLow reports whether the disk is almost full. DiskTight is true earlier, when the engine begins to reclaim space.
+	DiskLow, DiskTight func() bool
+	Log                *slog.Logger
+	Metrics            prometheus.Registerer
 }
 
-// Service holds the settings and metrics for backup snapshots. All workers of a store share it.
+// Service holds the settings, the metrics and the snapshots of clients. All workers of a store share it.
 type Service struct {
-	config  Config
-	metrics metrics
+	config    Config
+	metrics   metrics
+	snapshots snapshotTable
 }
 
 // New returns the service of a store, and registers its metrics.
-func New(c Config) *Service { return &Service{config: c, metrics: newMetrics(c.Metrics)} }
+func New(c Config) *Service {
+	s := &Service{config: c, metrics: newMetrics(c.Metrics)}
+	s.snapshots = snapshotTable{service: s, byID: map[snapshotID]*snapshot{}, byOwner: map[uint64]int{}}
+	return s
+}
+
+func (s *Service) after(d time.Duration) uint64 { return s.config.Elapsed() + uint64(d.Milliseconds()) }
+
+// afterTicks returns a deadline that is one tick early, because deadlines are checked only once per tick.
+func (s *Service) afterTicks(d time.Duration) uint64 {
+	return s.after(max(d-s.config.TickEvery, s.config.TickEvery))
+}
 
 // Lost returns a CUT_LOST error, which says that a backup's snapshot of all shards has failed or is gone. The router
 // does not repeat the refused request, because only starting over with a new snapshot can succeed.
@@ -70,6 +97,10 @@ type metrics struct {
 	held   prometheus.Gauge
 	lost   *prometheus.CounterVec
 	pauses prometheus.Histogram
+
+	snapshots     prometheus.Gauge
+	snapshotsLost *prometheus.CounterVec
+	holds         prometheus.Histogram
 }
 
 func newMetrics(r prometheus.Registerer) metrics {
@@ -83,8 +114,18 @@ func newMetrics(r prometheus.Registerer) metrics {
 			Name: "miruvor_store_cut_pause_seconds", Help: "Time for which a shard held writes back for a backup.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 10),
 		}),
+		snapshots: f.NewGauge(prometheus.GaugeOpts{Name: "miruvor_store_read_snapshots", Help: "Snapshots that are held for clients."}),
+		snapshotsLost: f.NewCounterVec(prometheus.CounterOpts{
+			Name: "miruvor_store_read_snapshots_lost_total", Help: "Snapshots of clients that were dropped without a release.",
+		}, []string{"cause"}),
+		holds: f.NewHistogram(prometheus.HistogramOpts{
+			Name: "miruvor_store_read_snapshot_hold_seconds", Help: "Time for which a shard held back the writes to the range of a client's snapshot.",
+			Buckets: prometheus.ExponentialBuckets(0.001, 2, 11),
+		}),
 	}
-	m.lost.WithLabelValues("expired")
-	m.lost.WithLabelValues("disk_low")
+	for _, cause := range []string{"expired", "disk_low"} {
+		m.lost.WithLabelValues(cause)
+		m.snapshotsLost.WithLabelValues(cause)
+	}
 	return m
 }

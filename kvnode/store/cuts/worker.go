@@ -27,6 +27,8 @@ type Worker struct {
 	release  func(engine.Snapshot)
 	attempts []*attempt
 	pins     []*Pin // the finished snapshots, which backups may read; an unfinished one is in its attempt
+	// snapshotting lists the replicas that have a [snapshotAttempt].
+	snapshotting []*Replica
 }
 
 // NewWorker returns a Worker, which manages the backup snapshots of one store worker's shards. The Worker calls
@@ -39,6 +41,10 @@ func (s *Service) NewWorker(release func(engine.Snapshot)) *Worker {
 // Step handles a router's request to take, renew or release a shard's backup snapshot. The argument r is nil if this
 // store has no replica of the shard. Snapshots that a former replica took may still exist in that case.
 func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvpb.CutStepRequest) {
+	if ask.GetOwner() != 0 {
+		w.handleSnapshot(shard, r, request, ask)
+		return
+	}
 	s, now := w.service, w.service.config.Elapsed()
 	switch step := ask.GetStep(); step {
 	case kvpb.CutStep_CUT_STEP_DRAIN:
@@ -68,9 +74,12 @@ func (w *Worker) Step(shard ident.ShardID, r *Replica, request Request, ask *kvp
 		w.dropPins(func(p *Pin) bool { return p.cut == ask.Cut && p.shard == shard })
 		request.Respond(s.response(&kvpb.CutStepResponse{}))
 	default:
-		request.Refuse(refusal.New(kvpb.Reason_REASON_UNIMPLEMENTED, shard,
-			"this store does not know step %d of a cut; upgrade it to the router's version", step))
+		request.Refuse(unknownStep(shard, step))
 	}
+}
+
+func unknownStep(shard ident.ShardID, step kvpb.CutStep) *kvpb.ErrorDetail {
+	return refusal.New(kvpb.Reason_REASON_UNIMPLEMENTED, shard, "this store does not know step %d of a cut; upgrade it to the router's version", step)
 }
 
 // mayContinue reports whether an attempt exists, is at the given stage, and is still valid. If not, mayContinue refuses
@@ -88,9 +97,28 @@ func (w *Worker) mayContinue(shard ident.ShardID, a *attempt, at stage, request 
 	return true
 }
 
-// Use looks up a pin in order to read it, and extends its lifetime. Use fails if no pin matches the given shard, cut ID
-// and applied index. The caller must take a reference to Pin.Snapshot before passing the Pin to a reader goroutine.
-func (w *Worker) Use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
+// Use looks up a pin in order to read it, and extends its lifetime. Use fails if no pin matches the given shard, owner,
+// cut ID and applied index. The owner of a cut is zero. The caller must release Pin.Snapshot.
+func (w *Worker) Use(shard ident.ShardID, owner, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
+	if owner == 0 {
+		p, d := w.use(shard, cut, index)
+		if d == nil {
+			p.snapshot.Retain()
+		}
+		return p, d
+	}
+	p := w.service.UseSnapshot(shard, owner, cut)
+	if p == nil {
+		return nil, w.service.noSnapshot(shard)
+	}
+	if p.index != index {
+		w.release(p.snapshot)
+		return nil, w.service.noSnapshot(shard)
+	}
+	return p, nil
+}
+
+func (w *Worker) use(shard ident.ShardID, cut, index uint64) (*Pin, *kvpb.ErrorDetail) {
 	p := w.renew(shard, cut)
 	if p == nil || p.index != index {
 		return nil, w.service.noPin(shard)
@@ -121,6 +149,7 @@ func (w *Worker) keep(p *Pin, now uint64) {
 // Tick ends the attempts that have timed out, and releases expired snapshots. If the disk is almost full, it releases
 // all backup snapshots (B5).
 func (w *Worker) Tick() {
+	w.tickSnapshots()
 	if len(w.attempts)+len(w.pins) == 0 {
 		return
 	}
@@ -157,6 +186,7 @@ func (w *Worker) dropPins(match func(*Pin) bool) (dropped int) {
 
 // Close releases all backup snapshots, and cancels those that are being taken. It is called when the store stops.
 func (w *Worker) Close() {
+	w.closeSnapshots()
 	for _, a := range slices.Clone(w.attempts) {
 		a.end(refusal.ShuttingDown(w.service.config.Store, a.replica.shard))
 	}

@@ -33,9 +33,9 @@ func newRig() *rig {
 	x := &rig{applied: 5}
 	s := New(Config{
 		MaxWait: time.Second, MaxPause: time.Second, PinLifetime: time.Minute, Log: slog.New(slog.DiscardHandler),
-		Elapsed: func() uint64 { return x.nowMs }, DiskLow: func() bool { return x.diskLow },
+		Elapsed: func() uint64 { return x.nowMs }, DiskLow: func() bool { return x.diskLow }, DiskTight: func() bool { return x.diskLow },
 	})
-	x.Replica = s.NewWorker(func(engine.Snapshot) { x.snapshots-- }).NewReplica(1, &metapb.Shard{}, x)
+	x.Replica = s.NewWorker(func(engine.Snapshot) { x.snapshots-- }).NewReplica(1, &metapb.Shard{}, x, nil)
 	return x
 }
 
@@ -87,7 +87,7 @@ func TestOnlyAnUnchangedShardConfirmsItsPinAndOnlyWithARound(t *testing.T) {
 		x.takePin()
 		x.applied = applied
 		got := x.step(confirm).trace
-		p, _ := x.worker.Use(1, 7, 5)
+		p, _ := x.worker.use(1, 7, 5)
 		if got != want || (p != nil) != (want == "round") || x.paused || x.draining {
 			t.Errorf("at index %d: got %q and the pin %v, with %+v", applied, got, p, x)
 		}

@@ -31,11 +31,18 @@ type Config struct {
 	// OnlyShardOf and Urgent are as in kvpb.CreateCutRequest (G4).
 	OnlyShardOf []byte
 	Urgent      bool
+	// Snapshot, if set, asks for a client's snapshot. DrainTimeout then bounds all its steps, because each may wait for
+	// locks, and the defaults of the backoffs are 10 ms and 500 ms.
+	Snapshot *Snapshot
 	// Random is the source of cut IDs and of the jitter in backoffs.
 	Random func() uint64
 }
 
 func (c Config) withDefaults() Config {
+	if c.Snapshot != nil {
+		c.FirstBackoff = cmp.Or(c.FirstBackoff, 10*time.Millisecond)
+		c.MaxBackoff = cmp.Or(c.MaxBackoff, 500*time.Millisecond)
+	}
 	c.DrainTimeout = cmp.Or(c.DrainTimeout, 1500*time.Millisecond)
 	c.StepTimeout = cmp.Or(c.StepTimeout, 500*time.Millisecond)
 	c.FirstBackoff = cmp.Or(c.FirstBackoff, 100*time.Millisecond)
@@ -58,12 +65,16 @@ func (c Config) withDefaults() Config {
 //
 // The snapshots of a failed attempt are released. Each attempt has its own ID, so the snapshots of two attempts never
 // mix. If the router dies, the stores resume normal work after a timeout.
+//
+// A client's [Snapshot] has other steps, and is otherwise made in the same way.
 type Maker struct {
 	config   Config
 	deadline time.Time
 	attempts int
 	attempt  *attempt  // nil between two attempts
 	wakeAt   time.Time // when the next attempt begins
+	// contended is set once an attempt at a snapshot has met a write or a lock.
+	contended bool
 }
 
 // attempt is one try at taking a consistent snapshot of all shards.
@@ -71,6 +82,9 @@ type attempt struct {
 	cut      Cut
 	released []bool // for each shard in cut.Pins, whether its store was told to drop the snapshot
 	step     kvpb.CutStep
+	later    []kvpb.CutStep
+	// conflict says that the failure is a write or a lock in the ranges of a snapshot.
+	conflict bool
 	// Each step sends requests to the shards. "open" counts the requests that have no response yet.
 	open    int
 	failure *kvpb.ErrorDetail
@@ -112,6 +126,8 @@ type Result struct {
 	Pause    time.Duration
 	Attempts int
 	Gates    []*kvpb.Gate
+	// Held says that writers had to wait for a client's snapshot.
+	Held bool
 }
 
 // NewMaker returns a Maker, which tries to take a consistent snapshot of all shards. It does not retry after the
@@ -136,35 +152,57 @@ func (m *Maker) Next(now time.Time, table *routes.Table) Work {
 	}
 }
 
-// begin starts an attempt to make a cut. It returns a Drain request for every shard.
+// begin starts an attempt to make a cut. It returns the first request for every shard.
 func (m *Maker) begin(now time.Time, table *routes.Table) (work Work) {
 	all, single := table.Routes(), len(m.config.OnlyShardOf) > 0
 	if single {
 		all = []*routes.Route{table.Find(m.config.OnlyShardOf)}
 	}
+	steps, snapshot := []kvpb.CutStep{kvpb.CutStep_CUT_STEP_DRAIN, kvpb.CutStep_CUT_STEP_PIN, kvpb.CutStep_CUT_STEP_CONFIRM}, m.config.Snapshot
+	if snapshot != nil {
+		all = snapshot.routes(table)
+		single = len(all) == 1
+		steps = snapshotSteps(single, m.contended)
+	}
 	a := &attempt{
 		cut:      Cut{Cluster: table.Cluster, ID: m.config.Random()},
 		released: make([]bool, len(all)),
-		step:     kvpb.CutStep_CUT_STEP_DRAIN,
-		open:     len(all),
+		step:     steps[0], later: steps[1:],
+		open: len(all),
 	}
 	m.attempt = a
 	m.attempts++
-	for i, route := range all {
+	for _, route := range all {
 		a.cut.Pins = append(a.cut.Pins, Pin{Shard: route.Shard, Hashes: route.Range})
-		step := a.ask(i, now.Add(m.config.DrainTimeout))
+	}
+	if single {
+		a.cut.Pins[0].Hashes = partition.Whole
+	}
+	if snapshot != nil {
+		a.cut.bind(snapshot)
+	}
+	for i, route := range all {
+		step := a.ask(i, m.stepDeadline(now, m.config.DrainTimeout))
 		step.Pin = parts.PinOf(route)
-		step.Request.GetCutStep().HoldHistory = m.config.HoldHistory
-		if single {
-			a.cut.Pins[i].Hashes = partition.Whole
-			step.Request.GetCutStep().Urgent = m.config.Urgent
+		ask := step.Request.GetCutStep()
+		ask.HoldHistory, ask.Urgent = m.config.HoldHistory, single && m.config.Urgent
+		if snapshot != nil {
+			ask.Ranges = snapshot.Ranges
 		}
 		work.Steps = append(work.Steps, step)
 	}
 	return work
 }
 
-// ask builds the request that tells one shard to perform a.step: Drain, Pin or Confirm. "at" is the shard's index in
+// stepDeadline lets an attempt at a cut end after the Maker's deadline, but not one for which a client waits.
+func (m *Maker) stepDeadline(now time.Time, timeout time.Duration) time.Time {
+	if m.config.Snapshot == nil {
+		return now.Add(timeout)
+	}
+	return now.Add(min(m.config.DrainTimeout, m.deadline.Sub(now)))
+}
+
+// ask builds the request that tells one shard to perform a.step. "at" is the shard's index in
 // a.cut.Pins.
 func (a *attempt) ask(at int, deadline time.Time) *Step {
 	step := a.cut.step(a.step, a.cut.Pins[at], deadline)
@@ -179,20 +217,22 @@ func (m *Maker) advance(now time.Time) (work Work) {
 	if a.open > 0 {
 		return Work{}
 	}
-	switch a.step {
-	case kvpb.CutStep_CUT_STEP_DRAIN:
-		a.step = kvpb.CutStep_CUT_STEP_PIN
-	case kvpb.CutStep_CUT_STEP_PIN:
-		a.step = kvpb.CutStep_CUT_STEP_CONFIRM
+	if takesPin(a.step) {
 		a.moment = now
-	default:
-		return Work{Result: &Result{Cut: &a.cut, Time: a.moment, Pause: a.pause, Attempts: m.attempts, Gates: a.gates}}
 	}
+	if len(a.later) == 0 {
+		return Work{Result: &Result{Cut: &a.cut, Time: a.moment, Pause: a.pause, Attempts: m.attempts, Gates: a.gates, Held: m.contended}}
+	}
+	a.step, a.later = a.later[0], a.later[1:]
 	a.open = len(a.cut.Pins)
 	for i := range a.cut.Pins {
-		work.Steps = append(work.Steps, a.ask(i, now.Add(m.config.StepTimeout)))
+		work.Steps = append(work.Steps, a.ask(i, m.stepDeadline(now, m.config.StepTimeout)))
 	}
 	return work
+}
+
+func takesPin(step kvpb.CutStep) bool {
+	return step == kvpb.CutStep_CUT_STEP_PIN || step == kvpb.CutStep_CUT_STEP_SNAPSHOT_PIN || step == kvpb.CutStep_CUT_STEP_SNAPSHOT_TAKE
 }
 
 // abort cleans up after a failed attempt to take a snapshot of all shards. It tells the stores that have responded so
@@ -211,7 +251,10 @@ func (m *Maker) abort(now time.Time) (work Work) {
 	}
 	m.attempt = nil
 	m.wakeAt = now.Add(m.backoff(a.failure))
-	if isFinal(a.failure) || m.wakeAt.After(m.deadline) {
+	if a.conflict && !m.contended {
+		m.contended, m.wakeAt = true, now
+	}
+	if m.isFinal(a.failure) || m.wakeAt.After(m.deadline) {
 		work.Result = &Result{Err: m.explain(a.failure), Attempts: m.attempts}
 	} else {
 		work.WakeAt = m.wakeAt
@@ -227,13 +270,19 @@ func (m *Maker) backoff(why *kvpb.ErrorDetail) time.Duration {
 }
 
 // isFinal reports whether another attempt by this router would fail in the same way.
-func isFinal(d *kvpb.ErrorDetail) bool {
+func (m *Maker) isFinal(d *kvpb.ErrorDetail) bool {
+	if m.config.Snapshot != nil && endsSnapshot(d) {
+		return true
+	}
 	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED || d.Reason == kvpb.Reason_REASON_SHUTTING_DOWN
 }
 
 // explain returns the error for the client when the Maker gives up on a cut. The argument is the error of the last
 // attempt.
 func (m *Maker) explain(last *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	if m.config.Snapshot != nil {
+		return explainSnapshot(last, m.attempts)
+	}
 	var d *kvpb.ErrorDetail
 	switch last.Reason {
 	case kvpb.Reason_REASON_SHUTTING_DOWN:
@@ -260,15 +309,20 @@ func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 	}
 	a.open--
 	if d := r.GetError(); d != nil {
-		if a.failure == nil || isFinal(d) {
+		if a.failure == nil || m.isFinal(d) {
 			a.failure = d
 		}
 		return
 	}
-	switch got, pin := r.GetCutStep(), &a.cut.Pins[s.at]; s.Request.GetCutStep().GetStep() {
-	case kvpb.CutStep_CUT_STEP_DRAIN:
+	got, pin := r.GetCutStep(), &a.cut.Pins[s.at]
+	if s.Store == 0 {
 		pin.Store = ident.StoreID(got.GetStore())
-	case kvpb.CutStep_CUT_STEP_PIN:
+	}
+	switch {
+	case got.GetConflict():
+		a.conflict = true
+		a.failure = cmp.Or(a.failure, kvpb.Detail(kvpb.Reason_REASON_CUT_LOST, "keys of the range were written or locked in shard %v", pin.Shard))
+	case takesPin(s.Request.GetCutStep().GetStep()):
 		pin.Index, pin.Position = got.GetIndex(), got.GetPosition()
 		for _, g := range got.GetGates() {
 			if !slices.ContainsFunc(a.gates, func(known *kvpb.Gate) bool { return known.Epoch == g.Epoch && bytes.Equal(known.Prefix, g.Prefix) }) {

@@ -18,7 +18,7 @@ import (
 
 func newKVScan(e *env) *cobra.Command {
 	var prefix string
-	var stringsOnly bool
+	var stringsOnly, consistent bool
 	r := client.Range{WithTypes: true}
 	text := kvtext.Options{FromLine: 1}
 	cmd := &cobra.Command{
@@ -33,7 +33,11 @@ is not text; jsonl holds any bytes.
 
 These formats hold only strings. If there are collections, the scan prints the
 strings and then fails, unless --strings-only is given. --keys-only and -o json
-list the keys of every type.`,
+list the keys of every type.
+
+A scan shows the writes that happen while it runs, and so perhaps only a part
+of a transaction. --consistent reads a snapshot instead, which lasts 5 minutes,
+or until the output has not been read for 30 seconds.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if e.output == outputYAML {
@@ -47,7 +51,15 @@ list the keys of every type.`,
 			}
 			r.Prefix = []byte(prefix)
 			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				return e.scan(cmd, kv.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
+				if !consistent {
+					return e.scan(cmd, kv.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
+				}
+				snapshot, err := kv.Snapshot(ctx, r)
+				if err != nil {
+					return err
+				}
+				defer func() { _ = snapshot.Close() }() // after a failure it ends by itself
+				return e.scan(cmd, snapshot.Scan(ctx, r), text, r.KeysOnly, stringsOnly)
 			})
 		},
 	}
@@ -56,6 +68,7 @@ list the keys of every type.`,
 	flags.Uint64Var(&r.Limit, "limit", 0, "maximum number of records (default all)")
 	flags.BoolVar(&r.Reverse, "reverse", false, "from the last key to the first")
 	flags.BoolVar(&r.KeysOnly, "keys-only", false, "leave the values out")
+	flags.BoolVar(&consistent, "consistent", false, "print the records as they were at one moment")
 	flags.BoolVar(&stringsOnly, "strings-only", false, "leave collections out; they still count towards --limit")
 	flags.StringVar((*string)(&text.Format), "format", string(kvtext.Escaped), "escaped, csv or jsonl")
 	addCSVFlags(cmd, &text, "a comma", "yes")

@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -17,42 +19,57 @@ import (
 
 // BatchGet reads all keys concurrently. Reads that go to the same store share messages.
 func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
-	if len(r.Keys) > command.MaxBatch {
-		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-			"the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
-	}
 	if r.OneMoment && r.Stale != nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a read of one moment cannot be stale: give one_moment or stale")
 	}
 	if len(r.Keys) > 0 { // an empty batch only tests the credentials
 		ctx = guard.SelectOwn(ctx, r)
 	}
-	keys, d := guard.From(ctx).Keyspace(ctx, "batch_get")
-	if d == nil {
-		r.Keys, d = keys.FullKeys(r.Keys)
-	}
+	keys, d := admitGets(ctx, r)
 	if d != nil {
-		return nil, kvpb.Error(d)
-	}
-	for _, key := range r.Keys {
-		if d := request.CheckKey(key); d != nil {
-			return nil, kvpb.Error(d)
-		}
-	}
-	if d := cmp.Or(guard.From(ctx).AuthorizeReads("batch_get", r.Keys), calls.ChargeMany(ctx, "batch_get", len(r.Keys), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	if r.OneMoment {
 		return s.getAtOneMoment(ctx, r)
 	}
+	if len(r.Keys) == 0 {
+		confirmSelection(ctx, keys)
+	}
+	return s.getEach(ctx, r, s.calls.Dispatcher.Start)
+}
+
+// admitGets replaces r.Keys by the full keys, checks those, and charges the batch to the caller's quotas.
+func admitGets(ctx context.Context, r *kvpb.BatchGetRequest) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
+	if len(r.Keys) > command.MaxBatch {
+		return nil, kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
+	}
+	keys, d := guard.From(ctx).Keyspace(ctx, "batch_get")
+	if d == nil {
+		r.Keys, d = keys.FullKeys(r.Keys)
+	}
+	if d != nil {
+		return nil, d
+	}
+	for _, key := range r.Keys {
+		if d := request.CheckKey(key); d != nil {
+			return nil, d
+		}
+	}
+	return keys, cmp.Or(guard.From(ctx).AuthorizeReads("batch_get", r.Keys), calls.ChargeMany(ctx, "batch_get", len(r.Keys), r.SizeVT()))
+}
+
+// startFunc sends a get, as Dispatcher.Start does.
+type startFunc func(ctx context.Context, get *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
+
+// getEach reads the keys of an admitted batch independently.
+func (s *service) getEach(ctx context.Context, r *kvpb.BatchGetRequest, start startFunc) (*kvpb.BatchGetResponse, error) {
+	if len(r.Keys) == 0 {
+		return &kvpb.BatchGetResponse{}, nil
+	}
 	rest, enough := context.WithCancel(ctx)
 	defer enough()
 	b := &batch{answers: make([]*kvpb.BatchGetAnswer, len(r.Keys)), enough: enough, complete: make(chan struct{})}
 	b.missing.Store(int64(len(r.Keys)))
-	if len(r.Keys) == 0 {
-		confirmSelection(ctx, keys)
-		return &kvpb.BatchGetResponse{}, nil
-	}
 	b.held = s.config.Gathered.Begin()
 	b.omitStrings = r.OmitValues && r.WithPieces
 	deadline := s.calls.Deadline(ctx)
@@ -60,7 +77,7 @@ func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.
 		get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{
 			Key: key, Stale: r.Stale, OmitValue: r.OmitValues && !r.WithPieces, WithTypes: r.WithTypes, WithHead: r.WithPieces,
 		}}}
-		s.calls.Dispatcher.Start(rest, get, deadline, func(response *kvpb.Response) { b.put(i, response) })
+		start(rest, get, deadline, func(response *kvpb.Response) { b.put(i, response) })
 	}
 	select {
 	case <-b.complete:

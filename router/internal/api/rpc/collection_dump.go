@@ -8,6 +8,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/cut"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
@@ -20,7 +21,7 @@ import (
 // Small collections can be handled in bulk. Scans and BatchGet can return their elements, and BatchLoad writes many
 // pieces in one call (collection_load.go).
 
-// Dump returns one chunk of a collection's elements. It reads the current data, or a cut if the request names one.
+// Dump returns one chunk of a collection's elements. It reads the current data, or a cut or snapshot.
 func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
 	if len(r.Stretches) > collection.MaxStretches {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)
@@ -62,6 +63,9 @@ func (s *service) getAtCut(ctx context.Context, token []byte, get *kvpb.GetReque
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump of a cut cannot be stale: only one store has each shard's part")
 	}
 	c, d := s.parseCut(token)
+	if cut.IsSnapshot(token) {
+		c, d = s.openSnapshotAt(ctx, "dump", token, [][]byte{get.Key})
+	}
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}

@@ -97,11 +97,12 @@ const (
 	// renewPinsEvery is how often the router tells stores to keep the pins that a client is reading. A pin is a
 	// snapshot of one shard. A store drops a pin after four such intervals without a read or a renewal (B5).
 	renewPinsEvery = 30 * time.Second
+	// renewSnapshotsEvery is the same for a client's snapshot. A store keeps that for 30 s longer (B33).
+	renewSnapshotsEvery = 5 * time.Second
 )
 
-// A cut expires unless it is renewed. maxRenewedCuts bounds the map that holds the time of each cut's last renewal. The
-// bound is ample, because shards keep far fewer cuts at a time.
-const maxRenewedCuts = 64
+// maxRenewedCuts bounds the cuts that [renewals] remembers. Beyond it, they are renewed more often.
+const maxRenewedCuts = 1 << 14
 
 // maxReceivingBytes returns the size of the memory budget for gRPC requests that are being received. The budget is
 // always large enough to decode one message of the maximum size.

@@ -3,7 +3,6 @@ package rpc
 import (
 	"cmp"
 	"context"
-	"maps"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -30,34 +29,46 @@ type cuts struct {
 	making            chan struct{}
 	succeeded, failed prometheus.Counter
 	renewals          *renewals
+
+	snapshots        *prometheus.CounterVec
+	snapshotRenewals *renewals
 }
 
-// The type "renewals" ensures that reads renew a cut at most once per renewPinsEvery. Each shard drops its part when
-// that part goes unused for a while. So a read from one shard must renew the cut on all the others.
+// The type "renewals" ensures that reads renew a cut once in each period. Each shard drops its part when that part goes
+// unused for a while. So a read from one shard must renew the cut on all the others.
 type renewals struct {
-	mu sync.Mutex
-	at map[uint64]time.Time
+	period time.Duration
+
+	mu      sync.Mutex
+	since   time.Time
+	renewed map[uint64]bool
 }
 
-// begin reports whether the caller must now renew a cut, so that it does not expire. After returning true, begin
-// returns false for that cut until renewPinsEvery has passed.
+// begin reports whether the caller must now renew a cut, so that it does not expire.
 func (r *renewals) begin(cut uint64, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.at, func(_ uint64, at time.Time) bool { return now.Sub(at) >= renewPinsEvery })
-	if _, recent := r.at[cut]; recent || len(r.at) == maxRenewedCuts {
-		return false
+	if now.Sub(r.since) >= r.period || len(r.renewed) == maxRenewedCuts {
+		r.since, r.renewed = now, map[uint64]bool{}
 	}
-	r.at[cut] = now
-	return true
+	due := !r.renewed[cut]
+	r.renewed[cut] = true
+	return due
 }
 
 func newCuts(registry prometheus.Registerer) cuts {
 	results := promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_cuts_total", Help: "Cuts for backups that this router has made or given up.",
 	}, []string{"result"})
+	snapshots := promauto.With(registry).NewCounterVec(prometheus.CounterOpts{
+		Name: "miruvor_router_snapshots_total", Help: "Snapshots for clients that this router has made (ok), made by holding back writes (held), or given up.",
+	}, []string{"result"})
+	for _, result := range []string{"ok", "held", "failed"} {
+		snapshots.WithLabelValues(result)
+	}
 	return cuts{
-		making: make(chan struct{}, 1), renewals: &renewals{at: map[uint64]time.Time{}},
+		making: make(chan struct{}, 1), renewals: &renewals{period: renewPinsEvery},
+		snapshots: snapshots, snapshotRenewals: &renewals{period: renewSnapshotsEvery},
 		succeeded: results.WithLabelValues("ok"), failed: results.WithLabelValues("failed"),
 	}
 }
@@ -75,7 +86,11 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *k
 	default:
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_BUSY, "this router is making another cut: try again later")
 	}
-	made := s.makeCut(ctx, r)
+	deadline := time.Now().Add(maxCutTime)
+	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
+		deadline = s.calls.Deadline(ctx)
+	}
+	made := s.makeCut(ctx, cut.Config{HoldHistory: r.HoldHistory, OnlyShardOf: r.OnlyShardOf, Urgent: r.Urgent}, deadline)
 	if made.Err != nil {
 		s.cuts.failed.Inc()
 		return nil, kvpb.Error(made.Err)
@@ -114,12 +129,9 @@ func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *k
 //
 // Taking a cut may need several attempts, each of which briefly pauses the shards' writes. makeCut always finishes a
 // running attempt, even if ctx ends, so that no shard is left paused.
-func (s *service) makeCut(ctx context.Context, r *kvpb.CreateCutRequest) *cut.Result {
-	deadline := time.Now().Add(maxCutTime)
-	if _, ok := ctx.Deadline(); ok && s.calls.Deadline(ctx).Before(deadline) {
-		deadline = s.calls.Deadline(ctx)
-	}
-	maker := cut.NewMaker(cut.Config{HoldHistory: r.HoldHistory, OnlyShardOf: r.OnlyShardOf, Urgent: r.Urgent, Random: rand.Uint64}, deadline)
+func (s *service) makeCut(ctx context.Context, c cut.Config, deadline time.Time) *cut.Result {
+	c.Random = rand.Uint64
+	maker := cut.NewMaker(c, deadline)
 	var mu sync.Mutex // guards the variable maker
 	answered := make(chan struct{}, 1)
 	for {
@@ -261,7 +273,11 @@ func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
 // renewIfDue extends the lifetime of a cut on all shards, unless that was done recently. Without renewals, a long read
 // of one shard would let the cut expire on the other shards.
 func (s *service) renewIfDue(c *cut.Cut) {
-	if now := time.Now(); s.cuts.renewals.begin(c.ID, now) {
+	renewals := s.cuts.renewals
+	if c.Snapshot != nil {
+		renewals = s.cuts.snapshotRenewals
+	}
+	if now := time.Now(); len(c.Pins) > 1 && renewals.begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {
 			s.startStep(step, func(*kvpb.Response) {})
 		}

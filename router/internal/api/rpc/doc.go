@@ -14,6 +14,7 @@
 //	Watch                                           watch.go, package watch
 //	Dump and Load                                   collection_dump.go, collection_load.go
 //	cuts for backups                                cut.go, package cut
+//	snapshots for clients                           snapshot.go, package cut
 //	calls for the placement driver; Discover        admin.go; discovery.go
 //
 // Goroutines belong to gRPC. The package must not import another listener.

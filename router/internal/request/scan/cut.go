@@ -13,7 +13,7 @@ import (
 // SendCut is like Send, but reads from a cut (B4). It must be called from the function that is passed to Admit.
 func (s *Scanner) SendCut(ctx context.Context, c *cut.Cut, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 	if r.WithSizes {
-		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut has no sizes: scan the current keys")
+		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut or snapshot has no sizes: scan the current keys")
 	}
 	return s.mergeFrom(ctx, s.pinsOf(c), r, func(m *merge) error { return sendRecords(m, r, send) })
 }
