@@ -20,10 +20,14 @@ func newKVTxn(e *env) *cobra.Command {
 		Short: "Compare, read and write any keys atomically",
 		Long: `Run the operations if all comparisons hold, and otherwise those after else.
 Comparisons: if-absent KEY, if-present KEY, if-value KEY VALUE, if-version KEY N.
+Ranges: if-prefix PREFIX and if-range START END hold if the range has exactly the
+records that follow as has KEY VERSION; without any it must be empty. An empty
+START or END is open. A transaction with a range has no else.
 Operations: get KEY, put KEY VALUE, del KEY. The flags apply to every put.
 Prints the key and value of each get that finds a record, with a tab between.
 Exit code 6: a comparison does not hold.`,
-		Example: "  miructl kv txn if-absent '{job}owner' put '{job}owner' ann del '{job}queued' else get '{job}owner'",
+		Example: "  miructl kv txn if-absent '{job}owner' put '{job}owner' ann del '{job}queued' else get '{job}owner'\n" +
+			"  miructl kv txn if-prefix '{dir}files/' del '{dir}meta'",
 		Args: cobra.MatchAll(cobra.MinimumNArgs(1), func(_ *cobra.Command, args []string) error {
 			_, err := valuesInTxn(args)
 			return err
@@ -69,12 +73,15 @@ func buildTxn(cmd *cobra.Command, p *putFlags, args []string) (client.Txn, error
 }
 
 // txnOperands maps each keyword of a transaction to the number of arguments that follow it.
-var txnOperands = map[string]int{"if-absent": 1, "if-present": 1, "if-value": 2, "if-version": 2, "get": 1, "put": 2, "del": 1}
+var txnOperands = map[string]int{
+	"if-absent": 1, "if-present": 1, "if-value": 2, "if-version": 2, "if-prefix": 1, "if-range": 2, "has": 2, "get": 1, "put": 2, "del": 1,
+}
 
 func parseTxn(args []string, put func(key []byte, value string) client.Op) (txn client.Txn, err error) {
 	branch := &txn.Then
-	for ; len(args) > 0; args = args[1+txnOperands[args[0]]:] {
-		word, n := args[0], txnOperands[args[0]]
+	for n := 0; len(args) > 0; args = args[1+n:] {
+		word := args[0]
+		n = txnOperands[word]
 		switch {
 		case word == "else" && branch == &txn.Then:
 			branch = &txn.Else
@@ -93,6 +100,19 @@ func parseTxn(args []string, put func(key []byte, value string) client.Op) (txn 
 			*branch = append(*branch, client.DeleteOp(key))
 		case len(txn.Then) > 0 || branch == &txn.Else:
 			return txn, fmt.Errorf("%s is inside a branch: give all comparisons first", word)
+		case word == "has":
+			return txn, errors.New("has belongs to a range: give if-prefix or if-range before it")
+		case word == "if-prefix", word == "if-range":
+			r := client.Range{Prefix: key}
+			if word == "if-range" {
+				r = client.Range{Start: key, End: []byte(args[2])}
+			}
+			records, err := parseRecords(args[1+n:])
+			if err != nil {
+				return txn, err
+			}
+			txn.If = append(txn.If, client.CompareRange(r, records))
+			n += 3 * len(records)
 		default:
 			condition, err := parseCondition(word, args[n])
 			if err != nil {
@@ -113,11 +133,28 @@ func parseCondition(word, operand string) (client.WriteOption, error) {
 	case "if-value":
 		return client.IfValue([]byte(operand)), nil
 	}
+	version, err := parseTxnVersion(operand)
+	return client.IfVersion(version), err
+}
+
+// parseRecords parses each "has KEY VERSION" at the start of the arguments.
+func parseRecords(args []string) (records []client.Record, err error) {
+	for ; len(args) >= 3 && args[0] == "has"; args = args[3:] {
+		version, err := parseTxnVersion(args[2])
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, client.Record{Key: []byte(args[1]), Version: version})
+	}
+	return records, nil
+}
+
+func parseTxnVersion(operand string) (uint64, error) {
 	version, err := strconv.ParseUint(operand, 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("%q is not a version: kv get -o json shows one", operand)
+		return 0, fmt.Errorf("%q is not a version: kv get -o json shows one", operand)
 	}
-	return client.IfVersion(version), nil
+	return version, nil
 }
 
 type txnView struct {
@@ -125,9 +162,12 @@ type txnView struct {
 	Records   []recordView `json:"records"`
 }
 
-// showTxn prints the records that `kv txn` has read. It returns an error if a read has failed, or if one of the
-// transaction's comparisons did not hold.
+// showTxn prints the records that `kv txn` has read. It returns an error if a write has rolled the transaction
+// back, if a read has failed, or if a comparison did not hold.
 func (e *env) showTxn(cmd *cobra.Command, result client.TxnResult) error {
+	if err := result.Err(); err != nil {
+		return fmt.Errorf("the transaction was rolled back: %w", err)
+	}
 	view := txnView{Succeeded: result.Succeeded, Records: []recordView{}}
 	for _, o := range result.Outcomes {
 		if o.Err != nil {
