@@ -94,6 +94,8 @@ func TestEndToEndRangesHoldAgainstRivalsAndStarveNoWriter(t *testing.T) {
 	stop()
 	t.Logf("%d puts and transactions among readers took %v", rounds, time.Since(began))
 
-	c.expect("kv txn if-prefix dir/ put dir/a 1", 0, "")
-	c.expect("kv txn if-range dir/ dir0 put dir/b 1", 6, "")
+	c.ctl("kv", "txn", "if-prefix", "dir/", "put", "dir/a", "1")
+	if got := miructl(t, "", c.pd.addr, "kv", "txn", "if-range", "dir/", "dir0", "put", "dir/b", "1"); got.code != 6 {
+		t.Errorf("in a range that is not empty: %+v", got)
+	}
 }
