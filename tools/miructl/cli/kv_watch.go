@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +19,7 @@ import (
 func newKVWatch(e *env) *cobra.Command {
 	var prefix, start, end, token string
 	var limit uint64
+	var wholeCommits bool
 	var w client.Watch
 	cmd := &cobra.Command{
 		Use:   "watch [KEY]",
@@ -29,6 +31,10 @@ and already replaced. A write to a collection is "change<TAB>key<TAB>type<TAB>co
 without elements. With --with-state, the lines "reset" and "ready" enclose
 the present records. With -o json, one object per line; some have a token for
 --resume-token.
+
+With --whole-commits no value is missing, and a line "commit" follows one or more
+whole commits, or the present records. A commit is what one write or transaction
+changes in one shard.
 
 The watch outlasts outages, and logs their beginning and end to standard error.
 With --report-outages it also prints the lines "interrupted" and "caught_up".`,
@@ -49,7 +55,10 @@ With --report-outages it also prints the lines "interrupted" and "caught_up".`,
 			}
 			e.Warnings = cmd.ErrOrStderr()
 			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
-				return e.printChanges(ctx, cmd, kv, w, limit)
+				if wholeCommits {
+					return e.printChanges(ctx, cmd, commitViews(ctx, kv, w, limit))
+				}
+				return e.printChanges(ctx, cmd, changeViews(ctx, kv, w, limit))
 			})
 		},
 	}
@@ -59,6 +68,7 @@ With --report-outages it also prints the lines "interrupted" and "caught_up".`,
 	flags.StringVar(&end, "end", "", "only keys below this one")
 	flags.BoolVar(&w.WithState, "with-state", false, "print the present records first, and again if changes were missed")
 	flags.BoolVar(&w.KeysOnly, "keys-only", false, "leave the values out")
+	flags.BoolVar(&wholeCommits, "whole-commits", false, "print the changes of a transaction together, and every value")
 	flags.BoolVar(&w.ReportOutages, "report-outages", false, "print when the watch is interrupted, and when it has caught up")
 	flags.StringVar(&token, "resume-token", "", "continue an earlier watch of the same keys")
 	flags.Uint64Var(&limit, "limit", 0, "stop after this many changes and records (default never)")
@@ -80,6 +90,7 @@ type eventView struct {
 	Expires      string  `json:"expires,omitempty"`
 	ResumeToken  string  `json:"resume_token,omitempty"`
 	Cause        string  `json:"cause,omitempty"`
+	onlyInJSON   bool
 }
 
 func viewEvent(e client.Event, keysOnly bool) eventView {
@@ -91,41 +102,74 @@ func viewEvent(e client.Event, keysOnly bool) eventView {
 	if e.Kind == client.EventPut && !keysOnly && !e.ValueOmitted && e.Type == client.TypeString {
 		v.Value = new(kvtext.Escape(e.Value))
 	}
+	v.onlyInJSON = e.Kind == client.EventProgress
 	if e.Cause != nil {
 		v.Cause = e.Cause.Error()
 	}
 	return v
 }
 
+// changeViews yields the events of a watch until "limit" of them have had a key.
+func changeViews(ctx context.Context, kv *client.Client, w client.Watch, limit uint64) iter.Seq2[eventView, error] {
+	return func(yield func(eventView, error) bool) {
+		var changes uint64
+		for event, err := range kv.Watch(ctx, w) {
+			view := viewEvent(event, w.KeysOnly)
+			view.onlyInJSON = view.onlyInJSON || (event.Kind == client.EventReady && !w.WithState)
+			changes += uint64(min(len(event.Key), 1))
+			if !yield(view, err) || (limit > 0 && changes == limit) {
+				return
+			}
+		}
+	}
+}
+
+// commitViews is like changeViews for whole commits. It goes beyond the limit to the end of a commit.
+func commitViews(ctx context.Context, kv *client.Client, w client.Watch, limit uint64) iter.Seq2[eventView, error] {
+	return func(yield func(eventView, error) bool) {
+		batches, err := kv.WatchCommits(ctx, w)
+		if err != nil {
+			yield(eventView{}, err)
+			return
+		}
+		var changes uint64
+		for batch, err := range batches {
+			end := viewEvent(client.Event{Kind: client.EventProgress, ResumeToken: batch.ResumeToken}, w.KeysOnly)
+			for _, event := range batch.Events {
+				if len(event.Key) > 0 || event.Kind == client.EventReset {
+					end.Event, end.onlyInJSON = "commit", false
+				}
+				changes += uint64(min(len(event.Key), 1))
+				if !yield(viewEvent(event, w.KeysOnly), nil) {
+					return
+				}
+			}
+			if !yield(end, err) || (limit > 0 && changes >= limit) {
+				return
+			}
+		}
+	}
+}
+
 // printChanges prints the events of a watch without buffering, so that a program at the other end of a pipe gets each
 // event at once.
-func (e *env) printChanges(ctx context.Context, cmd *cobra.Command, kv *client.Client, w client.Watch, limit uint64) error {
+func (e *env) printChanges(ctx context.Context, cmd *cobra.Command, views iter.Seq2[eventView, error]) error {
 	out := dataOutput(cmd)
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	printed := uint64(0)
-	for event, err := range kv.Watch(ctx, w) {
-		if err != nil && ctx.Err() != nil {
+	for view, err := range views {
+		switch {
+		case err != nil && ctx.Err() != nil:
 			return exit.Silent(err) // print no error, because an interrupt is the normal end of a watch
-		}
-		if err != nil {
+		case err != nil:
 			return err
-		}
-		switch view := viewEvent(event, w.KeysOnly); {
 		case e.output == outputJSON:
 			err = encoder.Encode(view)
-		case event.Kind == client.EventProgress, event.Kind == client.EventReady && !w.WithState:
-		default:
+		case !view.onlyInJSON:
 			err = printEvent(out, view)
 		}
 		if err != nil {
 			return fmt.Errorf("print: %w", err)
-		}
-		if len(event.Key) > 0 {
-			printed++
-		}
-		if limit > 0 && printed == limit {
-			break
 		}
 	}
 	return nil
