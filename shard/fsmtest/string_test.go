@@ -76,7 +76,8 @@ func (s *Store) traces(t *testing.T, since []*kvpb.CutPosition) (all string) {
 		if err := page.Next(&c); err != nil {
 			t.Fatal(err)
 		}
-		c.Value = nil // with normal thresholds, the history has no value that is large enough for chunks
+		c.Value = nil   // with normal thresholds, the history has no value that is large enough for chunks
+		c.Remaining = 0 // a level without chunks marks no commits
 		all += fmt.Sprintln(page.Version, c)
 	}
 	s.shard.machine.VisitCache([]byte(stringsNamespace), nil, nil, func(k *fsm.CachedKey) bool {
