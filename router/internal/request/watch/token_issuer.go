@@ -53,5 +53,6 @@ func (i *issuer) check(from ident.ClusterID, first partition.Hash, ranges []byte
 	case i.mac != nil:
 		return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token was not issued to a user of this namespace: %s", startOver)
 	}
-	return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token is of cluster %v or of a namespace, and this is cluster %v: %s", from, i.cluster, startOver)
+	return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE,
+		"the resume token is of cluster %v or of a namespace, and this is cluster %v: %s", from, i.cluster, startOver)
 }
