@@ -85,7 +85,7 @@ func (d *directory) WriteFile(_ context.Context, name string, data []byte) error
 	if err := d.ensureExists(); err != nil {
 		return err
 	}
-	return d.explainFull(durable.WriteFile(filepath.Join(d.path, name), data, 0o600))
+	return d.explain(durable.WriteFile(filepath.Join(d.path, name), data, 0o600))
 }
 
 // ensureExists creates the directory durably, unless it exists.
@@ -93,7 +93,7 @@ func (d *directory) ensureExists() error {
 	if err := os.Mkdir(d.path, 0o700); err == nil {
 		d.created = true
 	} else if !errors.Is(err, fs.ErrExist) {
-		return d.explainFull(err)
+		return d.explain(err)
 	}
 	return durable.SyncParents(d.path)
 }
@@ -104,7 +104,7 @@ func (d *directory) Create(name string) (Writer, error) {
 	}
 	file, err := os.OpenFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
-		return nil, d.explainFull(err)
+		return nil, d.explain(err)
 	}
 	return fileWriter{d, file}, nil
 }
@@ -128,13 +128,17 @@ func (d *directory) Sub(name string) Location {
 	return &directory{path: filepath.Join(d.path, name), space: d.space}
 }
 
-// explainFull adds the directory's path and a remedy to an error that means a full disk. It returns other errors
-// unchanged.
-func (d *directory) explainFull(err error) error {
-	if !errors.Is(err, errReserve) && !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
-		return err
+// explain adds the directory's path and a remedy to an error that means a full or read-only disk. It returns other
+// errors unchanged.
+func (d *directory) explain(err error) error {
+	switch {
+	case errors.Is(err, errReserve), errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+		return fmt.Errorf("the disk of the backup directory %s is full (%w): free some space, or choose a directory on another disk", d.path, err)
+	case errors.Is(err, syscall.EROFS):
+		return fmt.Errorf("the backup directory %s is read-only (%w): mount it for writing; under systemd, create it and add it to "+
+			"the unit's ReadWritePaths (docs/operations/by-hand.md#run-the-backup-as-a-service)", d.path, err)
 	}
-	return fmt.Errorf("the disk of the backup directory %s is full (%w): free some space, or choose a directory on another disk", d.path, err)
+	return err
 }
 
 // diskSpace returns the free and total bytes of the file system that holds a directory, or zeros if they are unknown.
@@ -153,15 +157,15 @@ type fileWriter struct {
 func (w fileWriter) Write(block []byte) (int, error) {
 	free, total := w.in.space(w.in.path)
 	if reserve := min(reserveBytes, total/10); free < reserve {
-		return 0, w.in.explainFull(fmt.Errorf("%w: a backup leaves %s for other programs", errReserve, humanize.IBytes(reserve)))
+		return 0, w.in.explain(fmt.Errorf("%w: a backup leaves %s for other programs", errReserve, humanize.IBytes(reserve)))
 	}
 	n, err := w.file.Write(block)
-	return n, w.in.explainFull(err)
+	return n, w.in.explain(err)
 }
 
 func (w fileWriter) Commit(context.Context) error {
 	if err := errors.Join(w.file.Sync(), w.file.Close()); err != nil {
-		return w.in.explainFull(err)
+		return w.in.explain(err)
 	}
 	return durable.SyncDir(w.in.path)
 }

@@ -1,9 +1,11 @@
 package backup
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -29,6 +31,13 @@ func TestADirectoryIsRefusedOnlyIfItHasBackupFiles(t *testing.T) {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
 			t.Error(err)
 		}
+	}
+}
+
+func TestAReadOnlyDirectoryNamesTheSettingOfSystemd(t *testing.T) {
+	cause := &os.PathError{Op: "open", Path: "/mnt/backups/file", Err: syscall.EROFS}
+	if err := (&directory{path: "/mnt/backups"}).explain(cause); !errors.Is(err, cause) || !strings.Contains(err.Error(), "ReadWritePaths") {
+		t.Error(err)
 	}
 }
 
