@@ -22,11 +22,14 @@ var daemonNames = []string{"miruvor-pd", "miruvor-kvnode", "miruvor-router"}
 // Each daemon accepts the installed, the bundled and the documented files, and what it prints of them.
 func TestEndToEndShippedConfigurationsLoad(t *testing.T) {
 	t.Parallel()
-	documented := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(deployed(t, "../docs/reference/configuration.md"))
-	if documented == nil {
-		t.Fatal("the reference shows no configuration")
+	texts := append(bundledConfigurations(t, false), deployed(t, "package/miruvor.yaml"))
+	for _, page := range []string{"reference/configuration.md", "operations/by-hand.md"} {
+		documented := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindStringSubmatch(deployed(t, "../docs/"+page))
+		if documented == nil {
+			t.Fatalf("%s shows no configuration", page)
+		}
+		texts = append(texts, documented[1])
 	}
-	texts := append(bundledConfigurations(t, false), deployed(t, "package/miruvor.yaml"), documented[1])
 	file := filepath.Join(t.TempDir(), "miruvor.yaml")
 	printConfig := func(daemon, text string) (string, error) {
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
