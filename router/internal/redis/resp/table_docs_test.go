@@ -22,24 +22,24 @@ const referencePage = "../../../../docs/reference/redis.md"
 func TestDocsMatchTheCommandTable(t *testing.T) {
 	text, _, _ := strings.Cut(readText(t, referencePage), "\n## Absent commands\n")
 	said := map[string]string{}
-	for _, m := range regexp.MustCompile("(?m)^\\| `([A-Z_-]+)` \\| (\\w+) \\| (.*) ?\\|$").FindAllStringSubmatch(text, -1) {
-		name, state, how := strings.ToLower(m[1]), m[2], strings.TrimSpace(m[3])
-		if said[name] != "" {
-			t.Errorf("%s stands there twice", name)
-		}
-		said[name] = state
-		if state != "same" && how == "" {
-			t.Errorf("%s is %s, but not how or why", name, state)
-		}
-	}
-	for _, paragraph := range regexp.MustCompile(`(?m)^Same: (.+\n)+`).FindAllString(text, -1) {
-		for _, m := range regexp.MustCompile("`([A-Z_]+)`").FindAllStringSubmatch(paragraph, -1) {
+	say := func(names, state string) {
+		for _, m := range regexp.MustCompile("`([A-Z_-]+)`").FindAllStringSubmatch(names, -1) {
 			name := strings.ToLower(m[1])
 			if said[name] != "" {
 				t.Errorf("%s stands there twice", name)
 			}
-			said[name] = "same"
+			said[name] = state
 		}
+	}
+	for _, m := range regexp.MustCompile("(?m)^\\| ((?:`[A-Z_-]+`,? )+)\\| (\\w+) \\| (.*) ?\\|$").FindAllStringSubmatch(text, -1) {
+		names, state, how := m[1], m[2], strings.TrimSpace(m[3])
+		say(names, state)
+		if state != "same" && how == "" {
+			t.Errorf("the row of %s says %s, but not how or why", names, state)
+		}
+	}
+	for _, paragraph := range regexp.MustCompile(`(?m)^Same: (.+\n)+`).FindAllString(text, -1) {
+		say(paragraph, "same")
 	}
 	served := newTable()
 	for name, state := range said {
