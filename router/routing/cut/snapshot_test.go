@@ -76,3 +76,15 @@ func TestTheTokenOfASnapshotIsBoundToItsRangeAndHolder(t *testing.T) {
 		}
 	}
 }
+
+func TestASnapshotCoversOnlyItsRanges(t *testing.T) {
+	s := cut.Snapshot{Ranges: []*kvpb.SnapshotRange{{Start: []byte("b"), End: []byte("d")}, {Start: []byte("x")}}}
+	for bounds, want := range map[[2]string]bool{
+		{"b", "d"}: true, {"y", ""}: true, {"m", "m"}: true,
+		{"a", "c"}: false, {"c", "e"}: false, {"c", "y"}: false, {"c", ""}: false,
+	} {
+		if s.Covers([]byte(bounds[0]), []byte(bounds[1])) != want {
+			t.Errorf("%q: want %v", bounds, want)
+		}
+	}
+}

@@ -62,9 +62,12 @@ func (s *service) getAtCut(ctx context.Context, token []byte, get *kvpb.GetReque
 	if get.Stale != nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump of a cut cannot be stale: only one store has each shard's part")
 	}
-	c, d := s.parseCut(token)
+	var c *cut.Cut
+	var d *kvpb.ErrorDetail
 	if cut.IsSnapshot(token) {
 		c, d = s.openSnapshotAt(ctx, "dump", token, [][]byte{get.Key})
+	} else {
+		c, d = s.parseCut(token)
 	}
 	if d != nil {
 		return nil, kvpb.Error(d)

@@ -277,7 +277,7 @@ func (s *service) renewIfDue(c *cut.Cut) {
 	if c.Snapshot != nil {
 		renewals = s.cuts.snapshotRenewals
 	}
-	if now := time.Now(); len(c.Pins) > 1 && renewals.begin(c.ID, now) {
+	if now := time.Now(); renewals.begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {
 			s.startStep(step, func(*kvpb.Response) {})
 		}

@@ -49,9 +49,7 @@ func (s *service) CreateSnapshot(ctx context.Context, r *kvpb.CreateSnapshotRequ
 		s.awaitSteps(made.Cut.Releases(time.Now().Add(s.calls.DefaultTimeout)))
 		return nil, status.FromContextError(ctx.Err()).Err()
 	}
-	if len(made.Cut.Pins) > 1 {
-		s.cuts.snapshotRenewals.begin(made.Cut.ID, time.Now()) // its first reads need no renewal
-	}
+	s.cuts.snapshotRenewals.begin(made.Cut.ID, time.Now()) // its first reads need no renewal
 	response := &kvpb.CreateSnapshotResponse{Token: made.Cut.Token()}
 	if origin != nil {
 		response.ResumeToken = origin.Token(made.Cut.Positions())
@@ -146,7 +144,7 @@ func (s *service) ScanSnapshot(call *kvpb.ScanSnapshotRequest, stream grpc.Serve
 		return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
 			s.renewIfDue(c)
 			return s.config.Scanner.SendSnapshot(ctx, c, r, func(m *kvpb.ScanResponse) error {
-				s.renewIfDue(c)
+				s.renewIfDue(c) // a slow client may take long for the pages that are read already
 				return send(m)
 			})
 		})
