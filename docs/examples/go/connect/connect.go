@@ -10,18 +10,21 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Open connects to the routers in $MIRUVOR_ENDPOINTS, with TLS and a password. Without
-// $MIRUVOR_USER it uses neither, which suits the playground.
+// Open connects to the routers in $MIRUVOR_ENDPOINTS, with a password or a token. Without
+// $MIRUVOR_USER and $MIRUVOR_TLS_CA it uses no TLS, which suits the playground.
 func Open(ctx context.Context) (*client.Client, error) {
-	options := client.Options{Log: slog.Default()}
-	if user := os.Getenv("MIRUVOR_USER"); user != "" {
-		tls, err := client.TLSFiles(os.Getenv("MIRUVOR_TLS_CA"), "", "")
+	options := client.Options{
+		User:     os.Getenv("MIRUVOR_USER"),
+		Password: os.Getenv("MIRUVOR_PASSWORD"),
+		Token:    os.Getenv("MIRUVOR_TOKEN"),
+		Log:      slog.Default(),
+	}
+	if ca := os.Getenv("MIRUVOR_TLS_CA"); ca != "" || options.User != "" {
+		tls, err := client.TLSFiles(ca, "", "")
 		if err != nil {
 			return nil, err
 		}
 		options.Credentials = tls
-		options.User = user
-		options.Password = os.Getenv("MIRUVOR_PASSWORD")
 	}
 	return client.Open(ctx, cmp.Or(os.Getenv("MIRUVOR_ENDPOINTS"), "localhost:7400"), options)
 }
