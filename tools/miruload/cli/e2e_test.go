@@ -98,17 +98,19 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		args []string
 		says string
 	}{
-		"sweep":        {[]string{"sweep", "--only=callers", "--most=4", "--window=200ms"}, "Cost by callers"},
-		"failover":     {[]string{"failover", "--rounds=1", "--callers=4"}, "Time to the first acknowledged write"},
-		"moves":        {[]string{"moves", "--shard-bytes=1MiB", "--value-sizes=4096", "--rounds=1", "--rate=50", "--window=1s"}, "A store returns"},
-		"big":          {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
-		"full":         {[]string{"full", "--keys=1000", "--shards=2", "--memory=512MiB", "--kvrocks=/nowhere"}, "2 shards"},
-		"scan":         {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
-		"watch":        {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
-		"recording":    {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
-		"transactions": {[]string{"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--rounds=1", "--window=50ms"}, "MGET beside writes"},
-		"scripts":      {[]string{"scripts", "--callers=2", "--duration=20ms"}, "MULTI of two writes"},
-		"fairness":     {[]string{"fairness", "--only=LREM", "--elements=2000", "--clients=4", "--duration=100ms"}, "Small commands"},
+		"sweep":     {[]string{"sweep", "--only=callers", "--most=4", "--window=200ms"}, "Cost by callers"},
+		"failover":  {[]string{"failover", "--rounds=1", "--callers=4"}, "Time to the first acknowledged write"},
+		"moves":     {[]string{"moves", "--shard-bytes=1MiB", "--value-sizes=4096", "--rounds=1", "--rate=50", "--window=1s"}, "A store returns"},
+		"big":       {[]string{"big", "--keys=5000", "--window=500ms"}, "scan: records per second"},
+		"full":      {[]string{"full", "--keys=1000", "--shards=2", "--memory=512MiB", "--kvrocks=/nowhere"}, "2 shards"},
+		"scan":      {[]string{"scan", "--keys=20000"}, "SCAN of Redis"},
+		"watch":     {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
+		"recording": {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
+		"transactions": {[]string{
+			"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--scan-keys=200", "--rounds=1", "--window=50ms",
+		}, "MGET beside writes"},
+		"scripts":  {[]string{"scripts", "--callers=2", "--duration=20ms"}, "MULTI of two writes"},
+		"fairness": {[]string{"fairness", "--only=LREM", "--elements=2000", "--clients=4", "--duration=100ms"}, "Small commands"},
 		"collections": {[]string{
 			"collections", "--only=small,aged,large", "--callers=4", "--keys=20", "--elements=2000", "--rounds=1", "--window=20ms",
 		}, "Large collections"},

@@ -2,6 +2,7 @@
 //   - compared with single-shard transactions, and with etcd (transfers.go)
 //   - on hot keys (hot.go)
 //   - for the Redis commands MGET and MSET (multikey.go)
+//   - with the comparison of a range, and the scan of a snapshot, both beside etcd (ranges.go)
 //
 // The workloads are measured one after another, and this is repeated several times. Results are compared only within
 // one repetition.
@@ -16,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/result"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
+	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
 // Study declares the command `miruload transactions`.
@@ -26,17 +28,21 @@ func Study(r *runner.Runner) runner.Study {
 		Short: "Measure transactions over shards, beside those within a tag and beside etcd",
 		Long: `Starts a cluster and an etcd. Measures a transfer within a tag, over two shards
 and on etcd; MULTI and scripts on hot keys, by one router and by two; and atomic
-MGET and MSET beside those per key. Fails if a transfer is lost or half applied.`,
+MGET and MSET beside those per key; a commit that compares a range, and the scan
+of a snapshot, both beside etcd. Fails if a transfer is lost or half applied.`,
 		Flags: func(f *runner.Flags) {
 			f.StringVar(&s.Etcd, "etcd", "etcd", "`program` of etcd; empty leaves it out")
 			runner.Number(f, &s.Callers, "callers", 64, "concurrent clients").AtLeast(2)
 			runner.Number(f, &s.HotCallers, "hot-callers", 256, "concurrent clients on hot keys").AtLeast(2)
+			runner.Number(f, &s.ScanKeys, "scan-keys", 100_000, "keys in the scan of a snapshot").AtLeast(1)
 			runner.Number(f, &s.Window, "window", 2500*time.Millisecond, "time of each measurement")
 			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
 		},
 		Run: s.setUp,
 		Tables: []runner.Table{
 			{Name: "transfers", Measure: s.transfers},
+			{Name: "ranges", Measure: s.ranges},
+			{Name: "snapshots", Measure: s.snapshots},
 			{Name: "hot-keys", Measure: s.hotKeys},
 			{Name: "multi-key", Measure: s.multiKey},
 			{Name: "locked-reads", Measure: s.lockedReads},
@@ -49,6 +55,7 @@ type study struct {
 	*runner.Runner
 	Etcd                string
 	Callers, HotCallers int
+	ScanKeys            int
 
 	ours *cluster.Cluster
 	// routers holds two extra routers for Redis clients, with default flags. perKey is a third, which runs multi-key
@@ -67,6 +74,16 @@ func (s *study) setUp(ctx context.Context) (_ *result.Study, err error) {
 	return &result.Study{Title: "Transactions over shards", Intro: []string{fmt.Sprintf(
 		"Three stores with 16 shards. The loads of a table take turns of %v, for %s. CPU is that of all servers. "+
 			"Figures are medians of the rounds, and ratios have the lowest and the highest in brackets.", s.Window, plural.Of(s.Rounds, "round"))}}, nil
+}
+
+// startEtcd starts an etcd for one table, and connects to its leader.
+func (s *study) startEtcd(ctx context.Context) (*cluster.Cluster, target.KV, error) {
+	theirs, err := s.StartEtcd(ctx, s.Etcd)
+	if err != nil {
+		return nil, nil, err
+	}
+	kv, err := s.Connect(ctx, "etcd", target.Options{Endpoints: theirs.Endpoints("etcd")[:1]})
+	return theirs, kv, err
 }
 
 // startRouters starts the extra routers for Redis clients, unless they already run. These routers are not started

@@ -57,11 +57,7 @@ func (s *study) transfers(ctx context.Context) (table result.Table, _ error) {
 
 	var etcd *runner.Load
 	if s.Etcd != "" {
-		theirs, err := s.StartEtcd(ctx, s.Etcd)
-		if err != nil {
-			return table, err
-		}
-		kv, err := s.Connect(ctx, "etcd", target.Options{Endpoints: theirs.Endpoints("etcd")[:1]})
+		theirs, kv, err := s.startEtcd(ctx)
 		if err != nil {
 			return table, err
 		}
