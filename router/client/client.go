@@ -50,7 +50,8 @@ type Options struct {
 	// Namespace defaults to that of the user or token, or else to the root namespace.
 	//
 	// Nothing is selected if Namespace, Database and PlainKeys are all unset. The client then sees the keys of all
-	// namespaces, with their prefixes.
+	// namespaces, with their prefixes. But if its user or token belongs to a namespace, a call that has no key with
+	// such a prefix uses database 0 of that namespace.
 	Namespace string
 	Database  int
 	// PlainKeys matters only if the fields Namespace and Database are both zero. If it is true, the client sees the
