@@ -62,6 +62,7 @@ func TestSDKPackagesInstallFromGit(t *testing.T) {
 		one.expect(t, "lock report 600 echo held", 0, "held")
 		one.expect(t, "ratelimit ann 2 600", 0, "allowed")
 		one.expect(t, "transfer "+language+" ann bob 30", 0, "done")
+		one.expect(t, "audit", 0, "100\n")
 	}
 	p.expectKeys(t, "bank/account/", "ann 40 bob 60")
 	p.expectKeys(t, "rate/", "ann 2")

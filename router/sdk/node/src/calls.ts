@@ -1,9 +1,10 @@
-// The calls that travel on the stream, each with a deadline.
+// The calls that have one response, each with a deadline. Most travel on the stream.
 
-import { type Cluster, pause } from "./cluster.js";
-import { fromDetail, isRetried, own, RefusedError } from "./errors.js";
+import { Alarm, type Cluster, pause, Retries } from "./cluster.js";
+import { type EncodedComparison, encodeComparison } from "./compare.js";
+import { FaultError, fromDetail, isRetried, own, RefusedError } from "./errors.js";
 import type * as pb from "./kv_pb.js";
-import { encodeStale, encodeTxn, encodeWrite, type Get, type Txn, toBytes, type Write } from "./ops.js";
+import { encodeStale, encodeTxnOp, encodeWrite, type Get, type Txn, toBytes, type Write } from "./ops.js";
 import {
   BatchError,
   decodeGet,
@@ -15,6 +16,7 @@ import {
   type TxnResult,
   withJSON,
 } from "./results.js";
+import { Span } from "./tracing.js";
 
 export async function get(
   cluster: Cluster,
@@ -82,7 +84,12 @@ export async function txn(cluster: Cluster, t: Txn, deadline: number): Promise<T
   const success = [...(t.success ?? [])];
   const failure = [...(t.failure ?? [])];
   const writes = [...success, ...failure].some(({ op }) => op !== "get");
-  const answer = await cluster.call("txn", { case: "txn", value: encodeTxn(t) }, writes, deadline);
+  const value = {
+    compare: t.compare?.map(encodeComparison),
+    thenOps: success.map(encodeTxnOp),
+    elseOps: failure.map(encodeTxnOp),
+  };
+  const answer = await cluster.call("txn", { case: "txn", value }, writes, deadline);
   if (answer.case !== "txn") throw mismatch();
   const { succeeded, applied, answers, failedOp } = answer.value;
   const outcomes = (succeeded ? success : failure).map((op, i) => decodeTxnAnswer(op, answers[i]?.is));
@@ -105,5 +112,57 @@ function decodeTxnAnswer(op: Get | Write, answer: pb.TxnAnswer["is"] | undefined
       });
     default:
       throw mismatch();
+  }
+}
+
+/** Applies writes without conditions, or returns false if a comparison does not hold. */
+export async function commit(
+  cluster: Cluster,
+  compare: EncodedComparison[],
+  writes: Write[],
+  deadline: number,
+): Promise<boolean> {
+  const value = { compare, thenOps: writes.map(encodeTxnOp), quiet: true };
+  const answer = await cluster.call("txn", { case: "txn", value }, writes.length > 0, deadline);
+  if (answer.case !== "txn") throw mismatch();
+  const { succeeded, applied, refusal, answers, failedOp } = answer.value;
+  if (!succeeded || applied || writes.length === 0) return succeeded;
+  if (refusal) throw fromDetail(refusal);
+  const failed = answers[failedOp]?.is; // an older router ignores quiet
+  if (failed?.case === "error") throw fromDetail(failed.value);
+  throw new FaultError("FAULT", "the router's response names no cause for the rollback of the transaction");
+}
+
+/** Makes a call that the stream does not carry, and retries it like a read. */
+export async function unary(
+  cluster: Cluster,
+  operation: string,
+  method: string,
+  request: Uint8Array,
+  deadline: number,
+  signal?: AbortSignal,
+): Promise<Buffer> {
+  const retries = new Retries(cluster, deadline);
+  const alarm = new Alarm();
+  const span = new Span(operation);
+  const attempt = async () => {
+    for await (const message of cluster.stream(retries.pick(), method, request, span.traceparent, alarm.signal)) {
+      return message;
+    }
+    throw mismatch();
+  };
+  try {
+    for (;;) {
+      signal?.throwIfAborted();
+      try {
+        return await alarm.bound(deadline, attempt(), signal);
+      } catch (error) {
+        if (await retries.pauseAfter(own(error))) continue;
+        span.fail(error);
+        throw error;
+      }
+    }
+  } finally {
+    span.end();
   }
 }

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import * as calls from "./calls.js";
 import type { Cluster } from "./cluster.js";
-import { ClaimLostError, type MiruvorError, mayPass, own, RefusedError } from "./errors.js";
+import { ClaimLostError, closedError, type MiruvorError, mayPass, own, RefusedError } from "./errors.js";
 import * as limits from "./limits.js";
 import { type Comparison, type Condition, positive } from "./ops.js";
 import type { KeyValue, Outcome } from "./results.js";
@@ -52,7 +52,7 @@ export class Contender {
   #holder?: KeyValue; // at the last attempt
 
   constructor(
-    private readonly cluster: Cluster,
+    readonly cluster: Cluster,
     readonly key: Buffer,
     suffix: string,
     { ttlMs = limits.claimTtlMs, marginMs = 1000 + ttlMs / 10 }: ClaimOptions,
@@ -171,7 +171,7 @@ export class Contender {
     try {
       let present = false;
       const watch = new Watch(this.cluster, { key: this.key, withState: true, keysOnly: true, signal: stop.signal });
-      for await (const { kind } of watch.events()) {
+      for await (const { kind } of watch.items()) {
         if (kind === "put" || kind === "reset") present = kind === "put";
         if (kind === "delete" || kind === "expire" || (kind === "ready" && !present)) return;
       }
@@ -245,12 +245,14 @@ export class Claim {
     const { signal } = this;
     this.#lapseIfDue();
     while (!signal.aborted) {
-      const waitMs = this.#failure ? retryPauseMs() : this.#contender.validityMs / 4 - this.#sinceRenewal();
+      const waitMs = this.#waitMs();
       await sleep(Math.max(0, Math.min(waitMs, this.#remainingMs())), undefined, { signal, ref: false }).catch(
         () => {},
       );
+      const { isClosed } = this.#contender.cluster;
+      if (isClosed) this.#failure = closedError();
       this.#lapseIfDue();
-      if (signal.aborted) return;
+      if (signal.aborted || isClosed) continue;
       const sinceSent = startStopwatch();
       try {
         const { applied, previous } = await this.#contender.renew(Math.max(1, this.#remainingMs()));
@@ -263,6 +265,12 @@ export class Claim {
         this.#lapseIfDue();
       }
     }
+  }
+
+  /** Returns the time until the next renewal. After the client's close there is none, and the claim lapses. */
+  #waitMs(): number {
+    if (this.#contender.cluster.isClosed) return Infinity;
+    return this.#failure ? retryPauseMs() : this.#contender.validityMs / 4 - this.#sinceRenewal();
   }
 
   #remainingMs(): number {

@@ -3,17 +3,23 @@ import { type Claim, type ClaimOptions, Contender, type Leader, leaderOf, leader
 import { Cluster, type Options } from "./cluster.js";
 import { type Collection, pieces, whole } from "./collection.js";
 import * as limits from "./limits.js";
-import { type Bytes, type Condition, type PutOptions, type Txn, toBytes, type Write } from "./ops.js";
+import {
+  type Bytes,
+  type CallOptions,
+  type Condition,
+  type KeyRange,
+  type PutOptions,
+  type Txn,
+  toBytes,
+  type Write,
+} from "./ops.js";
 import { checkOps, checkOptions, checkTxn } from "./options.js";
 import type { KeyValue, Outcome, TxnResult } from "./results.js";
-import { type ScanOptions, scan } from "./scan.js";
-import { type Transaction, Transactions } from "./transact.js";
-import { Watch, type WatchEvent, type WatchOptions } from "./watch.js";
-
-export interface CallOptions {
-  /** Bounds the call with its retries. The default is that of the client. */
-  timeoutMs?: number;
-}
+import { count, pages, type ScanOptions, scan } from "./scan.js";
+import { type Snapshot, type SnapshotOptions, takeSnapshot } from "./snapshot.js";
+import { Transactions } from "./transact.js";
+import { type OpenTransaction, Run, type Transaction } from "./transaction.js";
+import { CommitWatch, type EventBatch, Watch, type WatchEvent, type WatchOptions } from "./watch.js";
 
 /**
  * Connects to routers, given as host:port, and returns once one answers. A string separates them with commas.
@@ -128,22 +134,64 @@ export class Client {
   }
 
   /**
-   * Runs fn, and commits its writes if no key that it read has changed. Otherwise it runs fn again, so fn
-   * should have no other effects. If it throws, nothing is written.
+   * Runs fn, and commits its writes if no key or range that it read has changed. Otherwise it runs fn again, so fn
+   * should have no other effects. If it throws, nothing is written, and an error that came from outdated reads
+   * leads to another run. If conflicts use up the timeout, it throws ConflictError.
    */
   async transact<T>(fn: (tx: Transaction) => T | Promise<T>, options: CallOptions = {}): Promise<T> {
     checkOptions("transact", options);
     return this.#transactions.run(fn, this.#deadline(options));
   }
 
-  /** Yields records in key order. It is no snapshot, but a key that exists throughout comes exactly once. */
+  /** Begins a transaction that is not run again after a conflict. The timeout bounds each of its calls. */
+  begin(options: CallOptions = {}): OpenTransaction {
+    checkOptions("begin", options);
+    const { timeoutMs } = options;
+    return new Run(this.#cluster, () => this.#cluster.deadline(timeoutMs), false);
+  }
+
+  /**
+   * Fixes the present state of a range, for reads without conflicts. A range with a whole {tag}, or in a namespace
+   * of one shard, pauses no write.
+   */
+  async snapshot(options: SnapshotOptions = {}): Promise<Snapshot> {
+    checkOptions("snapshot", options);
+    return takeSnapshot(this.#cluster, options);
+  }
+
+  /**
+   * Yields records in key order. A key that exists throughout comes exactly once. But the records are not of one
+   * moment: for that, scan a snapshot or in a transaction.
+   */
   scan(options: ScanOptions = {}): AsyncGenerator<KeyValue, void> {
     return scan(this.#cluster, options);
   }
 
-  /** Yields each change of the keys once, and reconnects for as long as it takes. */
+  /** Counts the records that scan would yield. It reads all their keys. */
+  async count(options: KeyRange & { signal?: AbortSignal } = {}): Promise<number> {
+    checkOptions("count", options);
+    return count(pages(this.#cluster, { ...options, keysOnly: true }));
+  }
+
+  /**
+   * Yields each change of the keys once, and reconnects for as long as it takes. It begins with the loop, and misses
+   * the writes before that: see startWatch.
+   */
   watch(options: WatchOptions): AsyncGenerator<WatchEvent, void> {
-    return new Watch(this.#cluster, options).events();
+    return new Watch(this.#cluster, options).items();
+  }
+
+  /** Is like watch, but returns once the watch is established. No later write is missed. */
+  async startWatch(options: WatchOptions): Promise<AsyncGenerator<WatchEvent, void>> {
+    return new Watch(this.#cluster, options).start();
+  }
+
+  /**
+   * Is like startWatch, but yields batches of whole commits, in which no value is omitted. A cache that applies each
+   * batch at once never shows a part of a transaction of one shard.
+   */
+  async watchCommits(options: WatchOptions): Promise<AsyncGenerator<EventBatch, void>> {
+    return new CommitWatch(this.#cluster, options).start();
   }
 
   /** Waits for a lock, also through outages. */

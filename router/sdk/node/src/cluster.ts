@@ -94,6 +94,10 @@ export class Cluster {
     for (const router of this.#routers) router.close();
   }
 
+  get isClosed(): boolean {
+    return this.#closed;
+  }
+
   /** Returns the deadline of a call that begins now, in the time of performance.now. */
   deadline(timeoutMs?: number): number {
     return (
@@ -113,8 +117,16 @@ export class Cluster {
     return at(0);
   }
 
-  /** Yields the messages of a scan or a watch on the next router. An aborted signal throws its reason. */
+  /** Whether the router does not know a call, and another may. It adds the router to those that are too old. */
+  maySkip(router: Router, error: MiruvorError, tooOld: Set<Router>): boolean {
+    if (error.reason !== "UNIMPLEMENTED") return false;
+    tooOld.add(router);
+    return this.#routers.some((other) => other.isUp && !tooOld.has(other));
+  }
+
+  /** Yields the messages of a gRPC call of its own. An aborted signal throws its reason. */
   async *stream(
+    router: Router,
     method: string,
     request: Uint8Array,
     traceparent: string,
@@ -122,7 +134,7 @@ export class Cluster {
   ): AsyncGenerator<Buffer> {
     signal?.throwIfAborted();
     if (this.#closed) throw closedError();
-    const call = await this.pick().start(method, request, traceparent, signal);
+    const call = await router.start(method, request, traceparent, signal);
     const cancel = () => call.cancel("the call was aborted");
     signal?.addEventListener("abort", cancel);
     if (signal?.aborted) cancel();
@@ -218,6 +230,61 @@ export class Cluster {
       }
       const retried = isRetried(error) || (await this.replaceToken(error, token, request.deadline));
       if (!retried || !(await pause(attempt, request.deadline, error.retryAfterMs))) throw unknown ?? error;
+    }
+  }
+}
+
+/** The attempts of a read that is a gRPC call of its own. */
+export class Retries {
+  #last?: { router: Router; token: string };
+  #failures = 0;
+  readonly #tooOld = new Set<Router>();
+
+  constructor(
+    private readonly cluster: Cluster,
+    private deadline: number,
+    /** A further reason that is retried. */
+    private readonly also?: string,
+  ) {}
+
+  /** Begins an attempt. */
+  pick(): Router {
+    this.#last = { router: this.cluster.pick(), token: this.cluster.token.value };
+    return this.#last.router;
+  }
+
+  /** Grants the whole timeout again, after progress. */
+  renew(): void {
+    this.deadline = this.cluster.deadline();
+    this.#failures = 0;
+  }
+
+  /** Waits before the next attempt, or returns false if there is none. */
+  async pauseAfter(error: MiruvorError): Promise<boolean> {
+    if (!this.#last) return false;
+    const { router, token } = this.#last;
+    const retried =
+      isRetried(error) ||
+      error.reason === this.also ||
+      this.cluster.maySkip(router, error, this.#tooOld) ||
+      (await this.cluster.replaceToken(error, token, this.deadline));
+    return retried && pause(this.#failures++, this.deadline, error.retryAfterMs);
+  }
+}
+
+/** Ends a read that is a gRPC call of its own. */
+export class Alarm extends AbortController {
+  /** Waits for a read that has this signal, and aborts it at the deadline or with another signal. */
+  async bound<T>(deadline: number, read: Promise<T>, other?: AbortSignal): Promise<T> {
+    const timeOut = () => this.abort(new RefusedError("DEADLINE", "the router has not answered in time"));
+    const timer = setTimeout(timeOut, Math.max(0, deadline - performance.now()));
+    const follow = () => this.abort(other?.reason);
+    other?.addEventListener("abort", follow);
+    try {
+      return await read;
+    } finally {
+      clearTimeout(timer);
+      other?.removeEventListener("abort", follow);
     }
   }
 }

@@ -1,11 +1,11 @@
 // Reading hashes, sets, sorted sets, lists and streams.
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
+import * as calls from "./calls.js";
 import { type Cluster, pause } from "./cluster.js";
-import { isRetried, own, RefusedError, wrongTypeError } from "./errors.js";
+import { own, RefusedError, wrongTypeError } from "./errors.js";
 import * as pb from "./kv_pb.js";
-import { decodeExpiry, decodeType, mismatch } from "./results.js";
-import { Span } from "./tracing.js";
+import { decodeExpiry, decodeType } from "./results.js";
 
 export interface ScoredMember {
   member: string;
@@ -76,12 +76,17 @@ export class Collection {
 }
 
 /** Joins the pieces, and starts over if the key is written between two of them. */
-export async function whole(cluster: Cluster, key: Buffer, signal?: AbortSignal): Promise<Collection | undefined> {
+export async function whole(
+  cluster: Cluster,
+  key: Buffer,
+  signal?: AbortSignal,
+  snapshot?: Uint8Array,
+): Promise<Collection | undefined> {
   const deadline = cluster.deadline();
   for (let attempt = 0; ; attempt++) {
     try {
       let joined: Collection | undefined;
-      for await (const piece of pieces(cluster, key, signal)) {
+      for await (const piece of pieces(cluster, key, signal, snapshot)) {
         joined?.elements.push(...piece.elements);
         joined ??= piece;
       }
@@ -93,10 +98,17 @@ export async function whole(cluster: Cluster, key: Buffer, signal?: AbortSignal)
 }
 
 /** Yields one piece at a time, all of one version. */
-export async function* pieces(cluster: Cluster, key: Buffer, signal?: AbortSignal): AsyncGenerator<Collection, void> {
-  const request = create(pb.DumpRequestSchema, { key });
+export async function* pieces(
+  cluster: Cluster,
+  key: Buffer,
+  signal?: AbortSignal,
+  snapshot?: Uint8Array,
+): AsyncGenerator<Collection, void> {
+  const request = create(pb.DumpRequestSchema, { key, cutToken: snapshot });
   for (let firstVersion = 0n; ; ) {
-    const { piece, version, expiryMs } = await dump(cluster, request, signal);
+    const encoded = toBinary(pb.DumpRequestSchema, request);
+    const response = await calls.unary(cluster, "dump", "Dump", encoded, cluster.deadline(), signal);
+    const { piece, version, expiryMs } = fromBinary(pb.DumpResponseSchema, response);
     if (firstVersion && version !== firstVersion) {
       throw new RefusedError("BUSY", "the key was written between two of its pieces: read it again");
     }
@@ -106,30 +118,5 @@ export async function* pieces(cluster: Cluster, key: Buffer, signal?: AbortSigna
     firstVersion = version;
     yield new Collection(decodeType(piece.type), version, decodeExpiry(expiryMs), elements);
     if (piece.last) return;
-  }
-}
-
-async function dump(cluster: Cluster, request: pb.DumpRequest, signal?: AbortSignal): Promise<pb.DumpResponse> {
-  const encoded = toBinary(pb.DumpRequestSchema, request);
-  const deadline = cluster.deadline();
-  const span = new Span("dump");
-  try {
-    for (let attempt = 0; ; attempt++) {
-      const token = cluster.token.value;
-      try {
-        for await (const message of cluster.stream("Dump", encoded, span.traceparent, signal)) {
-          return fromBinary(pb.DumpResponseSchema, message);
-        }
-        throw mismatch();
-      } catch (failure) {
-        const error = own(failure);
-        const retried = isRetried(error) || (await cluster.replaceToken(error, token, deadline));
-        if (retried && (await pause(attempt, deadline, error.retryAfterMs))) continue;
-        span.fail(error);
-        throw error;
-      }
-    }
-  } finally {
-    span.end();
   }
 }

@@ -1,4 +1,4 @@
-// One gRPC connection and its health. No other module imports grpc-js.
+// One gRPC connection and its health. Only this module and resolver.ts import grpc-js.
 
 import { readFileSync } from "node:fs";
 import { isIP, type Socket } from "node:net";
@@ -9,12 +9,15 @@ import { fromDetail, type MiruvorError, RefusedError, UnknownOutcomeError } from
 import { ErrorTrailerSchema } from "./kv_pb.js";
 import * as limits from "./limits.js";
 import { checkTLS } from "./options.js";
+import { targetOf } from "./resolver.js";
 import { prefixHeader, type Selection } from "./selection.js";
 
 const channelOptions = {
   "grpc.max_receive_message_length": limits.maxMessageBytes,
   "grpc.enable_retries": 0,
   "grpc.service_config_disable_resolution": 1,
+  // Spreads the clients over the addresses of a host name in the releases of grpc-js where resolver.ts cannot.
+  "grpc.service_config": JSON.stringify({ loadBalancingConfig: [{ pick_first: { shuffleAddressList: true } }] }),
   // Otherwise a new channel would share the connection that has just failed.
   "grpc.use_local_subchannel_pool": 1,
   "grpc-node.flow_control_window": 1 << 20,
@@ -275,7 +278,7 @@ function openChannel(address: string, tls?: TLS): Channel {
   const serverName = tls && isIP(host) ? { "grpc.ssl_target_name_override": "miruvor.invalid" } : {};
   const proxy = { "grpc.enable_http_proxy": isLoopback(host) ? 0 : 1 };
   const destroySockets = trackSockets(security);
-  const client = new grpc.Client(`dns:///${address}`, security, { ...channelOptions, ...serverName, ...proxy });
+  const client = new grpc.Client(targetOf(address), security, { ...channelOptions, ...serverName, ...proxy });
   // grpc-js resolves an IP address in the next turn. A channel that was closed before would reconnect for ever.
   const abandon = () =>
     setImmediate(() => {

@@ -37,6 +37,12 @@ export class RefusedError extends MiruvorError {
   }
 }
 
+/** Another writer has changed what a transaction read, so it wrote nothing. */
+export class ConflictError extends RefusedError {}
+
+/** A condition that a transaction requires does not hold, so it wrote nothing. */
+export class ConditionFailedError extends RefusedError {}
+
 /** The write may or may not have taken effect: read the key, or repeat it if that is harmless. */
 export class UnknownOutcomeError extends MiruvorError {}
 
@@ -46,7 +52,15 @@ export class FaultError extends UnknownOutcomeError {}
 /** A lock or a leadership has ended, and another process may have it. */
 export class ClaimLostError extends MiruvorError {}
 
-keepNames({ MiruvorError, RefusedError, UnknownOutcomeError, FaultError, ClaimLostError });
+keepNames({
+  MiruvorError,
+  RefusedError,
+  ConflictError,
+  ConditionFailedError,
+  UnknownOutcomeError,
+  FaultError,
+  ClaimLostError,
+});
 
 /** Names each class for its key, which a minifier does not shorten. */
 export function keepNames(classes: Record<string, object>): void {

@@ -5,13 +5,33 @@
 // errors.ts decides which errors are retried, cluster.ts retries, and limits.ts has the limits.
 
 export type { Claim, ClaimOptions, Leader } from "./claim.js";
-export { type CallOptions, type Client, connect } from "./client.js";
+export { type Client, connect } from "./client.js";
 export type { Options } from "./cluster.js";
 export type { Collection, ScoredMember, StreamEntry } from "./collection.js";
 export type { TLS } from "./connection.js";
-export { ClaimLostError, FaultError, MiruvorError, RefusedError, UnknownOutcomeError } from "./errors.js";
-export type { Bytes, Comparison, Condition, Get, PutOptions, Txn, Write } from "./ops.js";
+export {
+  ClaimLostError,
+  ConditionFailedError,
+  ConflictError,
+  FaultError,
+  MiruvorError,
+  RefusedError,
+  UnknownOutcomeError,
+} from "./errors.js";
+export type {
+  Bytes,
+  CallOptions,
+  Comparison,
+  Condition,
+  Get,
+  KeyRange,
+  PutOptions,
+  RangeComparison,
+  Txn,
+  Write,
+} from "./ops.js";
 export { BatchError, KeyValue, type Outcome, type TxnResult } from "./results.js";
 export type { ScanOptions } from "./scan.js";
-export type { Transaction } from "./transact.js";
-export type { WatchEvent, WatchOptions } from "./watch.js";
+export type { Snapshot, SnapshotOptions } from "./snapshot.js";
+export type { OpenTransaction, Transaction } from "./transaction.js";
+export type { EventBatch, WatchEvent, WatchOptions } from "./watch.js";

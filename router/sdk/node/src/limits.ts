@@ -22,6 +22,10 @@ export const maxQueuedBytes = 256 << 20;
 export const queuedCallBytes = 4 << 10;
 export const batchGetWidth = 256;
 
+// The limits of a router: the keys of a quiet transaction, and those of one read of a snapshot.
+export const maxTransactionKeys = 16_384;
+export const snapshotGetKeys = 1024;
+
 // Scans and watches on one connection. A router allows 1,024 calls, health checks included.
 export const maxStreams = 1000;
 export const probeAfterMs = 1000;
@@ -44,10 +48,11 @@ export const maxWarnings = 256;
 
 export const claimTtlMs = 10_000;
 export const minValidityMs = 100;
-// Bounds the removal of a key when the caller has given up.
+// Bounds the removal of a key when the caller has given up, and the release of a snapshot.
 export const cleanupTimeoutMs = 1000;
 
-/** Returns a random pause that doubles from 2 ms to 100 ms. */
-export function backoffMs(attempt: number): number {
-  return Math.min(100, 2 << Math.min(attempt, 10)) * (0.5 + Math.random());
+/** Returns a random pause that doubles from 2 ms to 100 ms, or from the duration of an attempt to 8 times that. */
+export function backoffMs(attempt: number, durationMs = 0): number {
+  const doubled = Math.max(2, durationMs) * 2 ** Math.min(attempt, 10);
+  return Math.min(Math.max(100, 8 * durationMs), doubled) * (0.5 + Math.random());
 }

@@ -1,12 +1,33 @@
 // Conditions and operations, and their messages.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
+import { RefusedError } from "./errors.js";
 import type * as pb from "./kv_pb.js";
 
 /** Text is stored as UTF-8. */
 export type Bytes = string | Uint8Array;
 
-/** To replace what get has returned, give `record ?? "absent"`. For no condition, leave `when` out. */
+export interface CallOptions {
+  /** Bounds the call with its retries. The default is that of the client. */
+  timeoutMs?: number;
+}
+
+/** The keys that a scan reads. Each option narrows them, and without any it reads all. */
+export interface KeyRange {
+  prefix?: Bytes;
+  start?: Bytes;
+  /** Is not included. */
+  end?: Bytes;
+  /** The last key of the previous page. */
+  after?: Bytes;
+  limit?: number;
+  reverse?: boolean;
+}
+
+/**
+ * To replace what get has returned, give `record ?? "absent"`. For no condition, leave `when` out. No key has the
+ * version 0, so that is refused.
+ */
 export type Condition = "absent" | "present" | { version: bigint } | { value: Bytes };
 
 export interface PutOptions {
@@ -33,11 +54,21 @@ export interface Comparison {
   when: Condition;
 }
 
-/** Runs success if all comparisons hold, and failure otherwise. */
+/** Holds if a scan of the range would return exactly these keys and versions. Without records, the range is empty. */
+export interface RangeComparison {
+  range: KeyRange;
+  records: readonly { key: Bytes; version: bigint }[];
+}
+
+/** Runs success if all comparisons hold, and failure otherwise. A range cannot be combined with failure. */
 export interface Txn {
-  compare?: readonly Comparison[];
+  compare?: readonly (Comparison | RangeComparison)[];
   success?: readonly (Get | Write)[];
   failure?: readonly (Get | Write)[];
+}
+
+export function isOfRange(comparison: Comparison | RangeComparison): comparison is RangeComparison {
+  return typeof comparison === "object" && comparison !== null && "records" in comparison;
 }
 
 /** Copies, so that the caller may reuse its buffer at once. */
@@ -55,12 +86,15 @@ export function encodeStale(staleMs: number | undefined) {
   return staleMs === undefined ? undefined : { maxAgeMs: positive("staleMs", staleMs, 2 ** 32 - 1) };
 }
 
-function encodeCondition(when: Condition | undefined): MessageInitShape<typeof pb.ConditionSchema> {
+export function encodeCondition(when: Condition | undefined): MessageInitShape<typeof pb.ConditionSchema> {
   if (when === "absent") return { is: { case: "absent", value: true } };
   if (when === "present") return { is: { case: "present", value: true } };
   if (typeof when === "object" && when !== null) {
     // A record has both, and its version is the stricter one.
     const version = "version" in when ? when.version : undefined;
+    if (version === 0n) {
+      throw new RefusedError("INVALID_ARGUMENT", 'no key has the version 0: to test for absence, give "absent"');
+    }
     if (typeof version === "bigint") return { is: { case: "version", value: version } };
     if (version === undefined && "value" in when) return { is: { case: "value", value: toBytes(when.value) } };
   }
@@ -107,15 +141,7 @@ export function encodeWrite(write: Write) {
   }
 }
 
-export function encodeTxn(txn: Txn): MessageInitShape<typeof pb.TxnRequestSchema> {
-  return {
-    compare: txn.compare?.map(({ key, when }) => ({ key: toBytes(key), condition: encodeCondition(when) })),
-    thenOps: txn.success?.map(encodeTxnOp),
-    elseOps: txn.failure?.map(encodeTxnOp),
-  };
-}
-
-function encodeTxnOp(op: Get | Write): MessageInitShape<typeof pb.TxnOpSchema> {
+export function encodeTxnOp(op: Get | Write): MessageInitShape<typeof pb.TxnOpSchema> {
   if (op.op === "get") return { is: { case: "get", value: { key: toBytes(op.key) } } };
   return { is: { case: "write", value: { is: encodeWrite(op) } } };
 }

@@ -5,7 +5,7 @@
 // its own. The words of the name tell them apart; the lists have those that Redis, etcd and similar clients use.
 
 import * as limits from "./limits.js";
-import type { Get, Txn, Write } from "./ops.js";
+import { type Comparison, type Get, isOfRange, type RangeComparison, type Txn, type Write } from "./ops.js";
 
 /** What an option can ask for, and the words that say so. */
 interface Topic {
@@ -35,6 +35,7 @@ const tls = topic(
 );
 
 const call = (known: string, ...refused: Topic[]) => ({ known: known ? known.split(" ") : [], refused });
+const keyRange = "prefix start end after limit reverse";
 const calls = {
   connect: call("tls user password token tokenFile tokenSource namespace database timeoutMs maxQueuedBytes", tls),
   get: call("staleMs timeoutMs", severalKeys),
@@ -48,17 +49,29 @@ const calls = {
   batchWrite: call("timeoutMs", condition, ttl),
   txn: call("timeoutMs", condition, branch, ttl),
   transact: call("timeoutMs", condition, ttl),
-  scan: call("prefix start end limit reverse keysOnly staleMs signal", range),
+  begin: call("timeoutMs", condition, ttl),
+  scan: call(`${keyRange} keysOnly staleMs signal`, range),
+  count: call(`${keyRange} signal`, range),
+  snapshot: call("prefix start end withWatch timeoutMs", range),
+  "snapshot.get": call("timeoutMs", severalKeys),
+  "snapshot.batchGet": call("timeoutMs", severalKeys),
+  "snapshot.scan": call(`${keyRange} keysOnly signal`, range),
+  "snapshot.watch": call("withState keysOnly reportOutages signal", range),
   watch: call("key prefix start end withState resumeToken keysOnly reportOutages signal", range),
   lock: call("ttlMs marginMs timeoutMs signal", condition, ttl, claimTtl),
   tryLock: call("ttlMs marginMs", condition, ttl, claimTtl),
   campaign: call("ttlMs marginMs timeoutMs signal", condition, ttl, claimTtl),
   observe: call("signal", severalKeys),
   "tx.get": call("", severalKeys),
+  "tx.batchGet": call("", severalKeys),
+  "tx.scan": call(`${keyRange} keysOnly`, range),
+  "tx.deleteRange": call(keyRange, range, condition),
   "tx.put": call("ttlMs keepTtl", condition, ttl),
   "tx.delete": call("", condition, value, severalKeys),
   "a transaction": call("compare success failure", condition, branch, ttl),
   "a comparison": call("key when", condition, severalKeys),
+  "a comparison of a range": call("range records", condition, range),
+  "a range": call(keyRange, range),
   "the op get": call("op key", condition, severalKeys),
   "the op put": call("op key value ttlMs keepTtl when returnPrevious", condition, ttl),
   "the op delete": call("op key when returnPrevious", condition, severalKeys),
@@ -90,9 +103,16 @@ export function checkOptions(where: keyof typeof calls, options: unknown): void 
 
 export function checkTxn(txn: Txn): void {
   checkOptions("a transaction", txn);
-  for (const comparison of txn.compare ?? []) checkOptions("a comparison", comparison);
+  checkComparisons(txn.compare ?? []);
   checkOps(txn.success ?? []);
   checkOps(txn.failure ?? []);
+}
+
+export function checkComparisons(comparisons: readonly (Comparison | RangeComparison)[]): void {
+  for (const comparison of comparisons) {
+    checkOptions(isOfRange(comparison) ? "a comparison of a range" : "a comparison", comparison);
+    if (isOfRange(comparison)) checkOptions("a range", comparison.range);
+  }
 }
 
 export function checkOps(ops: readonly (Get | Write)[]): void {

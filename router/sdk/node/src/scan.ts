@@ -1,52 +1,66 @@
 // Scans, which resume on another router.
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
-import { type Cluster, pause } from "./cluster.js";
-import { isRetried, own } from "./errors.js";
+import { type Cluster, Retries } from "./cluster.js";
+import { own } from "./errors.js";
 import * as pb from "./kv_pb.js";
-import { type Bytes, encodeStale, positive, toBytes } from "./ops.js";
-import { checkOptions, checkPrefix } from "./options.js";
+import { encodeStale, type KeyRange } from "./ops.js";
+import { checkOptions } from "./options.js";
+import { Bounds, encodeRange, isGiven, limitOf } from "./ranges.js";
 import { decodeRecord, type KeyValue } from "./results.js";
 import { Span } from "./tracing.js";
 
-/** Selects the keys with a prefix, or those from start to before end. Without either it selects all. */
-export interface ScanOptions {
-  prefix?: Bytes;
-  start?: Bytes;
-  end?: Bytes;
-  limit?: number;
-  reverse?: boolean;
+export interface ScanOptions extends KeyRange {
   keysOnly?: boolean;
   /** Lets a replica answer whose state is at most so old. */
   staleMs?: number;
   signal?: AbortSignal;
 }
 
-/** Fails once the timeout has passed without a message. */
 export async function* scan(cluster: Cluster, options: ScanOptions): AsyncGenerator<KeyValue, void> {
-  const request = encodeScan(options);
+  checkOptions("scan", options);
+  for await (const page of pages(cluster, options)) yield* page;
+}
+
+export async function count(records: AsyncIterable<KeyValue[]>): Promise<number> {
+  let total = 0;
+  for await (const page of records) total += page.length;
+  return total;
+}
+
+/** Yields the records of each message. It fails once the timeout has passed without one. */
+export async function* pages(
+  cluster: Cluster,
+  options: ScanOptions,
+  snapshot?: Uint8Array,
+): AsyncGenerator<KeyValue[], void> {
+  const request = create(pb.ScanRequestSchema, {
+    ...encodeRange(options),
+    limit: BigInt(limitOf(options) ?? 0),
+    reverse: options.reverse,
+    keysOnly: options.keysOnly,
+    stale: encodeStale(options.staleMs),
+    withTypes: true,
+  });
+  // The options exclude each other after the last page, for example.
+  if (isGiven(options.prefix, options.after) && Bounds.of(options).isEmpty) return;
+  const retries = new Retries(cluster, cluster.deadline(), "EPOCH_STALE");
   const span = new Span("scan");
-  let deadline = cluster.deadline();
   try {
-    for (let attempt = 0; ; attempt++) {
-      const token = cluster.token.value;
+    for (;;) {
       try {
-        const encoded = toBinary(pb.ScanRequestSchema, request);
-        for await (const message of cluster.stream("Scan", encoded, span.traceparent, options.signal)) {
+        const [method, encoded] = encodeCall(request, snapshot);
+        for await (const message of cluster.stream(retries.pick(), method, encoded, span.traceparent, options.signal)) {
           const { records, nextPageToken } = fromBinary(pb.ScanResponseSchema, message);
-          yield* records.map(decodeRecord);
+          yield records.map(decodeRecord);
           if (nextPageToken.length === 0 || (request.limit && request.limit <= records.length)) return;
           request.pageToken = nextPageToken;
           if (request.limit) request.limit -= BigInt(records.length);
-          deadline = cluster.deadline();
-          attempt = 0;
+          retries.renew();
         }
         return;
-      } catch (failure) {
-        const error = own(failure);
-        const resumes =
-          isRetried(error) || error.reason === "EPOCH_STALE" || (await cluster.replaceToken(error, token, deadline));
-        if (resumes && (await pause(attempt, deadline, error.retryAfterMs))) continue;
+      } catch (error) {
+        if (await retries.pauseAfter(own(error))) continue;
         span.fail(error);
         throw error;
       }
@@ -56,17 +70,10 @@ export async function* scan(cluster: Cluster, options: ScanOptions): AsyncGenera
   }
 }
 
-function encodeScan(options: ScanOptions): pb.ScanRequest {
-  checkOptions("scan", options);
-  checkPrefix(options);
-  return create(pb.ScanRequestSchema, {
-    prefix: toBytes(options.prefix ?? ""),
-    start: toBytes(options.start ?? ""),
-    end: toBytes(options.end ?? ""),
-    limit: options.limit === undefined ? 0n : BigInt(positive("limit", options.limit)),
-    reverse: options.reverse,
-    keysOnly: options.keysOnly,
-    stale: encodeStale(options.staleMs),
-    withTypes: true,
-  });
+function encodeCall(scan: pb.ScanRequest, token?: Uint8Array): [method: string, request: Uint8Array] {
+  if (!token) return ["Scan", toBinary(pb.ScanRequestSchema, scan)];
+  return [
+    "ScanSnapshot",
+    toBinary(pb.ScanSnapshotRequestSchema, create(pb.ScanSnapshotRequestSchema, { token, scan })),
+  ];
 }

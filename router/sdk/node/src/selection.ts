@@ -4,9 +4,9 @@ const namePattern = /^[A-Za-z0-9][\w.-]{0,63}$/;
 const databases = 16;
 export const prefixHeader = "miruvor-prefix";
 
-/** Selects the keys that a Redis client of that namespace and database sees. Without both, keys are full keys. */
+/** Selects the keys that a Redis client sees there. In the root, keys are full keys unless a database is given. */
 export interface SelectionOptions {
-  /** With a database, the default is the namespace of the user or token, or else the root. */
+  /** The default is the namespace of the user or token, or else the root. */
   namespace?: string;
   /** With a namespace, the default is 0. */
   database?: number;

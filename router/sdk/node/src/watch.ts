@@ -3,12 +3,13 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { Cluster } from "./cluster.js";
-import { MiruvorError, mayPass, own } from "./errors.js";
+import { MiruvorError, mayPass, own, RefusedError } from "./errors.js";
 import * as pb from "./kv_pb.js";
 import * as limits from "./limits.js";
 import { type Bytes, toBytes } from "./ops.js";
 import { checkOptions, checkPrefix } from "./options.js";
 import { decodeRecord, type KeyValue } from "./results.js";
+import type { Router } from "./router.js";
 
 /** Selects one key, those with a prefix, or those from start to before end. Without any it selects all. */
 export interface WatchOptions {
@@ -45,27 +46,34 @@ export type WatchEvent = {
   | { kind: "interrupted"; cause: MiruvorError }
 );
 
-/** The state of one watch, over all its calls. */
-export class Watch {
-  readonly #request: pb.WatchRequest;
+/**
+ * Zero or more whole commits. A commit is what one write or transaction changes in one shard.
+ *
+ * The state is one batch, which begins with a reset. The events interrupted and caught_up each come alone.
+ */
+export interface EventBatch {
+  events: WatchEvent[];
+  /** Resumes exactly after this batch. Only an interrupted watch that has had no batch yet can lack it. */
+  resumeToken?: Buffer;
+}
+
+/** The calls of one watch, each of which resumes from the request's token. A subclass makes items of them. */
+abstract class Calls<T> {
+  protected readonly request: pb.WatchRequest;
   #established = false; // a router has answered
-  #ready = false; // since the last reset
   #interrupted = false;
   #behind: boolean;
   #failures = 0; // since it last caught up
-  // A new call repeats the changes after the token. These hold the newest version of each key that this
-  // call has sent since the token, and that earlier calls have yielded beyond it.
-  readonly #recent = new Map<string, bigint>();
-  readonly #repeats = new Map<string, bigint>();
 
   constructor(
     private readonly cluster: Cluster,
     private readonly options: WatchOptions,
+    wholeCommits: boolean,
   ) {
     checkOptions("watch", options);
     checkPrefix(options);
     if ("key" in options && !options.key?.length) throw new TypeError("the key is empty: to watch all keys, give none");
-    this.#request = create(pb.WatchRequestSchema, {
+    this.request = create(pb.WatchRequestSchema, {
       key: toBytes(options.key ?? ""),
       prefix: toBytes(options.prefix ?? ""),
       start: toBytes(options.start ?? ""),
@@ -73,39 +81,96 @@ export class Watch {
       withState: options.withState,
       resumeToken: toBytes(options.resumeToken ?? ""),
       keysOnly: options.keysOnly,
+      wholeCommits,
     });
-    this.#behind = this.#request.resumeToken.length > 0;
+    this.#behind = this.request.resumeToken.length > 0;
   }
 
-  async *events(): AsyncGenerator<WatchEvent, void> {
+  /** Returns the items of a message, and keeps its token in the request. */
+  protected abstract receive(message: pb.WatchResponse): T[];
+
+  /** Follows the end of a call, and returns the items for the events that report it. */
+  protected abstract interrupt(report: WatchEvent[]): T[];
+
+  items(): AsyncGenerator<T, void> {
+    return this.#run([]);
+  }
+
+  /** Returns once a router has answered. The generator has begun by then, so its return ends the call. */
+  async start(): Promise<AsyncGenerator<T, void>> {
+    const items = this.#run([undefined as T]);
+    await items.next();
+    return items;
+  }
+
+  /** The marker precedes the items of the first message. */
+  async *#run(marker: T[]): AsyncGenerator<T, void> {
     const { signal } = this.options;
     const deadline = this.cluster.deadline();
+    const tooOld = new Set<Router>();
     for (;;) {
       let cause = new MiruvorError("CONNECTION_LOST", "the router has ended the watch");
-      const token = this.cluster.token.value;
+      const [token, router] = [this.cluster.token.value, this.cluster.pick()];
       try {
-        for await (const message of this.cluster.stream(
-          "Watch",
-          toBinary(pb.WatchRequestSchema, this.#request),
-          "",
-          signal,
-        )) {
-          yield* this.#receive(fromBinary(pb.WatchResponseSchema, message));
+        const request = toBinary(pb.WatchRequestSchema, this.request);
+        let isConfirmed = !this.request.wholeCommits;
+        for await (const encoded of this.cluster.stream(router, "Watch", request, "", signal)) {
+          const message = fromBinary(pb.WatchResponseSchema, encoded);
+          isConfirmed ||= message.wholeCommits;
+          if (!isConfirmed) throw new RefusedError("UNIMPLEMENTED", `upgrade ${router.address} to watch whole commits`);
+          this.#established = true;
+          tooOld.clear();
+          yield* [...marker.splice(0), ...this.receive(message)];
         }
       } catch (error) {
         signal?.throwIfAborted();
         cause = own(error);
         const replaced = await this.cluster.replaceToken(cause, token, this.#established ? Infinity : deadline);
-        if (!replaced && !this.#mayRetry(cause, deadline)) throw cause;
+        if (!replaced && !this.#mayRetry(cause, deadline) && !this.cluster.maySkip(router, cause, tooOld)) throw cause;
       }
-      yield* this.#interrupt(cause);
+      if (cause.reason === "HISTORY_GONE") this.request.resumeToken = new Uint8Array();
+      yield* this.interrupt(this.#beginOutage(cause));
       await sleep(10 * limits.backoffMs(this.#failures), undefined, { signal }).catch(() => {});
       this.#failures++;
     }
   }
 
-  #receive(message: pb.WatchResponse): WatchEvent[] {
-    this.#established = true;
+  #mayRetry(error: MiruvorError, deadline: number): boolean {
+    if (error.reason === "HISTORY_GONE") return this.request.withState;
+    return mayPass(error) && (this.#established || performance.now() < deadline);
+  }
+
+  #beginOutage(cause: MiruvorError): WatchEvent[] {
+    if (this.#interrupted || !this.#established) return [];
+    this.#interrupted = true;
+    this.#behind = true;
+    return this.options.reportOutages ? [{ kind: "interrupted", cause }] : [];
+  }
+
+  /** Takes a message that has a token. */
+  protected endOutage(message: pb.WatchResponse): WatchEvent[] {
+    if (message.catchingUp) return [];
+    const isReported = this.#behind && this.options.reportOutages;
+    this.#behind = false;
+    this.#interrupted = false;
+    this.#failures = 0;
+    return isReported ? [{ kind: "caught_up" }] : [];
+  }
+}
+
+/** Yields each change as it arrives. */
+export class Watch extends Calls<WatchEvent> {
+  #ready = false; // since the last reset
+  // A new call repeats the changes after the token. These hold the newest version of each key that this
+  // call has sent since the token, and that earlier calls have yielded beyond it.
+  readonly #recent = new Map<string, bigint>();
+  readonly #repeats = new Map<string, bigint>();
+
+  constructor(cluster: Cluster, options: WatchOptions) {
+    super(cluster, options, false);
+  }
+
+  protected receive(message: pb.WatchResponse): WatchEvent[] {
     const events: WatchEvent[] = [];
     if (message.stateBegins) {
       this.#ready = false;
@@ -113,14 +178,11 @@ export class Watch {
       this.#repeats.clear();
       events.push({ kind: "reset" });
     }
-    for (const change of message.changes) {
-      const kind =
-        change.kind === pb.ChangeKind.DELETE ? "delete" : change.kind === pb.ChangeKind.EXPIRE ? "expire" : "put";
-      const record = decodeRecord(change);
-      if (!this.#isRepeat(record)) events.push({ kind, record });
+    for (const event of message.changes.map(decodeChange)) {
+      if (!this.#isRepeat(event.record)) events.push(event);
     }
     if (message.resumeToken.length === 0) return events;
-    this.#request.resumeToken = message.resumeToken;
+    this.request.resumeToken = message.resumeToken;
     this.#recent.clear();
     if (!this.#ready) events.push({ kind: "ready" });
     this.#ready = true;
@@ -130,37 +192,59 @@ export class Watch {
       const last = events.at(-1);
       if (last) last.resumeToken = Buffer.from(message.resumeToken);
     }
-    if (!message.catchingUp) {
-      if (this.#behind && this.options.reportOutages) events.push({ kind: "caught_up" });
-      this.#behind = false;
-      this.#interrupted = false;
-      this.#failures = 0;
-    }
-    return events;
+    return [...events, ...this.endOutage(message)];
   }
 
-  #isRepeat({ key, version }: KeyValue): boolean {
-    const name = key.toString("latin1");
-    if (this.#request.resumeToken.length > 0) this.#recent.set(name, version);
-    const yielded = this.#repeats.get(name) ?? 0n;
-    if (version >= yielded) this.#repeats.delete(name);
-    return version <= yielded;
-  }
-
-  #mayRetry(error: MiruvorError, deadline: number): boolean {
-    if (error.reason === "HISTORY_GONE") return this.#request.withState;
-    return mayPass(error) && (this.#established || performance.now() < deadline);
-  }
-
-  #interrupt(cause: MiruvorError): WatchEvent[] {
-    if (cause.reason === "HISTORY_GONE") this.#request.resumeToken = new Uint8Array();
+  protected interrupt(report: WatchEvent[]): WatchEvent[] {
     for (const [name, version] of this.#recent) {
       if (version > (this.#repeats.get(name) ?? 0n)) this.#repeats.set(name, version);
     }
     this.#recent.clear();
-    if (this.#interrupted || !this.#established) return [];
-    this.#interrupted = true;
-    this.#behind = true;
-    return this.options.reportOutages ? [{ kind: "interrupted", cause }] : [];
+    return report;
   }
+
+  #isRepeat({ key, version }: KeyValue): boolean {
+    const name = key.toString("latin1");
+    if (this.request.resumeToken.length > 0) this.#recent.set(name, version);
+    const yielded = this.#repeats.get(name) ?? 0n;
+    if (version >= yielded) this.#repeats.delete(name);
+    return version <= yielded;
+  }
+}
+
+/** Holds changes back until a token follows. No token lies within a commit, and a new call repeats the rest. */
+export class CommitWatch extends Calls<EventBatch> {
+  #events: WatchEvent[] = []; // since the token
+  #token?: Buffer;
+
+  constructor(cluster: Cluster, options: WatchOptions) {
+    super(cluster, options, true);
+    if (this.request.resumeToken.length > 0) this.#token = Buffer.from(this.request.resumeToken);
+  }
+
+  protected receive(message: pb.WatchResponse): EventBatch[] {
+    if (message.stateBegins) this.#events = [{ kind: "reset" }];
+    for (const change of message.changes) this.#events.push(decodeChange(change));
+    if (message.resumeToken.length === 0) return [];
+    this.request.resumeToken = message.resumeToken;
+    this.#token = Buffer.from(message.resumeToken);
+    const events = this.#events.splice(0);
+    const batches = events.length > 0 || !message.catchingUp ? [{ events, resumeToken: this.#token }] : [];
+    return [...batches, ...this.#alone(this.endOutage(message))];
+  }
+
+  protected interrupt(report: WatchEvent[]): EventBatch[] {
+    this.#events = [];
+    return this.#alone(report);
+  }
+
+  #alone(report: WatchEvent[]): EventBatch[] {
+    return report.map((event) => ({ events: [event], resumeToken: this.#token }));
+  }
+}
+
+function decodeChange(change: pb.Change): WatchEvent & { record: KeyValue } {
+  const kind =
+    change.kind === pb.ChangeKind.DELETE ? "delete" : change.kind === pb.ChangeKind.EXPIRE ? "expire" : "put";
+  return { kind, record: decodeRecord(change) };
 }

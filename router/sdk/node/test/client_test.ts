@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
+import { promises as dns } from "node:dns";
 import { EventEmitter, once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { type TestContext, test } from "node:test";
@@ -10,8 +11,17 @@ import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/p
 import * as grpc from "@grpc/grpc-js";
 import { context, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
+import { Contender } from "../src/claim.js";
 import { Connection } from "../src/connection.js";
-import { type Client, connect, type MiruvorError, type Options, type Transaction } from "../src/index.js";
+import {
+  type Client,
+  ConflictError,
+  connect,
+  type KeyValue,
+  type MiruvorError,
+  type Options,
+  type Transaction,
+} from "../src/index.js";
 import * as pb from "../src/kv_pb.js";
 import { Selection } from "../src/selection.js";
 
@@ -69,6 +79,12 @@ onACluster("an option is refused if ignoring it would give a wrong result", asyn
     [(o) => kv.batchWrite([put, o]), [{ op: "increment", key, ttlMs: 1 }]],
     [(o) => kv.txn(o), [{ if: [], success: [put] }, { else: [put] }, { success: [{ ...put, nx: true }] }, [put]]],
     [(o) => kv.transact((tx) => tx.put(key, "v", o)), [{ when: "absent" }]],
+    [
+      (o) => kv.transact((tx) => tx.deleteRange(o)),
+      [{ prefix: key, match: "a*" }, { prefix: key, when: "absent" }, key],
+    ],
+    [(o) => kv.txn({ compare: [o] }), [{ range: { prefix: key } }, { range: { prefx: key }, records: [] }]],
+    [(o) => kv.snapshot(o), [{ prefix: undefined }, { key }, { limit: 1 }]],
     [(o) => kv.lock(key, o), [{ ttl: 5 }, 5000]],
     [(o) => connect(routers, o), [{ ssl: { ca } }, { tls: ca }, { tls: { caFile: ca } }]],
   ];
@@ -164,6 +180,98 @@ onACluster("an error from outdated reads is not thrown", async (kv, key) => {
   });
 });
 
+onACluster("a scan in a transaction agrees with a map", async (kv, prefix) => {
+  let seed = 1;
+  const pick = <T>(...choices: T[]) => {
+    seed = (seed * 48271) % 0x7fffffff;
+    return choices[seed % choices.length] as T;
+  };
+  const bytes = (name: string) => Buffer.from(name, "latin1");
+  const list = async (records: AsyncIterable<KeyValue>) => {
+    const entries = [];
+    for await (const { key, text } of records) entries.push([key.toString("latin1"), text]);
+    return entries;
+  };
+  const names = ["\0", "a", "\xff"].flatMap((a) => ["", "\0", "a", "\xff"].map((b) => prefix + a + b));
+  const model = new Map<string, string>();
+  const entries = () => names.filter((name) => model.has(name)).map((name) => [name, model.get(name)] as const);
+  for (const _ of upTo(8)) {
+    const tx = kv.begin();
+    for (const step of upTo(8)) {
+      const [put, deleted, stem] = [pick(...names), pick(...names), pick(prefix, pick(...names))];
+      model.set(put, String(step)).delete(deleted);
+      tx.put(bytes(put), String(step));
+      tx.delete(bytes(deleted));
+      const [start = "", end = "", after = ""] = upTo(3).map(() => pick("", "", pick(...names)));
+      const [limit, reverse] = [pick(undefined, 1, 3), pick(false, true)];
+      const wanted = entries()
+        .filter(([name]) => name.startsWith(stem) && start <= name && name < (end || "\xff"))
+        .filter(([name]) => !after || (reverse ? name < after : name > after));
+      const range = { prefix: bytes(stem), start: bytes(start), end: bytes(end), after: bytes(after), limit, reverse };
+      assert.deepEqual(await list(tx.scan(range)), (reverse ? wanted.reverse() : wanted).slice(0, limit));
+    }
+    await tx.commit();
+  }
+  assert.deepEqual(await list(kv.scan({ prefix })), entries());
+});
+
+onACluster("a scan that was left neither blocks the commit nor outlasts it", async (kv, prefix) => {
+  await kv.batchWrite(["a", "b"].map((k) => ({ op: "put", key: prefix + k, value: "v" })));
+  const records = await kv.transact(async (tx) => {
+    const records = tx.scan({ prefix });
+    tx.delete((await records.next()).value?.key ?? "");
+    return records;
+  });
+  await assert.rejects(records.next(), /has returned/);
+  await assert.rejects(
+    kv.transact((tx) => void tx.deleteRange({ prefix }).catch(() => {})),
+    /during a read/,
+  );
+  assert.equal(await kv.count({ prefix }), 1);
+});
+
+onACluster("functions that conflict on a range take turns", async (kv, tag) => {
+  let runs = 0;
+  const append = async (tx: Transaction) => {
+    runs++;
+    let place = 1;
+    for await (const _ of tx.scan({ prefix: `{${tag}}` })) place++;
+    tx.put(`{${tag}}${randomUUID()}`, "");
+    return place;
+  };
+  assert.deepEqual(sorted(await Promise.all(upTo(20).map(() => kv.transact(append)))), upTo(20));
+  assert.ok(runs <= 45, `${runs} runs`);
+});
+
+onACluster("using discards a transaction that was not committed", async (kv, key) => {
+  const late = kv.begin();
+  {
+    using tx = late;
+    tx.put(key, "discarded");
+  }
+  await assert.rejects(late.commit(), /has ended/);
+  using tx = kv.begin();
+  assert.equal(await tx.deleteRange({ prefix: key }), 0);
+  await kv.put(key, "first");
+  await assert.rejects(tx.commit(), ConflictError);
+});
+
+onACluster("a snapshot reads more than fits a response, and ends with its block", async (kv, tag) => {
+  const keys = upTo(1100).map((i) => `{${tag}}${i}`);
+  for (const key of keys.slice(0, 5)) await kv.put(key, Buffer.alloc(4 << 20));
+  const taken = await kv.snapshot({ prefix: `{${tag}}` });
+  {
+    await using snapshot = taken;
+    await kv.batchWrite(keys.slice(0, 5).map((key) => ({ op: "delete", key })));
+    const sizes = (await snapshot.batchGet(keys)).map((record) => record?.value.length);
+    assert.deepEqual(
+      sizes,
+      keys.map((_, i) => (i < 5 ? 4 << 20 : undefined)),
+    );
+  }
+  await assert.rejects(taken.count(), { reason: "CUT_LOST" });
+});
+
 onACluster("a signal ends the wait for a lock, and a lost claim aborts its own", async (kv, key) => {
   const claim = await kv.lock(key, { ttlMs: 4000 });
   await assert.rejects(kv.lock(key, { signal: AbortSignal.timeout(200) }), { name: "TimeoutError" });
@@ -188,8 +296,17 @@ onACluster("a signal and close end a watch", async (kv, key) => {
 
 type Answer = MessageInitShape<typeof pb.ResponseSchema>["answer"];
 type Stream = grpc.ServerDuplexStream<Buffer, Buffer>;
+type Watch = grpc.ServerWritableStream<Buffer, Buffer>;
 
 async function connectToFake(t: TestContext, serve: (stream: Stream) => void, options: Options = {}) {
+  const { port, scans, watches } = await startFake(t, serve, "127.0.0.1:0");
+  const kv = await connect(`127.0.0.1:${port}`, options);
+  t.after(() => kv.close());
+  return { kv, scans, watches };
+}
+
+async function startFake(t: TestContext, serve: (stream: Stream) => void, address: string) {
+  const watches = new EventEmitter();
   const server = new grpc.Server();
   const scans: grpc.Metadata[] = [];
   const same = (message: Buffer) => message;
@@ -201,15 +318,12 @@ async function connectToFake(t: TestContext, serve: (stream: Stream) => void, op
     scans.push(call.metadata);
     call.end();
   });
+  add("Watch", "serverStream", (call: Watch) => watches.emit("call", call));
   const port = await new Promise((resolve) => {
-    server.bindAsync("127.0.0.1:0", grpc.ServerCredentials.createInsecure(), (_, bound) => resolve(bound));
+    server.bindAsync(address, grpc.ServerCredentials.createInsecure(), (_, bound) => resolve(bound));
   });
-  const kv = await connect(`127.0.0.1:${port}`, options);
-  t.after(() => {
-    kv.close();
-    server.forceShutdown();
-  });
-  return { kv, scans };
+  t.after(() => server.forceShutdown());
+  return { port, scans, watches };
 }
 
 /** Serves a stream with one answer for each request. */
@@ -252,6 +366,82 @@ test("a lock that is won after its timeout is released", { timeout: 60_000 }, as
   await assert.rejects(kv.lock("k", { ttlMs: 600_000, timeoutMs: 10 }), { name: "TimeoutError" });
   steps.emit("timeout");
   await once(steps, "delete");
+});
+
+test("a commit throws its refusal, also if the router ignores quiet", async (t) => {
+  const refusal = { kind: pb.Kind.REFUSED, reason: pb.Reason.OVERFLOW };
+  const rollbacks: MessageInitShape<typeof pb.TxnResponseSchema>[] = [
+    { succeeded: true, refusal, failedOp: 1 },
+    { succeeded: true, answers: [{}, { is: { case: "error", value: refusal } }], failedOp: 1 },
+    { succeeded: true },
+  ];
+  const { kv } = await connectToFake(
+    t,
+    answerEach(() => ({ case: "txn", value: rollbacks.shift() ?? {} })),
+  );
+  for (const reason of ["OVERFLOW", "OVERFLOW", "FAULT"]) {
+    await assert.rejects(
+      kv.transact((tx) => ["a", "b"].map((key) => tx.put(key, "v"))),
+      { reason },
+    );
+  }
+});
+
+const watchResponse = (fields: MessageInitShape<typeof pb.WatchResponseSchema>) =>
+  Buffer.from(toBinary(pb.WatchResponseSchema, create(pb.WatchResponseSchema, fields)));
+
+test("a watch drops a broken commit, and refuses an old router", async (t) => {
+  const changes = (...keys: string[]) => keys.map((key) => ({ key: Buffer.from(key), version: 1n }));
+  const responses = [
+    { wholeCommits: true, changes: changes("a") },
+    { wholeCommits: true, changes: changes("a", "b"), resumeToken: Buffer.of(1) },
+    { changes: changes("a"), resumeToken: Buffer.of(2) },
+  ];
+  const { kv, watches } = await connectToFake(t, () => {});
+  watches.on("call", (call: Watch) => {
+    call.write(watchResponse(responses.shift() ?? {}));
+    call.end();
+  });
+  const batches = await kv.watchCommits({});
+  assert.deepEqual(
+    (await batches.next()).value?.events.map((e) => "record" in e && String(e.record.key)),
+    ["a", "b"],
+  );
+  await assert.rejects(batches.next(), { reason: "UNIMPLEMENTED" });
+});
+
+test("an established watch can be ended before its first event", { timeout: 60_000 }, async (t) => {
+  const { kv, watches } = await connectToFake(t, () => {});
+  const starting = kv.startWatch({});
+  const [call] = await once(watches, "call");
+  call.write(watchResponse({ resumeToken: Buffer.of(1) }));
+  await Promise.all([once(call, "cancelled"), (await starting).return()]);
+});
+
+test("clients spread over the addresses of a name", { timeout: 60_000 }, async (t) => {
+  const streams = new EventEmitter();
+  const { port } = await startFake(t, () => streams.emit("opened", 1), "127.0.0.1:0");
+  await startFake(t, () => streams.emit("opened", 2), `127.0.0.2:${port}`);
+  t.mock.method(dns, "lookup", async () => upTo(2).map((i) => ({ address: `127.0.0.${i}`, family: 4 })));
+  const reached = new Set();
+  for (let clients = 0; clients < 30 && reached.size < 2; clients++) {
+    const [[router], kv] = await Promise.all([once(streams, "opened"), connect(`localhost:${port}`)]);
+    kv.close();
+    reached.add(router);
+  }
+  assert.equal(reached.size, 2);
+});
+
+test("a claim is not renewed after its client is closed", async (t) => {
+  const { kv } = await connectToFake(t, answerEach(applied));
+  const claim = await kv.lock("k", { ttlMs: 3000 });
+  kv.close();
+  const renew = t.mock.method(Contender.prototype, "renew");
+  const keepAlive = setInterval(() => {}, 1000); // a claim does not keep the process alive
+  t.after(() => clearInterval(keepAlive));
+  await once(claim.signal, "abort");
+  assert.equal(renew.mock.callCount(), 0);
+  assert.throws(() => claim.check(), { name: "ClaimLostError", message: /client is closed/ });
 });
 
 test("a delta that is no exact integer of 64 bits is refused", async (t) => {
@@ -314,9 +504,7 @@ test("a sampled call sends its span", async (t) => {
     return span.spanContext();
   });
 
-  // The provider is global, so it also sees the renewals of claims that earlier tests have left.
-  const traces = [unsampled.traceId, parent.traceId];
-  const spans = exporter.getFinishedSpans().filter((span) => traces.includes(span.spanContext().traceId));
+  const spans = exporter.getFinishedSpans();
   assert.deepEqual(
     spans.map((span) => [span.name, span.attributes["error.type"], span.parentSpanContext?.spanId]),
     [

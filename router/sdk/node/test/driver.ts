@@ -1,22 +1,25 @@
 // Makes the calls of router/sdk/cases.yaml: a line of JSON for each step, and one for its result.
 
+import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import * as miruvor from "../src/index.js";
 
 /** tools/lab/e2e/sdk_cases_test.go has the fields. A call reads only those that its steps have. */
 type Step = Record<"call" | "key" | "value" | "delta" | "routers" | "ca" | "user" | "password", string> &
   Partial<Record<"cert" | "cert_key" | "bearer" | "token_file" | "when" | "prefix" | "from" | "to" | "token", string>> &
-  Partial<Record<"namespace" | "type", string>> &
+  Partial<Record<"namespace" | "type" | "in" | "after", string>> &
   Partial<Record<"timeout_ms" | "size" | "ttl_ms" | "limit" | "database", number>> &
   Partial<Record<"keep_ttl" | "previous" | "one_moment" | "held" | "reverse", boolean>> &
-  Partial<Record<"with_state" | "outages" | "changes", boolean>> &
-  Partial<Record<"ops" | "success" | "failure", object[]>> & {
+  Partial<Record<"with_state" | "outages" | "changes" | "established" | "commits", boolean>> &
+  Partial<Record<"keys_only" | "with_watch" | "unchanged" | "raise", boolean>> &
+  Partial<Record<"ops" | "success" | "failure" | "meddle", object[]>> & {
     keys: [string, string];
     count: number;
     compare?: Record<string, string>;
   };
 
 class EmptyAccount extends Error {}
+class Raised extends Error {}
 
 function condition(when: string): miruvor.Condition {
   const [kind, argument = ""] = when.split(" ");
@@ -47,10 +50,25 @@ function ops(steps: object[] = []): miruvor.Write[] {
   );
 }
 
+function bounds(step: Step) {
+  return { prefix: step.prefix ?? "", start: step.from, end: step.to };
+}
+
+function range(step: Step): miruvor.KeyRange {
+  return { ...bounds(step), after: step.after, limit: step.limit, reverse: step.reverse };
+}
+
 function errorResult(error: unknown): object {
+  if (error instanceof Raised) return { error: "other" };
   if (!(error instanceof miruvor.MiruvorError)) throw error;
-  const kind = { RefusedError: "refused", UnknownOutcomeError: "unknown" }[error.name] ?? "other";
-  return { error: `${kind} ${error.reason}`, message: error.detail };
+  const kind =
+    error instanceof miruvor.RefusedError ? "refused" : error.name === "UnknownOutcomeError" ? "unknown" : "other";
+  return {
+    error: `${kind} ${error.reason}`,
+    message: error.detail,
+    conflict: error instanceof miruvor.ConflictError || undefined,
+    unmet: error instanceof miruvor.ConditionFailedError || undefined,
+  };
 }
 
 function recordResult(record: miruvor.KeyValue | undefined): object {
@@ -98,6 +116,38 @@ let kv: miruvor.Client;
 let claim: miruvor.Claim;
 let items: AsyncGenerator<string, void> | undefined;
 let token = "";
+let listed: miruvor.RangeComparison; // by the last call of list
+const transactions = new Map<string | undefined, miruvor.OpenTransaction>();
+const snapshots = new Map<string | undefined, miruvor.Snapshot>();
+
+const transaction = (s: Step) => transactions.get(s.in) ?? assert.fail(`no transaction is named ${s.in}`);
+const reader = (s: Step) => transactions.get(s.in) ?? snapshots.get(s.in) ?? kv;
+
+function comparisons(s: Step): (miruvor.Comparison | miruvor.RangeComparison)[] {
+  const ofKeys = Object.entries(s.compare ?? {}).map(([key, when]) => ({ key, when: condition(when) }));
+  return [...ofKeys, ...(s.held ? [claim.held] : []), ...(s.unchanged ? [listed] : [])];
+}
+
+function describeEvent(event: miruvor.WatchEvent): string {
+  token = event.resumeToken?.toString("hex") ?? token;
+  return "record" in event ? `${event.kind} ${event.record.key} ${describeValue(event.record)}`.trim() : event.kind;
+}
+
+function describeBatch({ events, resumeToken }: miruvor.EventBatch): string {
+  token = resumeToken?.toString("hex") ?? token;
+  const keyOf = (event: miruvor.WatchEvent) => ("record" in event ? event.record.key : Buffer.alloc(0));
+  return (
+    events
+      .sort((a, b) => keyOf(a).compare(keyOf(b)))
+      .map(describeEvent)
+      .join(", ") || "progress"
+  );
+}
+
+async function perform(step: Step): Promise<unknown> {
+  const call = calls[step.call] ?? assert.fail(`no call is named ${step.call}`);
+  return (await call(step)) ?? {};
+}
 
 async function open<T>(source: AsyncIterable<T>, describe: (item: T) => string): Promise<void> {
   await items?.return();
@@ -126,6 +176,8 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     timeout_ms: timeoutMs = 30_000,
   }) {
     kv?.close();
+    transactions.clear();
+    snapshots.clear();
     kv = await miruvor.connect(routers, {
       tls: { ca, cert, key },
       user,
@@ -137,13 +189,22 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
       timeoutMs,
     });
   },
-  get: async (s) => recordResult(await kv.get(s.key)),
-  put: async (s) => outcomeResult(await kv.put(s.key, s.value || new Uint8Array(s.size ?? 0), options(s))),
-  delete: async (s) => outcomeResult(await kv.delete(s.key, options(s))),
+  get: async (s) => recordResult(await reader(s).get(s.key)),
+  async put(s) {
+    const value = s.value || new Uint8Array(s.size ?? 0);
+    if (!s.in) return outcomeResult(await kv.put(s.key, value, options(s)));
+    if (s.when || s.previous) {
+      throw new miruvor.RefusedError("INVALID_ARGUMENT", "only in Go does a transaction's put have these options");
+    }
+    const keys = s.count ? Array.from({ length: s.count }, (_, i) => s.key + String(i).padStart(5, "0")) : [s.key];
+    for (const key of keys) transaction(s).put(key, value, options(s));
+    return {};
+  },
+  delete: async (s) => (s.in ? transaction(s).delete(s.key) : outcomeResult(await kv.delete(s.key, options(s)))),
   expire: async (s) => outcomeResult(await kv.expire(s.key, s.ttl_ms ?? null)),
   increment: async (s) => ({ sum: await kv.increment(s.key, BigInt(s.delta), options(s)) }),
   batch_get: async (s) => ({
-    values: (await kv.batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeBatchValue(r)),
+    values: (await reader(s).batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeBatchValue(r)),
   }),
   async get_collection(s) {
     const collection = await kv.getCollection(s.key);
@@ -158,9 +219,8 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     return { outcomes: outcomes.map(outcomeResult) };
   },
   async txn(s) {
-    const compare = Object.entries(s.compare ?? {}).map(([key, when]) => ({ key, when: condition(when) }));
     const result = await kv.txn({
-      compare: s.held ? [claim.held] : compare,
+      compare: comparisons(s),
       success: ops(s.success),
       failure: ops(s.failure),
     });
@@ -182,17 +242,51 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
         .catch((error) => (error instanceof EmptyAccount ? false : Promise.reject(error)));
     return { done: (await Promise.all(Array.from({ length: count }, transfer))).filter(Boolean).length };
   },
-  scan: (s) =>
-    open(kv.scan({ prefix: s.prefix ?? "", start: s.from, end: s.to, limit: s.limit, reverse: s.reverse }), (r) =>
-      r.type === "string" ? `${r.key}` : `${r.key} ${describeValue(r)}`,
-    ),
-  watch(s) {
-    const keys = s.key ? { key: s.key } : { prefix: s.prefix ?? "" };
-    const resumeToken = Buffer.from(s.token ?? "", "hex");
-    return open(kv.watch({ ...keys, withState: s.with_state, resumeToken, reportOutages: s.outages }), (event) => {
-      token = event.resumeToken?.toString("hex") ?? token;
-      return "record" in event ? `${event.kind} ${event.record.key} ${describeValue(event.record)}`.trim() : event.kind;
-    });
+  begin: async (s) => void transactions.set(s.in, kv.begin()),
+  commit: (s) => transaction(s).commit(),
+  require: async (s) => transaction(s).require(...comparisons(s)),
+  delete_range: async (s) => ({ deleted: await transaction(s).deleteRange(range(s)) }),
+  async transact(s) {
+    let runs = 0;
+    const run = async (tx: miruvor.Transaction) => {
+      runs++;
+      transactions.set("run", tx as miruvor.OpenTransaction);
+      const outcomes = [];
+      for (const op of s.ops ?? []) outcomes.push(await perform({ ...(op as Step), in: "run" }));
+      if (runs <= s.count) await kv.batchWrite(ops(s.meddle));
+      if (runs <= s.count && s.raise) throw new Raised();
+      return { outcomes };
+    };
+    return { ...(await kv.transact(run, { timeoutMs: s.timeout_ms }).catch(errorResult)), runs };
+  },
+  async seats({ prefix, count, limit = 0 }) {
+    const take = (_: unknown, seat: number) =>
+      kv.transact(async (tx) => {
+        let taken = 0;
+        for await (const _ of tx.scan({ prefix })) taken++;
+        if (taken < limit) tx.put(`${prefix}${seat}`, "");
+        return taken < limit;
+      });
+    return { done: (await Promise.all(Array.from({ length: count }, take))).filter(Boolean).length };
+  },
+  snapshot: async (s) => void snapshots.set(s.in, await kv.snapshot({ ...bounds(s), withWatch: s.with_watch })),
+  close: async (s) => snapshots.get(s.in)?.close(),
+  count: async (s) => ({ size: await (snapshots.get(s.in) ?? kv).count(range(s)) }),
+  async list(s) {
+    const records = [];
+    for await (const record of reader(s).scan({ ...range(s), keysOnly: s.keys_only })) {
+      if (records.push(record) === s.count) break;
+    }
+    listed = { range: range(s), records };
+    return { records: records.slice(0, 100).map((r) => `${r.key}=${describeValue(r)}`), size: records.length };
+  },
+  scan: (s) => open(kv.scan(range(s)), (r) => (r.type === "string" ? `${r.key}` : `${r.key} ${describeValue(r)}`)),
+  async watch(s) {
+    const snapshot = snapshots.get(s.in);
+    const common = { withState: s.with_state, keysOnly: s.keys_only, reportOutages: s.outages };
+    const all = { ...common, ...(s.key ? { key: s.key } : bounds(s)), resumeToken: Buffer.from(s.token ?? "", "hex") };
+    if (s.commits) return open(await (snapshot?.watchCommits(common) ?? kv.watchCommits(all)), describeBatch);
+    return open(snapshot?.watch(common) ?? (s.established ? await kv.startWatch(all) : kv.watch(all)), describeEvent);
   },
   observe: (s) => open(kv.observe(s.key), (leader) => leader?.value ?? ""),
   async next({ count, changes }) {
@@ -214,10 +308,7 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
 
 async function main(): Promise<void> {
   for await (const line of createInterface(process.stdin)) {
-    const step: Step = JSON.parse(line);
-    const call = calls[step.call];
-    if (!call) throw new Error(`no call is named ${step.call}`);
-    const result = (await call(step).catch(errorResult)) ?? {};
+    const result = await perform(JSON.parse(line)).catch(errorResult);
     console.log(JSON.stringify(result, (_, value) => (typeof value === "bigint" ? String(value) : value)));
   }
   kv?.close();

@@ -11,7 +11,15 @@ from ._async import AsyncClient
 from ._claim import AsyncClaim, Leader
 from ._collection import Collection, StreamEntry
 from ._connection import TLS
-from ._errors import ClaimLostError, Error, FaultError, RefusedError, UnknownOutcomeError
+from ._errors import (
+    ClaimLostError,
+    ConditionFailedError,
+    ConflictError,
+    Error,
+    FaultError,
+    RefusedError,
+    UnknownOutcomeError,
+)
 from ._ops import (
     Absent,
     Bytes,
@@ -27,18 +35,21 @@ from ._ops import (
     Version,
     Write,
 )
+from ._ranges import Range, Unchanged
 from ._results import BatchError, Outcome, Record, TxnResult
+from ._snapshot import AsyncSnapshot
 from ._stream import AsyncStream, Stream
-from ._sync import Claim, Client, Transaction
+from ._sync import Claim, Client, Snapshot, Transaction
 from ._token import TokenSource
-from ._transact import AsyncTransaction
-from ._watch import Event
+from ._transaction import AsyncTransaction
+from ._watch import Event, EventBatch
 
 __all__ = [
     "TLS",
     "Absent",
     "AsyncClaim",
     "AsyncClient",
+    "AsyncSnapshot",
     "AsyncStream",
     "AsyncTransaction",
     "BatchError",
@@ -48,10 +59,13 @@ __all__ = [
     "Client",
     "Collection",
     "Condition",
+    "ConditionFailedError",
+    "ConflictError",
     "Delete",
     "Duration",
     "Error",
     "Event",
+    "EventBatch",
     "Expire",
     "FaultError",
     "Get",
@@ -60,13 +74,16 @@ __all__ = [
     "Outcome",
     "Present",
     "Put",
+    "Range",
     "Record",
     "RefusedError",
+    "Snapshot",
     "Stream",
     "StreamEntry",
     "TokenSource",
     "Transaction",
     "TxnResult",
+    "Unchanged",
     "UnknownOutcomeError",
     "Value",
     "Version",

@@ -6,18 +6,21 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import closing
 from typing import Self, TypeVar
 
-from . import _calls, _collection, _limits, _scan, kv_pb2 as pb
+from . import _calls, _collection, _limits, _scan, _snapshot, kv_pb2 as pb
 from ._claim import AsyncClaim, Contender, Leader, leader_of, leaders
 from ._cluster import Cluster
 from ._collection import Collection
 from ._connection import TLS, Credentials
-from ._ops import Bytes, Comparisons, Condition, Delete, Duration, Expire, Get, Increment, Put, Write, to_bytes
+from ._ops import Bytes, Condition, Delete, Duration, Expire, Get, Increment, Put, Write, to_bytes, to_keys
+from ._ranges import Comparisons, Range
 from ._results import Outcome, Record, TxnResult
 from ._selection import Selection
+from ._snapshot import AsyncSnapshot
 from ._stream import AsyncStream
 from ._token import TokenSource
-from ._transact import AsyncTransaction, HotKeys, Runs
-from ._watch import Event, Watch
+from ._transact import HotKeys, Runs
+from ._transaction import AsyncTransaction
+from ._watch import CommitWatch, Event, EventBatch, Watch, encode_watch
 
 T = TypeVar("T")
 
@@ -32,8 +35,8 @@ class AsyncClient:
     token_file and token_source give a token that can change. The client reads the file or calls the function
     when it connects, and again when a router refuses the token. The function may block or be async.
 
-    namespace and database select the keys that a Redis client of them sees. Without both, keys are full keys.
-    With only a database, the namespace is that of the user or token, or else the root.
+    namespace and database select the keys that a Redis client of them sees. The default namespace is that
+    of the user or token, or else the root. In the root, keys are full keys unless a database is given.
 
     A write that is cancelled may take effect nevertheless.
     """
@@ -124,9 +127,7 @@ class AsyncClient:
 
         The record of a collection has its type, and no value.
         """
-        if isinstance(keys, (str, bytes)):
-            raise TypeError("batch_get takes a list of keys, not one key")
-        encoded = [to_bytes(key) for key in keys]
+        encoded = to_keys(keys)
         deadline = self._cluster.deadline(timeout)
         records: list[Record | None] = []
         if one_moment and encoded:
@@ -163,14 +164,19 @@ class AsyncClient:
         failure: Iterable[Get | Write] = (),
         timeout: Duration | None = None,
     ) -> TxnResult:
-        """Runs success if all comparisons hold, and failure otherwise, in one atomic step on any keys."""
+        """Runs success if all comparisons hold, and failure otherwise, in one atomic step on any keys.
+
+        compare maps keys to conditions, and ranges to their records, as in {Range("dir/"): Unchanged(records)}.
+        A range cannot be combined with failure.
+        """
         message = _calls.encode_txn(compare or {}, success, failure)
         return await _calls.txn(self._cluster, message, self._cluster.deadline(timeout))
 
     async def transact(self, fn: Callable[[AsyncTransaction], Awaitable[T]], *, timeout: Duration | None = None) -> T:
-        """Runs fn, and commits its writes if no key that it read has changed. Otherwise it runs fn again.
+        """Runs fn, and commits its writes if no key or range that it read has changed. Otherwise it runs fn again.
 
-        So fn should have no other effects. If it raises, nothing is written.
+        So fn should have no other effects. If it raises, nothing is written, and an exception that came from
+        outdated reads leads to another run. If conflicts use up the timeout, it raises ConflictError.
         """
         with closing(await self._runs(timeout)) as runs:
             while True:
@@ -187,23 +193,57 @@ class AsyncClient:
     async def _runs(self, timeout: Duration | None) -> Runs:
         return Runs(self._cluster, self._hot_keys, self._cluster.deadline(timeout))
 
+    def begin(self, *, timeout: Duration | None = None) -> AsyncTransaction:
+        """Begins a transaction that is not run again after a conflict. The timeout bounds each of its calls.
+
+        End it with commit, or use it as a context manager, which commits unless the block raises. It holds
+        nothing in the cluster, so to roll it back, drop it.
+        """
+        return AsyncTransaction(self._cluster, lambda: self._cluster.deadline(timeout), is_run=False)
+
+    async def snapshot(
+        self,
+        prefix: Bytes = b"",
+        *,
+        start: Bytes = b"",
+        end: Bytes = b"",
+        with_watch: bool = False,
+        timeout: Duration | None = None,
+    ) -> AsyncSnapshot:
+        """Fixes the present state of a range, for reads without conflicts. with_watch lets a watch continue from it.
+
+        A range with a whole {tag}, or in a namespace of one shard, pauses no write.
+        """
+        keys = Range(prefix, start=start, end=end)
+        return await _snapshot.create(self._cluster, keys, with_watch, self._cluster.deadline(timeout))
+
     def scan(
         self,
         prefix: Bytes = b"",
         *,
         start: Bytes = b"",
         end: Bytes = b"",
+        after: Bytes = b"",
         limit: int | None = None,
         reverse: bool = False,
         keys_only: bool = False,
         stale: Duration | None = None,
     ) -> AsyncStream[Record]:
-        """Yields the records with a prefix, or from start to before end, in key order.
+        """Yields the records that have the prefix and lie from start to before end, in key order.
 
-        It is no snapshot, but a key that exists throughout comes exactly once, also if a router fails.
+        after is the last key of the previous page. A key that exists throughout comes exactly once, also if a
+        router fails. But the records are not of one moment: for that, scan a snapshot or in a transaction.
         """
-        request = _scan.encode_scan(prefix, start, end, limit, reverse, keys_only, stale)
+        keys = Range(prefix, start=start, end=end, after=after, limit=limit, reverse=reverse)
+        request = _scan.encode_scan(keys, keys_only, stale)
         return AsyncStream(_scan.pages(self._cluster, request))
+
+    async def count(
+        self, prefix: Bytes = b"", *, start: Bytes = b"", end: Bytes = b"", after: Bytes = b"", limit: int | None = None
+    ) -> int:
+        """Counts the records that scan would yield. It reads all their keys."""
+        request = _scan.encode_scan(Range(prefix, start=start, end=end, after=after, limit=limit), keys_only=True)
+        return await _scan.count(_scan.pages(self._cluster, request))
 
     def watch(
         self,
@@ -219,20 +259,46 @@ class AsyncClient:
     ) -> AsyncStream[Event]:
         """Yields each change of a key, a prefix or a range once, and reconnects for as long as it takes.
 
+        It begins with the loop, and misses the writes before that: see start_watch.
         with_state yields the present records first, and again instead of failing with HISTORY_GONE.
         """
-        if key is not None and len(key) == 0:
-            raise ValueError("the key is empty: to watch all keys, give none")
-        request = pb.WatchRequest(
-            key=to_bytes(key or b""),
-            prefix=to_bytes(prefix),
-            start=to_bytes(start),
-            end=to_bytes(end),
-            with_state=with_state,
-            resume_token=resume_token or b"",
-            keys_only=keys_only,
-        )
+        request = encode_watch(key, prefix, start, end, with_state, resume_token, keys_only)
         return AsyncStream(Watch(self._cluster, request, report_outages).batches())
+
+    async def start_watch(
+        self,
+        key: Bytes | None = None,
+        *,
+        prefix: Bytes = b"",
+        start: Bytes = b"",
+        end: Bytes = b"",
+        with_state: bool = False,
+        resume_token: bytes | None = None,
+        keys_only: bool = False,
+        report_outages: bool = False,
+    ) -> AsyncStream[Event]:
+        """Is like watch, but returns once the watch is established. No later write is missed."""
+        request = encode_watch(key, prefix, start, end, with_state, resume_token, keys_only)
+        return await Watch(self._cluster, request, report_outages).start()
+
+    async def watch_commits(
+        self,
+        key: Bytes | None = None,
+        *,
+        prefix: Bytes = b"",
+        start: Bytes = b"",
+        end: Bytes = b"",
+        with_state: bool = False,
+        resume_token: bytes | None = None,
+        keys_only: bool = False,
+        report_outages: bool = False,
+    ) -> AsyncStream[EventBatch]:
+        """Is like start_watch, but yields batches of whole commits, in which no value is omitted.
+
+        A cache that applies each batch at once never shows a part of a transaction of one shard.
+        """
+        request = encode_watch(key, prefix, start, end, with_state, resume_token, keys_only)
+        return await CommitWatch(self._cluster, request, report_outages).start()
 
     async def lock(
         self,

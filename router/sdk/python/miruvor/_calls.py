@@ -1,22 +1,17 @@
-"""The calls that travel on the stream, each with a deadline."""
+"""The calls that have one response, each with a deadline. Most travel on the stream."""
 
 from collections.abc import Iterable
+from contextlib import closing
+
+from google.protobuf.message import Message
 
 from . import kv_pb2 as pb
-from ._cluster import Cluster, pause
+from ._cluster import Cluster, Retries, pause, within
 from ._errors import Error, FaultError, RefusedError, from_detail, is_retried
-from ._ops import (
-    Comparisons,
-    Duration,
-    Get,
-    Write,
-    encode_condition,
-    encode_stale,
-    encode_txn_op,
-    encode_write,
-    to_bytes,
-)
+from ._ops import Duration, Get, Write, encode_stale, encode_txn_op, encode_write
+from ._ranges import Comparisons, encode_comparisons
 from ._results import BatchError, Outcome, Record, TxnResult, decode_get, decode_write
+from ._tracing import Span
 
 
 async def get(
@@ -81,7 +76,7 @@ def encode_txn(
     failure: Iterable[Get | Write],
 ) -> pb.TxnRequest:
     return pb.TxnRequest(
-        compare=[pb.Compare(key=to_bytes(key), condition=encode_condition(when)) for key, when in compare.items()],
+        compare=encode_comparisons(compare),
         then_ops=map(encode_txn_op, success),
         else_ops=map(encode_txn_op, failure),
     )
@@ -105,3 +100,33 @@ def _decode_txn_answer(op: pb.TxnOp, answer: pb.TxnAnswer) -> Outcome:
     if answer.HasField("write"):
         return decode_write(answer.write)
     return Outcome(record=decode_get(op.get.key, answer.get))
+
+
+async def commit(cluster: Cluster, compare: list[pb.Compare], writes: list[pb.TxnOp], deadline: float) -> bool:
+    """Applies writes without conditions, or returns False if a comparison does not hold."""
+    request = pb.Request(txn=pb.TxnRequest(compare=compare, then_ops=writes, quiet=True))
+    got = (await cluster.call("txn", request, bool(writes), deadline)).txn
+    if not got.succeeded or got.applied or not writes:
+        return got.succeeded
+    if got.HasField("refusal"):
+        raise from_detail(got.refusal)
+    if got.failed_op < len(got.answers) and got.answers[got.failed_op].HasField("error"):
+        raise from_detail(got.answers[got.failed_op].error)  # an older router ignores quiet
+    raise FaultError("FAULT", "the router's response names no cause for the rollback of the transaction")
+
+
+async def unary(cluster: Cluster, operation: str, method: str, request: Message, deadline: float) -> bytes:
+    """Makes a call that the stream does not carry, and retries it like a read."""
+    retries = Retries(cluster, deadline)
+    encoded = request.SerializeToString()
+    with Span(operation) as span:
+        while True:
+            try:
+                async with within(deadline):
+                    with closing(await retries.pick().start(method, encoded, span.traceparent)) as call:
+                        if (message := await call.read()) is None:
+                            raise FaultError("FAULT", "the router's response has no message")
+                        return message
+            except Error as error:
+                if not await retries.pause_after(error):
+                    raise

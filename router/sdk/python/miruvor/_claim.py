@@ -13,7 +13,7 @@ from typing import Self
 
 from . import _calls, _limits, kv_pb2 as pb
 from ._cluster import Cluster
-from ._errors import ClaimLostError, Error, RefusedError, may_pass
+from ._errors import ClaimLostError, Error, RefusedError, closed, may_pass
 from ._ops import Absent, Condition, Delete, Duration, Expire, Put, Value, to_seconds
 from ._results import Outcome, Record
 from ._stream import AsyncStream
@@ -198,6 +198,10 @@ class AsyncClaim:
         while True:
             wait = _retry_pause() if self._failure else contender.validity / 4 - self._renewed.elapsed()
             await asyncio.sleep(min(wait, self._remaining()))
+            if contender.cluster.is_closed:
+                self._failure = closed()
+                while self._remaining() > 0:
+                    await asyncio.sleep(self._remaining())
             if self._is_orphaned():
                 self._abandon()
                 return

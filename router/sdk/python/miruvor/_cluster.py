@@ -4,8 +4,8 @@ import asyncio
 import re
 import sys
 import warnings
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 
 from . import _limits, _process, kv_pb2 as pb
 from ._connection import Credentials
@@ -49,7 +49,7 @@ class Cluster:
         self._queued_bytes = 0
         self._max_queued_bytes = max_queued_bytes
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._closed = False
+        self.is_closed = False
 
     async def connect(self) -> None:
         """Returns once a router answers, and fails early if waiting cannot help."""
@@ -90,7 +90,7 @@ class Cluster:
 
     def refuse_calls(self) -> bool:
         """Is the first step of close, and needs no loop. Returns whether this process has connections to close."""
-        self._closed = True
+        self.is_closed = True
         return self._loop is not None and not _process.is_forked()
 
     def deadline(self, timeout: Duration | None) -> float:
@@ -102,7 +102,7 @@ class Cluster:
         return loop.time() + (self.timeout if timeout is None else to_seconds("timeout", timeout))
 
     def _start(self, loop: asyncio.AbstractEventLoop) -> None:
-        if self._closed:
+        if self.is_closed:
             raise closed()
         if self._loop is not None:
             raise RuntimeError("the client belongs to another event loop: create one here")
@@ -116,7 +116,7 @@ class Cluster:
 
     def pick(self) -> Router:
         """Returns the next router that is up, or any if none is."""
-        if self._closed:
+        if self.is_closed:
             raise closed()
         count = len(self._routers)
         for step in range(1, count + 1):
@@ -124,6 +124,13 @@ class Cluster:
                 self._turn += step
                 break
         return self._routers[self._turn % count]
+
+    def may_skip(self, router: Router, error: Error, too_old: set[Router]) -> bool:
+        """Whether the router does not know a call, and another may. It adds the router to those that are too old."""
+        if error.reason != "UNIMPLEMENTED":
+            return False
+        too_old.add(router)
+        return any(other.is_up and other not in too_old for other in self._routers)
 
     async def call(self, operation: str, request: pb.Request, writes: bool, deadline: float) -> pb.Response:
         """Returns the response to a request, which takes effect once if it writes."""
@@ -202,12 +209,51 @@ class Cluster:
 
     def __del__(self) -> None:
         loop = getattr(self, "_loop", None)  # the constructor may have failed
-        if loop is None or self._closed or sys.is_finalizing() or _process.is_forked():
+        if loop is None or self.is_closed or sys.is_finalizing() or _process.is_forked():
             return
         routers = self._routers
         if not loop.is_closed():
             loop.call_soon_threadsafe(lambda: asyncio.create_task(_close(routers)))
         warnings.warn("a miruvor client was not closed: keep one for the process, or use a with block", ResourceWarning)
+
+
+class Retries:
+    """The attempts of a read that is a gRPC call of its own."""
+
+    # Those of the last attempt.
+    _router: Router
+    _token: str
+
+    def __init__(self, cluster: Cluster, deadline: float, also: str = "") -> None:
+        self._cluster = cluster
+        self._deadline = deadline
+        self._also = also  # a further reason that is retried
+        self._failures = 0
+        self._too_old: set[Router] = set()
+
+    def pick(self) -> Router:
+        """Begins an attempt."""
+        self._token = self._cluster.token.value
+        self._router = self._cluster.pick()
+        return self._router
+
+    def renew(self) -> None:
+        """Grants the whole timeout again, after progress."""
+        self._deadline = self._cluster.deadline(None)
+        self._failures = 0
+
+    async def pause_after(self, error: Error) -> bool:
+        """Waits before the next attempt, or returns False if there is none."""
+        cluster = self._cluster
+        if error.reason == "CLOSED":  # pick may have raised it
+            return False
+        retried = (
+            is_retried(error) or error.reason == self._also or cluster.may_skip(self._router, error, self._too_old)
+        )
+        if not retried and not await cluster.replace_token(error, self._token, self._deadline):
+            return False
+        self._failures += 1
+        return await pause(self._failures - 1, self._deadline, error.retry_after)
 
 
 async def close_all() -> None:
@@ -226,6 +272,16 @@ async def pause(attempt: int, deadline: float, at_least: float = 0) -> bool:
         return False
     await asyncio.sleep(seconds)
     return True
+
+
+@asynccontextmanager
+async def within(deadline: float) -> AsyncIterator[None]:
+    """Bounds a read that is a gRPC call of its own."""
+    try:
+        async with asyncio.timeout_at(deadline):
+            yield
+    except TimeoutError:
+        raise RefusedError("DEADLINE", "the router has not answered in time") from None
 
 
 def _parse_addresses(routers: str | Sequence[str]) -> list[str]:

@@ -1,15 +1,13 @@
 """Reading hashes, sets, sorted sets, lists and streams."""
 
 from collections.abc import AsyncGenerator
-from contextlib import closing
 from dataclasses import dataclass
 from datetime import datetime
 
-from . import kv_pb2 as pb
+from . import _calls, kv_pb2 as pb
 from ._cluster import Cluster, pause
-from ._errors import Error, FaultError, RefusedError, is_retried, wrong_type
+from ._errors import RefusedError, wrong_type
 from ._results import decode_expiry, decode_type
-from ._tracing import Span
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,14 +56,14 @@ class Collection:
         return self.elements
 
 
-async def whole(cluster: Cluster, key: bytes) -> Collection | None:
+async def whole(cluster: Cluster, key: bytes, snapshot: bytes = b"") -> Collection | None:
     """Joins the pieces, and starts over if the key is written between two of them."""
     deadline = cluster.deadline(None)
     attempt = 0
     while True:
         joined: Collection | None = None
         try:
-            async for (piece,) in pieces(cluster, key):
+            async for (piece,) in pieces(cluster, key, snapshot):
                 if joined is None:
                     joined = piece
                 else:
@@ -77,12 +75,12 @@ async def whole(cluster: Cluster, key: bytes) -> Collection | None:
             attempt += 1
 
 
-async def pieces(cluster: Cluster, key: bytes) -> AsyncGenerator[list[Collection], None]:
+async def pieces(cluster: Cluster, key: bytes, snapshot: bytes = b"") -> AsyncGenerator[list[Collection], None]:
     """Yields one piece at a time, all of one version."""
-    request = pb.DumpRequest(key=key)
+    request = pb.DumpRequest(key=key, cut_token=snapshot)
     version = 0
     while True:
-        got = await _dump(cluster, request)
+        got = pb.DumpResponse.FromString(await _calls.unary(cluster, "dump", "Dump", request, cluster.deadline(None)))
         if version and got.version != version:
             raise RefusedError("BUSY", "the key was written between two of its pieces: read it again")
         if not got.HasField("piece"):
@@ -93,21 +91,3 @@ async def pieces(cluster: Cluster, key: bytes) -> AsyncGenerator[list[Collection
         yield [Collection(decode_type(got.piece.type), version, decode_expiry(got.expiry_ms), elements)]
         if got.piece.last:
             return
-
-
-async def _dump(cluster: Cluster, request: pb.DumpRequest) -> pb.DumpResponse:
-    deadline = cluster.deadline(None)
-    attempt = 0
-    with Span("dump") as span:
-        while True:
-            token = cluster.token.value
-            try:
-                with closing(await cluster.pick().start("Dump", request.SerializeToString(), span.traceparent)) as call:
-                    if (message := await call.read()) is None:
-                        raise FaultError("FAULT", "the router's response has no message")
-                    return pb.DumpResponse.FromString(message)
-            except Error as error:
-                retried = is_retried(error) or await cluster.replace_token(error, token, deadline)
-                if not retried or not await pause(attempt, deadline, error.retry_after):
-                    raise
-                attempt += 1

@@ -22,6 +22,8 @@ _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", _limits.MAX_MESSAGE_BYTES),
     ("grpc.enable_retries", 0),
     ("grpc.service_config_disable_resolution", 1),
+    # Spreads the clients over the addresses of a host name. grpcio ignores the setting before 1.57.
+    ("grpc.service_config", '{"loadBalancingConfig": [{"pick_first": {"shuffleAddressList": true}}]}'),
     # Otherwise a new channel would share the connection that has just failed.
     ("grpc.use_local_subchannel_pool", 1),
 ]

@@ -36,6 +36,14 @@ class RefusedError(Error):
         return self.reason in _TEMPORARY
 
 
+class ConflictError(RefusedError):
+    """Another writer has changed what a transaction read, so it wrote nothing."""
+
+
+class ConditionFailedError(RefusedError):
+    """A condition that a transaction requires does not hold, so it wrote nothing."""
+
+
 class UnknownOutcomeError(Error):
     """The write may or may not have taken effect: read the key, or repeat it if that is harmless."""
 

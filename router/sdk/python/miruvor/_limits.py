@@ -28,6 +28,10 @@ MAX_QUEUED_BYTES = 256 << 20
 QUEUED_CALL_BYTES = 4 << 10
 BATCH_GET_WIDTH = 256
 
+# The limits of a router: the keys of a quiet transaction, and those of one read of a snapshot.
+MAX_TRANSACTION_KEYS = 16384
+SNAPSHOT_GET_KEYS = 1024
+
 # Scans and watches on one connection. A router allows 1,024 calls, health checks included.
 MAX_STREAMS = 1000
 PROBE_AFTER = 1.0
@@ -48,10 +52,10 @@ TOKEN_READ_TIMEOUT = 10.0
 
 CLAIM_TTL = 10.0
 MIN_VALIDITY = 0.1
-# Bounds the removal of a key when the caller has given up.
+# Bounds the removal of a key when the caller has given up, and the release of a snapshot.
 CLEANUP_TIMEOUT = 1.0
 
 
-def backoff(attempt: int) -> float:
-    """Returns a random pause that doubles from 2 ms to 100 ms."""
-    return min(0.1, 0.002 * (1 << min(attempt, 10))) * random.uniform(0.5, 1.5)
+def backoff(attempt: int, duration: float = 0) -> float:
+    """Returns a random pause that doubles from 2 ms to 100 ms, or from the duration of an attempt to 8 times that."""
+    return min(max(0.1, 8 * duration), max(0.002, duration) * (1 << min(attempt, 10))) * random.uniform(0.5, 1.5)

@@ -1,12 +1,12 @@
 """Conditions and operations, and their messages."""
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable
 from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
-from typing import Any
 
 from . import kv_pb2 as pb
+from ._errors import RefusedError
 
 # Text is stored as UTF-8.
 Bytes = str | bytes | bytearray | memoryview
@@ -20,6 +20,12 @@ def to_bytes(data: Bytes) -> bytes:
     if isinstance(data, (bytes, bytearray, memoryview)):
         return bytes(data)
     raise TypeError(f"keys and values are str or bytes, not {type(data).__name__}")
+
+
+def to_keys(keys: Iterable[Bytes]) -> list[bytes]:
+    if isinstance(keys, (str, bytes)):
+        raise TypeError("batch_get takes a list of keys, not one key")
+    return [to_bytes(key) for key in keys]
 
 
 def to_seconds(name: str, duration: Duration) -> float:
@@ -49,7 +55,7 @@ class Present:
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """Holds if the key has this version."""
+    """Holds if the key has this version. No key has the version 0, so that is refused: use Absent."""
 
     version: int
 
@@ -62,8 +68,6 @@ class Value:
 
 
 Condition = Absent | Present | Version | Value
-# A condition for each key, which is str or bytes. The key type of a Mapping is invariant, so no union fits.
-Comparisons = Mapping[Any, Condition]
 
 
 def encode_condition(condition: Condition) -> pb.Condition:
@@ -72,6 +76,8 @@ def encode_condition(condition: Condition) -> pb.Condition:
             return pb.Condition(absent=True)
         case Present():
             return pb.Condition(present=True)
+        case Version(0):
+            raise RefusedError("INVALID_ARGUMENT", "no key has the version 0: to test for absence, give Absent()")
         case Version(int(version)):
             return pb.Condition(version=version)
         case Value(value):

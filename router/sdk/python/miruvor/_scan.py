@@ -1,42 +1,47 @@
 """Scans, which resume on another router."""
 
 from collections.abc import AsyncGenerator
-from contextlib import closing
+from contextlib import aclosing, closing
 
 from . import kv_pb2 as pb
-from ._cluster import Cluster, pause
-from ._errors import Error, is_retried
-from ._ops import Bytes, Duration, encode_stale, to_bytes
+from ._cluster import Cluster, Retries
+from ._errors import Error
+from ._ops import Duration, encode_stale
+from ._ranges import Bounds, Range, encode_range
 from ._results import Record, decode_record
 from ._tracing import Span
 
 
-def encode_scan(
-    prefix: Bytes, start: Bytes, end: Bytes, limit: int | None, reverse: bool, keys_only: bool, stale: Duration | None
-) -> pb.ScanRequest:
-    if limit is not None and limit < 1:
-        raise ValueError(f"limit is {limit}: give at least 1, or None for all records")
+def encode_scan(keys: Range, keys_only: bool, stale: Duration | None = None) -> pb.ScanRequest | None:
+    """Returns None if the arguments exclude each other, as they do after the last page."""
+    prefix, start, end = encode_range(keys)
+    if (keys.prefix or keys.after) and Bounds(start, end).is_empty():
+        return None
     return pb.ScanRequest(
-        prefix=to_bytes(prefix),
-        start=to_bytes(start),
-        end=to_bytes(end),
-        limit=limit or 0,
-        reverse=reverse,
+        prefix=prefix,
+        start=start,
+        end=end,
+        limit=keys.limit or 0,
+        reverse=keys.reverse,
         keys_only=keys_only,
         stale=encode_stale(stale),
         with_types=True,
     )
 
 
-async def pages(cluster: Cluster, request: pb.ScanRequest) -> AsyncGenerator[list[Record], None]:
+async def pages(
+    cluster: Cluster, request: pb.ScanRequest | None, snapshot: bytes = b""
+) -> AsyncGenerator[list[Record], None]:
     """Yields the records of each message. It fails once the timeout has passed without one."""
-    deadline = cluster.deadline(None)
-    attempt = 0
+    if request is None:
+        return
+    retries = Retries(cluster, cluster.deadline(None), also="EPOCH_STALE")
+    method = "ScanSnapshot" if snapshot else "Scan"
     with Span("scan") as span:
         while True:
-            token = cluster.token.value
+            sent = pb.ScanSnapshotRequest(token=snapshot, scan=request) if snapshot else request
             try:
-                with closing(await cluster.pick().start("Scan", request.SerializeToString(), span.traceparent)) as call:
+                with closing(await retries.pick().start(method, sent.SerializeToString(), span.traceparent)) as call:
                     while (message := await call.read()) is not None:
                         page = pb.ScanResponse.FromString(message)
                         yield [decode_record(record) for record in page.records]
@@ -45,12 +50,13 @@ async def pages(cluster: Cluster, request: pb.ScanRequest) -> AsyncGenerator[lis
                         request.page_token = page.next_page_token
                         if request.limit:
                             request.limit -= len(page.records)
-                        deadline = cluster.deadline(None)
-                        attempt = 0
+                        retries.renew()
                 return
             except Error as error:
-                resumes = is_retried(error) or error.reason == "EPOCH_STALE"
-                resumes = resumes or await cluster.replace_token(error, token, deadline)
-                if not resumes or not await pause(attempt, deadline, error.retry_after):
+                if not await retries.pause_after(error):
                     raise
-                attempt += 1
+
+
+async def count(records: AsyncGenerator[list[Record], None]) -> int:
+    async with aclosing(records):
+        return sum([len(page) async for page in records])

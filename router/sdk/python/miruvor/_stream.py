@@ -7,9 +7,8 @@ These read in a task of their own, which outlasts such a wait.
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Generator
-from contextlib import suppress
-from typing import Any, TypeVar
+from collections.abc import AsyncGenerator, Callable, Generator
+from typing import Any, Self, TypeVar
 
 from . import _background, _process
 from ._ops import Duration, to_seconds
@@ -18,9 +17,13 @@ T = TypeVar("T")
 
 
 class AsyncStream(AsyncGenerator[T, None]):
-    """The items of a scan or a watch. After a wait was cancelled or has timed out, the next one continues."""
+    """The items of a scan or a watch. After a wait was cancelled or has timed out, the next one continues.
 
-    def __init__(self, batches: AsyncGenerator[list[T], None]) -> None:
+    As a context manager it ends its call with the block.
+    """
+
+    def __init__(self, batches: AsyncGenerator[list[T], None], on_item: Callable[[T], None] | None = None) -> None:
+        self._on_item = on_item  # sees each item as the application takes it, on the application's thread
         self._batches: AsyncGenerator[list[T], None] | None = batches  # None after the end
         self._items: deque[T] = deque()
         self._read: asyncio.Task[list[T] | None] | None = None  # stays after a failure, which each wait then raises
@@ -29,7 +32,7 @@ class AsyncStream(AsyncGenerator[T, None]):
         """Returns the next item. It raises TimeoutError after the timeout, and StopAsyncIteration at the end."""
         if not self._items and not await self._fill(timeout):
             raise StopAsyncIteration
-        return self._items.popleft()
+        return self._deliver(self._items.popleft())
 
     def cancel(self) -> None:
         """Ends the iteration, also while another task waits in it."""
@@ -54,6 +57,17 @@ class AsyncStream(AsyncGenerator[T, None]):
     async def athrow(self, kind: Any, error: Any = None, traceback: Any = None) -> T:
         await self.aclose()
         raise error if isinstance(error, BaseException) else kind
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def _deliver(self, item: T) -> T:
+        if self._on_item is not None:
+            self._on_item(item)
+        return item
 
     async def _fill(self, timeout: Duration | None) -> bool:
         """Waits for items, and returns False at the end."""
@@ -92,7 +106,10 @@ def _mark_retrieved(read: asyncio.Task[Any]) -> None:
 
 
 class Stream(Generator[T, None, None]):
-    """The items of a scan or a watch. After a wait was interrupted or has timed out, the next one continues."""
+    """The items of a scan or a watch. After a wait was interrupted or has timed out, the next one continues.
+
+    As a context manager it ends its call with the block.
+    """
 
     def __init__(self, stream: AsyncStream[T]) -> None:
         self._stream = stream
@@ -102,8 +119,11 @@ class Stream(Generator[T, None, None]):
         """Returns the next item. It raises TimeoutError after the timeout, and StopIteration at the end."""
         items = self._stream._items
         while not self._cancelled and (len(items) > 0 or _background.run(self._stream._fill(timeout))):
-            with suppress(IndexError):  # another thread has cancelled the stream
-                return items.popleft()
+            try:
+                item = items.popleft()
+            except IndexError:
+                continue  # another thread has cancelled the stream
+            return self._stream._deliver(item)
         raise StopIteration
 
     def cancel(self) -> None:
@@ -112,6 +132,12 @@ class Stream(Generator[T, None, None]):
         _background.soon(self._stream.cancel)
 
     def close(self) -> None:
+        self.cancel()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
         self.cancel()
 
     def send(self, value: None) -> T:

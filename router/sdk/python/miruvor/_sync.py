@@ -6,7 +6,7 @@ import inspect
 import os
 from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Self, TypeVar
+from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from . import _background, _limits, _scan
 from ._async import AsyncClient
@@ -14,29 +14,43 @@ from ._block import BlockExit, ExitMethod
 from ._claim import AsyncClaim
 from ._connection import TLS
 from ._ops import Bytes, Duration, to_seconds
+from ._ranges import Range
 from ._results import Record
+from ._snapshot import AsyncSnapshot
 from ._stream import AsyncStream, Stream
 from ._token import TokenSource
-from ._transact import AsyncTransaction
+from ._transaction import AsyncTransaction
 
 P = ParamSpec("P")
 T = TypeVar("T")
+A = TypeVar("A")
 
 
-def _blocking(
-    method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]]
-) -> Callable[Concatenate["Client", P], T]:
-    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return _background.run(method(self._client, *args, **kwargs))
+class _Facade(Generic[A]):
+    """Has blocking methods for those of an asynchronous object."""
+
+    _async: A
+
+
+def _blocking(method: Callable[Concatenate[A, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[_Facade[A], P], T]:
+    def call(self: _Facade[A], /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return _background.run(method(self._async, *args, **kwargs))
 
     return functools.update_wrapper(call, method)
 
 
-def _iterating(
-    method: Callable[Concatenate[AsyncClient, P], AsyncStream[T]]
-) -> Callable[Concatenate["Client", P], Stream[T]]:
-    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> Stream[T]:
-        return Stream(method(self._client, *args, **kwargs))
+def _iterating(method: Callable[Concatenate[A, P], AsyncStream[T]]) -> Callable[Concatenate[_Facade[A], P], Stream[T]]:
+    def call(self: _Facade[A], /, *args: P.args, **kwargs: P.kwargs) -> Stream[T]:
+        return Stream(method(self._async, *args, **kwargs))
+
+    return functools.update_wrapper(call, method)
+
+
+def _starting(
+    method: Callable[Concatenate[A, P], Coroutine[Any, Any, AsyncStream[T]]]
+) -> Callable[Concatenate[_Facade[A], P], Stream[T]]:
+    def call(self: _Facade[A], /, *args: P.args, **kwargs: P.kwargs) -> Stream[T]:
+        return Stream(_background.run(method(self._async, *args, **kwargs)))
 
     return functools.update_wrapper(call, method)
 
@@ -46,7 +60,7 @@ def _claiming(
 ) -> Callable[Concatenate["Client", P], "Claim"]:
     def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> "Claim":
         async def acquire() -> Claim:
-            return Claim(await method(self._client, *args, **kwargs))
+            return Claim(await method(self._async, *args, **kwargs))
 
         return _background.run(acquire(), undo=_abandon)
 
@@ -58,7 +72,7 @@ def _abandon(claim: "Claim | None") -> None:
         claim._claim._abandon()
 
 
-class Client:
+class Client(_Facade[AsyncClient]):
     """AsyncClient with blocking methods. Threads may share it.
 
     It connects at once, or with lazy at its first call. A lazy client may be created before the process forks.
@@ -79,7 +93,7 @@ class Client:
         timeout: Duration = _limits.TIMEOUT,
         lazy: bool = False,
     ) -> None:
-        self._client = AsyncClient(
+        self._async = AsyncClient(
             routers,
             tls=tls,
             user=user,
@@ -92,12 +106,12 @@ class Client:
             timeout=timeout,
         )
         if not lazy:
-            _background.run(self._client.__aenter__())
+            _background.run(self._async.__aenter__())
 
     def close(self) -> None:
         """Closes all connections. Calls in flight fail, and claims expire."""
-        if self._client._cluster.refuse_calls():
-            _background.run(self._client.close())
+        if self._async._cluster.refuse_calls():
+            _background.run(self._async.close())
 
     def __enter__(self) -> Self:
         return self
@@ -115,18 +129,23 @@ class Client:
     dump = _iterating(AsyncClient.dump)
     batch_write = _blocking(AsyncClient.batch_write)
     txn = _blocking(AsyncClient.txn)
+    count = _blocking(AsyncClient.count)
     watch = _iterating(AsyncClient.watch)
+    start_watch = _starting(AsyncClient.start_watch)
+    watch_commits = _starting(AsyncClient.watch_commits)
     lock = _claiming(AsyncClient.lock)
     campaign = _claiming(AsyncClient.campaign)
     leader = _blocking(AsyncClient.leader)
     observe = _iterating(AsyncClient.observe)
 
     def transact(self, fn: Callable[["Transaction"], T], *, timeout: Duration | None = None) -> T:
-        """Runs fn on this thread, and commits its writes if no key that it read has changed.
+        """Runs fn on this thread, and commits its writes if no key or range that it read has changed.
 
-        Otherwise it runs fn again, so fn should have no other effects. If it raises, nothing is written.
+        Otherwise it runs fn again, so fn should have no other effects. If it raises, nothing is written, and an
+        exception that came from outdated reads leads to another run. If conflicts use up the timeout, it raises
+        ConflictError.
         """
-        runs = _background.run(self._client._runs(timeout))
+        runs = _background.run(self._async._runs(timeout))
         try:
             while True:
                 run = runs.begin()
@@ -144,23 +163,50 @@ class Client:
         finally:
             _background.soon(runs.close)
 
+    def begin(self, *, timeout: Duration | None = None) -> "Transaction":
+        """Begins a transaction that is not run again after a conflict. The timeout bounds each of its calls.
+
+        End it with commit, or use it as a context manager, which commits unless the block raises. It holds
+        nothing in the cluster, so to roll it back, drop it.
+        """
+        return Transaction(self._async.begin(timeout=timeout))
+
+    def snapshot(
+        self,
+        prefix: Bytes = b"",
+        *,
+        start: Bytes = b"",
+        end: Bytes = b"",
+        with_watch: bool = False,
+        timeout: Duration | None = None,
+    ) -> "Snapshot":
+        """Fixes the present state of a range, for reads without conflicts. with_watch lets a watch continue from it.
+
+        A range with a whole {tag}, or in a namespace of one shard, pauses no write.
+        """
+        taken = self._async.snapshot(prefix, start=start, end=end, with_watch=with_watch, timeout=timeout)
+        return Snapshot(_background.run(taken))
+
     def scan(
         self,
         prefix: Bytes = b"",
         *,
         start: Bytes = b"",
         end: Bytes = b"",
+        after: Bytes = b"",
         limit: int | None = None,
         reverse: bool = False,
         keys_only: bool = False,
         stale: Duration | None = None,
     ) -> Stream[Record]:
-        """Yields the records with a prefix, or from start to before end, in key order.
+        """Yields the records that have the prefix and lie from start to before end, in key order.
 
-        It is no snapshot, but a key that exists throughout comes exactly once, also if a router fails.
+        after is the last key of the previous page. A key that exists throughout comes exactly once, also if a
+        router fails. But the records are not of one moment: for that, scan a snapshot or in a transaction.
         """
-        request = _scan.encode_scan(prefix, start, end, limit, reverse, keys_only, stale)
-        return Stream(AsyncStream(_scan.pages(self._client._cluster, request)))
+        keys = Range(prefix, start=start, end=end, after=after, limit=limit, reverse=reverse)
+        request = _scan.encode_scan(keys, keys_only, stale)
+        return Stream(AsyncStream(_scan.pages(self._async._cluster, request)))
 
     def try_lock(
         self, key: Bytes, *, ttl: Duration = _limits.CLAIM_TTL, margin: Duration | None = None
@@ -168,23 +214,55 @@ class Client:
         """Takes a lock, or returns None if it has a holder."""
 
         async def acquire() -> Claim | None:
-            claim = await self._client.try_lock(key, ttl=ttl, margin=margin)
+            claim = await self._async.try_lock(key, ttl=ttl, margin=margin)
             return None if claim is None else Claim(claim)
 
         return _background.run(acquire(), undo=_abandon)
 
 
-class Transaction:
-    """One run of a transaction function. It is valid until that returns."""
+class Transaction(_Facade[AsyncTransaction]):
+    """AsyncTransaction with blocking methods. While one thread scans, no other may use it."""
 
     def __init__(self, run: AsyncTransaction) -> None:
-        self._run = run
+        self._async = run
         self.put = run.put
         self.delete = run.delete
+        self.require = run.require
 
-    def get(self, key: Bytes) -> Record | None:
-        """Reads a key. It sees the run's own writes, which have the version 0."""
-        return _background.run(self._run.get(key))
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        _background.run(self._async.__aexit__(kind, error, traceback))
+
+    get = _blocking(AsyncTransaction.get)
+    batch_get = _blocking(AsyncTransaction.batch_get)
+    scan = _iterating(AsyncTransaction.scan)
+    delete_range = _blocking(AsyncTransaction.delete_range)
+    commit = _blocking(AsyncTransaction.commit)
+
+
+class Snapshot(_Facade[AsyncSnapshot]):
+    """AsyncSnapshot with blocking methods. Threads may share it."""
+
+    def __init__(self, snapshot: AsyncSnapshot) -> None:
+        self._async = snapshot
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    get = _blocking(AsyncSnapshot.get)
+    batch_get = _blocking(AsyncSnapshot.batch_get)
+    scan = _iterating(AsyncSnapshot.scan)
+    count = _blocking(AsyncSnapshot.count)
+    get_collection = _blocking(AsyncSnapshot.get_collection)
+    dump = _iterating(AsyncSnapshot.dump)
+    watch = _iterating(AsyncSnapshot.watch)
+    watch_commits = _starting(AsyncSnapshot.watch_commits)
+    close = _blocking(AsyncSnapshot.close)
 
 
 class Claim:

@@ -5,6 +5,7 @@ import contextvars
 import gc
 import importlib.util
 import os
+import random
 import secrets
 import socket
 import subprocess
@@ -15,6 +16,7 @@ import unittest
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import ExitStack, suppress
+from functools import partial
 from typing import Any
 from unittest.mock import Mock, patch
 
@@ -93,6 +95,73 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
                 raise AssertionError("saw half of a transaction")
 
         await self.kv.transact(read_both)
+
+    async def test_a_scan_in_a_transaction_agrees_with_a_dictionary(self) -> None:
+        chance, prefix = random.Random(1), self.key.encode()
+        keys = [prefix + bytes([a, *b]) for a in b"\0a\xff" for b in (b"", b"\0", b"a", b"\xff")]
+        model: dict[bytes, bytes] = {}
+        for _ in range(8):
+            async with self.kv.begin() as tx:
+                for step in range(8):
+                    model[key := chance.choice(keys)] = b"%d" % step
+                    tx.put(key, model[key])
+                    model.pop(key := chance.choice(keys), None)
+                    tx.delete(key)
+                    stem = chance.choice([prefix, chance.choice(keys)])
+                    start, end, after = (chance.choice([b"", b"", chance.choice(keys)]) for _ in range(3))
+                    limit, reverse = chance.choice([None, 1, 3]), chance.random() < 0.5
+                    wanted = [
+                        (k, v)
+                        for k, v in sorted(model.items(), reverse=reverse)
+                        if k.startswith(stem) and start <= k < (end or b"\xff")
+                        if not after or (k < after if reverse else k > after)
+                    ]
+                    records = tx.scan(stem, start=start, end=end, after=after, limit=limit, reverse=reverse)
+                    self.assertEqual([(r.key, r.value) async for r in records], wanted[:limit])
+        self.assertEqual({r.key: r.value async for r in self.kv.scan(prefix)}, model)
+
+    async def test_a_scan_that_was_left_neither_blocks_the_commit_nor_outlasts_it(self) -> None:
+        await self.kv.batch_write(miruvor.Put(self.key + k, "v") for k in "ab")
+
+        async def take_first(tx: miruvor.AsyncTransaction) -> miruvor.AsyncStream[miruvor.Record]:
+            records = tx.scan(self.key)
+            tx.delete((await anext(records)).key)
+            return records
+
+        with self.assertRaisesRegex(RuntimeError, "has returned"):
+            await anext(await self.kv.transact(take_first))
+        self.assertEqual(await self.kv.count(self.key), 1)
+
+    async def test_functions_that_conflict_on_a_range_take_turns(self) -> None:
+        runs = 0
+
+        async def append(tx: miruvor.AsyncTransaction) -> None:
+            nonlocal runs
+            runs += 1
+            tx.put(f"{{{self.key}}}{secrets.token_hex(8)}", str(len([r async for r in tx.scan(f"{{{self.key}}}")])))
+
+        await asyncio.gather(*(self.kv.transact(append) for _ in range(20)))
+        self.assertEqual(sorted([int(r.value) async for r in self.kv.scan(f"{{{self.key}}}")]), list(range(20)))
+        self.assertLessEqual(runs, 45)
+
+    async def test_a_snapshot_reads_more_than_fits_a_response_and_ends_with_its_block(self) -> None:
+        keys = [f"{{{self.key}}}{i}" for i in range(1100)]
+        for key in keys[:5]:
+            await self.kv.put(key, bytes(4 << 20))
+        async with await self.kv.snapshot(f"{{{self.key}}}") as snapshot:
+            await self.kv.batch_write(map(miruvor.Delete, keys[:5]))
+            records = await snapshot.batch_get(keys)
+        self.assertEqual([r and len(r.value) for r in records], [4 << 20] * 5 + [None] * 1095)
+        with self.assertRaisesRegex(miruvor.RefusedError, "CUT_LOST"):
+            await snapshot.count()
+
+    async def test_a_claim_is_not_renewed_after_its_client_is_closed(self) -> None:
+        claim = await self.kv.lock(self.key, ttl=4)
+        await self.kv.close()
+        with patch.object(_calls, "write", wraps=_calls.write) as write:
+            await claim.wait()
+        write.assert_not_called()
+        self.assertRaisesRegex(miruvor.ClaimLostError, "client is closed", claim.check)
 
     async def test_a_lost_claim_cancels_its_block(self) -> None:
         with self.assertRaisesRegex(miruvor.ClaimLostError, "another process"):
@@ -216,6 +285,18 @@ class OnThreads(unittest.TestCase):
             changes = (event.kind for event in events if event.record)
             self.assertEqual([next(changes) for _ in range(4)], ["put"] * 4)
 
+    def test_a_transaction_commits_with_its_block_unless_that_raises(self) -> None:
+        with suppress(KeyError), self.kv.begin() as tx:
+            tx.put(self.key, "discarded")
+            raise KeyError
+        self.assertRaisesRegex(miruvor.RefusedError, "has ended", tx.commit)
+        with self.assertRaises(miruvor.ConflictError), self.kv.begin() as tx:
+            self.assertEqual(list(tx.scan(self.key)), [])
+            tx.put(self.key, "late")
+            with self.kv.begin() as other:
+                other.put(self.key + "x", "first")
+        self.assertEqual([record.text for record in self.kv.scan(self.key)], ["first"])
+
     def test_an_async_transaction_function_is_refused(self) -> None:
         async def write(tx: miruvor.Transaction) -> None:
             tx.put(self.key, "v")
@@ -233,7 +314,7 @@ class OnThreads(unittest.TestCase):
 
     def test_a_dropped_client_is_closed_once_nothing_uses_it(self) -> None:
         kv = miruvor.Client(**settings())
-        (router,) = kv._client._cluster._routers
+        (router,) = kv._async._cluster._routers
         records = kv.scan(self.key)
         del kv
         gc.collect()
@@ -341,6 +422,9 @@ async def stall(*_: object) -> None:
 
 class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
     async def connect(self, stream: Any, **options: Any) -> miruvor.AsyncClient:
+        return await self.enterAsyncContext(miruvor.AsyncClient(await self.serve(stream), **options))
+
+    async def serve(self, stream: Any, watch: Any = stall) -> str:
         async def answer(*_: object) -> bytes:
             return b""
 
@@ -353,13 +437,66 @@ class OnAFakeRouter(unittest.IsolatedAsyncioTestCase):
             "BatchGet": grpc.unary_unary_rpc_method_handler(answer),
             "Scan": grpc.unary_stream_rpc_method_handler(scan),
             "Stream": grpc.stream_stream_rpc_method_handler(stream),
+            "Watch": grpc.unary_stream_rpc_method_handler(watch),
         }
         handlers = [grpc.method_handlers_generic_handler("miruvor.kv.v1.KV", methods)]
         server = grpc.aio.server(handlers=handlers, options=[("grpc.http2.bdp_probe", 0)])
         port = server.add_insecure_port("127.0.0.1:0")
         await server.start()
         self.addAsyncCleanup(server.stop, 0)
-        return await self.enterAsyncContext(miruvor.AsyncClient(f"127.0.0.1:{port}", **options))
+        return f"127.0.0.1:{port}"
+
+    async def test_a_commit_raises_its_refusal_also_if_the_router_ignores_quiet(self) -> None:
+        refusal = pb.ErrorDetail(kind=pb.KIND_REFUSED, reason=pb.REASON_OVERFLOW)
+        quiet = pb.TxnResponse(succeeded=True, refusal=refusal, failed_op=1)
+        old = pb.TxnResponse(succeeded=True, answers=[pb.TxnAnswer(), pb.TxnAnswer(error=refusal)], failed_op=1)
+
+        async def refuse(messages: AsyncIterator[bytes], _: object) -> AsyncIterator[bytes]:
+            async for message in messages:
+                responses = [pb.Response(id=r.id, txn=txn) for r in pb.Requests.FromString(message).requests]
+                yield pb.Responses(responses=responses).SerializeToString()
+
+        kv = await self.connect(refuse)
+        for txn, reason in (quiet, "OVERFLOW"), (old, "OVERFLOW"), (pb.TxnResponse(succeeded=True), "FAULT"):
+            with self.assertRaisesRegex(miruvor.Error, reason):
+                async with kv.begin() as tx:
+                    tx.put("a", "v")
+                    tx.put("b", "v")
+
+    async def test_a_watch_drops_a_broken_commit_and_refuses_an_old_router(self) -> None:
+        a, b = pb.Change(key=b"a", version=1), pb.Change(key=b"b", version=1)
+        responses = [
+            pb.WatchResponse(whole_commits=True, changes=[a]),
+            pb.WatchResponse(whole_commits=True, changes=[a, b], resume_token=b"1"),
+            pb.WatchResponse(changes=[a], resume_token=b"2"),
+        ]
+
+        async def watch(*_: object) -> AsyncIterator[bytes]:
+            yield responses.pop(0).SerializeToString()
+
+        kv = await self.enterAsyncContext(miruvor.AsyncClient(await self.serve(stall, watch)))
+        async with await kv.watch_commits() as batches:
+            self.assertEqual([e.record and e.record.key for e in (await anext(batches)).events], [b"a", b"b"])
+            with self.assertRaisesRegex(miruvor.RefusedError, "UNIMPLEMENTED"):
+                await anext(batches)
+
+    @unittest.skipIf([int(n) for n in grpc.__version__.split(".")[:2]] < [1, 57], "grpcio cannot shuffle addresses")
+    async def test_clients_spread_over_the_addresses_of_a_name(self) -> None:
+        reached: asyncio.Queue[int] = asyncio.Queue()
+
+        async def note(router: int, *_: object) -> None:
+            reached.put_nowait(router)
+            await stall()
+
+        resolved = "ipv4:" + ",".join([await self.serve(partial(note, router)) for router in range(2)])
+        open_channel, routers = grpc.aio.insecure_channel, set()
+        with patch.object(grpc.aio, "insecure_channel", lambda _, options: open_channel(resolved, options)):
+            for _ in range(30):
+                async with miruvor.AsyncClient("localhost:7400"):
+                    routers.add(await reached.get())
+                if len(routers) == 2:
+                    return
+        self.fail("all clients have used one address")
 
     async def test_a_forked_child_does_not_use_the_session_on_the_same_loop(self) -> None:
         kv = await self.connect(stall)

@@ -19,7 +19,7 @@ from pathlib import Path
 # The special methods that programs use through statements and operators.
 PROTOCOL = re.compile(r"__(a?(enter|exit|iter|next)|await|bool|call|contains|getitem|len)__")
 # Only the clients create these, so their constructors are not public.
-CREATED_BY_CLIENTS = {"AsyncClaim", "AsyncTransaction", "Claim", "Transaction"}
+CREATED_BY_CLIENTS = {"AsyncClaim", "AsyncSnapshot", "AsyncTransaction", "Claim", "Snapshot", "Transaction"}
 POSITIONAL = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 VARIADIC = (Parameter.VAR_POSITIONAL, Parameter.VAR_KEYWORD)
 

@@ -8,6 +8,7 @@ import logging
 import sys
 from collections.abc import Generator
 from concurrent.futures import ThreadPoolExecutor
+from itertools import islice
 from typing import Any
 
 import miruvor
@@ -16,6 +17,10 @@ Json = dict[str, Any]
 
 
 class EmptyAccount(Exception):
+    pass
+
+
+class Raised(Exception):
     pass
 
 
@@ -48,9 +53,26 @@ def branch(steps: list[Json]) -> list[miruvor.Get | miruvor.Write]:
     return [miruvor.Get(step["key"]) if step["call"] == "get" else write(step) for step in steps]
 
 
+def bounds(step: Json) -> Json:
+    return {"prefix": step.get("prefix", ""), "start": step.get("from", ""), "end": step.get("to", "")}
+
+
+def counted(step: Json) -> Json:
+    return bounds(step) | {"after": step.get("after", ""), "limit": step.get("limit")}
+
+
+def scanned(step: Json) -> Json:
+    return counted(step) | {"reverse": "reverse" in step}
+
+
 def error_result(error: miruvor.Error) -> Json:
-    kind = {miruvor.RefusedError: "refused", miruvor.UnknownOutcomeError: "unknown"}.get(type(error), "other")
-    return {"error": f"{kind} {error.reason}", "message": error.message}
+    kind = "unknown" if type(error) is miruvor.UnknownOutcomeError else "other"
+    return {
+        "error": f"{'refused' if isinstance(error, miruvor.RefusedError) else kind} {error.reason}",
+        "message": error.message,
+        "conflict": isinstance(error, miruvor.ConflictError) or None,
+        "unmet": isinstance(error, miruvor.ConditionFailedError) or None,
+    }
 
 
 def record_result(record: miruvor.Record | None) -> Json:
@@ -119,10 +141,14 @@ class Driver:
     claim: miruvor.Claim
     items: Generator[str, None, None]
     token = b""
+    listed: tuple[miruvor.Range, miruvor.Unchanged]  # by the last call of list
+    transactions: dict[str, miruvor.Transaction]
+    snapshots: dict[str, miruvor.Snapshot]
 
     def connect(self, step: Json) -> None:
         if hasattr(self, "kv"):
             self.kv.close()
+        self.transactions, self.snapshots = {}, {}
         self.kv = miruvor.Client(
             step["routers"],
             tls=miruvor.TLS(step["ca"], step.get("cert"), step.get("cert_key")),
@@ -135,10 +161,21 @@ class Driver:
             timeout=seconds(step, "timeout_ms") or 30,
         )
 
+    def _reader(self, step: Json) -> miruvor.Client | miruvor.Transaction | miruvor.Snapshot:
+        return (self.transactions.get(step["in"]) or self.snapshots[step["in"]]) if "in" in step else self.kv
+
     def get(self, step: Json) -> Json:
-        return record_result(self.kv.get(step["key"]))
+        return record_result(self._reader(step).get(step["key"]))
 
     def put(self, step: Json) -> Json:
+        if "in" in step:
+            if "when" in step or "previous" in step:
+                raise miruvor.RefusedError("INVALID_ARGUMENT", "only in Go does a transaction's put have these options")
+            for suffix in [f"{i:05}" for i in range(step.get("count", 0))] or [""]:
+                value = step["value"] or bytes(step.get("size", 0))
+                tx = self.transactions[step["in"]]
+                tx.put(step["key"] + suffix, value, ttl=seconds(step, "ttl_ms"), keep_ttl="keep_ttl" in step)
+            return {}
         return outcome_result(
             self.kv.put(
                 step["key"],
@@ -151,6 +188,9 @@ class Driver:
         )
 
     def delete(self, step: Json) -> Json:
+        if "in" in step:
+            self.transactions[step["in"]].delete(step["key"])
+            return {}
         return outcome_result(self.kv.delete(step["key"], when=when(step)))
 
     def expire(self, step: Json) -> Json:
@@ -160,7 +200,10 @@ class Driver:
         return {"sum": str(self.kv.increment(step["key"], int(step["delta"]), timeout=seconds(step, "timeout_ms")))}
 
     def batch_get(self, step: Json) -> Json:
-        records = self.kv.batch_get(step["keys"], one_moment="one_moment" in step)
+        keys = step["keys"]
+        records = (
+            self.kv.batch_get(keys, one_moment=True) if "one_moment" in step else self._reader(step).batch_get(keys)
+        )
         return {"values": [record and describe_batch_value(record) for record in records]}
 
     def get_collection(self, step: Json) -> Json:
@@ -179,10 +222,15 @@ class Driver:
             outcomes = error.outcomes
         return {"outcomes": [outcome_result(outcome) for outcome in outcomes]}
 
+    def _comparisons(self, step: Json) -> dict[Any, miruvor.Condition | miruvor.Unchanged]:
+        compare: dict[Any, miruvor.Condition | miruvor.Unchanged] = dict([self.listed]) if "unchanged" in step else {}
+        compare.update({key: condition(text) for key, text in step.get("compare", {}).items()})
+        compare.update(self.claim.held if "held" in step else {})
+        return compare
+
     def txn(self, step: Json) -> Json:
-        compare = {key: condition(text) for key, text in step.get("compare", {}).items()}
         result = self.kv.txn(
-            compare=self.claim.held if "held" in step else compare,
+            compare=self._comparisons(step),
             success=branch(step.get("success", [])),
             failure=branch(step.get("failure", [])),
         )
@@ -208,14 +256,63 @@ class Driver:
         with ThreadPoolExecutor(step["count"]) as threads:
             return {"done": sum(threads.map(transfer, range(step["count"])))}
 
+    def begin(self, step: Json) -> None:
+        self.transactions[step["in"]] = self.kv.begin()
+
+    def commit(self, step: Json) -> None:
+        self.transactions[step["in"]].commit()
+
+    def require(self, step: Json) -> None:
+        self.transactions[step["in"]].require(self._comparisons(step))
+
+    def delete_range(self, step: Json) -> Json:
+        return {"deleted": self.transactions[step["in"]].delete_range(**scanned(step))}
+
+    def transact(self, step: Json) -> Json:
+        runs = 0
+
+        def run(tx: miruvor.Transaction) -> list[Json]:
+            nonlocal runs
+            runs += 1
+            self.transactions["run"] = tx
+            outcomes = [getattr(self, op["call"])(op | {"in": "run"}) or {} for op in step.get("ops", [])]
+            if runs <= step.get("count", 0):
+                self.kv.batch_write(map(write, step.get("meddle", [])))
+                if "raise" in step:
+                    raise Raised
+            return outcomes
+
+        try:
+            outcomes = self.kv.transact(run, timeout=seconds(step, "timeout_ms"))
+        except Raised:
+            return {"error": "other", "runs": runs}
+        return {"runs": runs, "outcomes": outcomes}
+
+    def seats(self, step: Json) -> Json:
+        def take(seat: int) -> bool:
+            def run(tx: miruvor.Transaction) -> bool:
+                if len(list(tx.scan(step["prefix"]))) >= step["limit"]:
+                    return False
+                tx.put(f"{step['prefix']}{seat}", "")
+                return True
+
+            return self.kv.transact(run)
+
+        with ThreadPoolExecutor(step["count"]) as threads:
+            return {"done": sum(threads.map(take, range(step["count"])))}
+
+    def snapshot(self, step: Json) -> None:
+        self.snapshots[step["in"]] = self.kv.snapshot(**bounds(step), with_watch="with_watch" in step)
+
+    def close(self, step: Json) -> None:
+        self.snapshots[step["in"]].close()
+
+    def count(self, step: Json) -> Json:
+        reader: miruvor.Client | miruvor.Snapshot = self.snapshots[step["in"]] if "in" in step else self.kv
+        return {"size": reader.count(**counted(step))}
+
     def scan(self, step: Json) -> None:
-        records = self.kv.scan(
-            step.get("prefix", ""),
-            start=step.get("from", ""),
-            end=step.get("to", ""),
-            limit=step.get("limit"),
-            reverse="reverse" in step,
-        )
+        records = self.kv.scan(**scanned(step))
         self.items = (describe_key(record) for record in records)
 
     def watch(self, step: Json) -> None:
@@ -224,14 +321,24 @@ class Driver:
             record = event.record
             return f"{event.kind} {record.key.decode()} {describe_value(record)}".strip() if record else event.kind
 
-        events = self.kv.watch(
-            step["key"] or None,
-            prefix=step.get("prefix", ""),
-            with_state="with_state" in step,
-            resume_token=bytes.fromhex(step.get("token", "")),
-            report_outages="outages" in step,
-        )
-        self.items = (describe(event) for event in events)
+        def describe_batch(batch: miruvor.EventBatch) -> str:
+            self.token = batch.resume_token or self.token
+            events = sorted(batch.events, key=lambda event: event.record.key if event.record else b"")
+            return ", ".join(map(describe, events)) or "progress"
+
+        source: Any = self.snapshots[step["in"]] if "in" in step else self.kv
+        options: Json = {
+            "with_state": "with_state" in step,
+            "keys_only": "keys_only" in step,
+            "report_outages": "outages" in step,
+        }
+        if "in" not in step:
+            options |= bounds(step) | {"key": step["key"] or None, "resume_token": bytes.fromhex(step.get("token", ""))}
+        if "commits" in step:
+            self.items = (describe_batch(batch) for batch in source.watch_commits(**options))
+        else:
+            watch = source.start_watch if "established" in step and "in" not in step else source.watch
+            self.items = (describe(event) for event in watch(**options))
 
     def observe(self, step: Json) -> None:
         self.items = (leader.value if leader else "" for leader in self.kv.observe(step["key"]))
@@ -273,6 +380,12 @@ class Driver:
 
     def release(self, _: Json) -> None:
         self.claim.release()
+
+    def list(self, step: Json) -> Json:
+        with self._reader(step).scan(**scanned(step), keys_only="keys_only" in step) as stream:
+            records = list(islice(stream, step.get("count")))
+        self.listed = miruvor.Range(**scanned(step)), miruvor.Unchanged(records)
+        return {"records": [f"{r.key.decode()}={describe_value(r)}" for r in records[:100]], "size": len(records)}
 
 
 def main() -> None:
