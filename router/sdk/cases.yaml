@@ -8,10 +8,16 @@
 #   ctl    runs miructl
 #   do     fill writes count keys, seen expects them from the calls of next, split splits a shard,
 #          save writes a value to $file, connections expects count open ones at $balancer (a TCP proxy),
-#          failed-over expects that the attempts to connect there did not wait for each other
+#          failed-over expects that the attempts to connect there did not wait for each other,
+#          first expects the value as the first event from next
 #
 # @ stands for a prefix of the case's own. $version, $token and $out are the last version, resume token and
-# output of miructl. Each case begins connected, as a user who may read and write.
+# output of miructl. Each case begins connected, as a user who may read and write. A case with "everywhere" runs
+# over all shards, within one {tag}, and in both kinds of namespace, as a user who gives only a token.
+#
+# "in" names the transaction or snapshot in which a call runs. list returns a whole scan, or leaves its loop after
+# count records. The function of transact runs ops. Its first count runs then apply meddle outside the transaction,
+# and with "raise" they throw. seats runs count transactions that each add a key if the prefix has fewer than limit.
 
 - name: put, get and delete
   steps:
@@ -31,7 +37,7 @@
     - {call: put, key: "@k", value: a, when: absent, want: {applied: true}}
     - {call: put, key: "@k", value: b, when: version $version, want: {applied: true}}
     - {call: put, key: "@k", value: c, when: absent, want: {applied: false, previous: b}}
-    - {call: put, key: "@k", value: c, when: version 0, want: {applied: false}}
+    - {call: put, key: "@k", value: c, when: version 1, want: {applied: false}}
     - {call: delete, key: "@k", when: "value ", want: {applied: false}}
     - {call: delete, key: "@k", when: value b, want: {applied: true}}
 
@@ -497,3 +503,383 @@
     - {call: next, count: 1}
     - {call: load, key: "@s", type: set, count: 3000, by: go}
     - {call: next, count: 1, want: {error: refused BUSY}}
+
+- name: a refusal in a transaction is an error, and nothing is written
+  everywhere: true
+  steps:
+    - {call: load, key: "@hash", type: hash, elements: [[f, v]], by: go}
+    - {call: batch_write, ops: [{call: put, key: "@text", value: "1.5"}, {call: put, key: "@most", value: "9223372036854775807"}]}
+    - {call: txn, success: [&putA {call: put, key: "@a", value: x}, {call: increment, key: "@text", delta: "1"}], want: {error: refused NOT_AN_INTEGER}}
+    - {call: txn, success: [*putA, {call: increment, key: "@most", delta: "1"}], want: {error: refused OVERFLOW}}
+    - {call: txn, success: [*putA, {call: increment, key: "@hash", delta: "1"}], want: {error: refused INVALID_ARGUMENT}}
+    - {call: txn, compare: {"@text": absent}, failure: [*putA, {call: increment, key: "@text", delta: "1"}], want: {error: refused NOT_AN_INTEGER}}
+    - {call: transact, ops: [*putA, {call: put, key: "@hash", value: x, previous: true}], want: {error: refused INVALID_ARGUMENT}}
+    - {call: transact, ops: [*putA, {call: get, key: "@hash"}], want: {error: refused INVALID_ARGUMENT}}
+    - {call: transact, ops: [*putA, {call: put, key: "@b", value: x, when: absent}], want: {error: refused INVALID_ARGUMENT}}
+    - {call: transact, ops: [*putA, {call: put, key: "", value: x}], want: {error: refused .*}}
+    - {call: transact, ops: [*putA, {call: put, key: "@b", size: 4194305}], want: {error: refused TOO_LARGE}}
+    - {call: transact, ops: [*putA, {call: delete_range}], want: {error: refused INVALID_ARGUMENT}}
+    - {call: begin, in: t}
+    - {call: put, in: t, key: "@a", value: x}
+    - {call: get, in: t, key: "@hash", want: {error: refused INVALID_ARGUMENT}}
+    - {call: commit, in: t, want: {error: refused INVALID_ARGUMENT}}
+    - {call: list, prefix: "@", want: {records: ["@hash=<hash>", "@most=9223372036854775807", "@text=1.5"]}}
+
+- name: a transaction needs only the rights for its keys
+  steps:
+    - {call: put, key: "@in/a", value: "1"}
+    - {ctl: user add $user --role readonly --generate-password}
+    - {call: connect, user: $user, password: $out, until: true}
+    - {call: transact, ops: [{call: list, prefix: "@"}], want: {outcomes: [{size: 1}]}}
+    - {call: transact, ops: [{call: delete_range, prefix: "@"}], want: {error: refused PERMISSION_DENIED}}
+    - {call: snapshot, in: s, prefix: "@"}
+    - {call: count, in: s, want: {size: 1}}
+    - {call: close, in: s}
+
+- name: version 0 is refused, and the error names the condition for absence
+  steps:
+    - {call: put, key: "@k", value: a, when: version 0, want: &noVersion {error: refused INVALID_ARGUMENT, message: "(?i)absent"}}
+    - {call: txn, compare: {"@k": version 0}, success: [{call: put, key: "@k", value: a}], want: *noVersion}
+
+- name: a prefix is paged and counted
+  everywhere: true
+  steps:
+    - {do: fill, count: 5}
+    - {call: list, prefix: "@00", after: "@001", limit: 2, want: {records: ["@002=", "@003="]}}
+    - {call: list, prefix: "@00", after: "@001", reverse: true, want: {records: ["@000="]}}
+    - {call: list, prefix: "@00", from: "@004", want: {records: ["@004="]}}
+    - {call: list, prefix: "@00", after: "@1", want: {records: []}}
+    - {call: count, prefix: "@", want: {size: 5}}
+    - {call: count, prefix: "@", to: "@002", want: {size: 2}}
+
+- name: a txn compares a range
+  everywhere: true
+  steps:
+    - {call: list, prefix: "@r/", want: {size: 0}}
+    - &addUnchanged {call: txn, unchanged: true, success: [{call: put, key: "@r/b", value: "1"}], want: {succeeded: true}}
+    - &findChanged {call: txn, unchanged: true, success: [{call: put, key: "@wrong", value: "1"}], want: {succeeded: false}}
+    - {call: list, prefix: "@r/", limit: 1}
+    - {call: put, key: "@r/c", value: "1"}
+    - *addUnchanged
+    - *findChanged
+    - {call: list, prefix: "@r/", want: {size: 2}}
+    - {call: delete, key: "@r/c"}
+    - *findChanged
+    - {call: txn, unchanged: true, failure: [{call: get, key: "@r/b"}], want: {error: refused INVALID_ARGUMENT}}
+
+- name: a transaction sees its own writes in a range, and deletes one
+  everywhere: true
+  steps:
+    - {do: fill, count: 4}
+    - {call: begin, in: t}
+    - {call: delete, in: t, key: "@000"}
+    - {call: put, in: t, key: "@001", value: own}
+    - {call: put, in: t, key: "@0025", value: new}
+    - {call: list, in: t, prefix: "@", limit: 2, want: {records: ["@001=own", "@002="]}}
+    - {call: list, in: t, prefix: "@", reverse: true, want: {records: ["@003=", "@0025=new", "@002=", "@001=own"]}}
+    - {call: list, in: t, prefix: "@", after: "@002", keys_only: true, want: {records: ["@0025=", "@003="]}}
+    - {call: delete_range, in: t, prefix: "@002", want: {deleted: 2}}
+    - {call: batch_get, in: t, keys: ["@003", "@002", "@001", "@none", "@003"], want: {values: ["", null, own, null, ""]}}
+    - {call: count, prefix: "@", want: {size: 4}}
+    - {call: commit, in: t}
+    - {call: commit, in: t, want: {error: refused INVALID_ARGUMENT}}
+    - {call: list, prefix: "@", want: {records: ["@001=own", "@003="]}}
+
+- name: a scan conflicts only as far as it was read
+  everywhere: true
+  steps:
+    - {do: fill, first: 1, count: 3}
+    - {call: transact, ops: [{call: delete_range, prefix: "@", limit: 1}], meddle: [{call: put, key: "@002", value: x}], count: 1, want: {runs: 1}}
+    - {call: transact, ops: [{call: list, prefix: "@", count: 1}], meddle: [{call: put, key: "@004", value: x}], count: 1, want: {runs: 1}}
+    - {call: transact, ops: [{call: list, prefix: "@", count: 1}], meddle: [{call: put, key: "@000", value: x}], count: 1, want: {runs: 2}}
+    - {call: transact, ops: [{call: list, prefix: "@", count: 1, reverse: true}], meddle: [{call: delete, key: "@003"}], count: 1, want: {runs: 1}}
+    - call: transact
+      ops: [{call: list, prefix: "@", limit: 1, reverse: true}]
+      meddle: [{call: put, key: "@005", value: x}]
+      count: 1
+      want: {runs: 2, outcomes: [{records: ["@005=x"]}]}
+
+- name: a function that fails on outdated reads runs again
+  everywhere: true
+  steps:
+    - {call: transact, ops: [{call: list, prefix: "@"}], meddle: [{call: put, key: "@a", value: x}], count: 1, raise: true, want: {runs: 2}}
+    - call: transact
+      ops: [{call: list, prefix: "@a"}, {call: delete, key: "@a"}]
+      meddle: [{call: put, key: "@b", value: x}]
+      count: 1
+      raise: true
+      want: {error: other}
+    - {call: count, prefix: "@", want: {size: 2}}
+
+- name: a transaction that runs out of time names the range that kept changing
+  steps:
+    - call: transact
+      ops: [{call: list, prefix: "@calm/"}, {call: list, prefix: "@hot/"}]
+      meddle: [{call: increment, key: "@hot/n", delta: "1"}]
+      count: 1000000
+      timeout_ms: 2000
+      until: true # a slow machine may not finish two attempts
+      want: {error: refused .*, conflict: true, message: "range .*@hot/.*snapshot"}
+
+- name: rivals for a range keep its rule
+  everywhere: true
+  steps:
+    - {call: seats, prefix: "@", count: 4, limit: 3, by: go, start: true}
+    - {call: seats, prefix: "@", count: 8, limit: 3}
+    - {do: join}
+    - {call: count, prefix: "@", want: {size: 3}}
+
+- name: a lock fences a transaction
+  everywhere: true
+  steps:
+    - {call: lock, key: "@lock", ttl_ms: 600000}
+    - call: transact
+      ops: [{call: require, held: true}, {call: list, prefix: "@r/"}, {call: put, key: "@r/a", value: "1"}]
+      meddle: [{call: put, key: "@r/b", value: "1"}]
+      count: 1
+      want: {runs: 2}
+    - call: transact
+      ops: [{call: require, held: true}, {call: delete_range, prefix: "@r/"}]
+      meddle: [{call: delete, key: "@lock"}]
+      count: 1
+      want: {error: refused INVALID_ARGUMENT, unmet: true}
+    - {call: count, prefix: "@r/", want: {size: 2}}
+    - {call: release}
+
+- name: a transaction has 16,384 keys
+  everywhere: true
+  steps:
+    - {call: transact, ops: [{call: put, key: "@", count: 16385}], want: {error: refused TOO_LARGE, message: "(?i)snapshot"}}
+    - {call: transact, ops: [{call: put, key: "@", count: 16384}]}
+    - {call: transact, ops: [{call: delete_range, prefix: "@"}], want: {outcomes: [{deleted: 16384}]}}
+    - {call: count, prefix: "@", want: {size: 0}}
+
+- name: a commit with a range whose reply is lost takes effect once
+  everywhere: true
+  steps:
+    - {fault: lose-reply}
+    - {call: transact, ops: [{call: list, prefix: "@"}, {call: put, key: "@a", value: x}], want: {runs: 1, outcomes: [{size: 0}, {}]}}
+
+# The ten anomalies of Hermitage (github.com/ept/hermitage), none of which a serializable transaction allows.
+- name: "G0: two transactions do not interleave their writes"
+  everywhere: true
+  steps:
+    - &twoRows {call: batch_write, ops: [{call: put, key: "@1", value: "10"}, {call: put, key: "@2", value: "20"}]}
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: put, in: a, key: "@1", value: "11"}
+    - {call: put, in: b, key: "@1", value: "12"}
+    - {call: put, in: b, key: "@2", value: "22"}
+    - {call: put, in: a, key: "@2", value: "21"}
+    - {call: commit, in: a}
+    - {call: list, prefix: "@", want: {records: ["@1=11", "@2=21"]}}
+    - {call: commit, in: b}
+    - {call: list, prefix: "@", want: {records: ["@1=12", "@2=22"]}}
+
+- name: "G1a: the writes of a failed transaction are never read"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: put, in: a, key: "@1", value: "101"}
+    - {call: require, in: a, compare: {"@2": absent}}
+    - &bSeesTwoRows {call: list, in: b, prefix: "@", want: {records: ["@1=10", "@2=20"]}}
+    - {call: commit, in: a, want: {error: refused INVALID_ARGUMENT, unmet: true}}
+    - *bSeesTwoRows
+    - {call: commit, in: b}
+
+- name: "G1b: a value that a transaction overwrites itself is never read"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: put, in: a, key: "@1", value: "101"}
+    - *bSeesTwoRows
+    - {call: put, in: a, key: "@1", value: "11"}
+    - {call: commit, in: a}
+    - {call: list, in: b, prefix: "@", want: &conflict {error: refused BUSY, conflict: true}}
+    - {call: commit, in: b, want: *conflict}
+    - {call: get, key: "@1", want: {value: "11"}}
+
+- name: "G1c: two transactions do not each precede the other"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: put, in: a, key: "@1", value: "11"}
+    - {call: put, in: b, key: "@2", value: "22"}
+    - {call: list, in: a, prefix: "@2", want: {records: ["@2=20"]}}
+    - {call: list, in: b, prefix: "@1", want: {records: ["@1=10"]}}
+    - {call: commit, in: a}
+    - {call: commit, in: b, want: *conflict}
+
+- name: "OTV: a transaction that was seen does not vanish"
+  everywhere: true
+  steps:
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: begin, in: c}
+    - {call: put, in: a, key: "@1", value: "11"}
+    - {call: put, in: a, key: "@2", value: "19"}
+    - {call: put, in: b, key: "@1", value: "12"}
+    - {call: put, in: b, key: "@2", value: "18"}
+    - {call: commit, in: a}
+    - {call: list, in: c, prefix: "@1", want: {records: ["@1=11"]}}
+    - {call: commit, in: b}
+    - {call: list, in: c, prefix: "@2", want: {records: ["@2=18"]}}
+    - {call: commit, in: c, want: *conflict}
+
+- name: "PMP: a range does not change between two reads, or before its deletion"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: list, in: a, prefix: "@3", want: {size: 0}}
+    - {call: delete_range, in: b, prefix: "@", want: {deleted: 2}}
+    - {call: put, key: "@3", value: "30"}
+    - {call: get, in: a, key: "@3", want: {found: false}}
+    - {call: list, in: a, prefix: "@", want: *conflict}
+    - {call: commit, in: b, want: *conflict}
+    - {call: count, prefix: "@", want: {size: 3}}
+
+- name: "P4: no update is lost"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: get, in: a, key: "@1", want: {value: "10"}}
+    - *bSeesTwoRows
+    - {call: put, in: a, key: "@1", value: "11"}
+    - {call: put, in: b, key: "@1", value: "11"}
+    - {call: commit, in: a}
+    - {call: commit, in: b, want: *conflict}
+
+- name: "G-single: reads from before and after another transaction do not commit"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: begin, in: c}
+    - {call: list, in: a, prefix: "@", limit: 1, want: {records: ["@1=10"]}}
+    - {call: get, in: c, key: "@2", want: {value: "20"}}
+    - {call: put, in: b, key: "@1", value: "30"}
+    - {call: delete, in: b, key: "@2"}
+    - {call: commit, in: b}
+    - {call: get, in: a, key: "@2", want: {found: false}}
+    - {call: commit, in: a, want: *conflict}
+    - {call: list, in: c, prefix: "@", want: *conflict}
+
+- name: "G2-item: two transactions do not each change a key that the other has read"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: batch_get, in: a, keys: ["@1", "@2"], want: {values: ["10", "20"]}}
+    - *bSeesTwoRows
+    - {call: put, in: a, key: "@1", value: "11"}
+    - {call: put, in: b, key: "@2", value: "21"}
+    - {call: commit, in: a}
+    - {call: commit, in: b, want: *conflict}
+
+- name: "G2: two transactions do not each add a key to a range that the other has read"
+  everywhere: true
+  steps:
+    - *twoRows
+    - {call: begin, in: a}
+    - {call: begin, in: b}
+    - {call: list, in: a, prefix: "@", want: {size: 2}}
+    - *bSeesTwoRows
+    - {call: put, in: a, key: "@3", value: "30"}
+    - {call: put, in: b, key: "@4", value: "42"}
+    - {call: commit, in: a}
+    - {call: commit, in: b, want: *conflict}
+    - {call: count, prefix: "@", want: {size: 3}}
+
+- name: a snapshot keeps one state of its range until it is closed
+  everywhere: true
+  steps:
+    - {do: fill, count: 3}
+    - {call: load, key: "@00h", type: hash, elements: [[f, v]], by: go}
+    - {call: snapshot, in: s, prefix: "@0"}
+    - {call: batch_write, ops: [{call: put, key: "@000", value: new}, {call: delete, key: "@001"}, {call: put, key: "@003", value: new}]}
+    - {call: list, in: s, want: {records: ["@000=", "@001=", "@002=", "@00h=<hash>"]}}
+    - {call: list, in: s, after: "@002", reverse: true, limit: 1, want: {records: ["@001="]}}
+    - {call: count, in: s, from: "@001", want: {size: 3}}
+    - {call: get, in: s, key: "@000", want: {found: true, value: ""}}
+    - {call: batch_get, in: s, keys: ["@003", "@001"], want: {values: [null, ""]}}
+    - {call: get, in: s, key: "@00h", want: {error: refused INVALID_ARGUMENT}}
+    - {call: get, in: s, key: "@1", want: {error: refused INVALID_ARGUMENT}}
+    - {call: list, in: s, prefix: "@", want: {error: refused INVALID_ARGUMENT}}
+    - {call: close, in: s}
+    - {call: close, in: s}
+    - {call: get, in: s, key: "@000", want: {error: refused CUT_LOST}}
+    - {call: list, in: s, want: {error: refused CUT_LOST}}
+
+- name: a snapshot outlasts a split and broken connections, and its values need not fit one response
+  steps:
+    - {do: fill, count: 5, size: 4000000}
+    - {call: snapshot, in: s, prefix: "@"}
+    - {call: transact, ops: [{call: delete_range, prefix: "@"}]}
+    - {do: split}
+    - {fault: cut}
+    - {call: batch_get, in: s, keys: ["@000", "@001", "@002", "@003", "@004"]}
+    - {call: count, in: s, want: {size: 5}}
+    - {call: close, in: s}
+
+- name: a watch continues from a snapshot
+  everywhere: true
+  steps:
+    - {call: put, key: "@a", value: "1"}
+    - {call: snapshot, in: s, prefix: "@", with_watch: true}
+    - {call: put, key: "@a", value: "2"}
+    - {call: list, in: s, want: {records: ["@a=1"]}}
+    - {call: close, in: s}
+    - {call: watch, in: s}
+    - {call: next, count: 1, changes: true, want: {items: [put @a 2]}}
+    - {call: watch, in: s, commits: true}
+    - {call: next, count: 1, want: {items: [put @a 2]}}
+    - {call: delete, key: "@a"}
+    - {call: next, count: 1, want: {items: [delete @a]}}
+
+- name: an established watch misses no write before its loop
+  everywhere: true
+  steps:
+    - {call: watch, prefix: "@", established: true}
+    - {call: put, key: "@a", value: "1"}
+    - {call: next, count: 2, want: {items: [ready, put @a 1]}}
+    - {call: watch, key: "@a", established: true, token: "00", want: {error: refused .*}}
+
+# The keys share a {tag}, so each transaction is one commit.
+- name: a watch yields whole commits, also after a broken connection
+  steps:
+    - {call: batch_write, ops: [{call: put, key: "{@}a", value: "1"}, {call: put, key: "{@}b", value: "1"}]}
+    - {call: watch, prefix: "{@}", commits: true, with_state: true}
+    - {call: next, count: 1, want: {items: ["reset, put {@}a 1, put {@}b 1"]}}
+    - {call: transact, ops: [{call: put, key: "{@}a", value: "2"}, {call: delete, key: "{@}b"}]}
+    - {call: next, count: 1, want: {items: ["put {@}a 2, delete {@}b"]}}
+    - {fault: drop-tokens}
+    - {call: transact, ops: [{call: put, key: "{@}a", value: "3"}, {call: put, key: "{@}c", value: "3"}]}
+    - {fault: cut}
+    - {call: next, count: 1, want: {items: ["put {@}a 3, put {@}c 3"]}}
+    - {call: delete, key: "{@}c"}
+    - {call: watch, prefix: "{@}", commits: true, token: $token}
+    - {call: next, count: 1, want: {items: ["delete {@}c"]}}
+    - {fault: ignore-commits}
+    - {call: watch, prefix: "{@}", commits: true, want: {error: refused UNIMPLEMENTED}}
+
+- name: a watch of whole commits gets a large value that was replaced since
+  steps:
+    - {call: snapshot, in: s, prefix: "@", with_watch: true}
+    - {call: close, in: s}
+    - {call: put, key: "@k", value: $kilobyte}
+    - {call: put, key: "@k", value: b}
+    - {call: watch, in: s, commits: true}
+    - {call: next, count: 1}
+    - {do: first, value: put @k $kilobyte}

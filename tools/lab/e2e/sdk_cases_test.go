@@ -26,8 +26,23 @@ const stepTimeout = 30 * time.Second
 
 // sdkCase is one case of router/sdk/cases.yaml. Its steps are parsed when their variables are known.
 type sdkCase struct {
-	Name  string
-	Steps []map[string]any
+	Name       string
+	Everywhere bool // run the case in each of sdkLayouts
+	Steps      []map[string]any
+}
+
+// sdkLayout says where the keys of a case lie.
+type sdkLayout struct {
+	name      string
+	prefix    string // with %s for a name of the case's own
+	namespace string // if set, both clients connect with only the token of its user
+}
+
+var sdkLayouts = []sdkLayout{
+	{"all shards", "%s/", ""},
+	{"one shard", "{%s}/", ""},
+	{"a namespace", "%s/", "compact"},
+	{"a spread namespace", "%s/", "spread"},
 }
 
 func readSDKCases(t *testing.T) (cases []sdkCase) {
@@ -80,20 +95,30 @@ type sdkStep struct {
 	Success   []sdkStep         `json:"success,omitempty"`
 	Failure   []sdkStep         `json:"failure,omitempty"`
 
+	In        string    `json:"in,omitempty"`        // names a transaction or snapshot
+	Unchanged bool      `json:"unchanged,omitempty"` // compare the range and the records of the last list
+	Meddle    []sdkStep `json:"meddle,omitempty"`
+	Raise     bool      `json:"raise,omitempty"`
+
 	Type     string     `json:"type,omitempty"` // of a collection
 	Elements [][]string `json:"elements,omitempty"`
 
-	Prefix    string `json:"prefix,omitempty"`
-	From      string `json:"from,omitempty"`
-	To        string `json:"to,omitempty"`
-	Limit     uint64 `json:"limit,omitempty"`
-	Reverse   bool   `json:"reverse,omitempty"`
-	WithState bool   `json:"with_state,omitempty"`
-	Token     string `json:"token,omitempty"`
-	Outages   bool   `json:"outages,omitempty"`
-	Changes   bool   `json:"changes,omitempty"` // skip the event ready
-	First     int    `json:"first,omitempty"`
-	Count     int    `json:"count,omitempty"`
+	Prefix      string `json:"prefix,omitempty"`
+	From        string `json:"from,omitempty"`
+	To          string `json:"to,omitempty"`
+	After       string `json:"after,omitempty"`
+	KeysOnly    bool   `json:"keys_only,omitempty"`
+	WithWatch   bool   `json:"with_watch,omitempty"`
+	Established bool   `json:"established,omitempty"`
+	Commits     bool   `json:"commits,omitempty"`
+	Limit       uint64 `json:"limit,omitempty"`
+	Reverse     bool   `json:"reverse,omitempty"`
+	WithState   bool   `json:"with_state,omitempty"`
+	Token       string `json:"token,omitempty"`
+	Outages     bool   `json:"outages,omitempty"`
+	Changes     bool   `json:"changes,omitempty"` // skip the event ready
+	First       int    `json:"first,omitempty"`
+	Count       int    `json:"count,omitempty"`
 }
 
 type sdkResult = map[string]any
@@ -115,18 +140,35 @@ type caseRun struct {
 	join      func()   // of the step that was started
 }
 
-func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, steps []map[string]any) *faultyRouters {
+func (c *sdkCluster) runCases(t *testing.T, driver sdkDriver, cases []sdkCase) {
+	for _, one := range cases {
+		if !one.Everywhere {
+			t.Run(one.Name, func(t *testing.T) { c.runCase(t, driver, sdkLayouts[0], one.Steps) })
+			continue
+		}
+		for _, layout := range sdkLayouts {
+			t.Run(one.Name+" in "+layout.name, func(t *testing.T) { c.runCase(t, driver, layout, one.Steps) })
+		}
+	}
+}
+
+func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, layout sdkLayout, steps []map[string]any) *faultyRouters {
 	name := fresh()
 	r := &caseRun{
 		t: t, cluster: c, routers: newFaultyRouters(t, c.conn, c.serverCreds), driver: driver, direct: &goDriver{ctx: t.Context()},
-		prefix: name + "/", variables: maps.Clone(c.variables),
+		prefix: fmt.Sprintf(layout.prefix, name), variables: maps.Clone(c.variables),
 	}
 	r.variables["user"] = "user-" + name
 	r.variables["file"] = t.TempDir() + "/token"
 	r.variables["balancer"] = r.routers.balancer.addr
 	defer r.direct.close()
-	r.run(sdkStep{Call: "connect", By: "go", Routers: c.router.addr})
-	r.run(sdkStep{Call: "connect"})
+	connect := sdkStep{Call: "connect"}
+	if layout.namespace != "" {
+		connect.User, connect.Password, connect.Bearer = new(""), new(""), c.tokens[layout.namespace]
+	}
+	r.run(connect)
+	connect.By, connect.Routers = "go", c.router.addr
+	r.run(connect)
 	for _, step := range steps {
 		r.run(r.parse(step))
 	}
@@ -165,6 +207,10 @@ func (r *caseRun) run(s sdkStep) {
 		r.fill(s)
 	case s.Do == "seen":
 		r.expectSeen(s.Count)
+	case s.Do == "first":
+		if first, _, _ := strings.Cut(r.items[0], ", "); first != s.Value {
+			r.t.Fatalf("the first event is %q, want %q", first, s.Value)
+		}
 	case s.Do == "failed-over":
 		if err := r.routers.balancer.checkFailover(); err != nil {
 			r.t.Fatal(err)
@@ -208,7 +254,7 @@ func (r *caseRun) call(s sdkStep) {
 	join := func() {
 		running.Wait()
 		if err := r.check(s, got); err != nil {
-			r.t.Fatalf("%s %s: %v", s.Call, s.Key, err)
+			r.t.Fatalf("%s %s %s: %v", s.Call, s.In, s.Key, err)
 		}
 	}
 	if s.Start {
@@ -245,15 +291,20 @@ func (r *caseRun) check(s sdkStep, result sdkResult) error {
 	return nil
 }
 
-// containsJSON reports whether got has all that want has, and no error besides. An error is wanted as a pattern.
+// containsJSON reports whether got has all that want has, and no error besides. An error is wanted as a pattern,
+// and its message as a pattern for a part of it.
 func containsJSON(got, want any) bool {
 	switch want := want.(type) {
 	case map[string]any:
 		got, _ := got.(map[string]any)
 		failure, _ := got["error"].(string)
 		pattern, _ := want["error"].(string)
+		message, _ := got["message"].(string)
+		if part, _ := want["message"].(string); !regexp.MustCompile(part).MatchString(message) {
+			return false
+		}
 		for name := range want {
-			if name != "error" && !containsJSON(got[name], want[name]) {
+			if name != "error" && name != "message" && !containsJSON(got[name], want[name]) {
 				return false
 			}
 		}

@@ -47,7 +47,7 @@ func (c *sdkCluster) timeFailovers(t *testing.T, driver sdkDriver) {
 			{"do": "seen", "count": 30},
 		},
 	} {
-		t.Run(name, func(t *testing.T) { expectFailover(t, c.runCase(t, driver, steps).balancer) })
+		t.Run(name, func(t *testing.T) { expectFailover(t, c.runCase(t, driver, sdkLayouts[0], steps).balancer) })
 	}
 }
 

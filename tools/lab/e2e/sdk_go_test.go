@@ -1,12 +1,14 @@
 package e2e
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -26,6 +28,9 @@ type goDriver struct {
 	next      func() (string, error, bool)
 	stopItems func()
 	token     []byte
+
+	named  map[string]any    // transactions and snapshots
+	listed client.Comparison // that the result of the last list is unchanged
 }
 
 func (d *goDriver) call(s sdkStep) sdkResult {
@@ -43,11 +48,34 @@ func failureResult(err error) sdkResult {
 	if !errors.As(err, &failed) {
 		return sdkResult{"error": "other", "message": err.Error()}
 	}
-	return sdkResult{"error": failed.Kind.Word() + " " + kvpb.RowOf(failed.Reason).Name(), "message": failed.Message}
+	return sdkResult{
+		"error": failed.Kind.Word() + " " + kvpb.RowOf(failed.Reason).Name(), "message": failed.Message,
+		"conflict": errors.Is(err, client.ErrConflict), "unmet": errors.Is(err, client.ErrConditionFailed),
+	}
 }
 
 func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
+	switch in := d.named[s.In].(type) {
+	case *client.Tx:
+		return d.runInTx(in, s)
+	case goSnapshot:
+		return d.runInSnapshot(ctx, in, s)
+	}
 	switch s.Call {
+	case "begin":
+		d.named[s.In] = d.kv.Begin(d.ctx)
+		return nil, nil
+	case "snapshot":
+		return nil, d.snapshot(ctx, s)
+	case "list":
+		return d.list(d.kv.Scan(ctx, s.keyRange()), s)
+	case "count":
+		size, err := d.kv.Count(ctx, s.keyRange())
+		return sdkResult{"size": size}, err
+	case "transact":
+		return d.transact(ctx, s)
+	case "seats":
+		return d.seats(ctx, s)
 	case "connect":
 		return nil, d.connect(ctx, s)
 	case "get":
@@ -83,8 +111,7 @@ func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
 	case "get_collection":
 		return d.getCollection(ctx, s)
 	case "scan", "watch", "observe", "dump":
-		d.open(s)
-		return nil, nil
+		return nil, d.open(s, client.Watch{Key: []byte(s.Key), Prefix: []byte(s.Prefix)})
 	case "next":
 		return d.take(s)
 	}
@@ -93,6 +120,7 @@ func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
 
 func (d *goDriver) connect(ctx context.Context, s sdkStep) error {
 	d.close()
+	d.named = map[string]any{}
 	creds, err := client.TLSFiles(s.CA, s.Cert, s.CertKey)
 	if err != nil {
 		return err
@@ -188,16 +216,23 @@ func outcomeResult(w client.Write, err error) sdkResult {
 }
 
 func (d *goDriver) batchGet(ctx context.Context, s sdkStep) (sdkResult, error) {
-	var keys [][]byte
-	for _, key := range s.Keys {
-		keys = append(keys, []byte(key))
-	}
 	options := []client.ReadOption{client.WithTypes()}
 	if s.OneMoment {
 		options = append(options, client.OneMoment())
 	}
-	values := make([]any, len(keys))
-	for i, answer := range d.kv.BatchGet(ctx, keys, options...) {
+	return valuesResult(d.kv.BatchGet(ctx, s.keys(), options...), nil)
+}
+
+func (s sdkStep) keys() (keys [][]byte) {
+	for _, key := range s.Keys {
+		keys = append(keys, []byte(key))
+	}
+	return keys
+}
+
+func valuesResult(answers []client.Answer, err error) (sdkResult, error) {
+	values := make([]any, len(answers))
+	for i, answer := range answers {
 		if answer.Err != nil {
 			return nil, answer.Err
 		}
@@ -205,21 +240,32 @@ func (d *goDriver) batchGet(ctx context.Context, s sdkStep) (sdkResult, error) {
 			values[i] = describeValue(answer.Record)
 		}
 	}
-	return sdkResult{"values": values}, nil
+	return sdkResult{"values": values}, err
+}
+
+func (d *goDriver) comparisons(s sdkStep) (all []client.Comparison) {
+	for key, when := range s.Compare {
+		all = append(all, client.Compare([]byte(key), goCondition(when)))
+	}
+	if s.Held {
+		all = append(all, d.claim.Held())
+	}
+	if s.Unchanged {
+		all = append(all, d.listed)
+	}
+	return all
 }
 
 func (d *goDriver) txn(ctx context.Context, s sdkStep) (sdkResult, error) {
-	t := client.Txn{Then: goOps(s.Success), Else: goOps(s.Failure)}
-	for key, when := range s.Compare {
-		t.If = append(t.If, client.Compare([]byte(key), goCondition(when)))
+	got, err := d.kv.Txn(ctx, client.Txn{If: d.comparisons(s), Then: goOps(s.Success), Else: goOps(s.Failure)})
+	if !errors.Is(got.Err(), client.ErrConditionFailed) { // the cases expect that as "applied: false"
+		err = cmp.Or(err, got.Err())
 	}
-	if s.Held {
-		t.If = append(t.If, d.claim.Held())
-	}
-	got, err := d.kv.Txn(ctx, t)
 	var results []sdkResult
 	for _, o := range got.Outcomes {
-		err = cmp.Or(err, o.Err)
+		if got.Applied {
+			err = cmp.Or(err, o.Err)
+		}
 		result := writeResult(o.Write)
 		if o.Found {
 			result = recordResult(o.Record, true)
@@ -260,7 +306,7 @@ func (d *goDriver) transfers(ctx context.Context, s sdkStep) (sdkResult, error) 
 }
 
 // open begins a scan or a watch, whose items next takes.
-func (d *goDriver) open(s sdkStep) {
+func (d *goDriver) open(s sdkStep, watch client.Watch) (err error) {
 	if d.stopItems != nil {
 		d.stopItems()
 	}
@@ -268,8 +314,7 @@ func (d *goDriver) open(s sdkStep) {
 	var items iter.Seq2[string, error]
 	switch s.Call {
 	case "scan":
-		keys := client.Range{Prefix: []byte(s.Prefix), Start: []byte(s.From), End: []byte(s.To), Limit: s.Limit, Reverse: s.Reverse}
-		items = describeAll(d.kv.Scan(ctx, keys), func(r client.Record) string {
+		items = describeAll(d.kv.Scan(ctx, s.keyRange()), func(r client.Record) string {
 			if r.Type != client.TypeString {
 				return string(r.Key) + " " + describeValue(r)
 			}
@@ -280,14 +325,7 @@ func (d *goDriver) open(s sdkStep) {
 	case "observe":
 		items = describeAll(coord.NewElection(d.kv, s.Key, coord.Options{}).Observe(ctx), func(l coord.Leader) string { return l.Value })
 	default:
-		token, _ := hex.DecodeString(s.Token)
-		watch := client.Watch{Key: []byte(s.Key), Prefix: []byte(s.Prefix), WithState: s.WithState, ResumeToken: token, ReportOutages: s.Outages}
-		items = describeAll(d.kv.Watch(ctx, watch), func(e client.Event) string {
-			if e.ResumeToken != nil {
-				d.token = e.ResumeToken
-			}
-			return strings.TrimSpace(fmt.Sprintf("%v %s %s", e.Kind, e.Key, describeValue(e.Record)))
-		})
+		items, err = d.watch(ctx, s, watch)
 	}
 	next, stop := iter.Pull2(items)
 	d.next = next
@@ -295,6 +333,40 @@ func (d *goDriver) open(s sdkStep) {
 		cancel()
 		stop()
 	}
+	return err
+}
+
+func (d *goDriver) watch(ctx context.Context, s sdkStep, w client.Watch) (_ iter.Seq2[string, error], err error) {
+	w.WithState, w.ReportOutages = s.WithState, s.Outages
+	if s.Token != "" {
+		w.ResumeToken, _ = hex.DecodeString(s.Token)
+	}
+	if s.Commits {
+		batches, err := d.kv.WatchCommits(ctx, w)
+		return describeAll(batches, d.describeBatch), err
+	}
+	events := d.kv.Watch(ctx, w)
+	if s.Established {
+		events, err = d.kv.StartWatch(ctx, w)
+	}
+	return describeAll(events, d.describeEvent), err
+}
+
+func (d *goDriver) describeEvent(e client.Event) string {
+	if e.ResumeToken != nil {
+		d.token = e.ResumeToken
+	}
+	return strings.TrimSpace(fmt.Sprintf("%v %s %s", e.Kind, e.Key, describeValue(e.Record)))
+}
+
+func (d *goDriver) describeBatch(b client.Batch) string {
+	slices.SortStableFunc(b.Events, func(a, b client.Event) int { return bytes.Compare(a.Key, b.Key) })
+	var events []string
+	for _, e := range b.Events {
+		events = append(events, d.describeEvent(e))
+	}
+	d.token = b.ResumeToken
+	return cmp.Or(strings.Join(events, ", "), "progress")
 }
 
 func describeAll[T any](items iter.Seq2[T, error], describe func(T) string) iter.Seq2[string, error] {

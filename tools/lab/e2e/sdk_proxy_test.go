@@ -46,6 +46,7 @@ type faultyRouters struct {
 	pauseStreams bool
 	dropTokens   bool
 	loseHistory  bool
+	noCommits    bool
 	streaming    *front // has the newest scan or watch
 	shared       bool   // a message had several requests
 }
@@ -113,6 +114,8 @@ func (p *faultyRouters) arm(fault string, count int) bool {
 		p.pauseStreams = true
 	case "drop-tokens": // watches get changes without tokens, until a cut
 		p.dropTokens = true
+	case "ignore-commits": // the routers are of a release that does not know whole_commits
+		p.noCommits = true
 	case "hang-streams": // the router of the scan or watch falls silent
 		p.streaming.setState(silent)
 	case "cut", "heal", "lose-history": // all connections break; with the last, the next watch with a token is refused
@@ -344,6 +347,9 @@ func (c *proxiedCall) editReplies(m proto.Message) (pause bool) {
 	for _, response := range changes {
 		if c.dropTokens && response != nil {
 			response.ResumeToken = nil
+		}
+		if c.noCommits && response != nil {
+			response.WholeCommits = false
 		}
 	}
 	c.streaming = c.front

@@ -53,11 +53,12 @@ func (r sdkRuntime) program(t *testing.T, name string, args ...string) *exec.Cmd
 	return exec.CommandContext(t.Context(), words[0], append(words[1:], args...)...)
 }
 
-// sdkCluster has TLS, and a user app who may read and write.
+// sdkCluster has TLS, a user app who may read and write, and the namespaces of sdkLayouts with such a user each.
 type sdkCluster struct {
 	console
 	ca, password string
 	variables    map[string]string // of the cases
+	tokens       map[string]string // by namespace
 	conn         *grpc.ClientConn  // to the router, without credentials
 	serverCreds  credentials.TransportCredentials
 	splitting    sync.Mutex
@@ -70,10 +71,18 @@ func startSDKCluster(t *testing.T) *sdkCluster {
 	c.begin()
 	c.password = c.save("app", "user add app --role readwrite --generate-password")
 	c.expect("kv put ready 1 --user app --password-file @app", 0, "")
+	c.run("namespace create compact", "namespace create spread --spread")
+	c.tokens = map[string]string{}
+	for _, name := range []string{"compact", "spread"} {
+		c.run(fmt.Sprintf("user add %s --namespace %[1]s --role readwrite --no-password", name))
+		c.tokens[name] = c.save(name, "token create "+name+" app")
+		c.expect("kv put ready 1 --token-file @"+name, 0, "")
+	}
 
 	certificate, node := authority.Client(t, "app"), authority.Node(t)
 	c.variables = map[string]string{
 		"pd": c.pd.addr, "router": c.router.addr, "cert": certificate.Cert, "cert_key": certificate.Key, "foreign_ca": tlstest.NewAuthority(t).CA(),
+		"kilobyte": strings.Repeat("v", 1000),
 	}
 	creds, err := authority.Anonymous().Client()
 	if err == nil {
@@ -92,11 +101,6 @@ func startSDKCluster(t *testing.T) *sdkCluster {
 // Each client passes the cases of router/sdk/cases.yaml, and each SDK the tests of its own language.
 func TestSDKClientsKeepTheContract(t *testing.T) {
 	runtimes, cases, c := sdkRuntimes(t), readSDKCases(t), startSDKCluster(t)
-	runCases := func(t *testing.T, driver sdkDriver) {
-		for _, one := range cases {
-			t.Run(one.Name, func(t *testing.T) { c.runCase(t, driver, one.Steps) })
-		}
-	}
 	// The cases mostly wait, so all run at once whatever the number of cores.
 	var group sync.WaitGroup
 	defer group.Wait()
@@ -104,13 +108,13 @@ func TestSDKClientsKeepTheContract(t *testing.T) {
 		t.Run("go", func(t *testing.T) {
 			driver := &goDriver{ctx: t.Context()}
 			defer driver.close()
-			runCases(t, driver)
+			c.runCases(t, driver, cases)
 		})
 	})
 	for _, runtime := range runtimes {
 		group.Go(func() {
 			t.Run(runtime.name, func(t *testing.T) {
-				runCases(t, startDriver(t, runtime))
+				c.runCases(t, startDriver(t, runtime), cases)
 				t.Run("own tests", func(t *testing.T) { c.runOwnTests(t, runtime) })
 			})
 		})
