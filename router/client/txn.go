@@ -13,7 +13,7 @@ import (
 // Txn is a transaction. If all comparisons in Txn.If hold, the operations in Txn.Then run. Otherwise those in
 // Txn.Else run. Each operation sees the effects of the earlier ones.
 //
-// The keys may be in any shards. A transaction is several times cheaper if its keys share a hash tag, as "{u1}:name"
+// The keys may be in any shards. A transaction costs about half as much if its keys share a hash tag, as "{u1}:name"
 // and "{u1}:mail" do. Below feature level 6 they must share one, or the transaction fails with CROSS_SHARD.
 type Txn struct {
 	If         []Comparison
