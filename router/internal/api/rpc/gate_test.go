@@ -107,6 +107,11 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 	config := smallest
 	config.DefaultTimeout = time.Hour // On a busy machine, the retries of a batch can delay one reading of the metrics by over 10 s.
 	h, largest := livetest.Open(t, 1, config), largestRequests()
+	snapshot, err := h.KV.CreateSnapshot(t.Context(), &kvpb.CreateSnapshotRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	largest["GetSnapshot"] = &kvpb.GetSnapshotRequest{Token: snapshot.Token, Keys: largest["BatchGet"].(*kvpb.BatchGetRequest).Keys}
 	for _, store := range h.Stores {
 		store.Kill()
 	}
@@ -116,6 +121,9 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 			continue
 		}
 		if strings.Contains(name, "Cut") { // they hold a token of bounded size, which must be valid
+			continue
+		}
+		if strings.HasSuffix(name, "Snapshot") && name != "GetSnapshot" { // they hold only a token and bounds
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
