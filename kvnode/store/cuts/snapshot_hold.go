@@ -40,7 +40,7 @@ func (r *Replica) beginHold(keys ranges) (*hold, *kvpb.ErrorDetail) {
 	}
 	if debt := paid - now; debt > maxHoldDebtMs {
 		d := s.Lost(r.shard, "snapshots have used their share of the time for which shard %v holds back writes to these keys", r.shard)
-		d.RetryAfterMs = uint32(debt - maxHoldDebtMs/2)
+		d.RetryAfterMs = uint32(debt)
 		return nil, d
 	}
 	h := &hold{replica: r, ranges: keys, open: true, beganMs: now, untilMs: s.afterTicks(s.config.MaxDrain), inheritedMs: paid}

@@ -100,6 +100,8 @@ type Work struct {
 	Steps []*Step
 	// WakeAt, unless zero, is when to call Next again. It is set only if all steps have been answered.
 	WakeAt time.Time
+	// Rests says that a shard has asked to wait until WakeAt.
+	Rests  bool
 	Result *Result
 }
 
@@ -257,7 +259,7 @@ func (m *Maker) abort(now time.Time) (work Work) {
 	if m.isFinal(a.failure) || m.wakeAt.After(m.deadline) {
 		work.Result = &Result{Err: m.explain(a.failure), Attempts: m.attempts}
 	} else {
-		work.WakeAt = m.wakeAt
+		work.WakeAt, work.Rests = m.wakeAt, a.failure.RetryAfterMs > 0
 	}
 	return work
 }
@@ -309,7 +311,7 @@ func (m *Maker) Answered(s *Step, r *kvpb.Response) {
 	}
 	a.open--
 	if d := r.GetError(); d != nil {
-		if a.failure == nil || m.isFinal(d) {
+		if a.failure == nil || m.isFinal(d) || (!m.isFinal(a.failure) && d.RetryAfterMs > a.failure.RetryAfterMs) {
 			a.failure = d
 		}
 		return

@@ -88,3 +88,23 @@ func TestASnapshotCoversOnlyItsRanges(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedSnapshotsWaitForTheLastShardAndForEachOther(t *testing.T) {
+	s := newSnapshotScene(t, partition.Whole)
+	for i, step := range s.next(3, snapshotMark).Steps {
+		s.Answered(step, kvpb.ErrorResponse(&kvpb.ErrorDetail{Reason: kvpb.Reason_REASON_CUT_LOST, RetryAfterMs: []uint32{1000, 3000, 2000}[i]}))
+	}
+	work := s.next(0, 0)
+	if !work.Rests || work.WakeAt.Sub(s.now) != 3*time.Second {
+		t.Fatalf("got %+v", work)
+	}
+	of := func(start, end string) *cut.Snapshot {
+		return &cut.Snapshot{Ranges: []*kvpb.SnapshotRange{{Start: []byte(start), End: []byte(end)}}}
+	}
+	var rests cut.Rests
+	rests.Add(of("a", "m"), work.WakeAt)
+	rests.Add(of("a", "m"), s.now.Add(time.Second))
+	if overlapping, other := rests.Until(of("k", ""), s.now), rests.Until(of("m", ""), s.now); !overlapping.Equal(work.WakeAt) || !other.Equal(s.now) {
+		t.Errorf("they wait until %v and %v", overlapping, other)
+	}
+}

@@ -32,6 +32,7 @@ type cuts struct {
 
 	snapshots        *prometheus.CounterVec
 	snapshotRenewals *renewals
+	rests            *sharedRests
 }
 
 // The type "renewals" ensures that reads renew a cut once in each period. Each shard drops its part when that part goes
@@ -68,7 +69,7 @@ func newCuts(registry prometheus.Registerer) cuts {
 	}
 	return cuts{
 		making: make(chan struct{}, 1), renewals: &renewals{period: renewPinsEvery},
-		snapshots: snapshots, snapshotRenewals: &renewals{period: renewSnapshotsEvery},
+		snapshots: snapshots, snapshotRenewals: &renewals{period: renewSnapshotsEvery}, rests: &sharedRests{},
 		succeeded: results.WithLabelValues("ok"), failed: results.WithLabelValues("failed"),
 	}
 }
@@ -160,12 +161,15 @@ func (s *service) makeCut(ctx context.Context, c cut.Config, deadline time.Time)
 			<-answered
 			continue
 		}
-		select {
-		case <-time.After(time.Until(work.WakeAt)):
-		case <-s.calls.Stopping:
-			return &cut.Result{Err: s.calls.CheckServing()}
-		case <-ctx.Done():
-			return &cut.Result{Err: kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the client canceled the cut")}
+		for wakeAt := s.cuts.rests.delay(c.Snapshot, work, deadline); time.Now().Before(wakeAt) || ctx.Err() != nil; {
+			select {
+			case <-time.After(time.Until(wakeAt)):
+				wakeAt = s.cuts.rests.delay(c.Snapshot, cut.Work{}, deadline)
+			case <-s.calls.Stopping:
+				return &cut.Result{Err: s.calls.CheckServing()}
+			case <-ctx.Done():
+				return &cut.Result{Err: kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the client canceled the cut")}
+			}
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -77,6 +78,29 @@ func (s *service) admitSnapshot(ctx context.Context, r *kvpb.CreateSnapshotReque
 		return nil, kvpb.Error(d)
 	}
 	return snapshot, nil
+}
+
+// sharedRests is the router's [cut.Rests].
+type sharedRests struct {
+	mu    sync.Mutex
+	rests cut.Rests
+}
+
+// delay returns when a Maker should go on that has asked for work.WakeAt. The snapshot is nil for a backup. A rest that
+// outlasts the deadline is ignored, so that the shards say why the snapshot fails.
+func (r *sharedRests) delay(snapshot *cut.Snapshot, work cut.Work, deadline time.Time) time.Time {
+	if snapshot == nil {
+		return work.WakeAt
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if work.Rests {
+		r.rests.Add(snapshot, work.WakeAt)
+	}
+	if until := r.rests.Until(snapshot, time.Now()); until.After(work.WakeAt) && until.Before(deadline) {
+		return until
+	}
+	return work.WakeAt
 }
 
 // prefixOf returns what a keyspace adds to each key.
