@@ -6,7 +6,11 @@
  * recovery.pml shows. A request that was sent may arrive at any later time, any number of times, and
  * its response may be lost. Each of ATTEMPTS routers runs an attempt in the client's session.
  *
+ * A second transaction, the rival, has its home in the other shard. Both have found one range of both
+ * shards empty, and each creates a key of that range in its own home. So at most one may commit.
+ *
  *   FAILURES  power failures      RESTARTS  deaths of the router that resolves locks
+ *   RIVALS    0 or 1
  */
 
 #include "rules.pml"
@@ -26,6 +30,9 @@
 #define X22_SYNC_DECIDE         13
 #define X22_SYNC_ABORT          14
 #define X22_SYNC_FINISH         15
+#define X36_RANGE_COMPARED      16
+#define X37_RANGE_LOCKED        17
+#define X37_LOCK_IS_RELOADED    18
 
 mtype = { COMMITTED, ABORTED }
 
@@ -34,22 +41,31 @@ typedef Home {
 	mtype decision[ATTEMPTS + 1];
 	bool late[ATTEMPTS + 1]; /* the attempt's limit has passed */
 	byte session;            /* the attempt whose commit the session has stored */
-	byte writes
+	byte writes;
+	bool rivalPrepared           /* the rival's part, which only compares the range */
 }
 typedef Participant {
 	byte lock;                   /* the attempt that is prepared */
 	bool prepared[ATTEMPTS + 1]; /* in its router's session */
-	byte writes
+	byte writes;
+	mtype rivalDecision
 }
 Home home, syncedHome;
 Participant other, syncedOther;
 
 typedef Sent { bool Prepare; bool Decide; bool Abort; bool FinishCommit; bool FinishDrop; bool Forget }
-Sent sent[ATTEMPTS + 1];
+Sent sent[ATTEMPTS + 1], sentByRival;
 
 /* What routers have told the client. */
 bool acknowledged;
 bool refused[ATTEMPTS + 1];
+
+/* The locks are in memory. A shard that restarts derives them from its parts. */
+bool homeLostLocks, otherLostLocks;
+#define rangeLockedAtHome  (home.rivalPrepared && rule(X37_RANGE_LOCKED) && !homeLostLocks)
+#define rangeLockedAtOther (other.lock != 0 && rule(X37_RANGE_LOCKED) && !otherLostLocks)
+#define rangeHoldsAtHome   (home.writes == 0 || !rule(X36_RANGE_COMPARED))
+#define rangeHoldsAtOther  (other.rivalDecision != COMMITTED || !rule(X36_RANGE_COMPARED))
 
 byte failures = FAILURES, restarts = RESTARTS;
 hidden byte i;
@@ -59,12 +75,14 @@ hidden byte i;
 inline copyHome(to, from) {
 	for (i : 1 .. ATTEMPTS) { to.decision[i] = from.decision[i]; to.late[i] = from.late[i] }
 	to.session = from.session;
+	to.rivalPrepared = from.rivalPrepared;
 	to.writes = from.writes
 }
 
 inline copyOther(to, from) {
 	for (i : 1 .. ATTEMPTS) { to.prepared[i] = from.prepared[i] }
 	to.lock = from.lock;
+	to.rivalDecision = from.rivalDecision;
 	to.writes = from.writes
 }
 
@@ -78,14 +96,16 @@ inline checkPromises() {
 	assert(other.writes <= home.writes);                             /* whole or absent */
 	assert(home.writes == 0 || other.writes == 1 || other.lock != 0 && other.lock == home.session);
 	assert(!acknowledged || home.writes == 1);                       /* nothing acknowledged is lost */
+	assert(home.writes == 0 || other.rivalDecision != COMMITTED);    /* isolation: no phantom */
 	assert(!refused[home.session])                                   /* an attempt that was refused has no effect */
 }
 
 /* The entries. */
 
-inline prepare(a) { /* X3 */
+/* X3. A part whose comparison fails leads to no write, and so counts as refused. */
+inline prepare(a) {
 	if
-	:: other.lock == 0 && (!other.prepared[a] || !rule(X10_PREPARE_ONCE)) -> other.lock = a; other.prepared[a] = true
+	:: other.lock == 0 && rangeHoldsAtOther && (!other.prepared[a] || !rule(X10_PREPARE_ONCE)) -> other.lock = a; other.prepared[a] = true
 	:: else
 	fi
 }
@@ -94,9 +114,10 @@ inline decide(a, keysFree) { /* X4 */
 	if
 	:: home.decision[a] != 0 || home.session != 0 && rule(X10_DECIDE_ONCE) || home.late[a] && rule(X1_LIMIT_REFUSES_DECIDE)
 	:: else ->
-		home.decision[a] = (keysFree -> COMMITTED : ABORTED);
-		home.session = (keysFree -> a : home.session);
-		home.writes = home.writes + keysFree
+		if
+		:: keysFree && !rangeLockedAtHome -> home.decision[a] = COMMITTED; home.session = a; home.writes++
+		:: else -> home.decision[a] = ABORTED
+		fi
 	fi;
 	checkPromises()
 }
@@ -140,7 +161,7 @@ proctype Coordinator(byte a) {
 	bool commits;
 	d_step { !calm -> sent[a].Prepare = true; sent[a].Decide = !rule(X2_PREPARE_FIRST) }
 	if
-	:: d_step { !calm && (other.lock == 0 || other.prepared[a]) -> prepare(a); syncOther(X22_SYNC_PREPARE); sent[a].Decide = true }
+	:: d_step { !calm && (other.lock == 0 && rangeHoldsAtOther || other.prepared[a]) -> prepare(a); syncOther(X22_SYNC_PREPARE); sent[a].Decide = true }
 	:: d_step { !calm -> refused[a] = true; complete(a, false) } goto finishing /* BUSY, or no response */
 	fi;
 	if
@@ -198,12 +219,39 @@ end:	do
 	od
 }
 
+/*
+ * The rival has one attempt. Its TxnDecide may arrive at any time after its part is prepared, also after
+ * a router has asked for the decision in order to end that part (X7).
+ */
+proctype Rival() {
+end:	do
+	:: d_step {
+		!calm && !sentByRival.Decide && rangeHoldsAtHome ->
+		home.rivalPrepared = true;
+		syncHome(X22_SYNC_PREPARE);
+		sentByRival.Decide = true
+	}
+	:: d_step {
+		!calm && sentByRival.Decide && other.rivalDecision == 0 ->
+		other.rivalDecision = (rangeLockedAtOther -> ABORTED : COMMITTED);
+		checkPromises()
+	}
+	:: d_step {
+		home.rivalPrepared && !sentByRival.FinishDrop ->
+		other.rivalDecision = (other.rivalDecision == 0 -> ABORTED : other.rivalDecision);
+		syncOther(X22_SYNC_ABORT);
+		sentByRival.FinishDrop = true /* a part without writes ends alike after either decision */
+	}
+	:: d_step { home.rivalPrepared && sentByRival.FinishDrop -> home.rivalPrepared = false }
+	od
+}
+
 proctype Disks() {
 end:	do
 	:: d_step { spend(failures) -> copyHome(syncedHome, home) }
 	:: d_step { spend(failures) -> copyOther(syncedOther, other) }
-	:: d_step { spend(failures) -> failures--; copyHome(home, syncedHome); checkPromises() }
-	:: d_step { spend(failures) -> failures--; copyOther(other, syncedOther); checkPromises() }
+	:: d_step { spend(failures) -> failures--; copyHome(home, syncedHome); homeLostLocks = home.rivalPrepared && !rule(X37_LOCK_IS_RELOADED); checkPromises() }
+	:: d_step { spend(failures) -> failures--; copyOther(other, syncedOther); otherLostLocks = other.lock != 0 && !rule(X37_LOCK_IS_RELOADED); checkPromises() }
 	od
 }
 
@@ -211,6 +259,9 @@ init {
 	atomic {
 		run Disks(); run Resolver();
 		run Coordinator(1); run Network(1);
+#if RIVALS > 0
+		run Rival();
+#endif
 #if ATTEMPTS > 1
 		run Coordinator(2); run Network(2);
 #endif
@@ -218,7 +269,7 @@ init {
 }
 
 #ifdef PROGRESS
-/* In the end no key is locked, and no decision to commit is left. */
-#define settled (other.lock == 0 && home.decision[home.session] != COMMITTED)
+/* In the end nothing is locked, and no decision to commit is left. */
+#define settled (other.lock == 0 && !home.rivalPrepared && home.decision[home.session] != COMMITTED)
 ltl progress { (<> calm) -> (<> ([] settled)) }
 #endif

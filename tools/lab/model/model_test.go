@@ -10,7 +10,7 @@ import (
 var defaultBounds = map[string]string{
 	"recovery":    "STORES=3 FIRST=7 TARGET=7 WRITES=1 ELECTIONS=0 LOSSES=2 POWER=0 SEALS=0 CANCELS=0 MOVES=0 DEPOSED=0 FORCED=0 JOURNALS=0",
 	"split":       "WRITES=1 LOSSES=2 POWER=0 COPIES=0 SEALS=0 CANCELS=0",
-	"commit":      "ATTEMPTS=1 FAILURES=1 RESTARTS=1",
+	"commit":      "ATTEMPTS=1 FAILURES=1 RESTARTS=1 RIVALS=0",
 	"copies":      "BOOTS=4 SYNCS=1",
 	"clones":      "CHANGES=3",
 	"directories": "BOOTS=4 WRITES=2",
@@ -43,7 +43,9 @@ var smallSearches = []search{
 	{spec: "split", bounds: "WRITES=0 LOSSES=1 COPIES=2", progress: true},
 	{spec: "commit", bounds: "FAILURES=2"},
 	{spec: "commit", bounds: "ATTEMPTS=2 FAILURES=0 RESTARTS=0"},
+	{spec: "commit", bounds: "RIVALS=1"},
 	{spec: "commit", progress: true},
+	{spec: "commit", bounds: "RIVALS=1 FAILURES=0 RESTARTS=0", progress: true},
 	{spec: "copies"},
 	{spec: "directories"},
 	{spec: "clones"},
@@ -65,6 +67,7 @@ var largeSearches = []search{
 	{spec: "split", bounds: "POWER=1 COPIES=1 CANCELS=1"},
 	{spec: "split", bounds: "WRITES=0 POWER=1 COPIES=1", progress: true},
 	{spec: "commit", bounds: "ATTEMPTS=2 RESTARTS=0"},
+	{spec: "commit", bounds: "RIVALS=1 FAILURES=2"},
 	{spec: "durability", bounds: "CHANGES=4"},
 	{spec: "spread", bounds: "POWER=1"},
 }
@@ -104,6 +107,9 @@ var counterexampleBounds = map[string]search{
 
 	"X9_ABANDONED_RESOLVED": {progress: true},
 	"X10_OWN_ID":            {bounds: "ATTEMPTS=2 FAILURES=0 RESTARTS=0"},
+	"X36_RANGE_COMPARED":    {bounds: "RIVALS=1 FAILURES=0 RESTARTS=0"},
+	"X37_RANGE_LOCKED":      {bounds: "RIVALS=1 FAILURES=0 RESTARTS=0"},
+	"X37_LOCK_IS_RELOADED":  {bounds: "RIVALS=1 RESTARTS=0"},
 
 	"G6_SYNC_NEW":      {bounds: "RETRIES=0 DELAYS=0 POWER=1"},
 	"G6_SYNC_OLD":      {bounds: "RETRIES=0 DELAYS=0 POWER=1"},
