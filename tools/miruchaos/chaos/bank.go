@@ -23,14 +23,18 @@ import (
 // all balances never changes. During each fault, clients make transfers through every API of two routers
 // (bank_tellers.go), and the test takes backups (bank_backups.go). Every read of all accounts must show the right
 // sum, and so must every restored backup. After the fault is repaired, no key may stay locked.
+//
+// Further accounts are opened and closed, to test ranges (bank_branches.go).
 type bank struct {
 	cluster *cluster
 	// vault is a second cluster, without faults, into which the backups are restored.
 	vault *cluster
 
-	writes  counts
-	reads   map[string]int // the number of reads through each client interface
-	backups int
+	writes   counts
+	reads    map[string]int // the number of reads through each client interface
+	backups  int
+	branches branchCounts
+	spreadIn int // the round in which the namespace of the branches is spread
 	// "routed" holds the totals of the routers' transaction metrics over all faults so far. A fault is left out if a
 	// router restarted during it, because a restart resets the metrics.
 	routed routerCounts
@@ -62,7 +66,7 @@ func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if err := c.put(ctx, transferAccounts[0], fmt.Append(nil, capital)); err != nil {
 		return err
 	}
-	if err := c.padAccounts(ctx); err != nil {
+	if err := cmp.Or(c.padAccounts(ctx), c.foundBranches(ctx)); err != nil {
 		return err
 	}
 	vault, err := start(ctx, Config{BinDir: c.config.BinDir, Stores: 1, Shards: 1, RaftLog: "memory", WALSync: "interval", Out: c.config.Out})
@@ -70,7 +74,7 @@ func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
 		return err
 	}
 	defer vault.stop()
-	b := &bank{cluster: c, vault: vault, writes: counts{}, reads: map[string]int{}}
+	b := &bank{cluster: c, vault: vault, writes: counts{}, reads: map[string]int{}, spreadIn: (c.config.Rounds + 1) / 2}
 	if err := c.runRounds(ctx, r, b.runRound); err != nil {
 		return err
 	}
@@ -88,6 +92,14 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 		return "", err
 	}
 	defer tellers.stop()
+	clerks, err := startClerks(ctx, c, r, &b.branches, c.round < b.spreadIn)
+	if err != nil {
+		return "", err
+	}
+	defer clerks.stop()
+	if c.round == b.spreadIn {
+		fault.do = besideSpreading(fault.do)
+	}
 	backups := startBackups(ctx, c)
 	defer backups.stop()
 
@@ -106,7 +118,11 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 		err = c.expect(ctx, "transactions do not resume", tellers.finish)
 	}
 	tellers.stop()
-	if err := cmp.Or(tellers.violation(), err); err != nil {
+	if err == nil {
+		err = c.expect(ctx, "the branches do not resume", clerks.finish)
+	}
+	clerks.stop()
+	if err := cmp.Or(tellers.violation(), clerks.violation(), err); err != nil {
 		return said, err
 	}
 	mayLose := fault.class == ofLoss && !c.config.survivesAnyPowerCut()
@@ -127,7 +143,7 @@ func (b *bank) runRound(ctx context.Context, fault namedFault, r *rand.Rand) (sa
 	return said, err
 }
 
-// checkBackups restores each backup into b.vault, and checks the sum of the restored accounts.
+// checkBackups restores each backup into b.vault, and checks the restored accounts.
 func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 	for _, from := range restores {
 		balances, err := b.vault.restore(ctx, from)
@@ -136,6 +152,9 @@ func (b *bank) checkBackups(ctx context.Context, restores []restore) error {
 		}
 		if err := verdict.CheckSum(capital, allAccounts, balances); err != nil {
 			return Found{"in a restored backup, " + err.Error()}
+		}
+		if err := b.vault.checkRestoredBranches(ctx); err != nil {
+			return err
 		}
 		b.backups++
 	}
@@ -207,6 +226,12 @@ func (b *bank) report(ctx context.Context) error {
 	}
 	fmt.Fprintf(c.config.Out, "in the rounds without a restart of a router, others aborted %.0f of %.0f transactions\n",
 		b.routed.abortedByOthers, b.routed.transactions)
+	scans, snapshots, batches := int(b.branches.scans.Load()), int(b.branches.snapshots.Load()), int(b.branches.batches.Load())
+	if batches == 0 {
+		return errors.New("no cache has got a commit, so whole commits were not tested")
+	}
+	fmt.Fprintf(c.config.Out, "the rules of the branches held in %s, in %s, and after %s of a cache\n",
+		plural.Of(scans, "committed scan"), plural.Of(snapshots, "snapshot"), plural.Of(batches, "update"))
 	fmt.Fprintf(c.config.Out, "%s: %v; the sum held in %s and %s\n",
 		plural.Of(c.config.Rounds, "round"), b.writes.all(), plural.Of(reads, "read"), plural.Of(b.backups, "restored backup"))
 	return nil

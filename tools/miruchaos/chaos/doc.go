@@ -10,7 +10,7 @@
 //   - Watches and a distributed mutex must stay correct (observers.go).
 //
 // Config can select another workload:
-//   - Bank runs cross-shard transactions (bank.go).
+//   - Bank runs cross-shard transactions, scans in transactions, and snapshots (bank.go).
 //   - Queues runs job queues and a large hash (queues.go).
 //   - Pipelines checks the order of pipelined Redis commands (pipelines.go).
 //   - Backups checks a continuous backup and its standby cluster (chain.go).

@@ -6,6 +6,7 @@
 //   - [Mirror] checks the events of a watch.
 //   - [Lock] checks a distributed mutex.
 //   - [CheckSum] and [Ledger] check transactions that move money between accounts.
+//   - [Branch] checks scans in transactions, snapshots, and caches that continue them.
 //   - [Queue] and [Hash] check Redis collections.
 //   - [Pipeline] checks the order of pipelined commands.
 package verdict
