@@ -88,7 +88,7 @@ type mutant struct {
 	seeds  uint64
 	chaos  string
 	rounds int
-	// test, if set, is the Go test that must find the planted bug. The simulator is then not run.
+	// test, if set, is the Go test that must find the planted bug. The simulator then runs only with a seedFlag.
 	test *directed
 	// routerSeeds is set if the randomized tests in router/simtest must also find the planted bug.
 	routerSeeds bool
@@ -131,7 +131,9 @@ func (m *mutant) check() error {
 	case m.routerSeeds:
 		return errors.Join(m.runTest(overlay), m.runRouterSeeds(overlay))
 	case m.test != nil:
-		return m.runTest(overlay)
+		if err := m.runTest(overlay); err != nil || m.seedFlag == "" {
+			return err
+		}
 	}
 	if err := m.build(overlay, m.binary(), "./tools/lab/simulator"); err != nil {
 		return err
@@ -155,7 +157,7 @@ func (m *mutant) apply() ([]string, error) {
 		m.seedFlag = "-" + string(match[1])
 	}
 	if match := inRealCluster.FindSubmatch(patch); match != nil {
-		m.real, m.chaosFlags = m.test == nil, string(match[1])
+		m.real, m.chaosFlags = m.test == nil && m.seedFlag == "", string(match[1])
 	}
 	if match := reportedAs.FindSubmatch(patch); match != nil {
 		if m.report, err = regexp.Compile(string(match[1])); err != nil {

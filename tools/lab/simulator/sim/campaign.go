@@ -83,10 +83,13 @@ func (c *Campaign) run(simulate func(uint64, Options) Result) error {
 		"%d local reads, %d effects, %d crashes, %d snapshots installed and %d failed, %d moves, "+
 		"%d shards recovered, both in %d runs, %d splits and %d given up, "+
 		"%d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, "+
+		"%d scanned ranges held and %d had changed, %d snapshots of ranges (%d held writes back), %d reached by changes with %d commits, "+
 		"%d ops on collections, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
 		sum.LocalReads, sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
-		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains, sum.Ops, float64(sum.Length)/float64(second), sum.Undecided)
+		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains,
+		sum.RangeCommits, sum.RangeConflicts, sum.RangeSnapshots, sum.HeldSnapshots, sum.CatchUps, sum.CommitEnds,
+		sum.Ops, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
 }
 
@@ -148,6 +151,12 @@ func (r *Result) add(o *Result) {
 	r.Deltas += o.Deltas
 	r.Edits += o.Edits
 	r.Chains += o.Chains
+	r.RangeCommits += o.RangeCommits
+	r.RangeConflicts += o.RangeConflicts
+	r.RangeSnapshots += o.RangeSnapshots
+	r.HeldSnapshots += o.HeldSnapshots
+	r.CatchUps += o.CatchUps
+	r.CommitEnds += o.CommitEnds
 	r.CollectionCounts.add(o.CollectionCounts)
 	r.Length += o.Length
 	r.Undecided += o.Undecided

@@ -26,6 +26,8 @@ const TransactionSeeds = 1 << 49
 //   - Accounts hold balances, which always add up to zero. An absent account counts as zero.
 //   - Notes hold no money, so they can also be written without a condition, expire, and be deleted by range.
 //
+// Its branches have further accounts, which are opened and closed by transactions that scan them (txn_ranges.go).
+//
 // Simulated clients (txn_client.go) draw random calls from txn_calls.go. They send the calls to simulated routers
 // (txn_router.go). The routers send requests to the stores (txn_flight.go).
 //
@@ -34,6 +36,7 @@ const TransactionSeeds = 1 << 49
 type bank struct {
 	*World
 	accounts, notes []string
+	branch, till    *keyRange
 	tellers         []*teller
 	routers         []*router // nil until the workload starts
 	follower        *follower // the continuous backup; nil in most runs
@@ -74,6 +77,11 @@ type TransactionCounts struct {
 	Edits int
 	// Chains counts how often a continuous backup had to begin a new chain, that is, start over with a full backup.
 	Chains int
+
+	RangeCommits, RangeConflicts  int // transactions whose scanned range was unchanged, and those whose range had changed
+	RangeSnapshots, HeldSnapshots int // clients' snapshots that were read, and those that had to hold writes back
+	CatchUps                      int // how often a snapshot and the later changes were compared with another snapshot
+	CommitEnds                    int // ends of commits at which a cache checked the sum
 }
 
 // These are the simulated stores' times for transactions. They are scaled to the simulator's elections of 100 to 200
@@ -154,6 +162,7 @@ func newBank(w *World) *bank {
 	for i := range 4 {
 		b.notes = append(b.notes, fmt.Sprint(notePrefix, i, "-", salt))
 	}
+	b.branch, b.till = newBranch(branchPrefix, salt), newTill(fmt.Sprint(tillTag, salt))
 	return b
 }
 
@@ -171,6 +180,9 @@ func (b *bank) configure(c *store.Config) {
 }
 
 func (b *bank) keys() []string { return slices.Concat(b.accounts, b.notes) }
+
+// allKeys adds the keys of the branches, which only transactions with a range may write.
+func (b *bank) allKeys() []string { return slices.Concat(b.keys(), b.branch.keys, b.till.keys) }
 
 // shardOf returns the shard that has a key now.
 func (b *bank) shardOf(key string) ident.ShardID {
@@ -203,6 +215,11 @@ func (b *bank) open(tellers int) {
 		t := b.newTeller()
 		b.tellers = append(b.tellers, t)
 		b.after(b.between(0, 100*millisecond), t.backUp)
+	}
+	if tellers > 0 && b.usesRanges() {
+		x := &cache{teller: b.newTeller(), over: pick(b.World, b.till, b.till, b.branch, b.accountRange())}
+		b.tellers = append(b.tellers, x.teller)
+		x.next()
 	}
 }
 
@@ -247,7 +264,7 @@ func (b *bank) unsettled() string {
 	if b.follower != nil && !b.follower.done {
 		return "no delta succeeds"
 	}
-	for _, key := range b.notes {
+	for _, key := range b.allKeys() {
 		if b.newest(key).expiry != 0 {
 			return fmt.Sprintf("%q is not reaped", key)
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/cut"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -27,6 +28,10 @@ type bankCall struct {
 	options transact.Options
 	// expected holds the value that each of the call's conditions demands, or "" for an absent key.
 	expected map[*kvpb.Condition]string
+	// over is the range that a transaction has scanned, or that a snapshot reads.
+	over    *keyRange
+	scanned []keyRead // what the transaction's scan has found, also for absent keys
+	cut     *cut.Cut  // the pins of the snapshot
 
 	began, ended  Time
 	outcome       outcome
@@ -61,15 +66,16 @@ const (
 	// A nodeFetch call names an op on a collection. The store returns the B+tree nodes that are needed to run that
 	// op.
 	nodeFetch
+	snapshotRead
 )
 
 // staleAge is the maximum age of the state that a stale read accepts.
 const staleAge = 30 * millisecond
 
 func (c *bankCall) String() string {
-	text := fmt.Sprintf("call %d (%s", c.number, [...]string{"txn", "plain", "stale", "scan", "range deletion", "cut", "fetch"}[c.kind])
-	for _, compare := range c.txn.Compare {
-		text += fmt.Sprintf(" %s==%q", compare.Key, c.expected[compare.Condition])
+	text := fmt.Sprintf("call %d (%s", c.number, [...]string{"txn", "plain", "stale", "scan", "range deletion", "cut", "fetch", "snapshot"}[c.kind])
+	for _, r := range c.compared() {
+		text += fmt.Sprintf(" %s==%q", r.key, r.value)
 	}
 	for _, op := range c.txn.ThenOps {
 		switch w := write.Of(op.GetWrite()); {
@@ -88,8 +94,10 @@ func (c *bankCall) String() string {
 
 func (c *bankCall) writes() bool { return c.kind == rangeDeletion || write.TxnWrites(c.txn) }
 
+func (c *bankCall) isQuiet() bool { return c.options.Quiet || c.txn.Quiet }
+
 func (c *bankCall) isTransfer() bool {
-	return c.writes() && len(c.txn.Compare) > 0 && (c.collections || isAccount(string(c.txn.Compare[0].Key)))
+	return c.writes() && len(c.txn.Compare) > 0 && (c.collections || c.over != nil || isAccount(string(c.txn.Compare[0].Key)))
 }
 
 // newCall creates a call with the next number. The caller adds the call's operations.
@@ -105,6 +113,9 @@ func (b *bank) newCall(kind callKind) *bankCall {
 func (b *bank) drawCall() *bankCall {
 	if b.collections != nil {
 		return b.collections.drawCall()
+	}
+	if b.usesRanges() && b.odds(0.4) {
+		return b.drawRangeCall()
 	}
 	switch x := b.rng.IntN(100); {
 	case x < 32:
@@ -288,7 +299,9 @@ const (
 )
 
 func isAccount(key string) bool { return strings.HasPrefix(key, accountPrefix) }
-func isBankKey(key string) bool { return isAccount(key) || strings.HasPrefix(key, notePrefix) }
+func isBankKey(key string) bool {
+	return isAccount(key) || isBranchKey(key) || strings.HasPrefix(key, notePrefix)
+}
 
 // isCheckedAtTheEnd reports whether the calls on a key are checked only at the end of the run, instead of when each
 // call returns.

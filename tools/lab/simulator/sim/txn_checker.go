@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/store"
@@ -60,10 +61,14 @@ func (b *bank) checkAnswer(c *bankCall) {
 			accounts++
 		}
 	}
-	if accounts == len(b.accounts) && !c.writes() && c.kind != keyScan && sum != 0 {
+	if accounts == len(b.accounts) && !c.writes() && c.kind != keyScan && c.over == nil && sum != 0 {
 		b.fail("%v shows a wrong sum of %d: %+v", c, sum, s.reads)
 	}
-	if !c.answer.Succeeded && !slices.ContainsFunc(c.txn.Compare, s.contradicts) {
+	if c.kind == backupCut {
+		b.checkRange(b.branch, c, s.reads)
+		b.checkRange(b.till, c, s.reads)
+	}
+	if !c.answer.Succeeded && c.over == nil && !slices.ContainsFunc(c.txn.Compare, s.contradicts) {
 		b.fail("%v took the else branch, which shows that all comparisons held", c)
 	}
 	for i, op := range ops {
@@ -105,7 +110,7 @@ func (b *bank) checkCalls() {
 	for _, c := range b.calls {
 		steps = append(steps, b.stepsOf(c)...)
 	}
-	b.checkSerialOrder(steps, b.keys(), b.changes, b.mayDelete)
+	b.checkSerialOrder(steps, b.allKeys(), b.changes, b.mayDelete)
 }
 
 func (b *bank) stepsOf(c *bankCall) []*step {
@@ -116,7 +121,7 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 		return b.unknownSteps(c)
 	case c.answersDiffer:
 		b.fail("%v was repeated in its session, and got two different results", c)
-	case c.options.Quiet:
+	case c.isQuiet():
 		return b.quietSteps(c)
 	}
 	s := c.answeredStep()
@@ -131,7 +136,7 @@ func (b *bank) stepsOf(c *bankCall) []*step {
 		b.allowStaleness(s)
 	case backupCut: // A backup may contain expired records. That is harmless, because a restore drops them.
 		s.showsExpired = true
-	case transaction, plainCall, nodeFetch:
+	case transaction, plainCall, nodeFetch, snapshotRead:
 	}
 	return []*step{s}
 }
@@ -170,6 +175,9 @@ func (c *bankCall) answeredStep() *step {
 // "compared" returns the reads that the transaction's comparisons imply. A comparison that held shows that the key
 // had the expected value, just as a read would. Call the method only if all comparisons held.
 func (c *bankCall) compared() (reads []keyRead) {
+	if c.scanned != nil {
+		return slices.Clone(c.scanned)
+	}
 	for _, compare := range c.txn.Compare {
 		reads = append(reads, keyRead{key: string(compare.Key), value: c.expected[compare.Condition]})
 	}
@@ -230,7 +238,7 @@ func (b *bank) tookEffect(op *kvpb.TxnOp) bool {
 // candidates are range deletions, and deletes with an unknown outcome.
 func (b *bank) mayDelete(e *effect) bool {
 	deletes := func(op *kvpb.TxnOp) bool { return string(op.GetWrite().GetDelete().GetKey()) == e.key }
-	return !isAccount(e.key) && slices.ContainsFunc(b.calls, func(c *bankCall) bool {
+	return strings.HasPrefix(e.key, notePrefix) && slices.ContainsFunc(b.calls, func(c *bankCall) bool {
 		open := c.outcome != answered || c.excused
 		switch {
 		case c.began > e.at, c.outcome == refused:

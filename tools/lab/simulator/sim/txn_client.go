@@ -55,6 +55,7 @@ func (t *teller) do(c *bankCall, then func()) {
 		c.options = transact.Options{Quiet: true}
 	case b.odds(0.7):
 		c.session = t.nextSession()
+		c.txn.Quiet = c.over != nil && b.odds(0.5) // as in the clients' Transact
 	default: // no session, like a call from a Redis client
 		c.options = transact.Options{NoVersions: true, Quiet: c.isTransfer() && b.odds(0.5)}
 	}
@@ -133,10 +134,10 @@ func (a *callRun) receive(sent int, response *kvpb.Response) {
 // cases:
 //   - No earlier attempt can still take effect.
 //   - The call has a session, so it cannot take effect twice.
-//   - The call only reads, and is neither a scan nor a backup.
+//   - The call only reads, and is no scan, backup or snapshot.
 func (a *callRun) retry() {
 	b, c := a.bank, a.call
-	safe := a.open == 0 || c.session != nil || (!c.writes() && c.kind != keyScan && c.kind != backupCut)
+	safe := a.open == 0 || c.session != nil || (!c.writes() && c.kind != keyScan && c.kind != backupCut && c.kind != snapshotRead)
 	switch {
 	case c.outcome != pending:
 	case safe && b.now-c.began < b.callTimeout() && !b.closed:
@@ -167,8 +168,11 @@ func (a *callRun) end(f outcome) {
 	c.ended, c.outcome = b.now, f
 	b.mark('O', uint64(c.number), uint64(f))
 	b.tracef("%v ends: %v", c, c.answer)
-	if f == answered && !c.options.Quiet && !c.collections {
+	if f == answered && !c.isQuiet() && !c.collections {
 		b.checkAnswer(c)
+	}
+	if f == answered && c.over != nil {
+		b.checkRangeAnswer(c)
 	}
 	if first {
 		a.then()
@@ -191,6 +195,8 @@ func (r *router) serve(c *bankCall, respond func(*kvpb.Response)) {
 		r.servePage(c, respond)
 	case backupCut:
 		r.serveCut(c, respond)
+	case snapshotRead:
+		r.serveSnapshot(c, respond)
 	}
 }
 
@@ -203,6 +209,9 @@ func (r *router) stepFor(request *kvpb.Request) *transact.Step {
 func (c *bankCall) request() *kvpb.Request {
 	txn := proto.CloneOf(c.txn)
 	r := &kvpb.Request{Session: proto.CloneOf(c.session), Call: &kvpb.Request_Txn{Txn: txn}}
+	if c.over != nil {
+		return r
+	}
 	reads := slices.ContainsFunc(txn.ThenOps, func(op *kvpb.TxnOp) bool { return op.GetGet() != nil })
 	switch first := txn.ThenOps[0]; {
 	case c.kind == staleRead:

@@ -31,33 +31,31 @@ func (t *teller) backUp() {
 	if t.idle = b.closed; t.idle {
 		return
 	}
-	t.do(b.reading(backupCut, b.keys()), func() { b.after(b.between(20*millisecond, 200*millisecond), t.backUp) })
+	t.do(b.reading(backupCut, b.allKeys()), func() { b.after(b.between(20*millisecond, 200*millisecond), t.backUp) })
 }
 
-// backup is a cut, which a router makes and then reads.
+// backup is a cut or a client's snapshot, which a router makes and then reads.
 type backup struct {
-	router  *router
-	call    *bankCall
-	respond func(*kvpb.Response)
-	maker   *cut.Maker // takes the consistent snapshot; nil once that has succeeded or failed
-	cut     *cut.Cut
-	records []*kvpb.Record
-	readAll func() // begins to read the consistent snapshot
+	router       *router
+	call         *bankCall
+	respond      func(*kvpb.Response)
+	maker        *cut.Maker // takes the consistent snapshot; nil once that has succeeded or failed
+	cut          *cut.Cut
+	start, limit []byte // the range to read; nil for all keys
+	records      []*kvpb.Record
+	readAll      func() // begins to read the consistent snapshot
 }
 
 func (r *router) serveCut(c *bankCall, respond func(*kvpb.Response)) {
 	k := &backup{router: r, call: c, respond: respond}
 	k.readAll = func() { k.read(k.cut.Pins, nil) }
-	k.begin(false)
+	k.begin(cut.Config{})
 }
 
-func (k *backup) begin(holdHistory bool) {
+func (k *backup) begin(config cut.Config) {
 	r := k.router
-	config := cut.Config{
-		HoldHistory:  holdHistory,
-		DrainTimeout: (2 * drainLimit).duration(), StepTimeout: r.bank.limit.duration(),
-		FirstBackoff: (20 * millisecond).duration(), MaxBackoff: (100 * millisecond).duration(), Random: r.bank.rng.Uint64,
-	}
+	config.DrainTimeout, config.StepTimeout = (2 * drainLimit).duration(), r.bank.limit.duration()
+	config.FirstBackoff, config.MaxBackoff, config.Random = (20 * millisecond).duration(), (100 * millisecond).duration(), r.bank.rng.Uint64
 	k.maker = cut.NewMaker(config, r.now().Add((100 * millisecond).duration()))
 	k.advance()
 }
@@ -91,6 +89,9 @@ func (k *backup) advance() {
 		k.respond(kvpb.ErrorResponse(work.Result.Err))
 		return
 	}
+	if work.Result.Held {
+		r.bank.counts.HeldSnapshots++
+	}
 	r.after(r.bank.between(0, 40*millisecond), k.readAll)
 }
 
@@ -101,15 +102,14 @@ func (k *backup) flightOf(s *cut.Step) *flight {
 // A pin is the snapshot that one shard keeps for a backup. read scans the given pins one after another. The scan of
 // pins[0] starts at the given key.
 func (k *backup) read(pins []cut.Pin, from []byte) {
-	r := k.router
 	if len(pins) == 0 {
-		r.bank.counts.Cuts++
+		if k.call.kind == backupCut {
+			k.router.bank.counts.Cuts++
+		}
 		k.end(k.call.answerFrom(k.records))
 		return
 	}
-	page := k.cut.Page(pins[0], &kvpb.ScanPageRequest{Start: from, Limit: 4})
-	f := k.flightOf(&cut.Step{Request: page, Pin: parts.Pin{Shard: pins[0].Shard}, Store: pins[0].Store, Deadline: r.now().Add(r.bank.limit.duration())})
-	f.respond = func(response *kvpb.Response) {
+	k.askPin(pins[0], k.cut.Page(pins[0], &kvpb.ScanPageRequest{Start: from, End: k.limit, Limit: 4}), func(response *kvpb.Response) {
 		got := response.GetPinPage()
 		k.records = append(k.records, got.GetRecords()...)
 		switch {
@@ -118,9 +118,15 @@ func (k *backup) read(pins []cut.Pin, from []byte) {
 		case got.More:
 			k.read(pins, append(slices.Clone(got.Last), 0))
 		default:
-			k.read(pins[1:], nil)
+			k.read(pins[1:], k.start)
 		}
-	}
+	})
+}
+
+func (k *backup) askPin(pin cut.Pin, read *kvpb.Request, respond func(*kvpb.Response)) {
+	r := k.router
+	f := k.flightOf(&cut.Step{Request: read, Pin: parts.Pin{Shard: pin.Shard}, Store: pin.Store, Deadline: r.now().Add(r.bank.limit.duration())})
+	f.respond = respond
 	r.launch(f)
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/cut"
-	"github.com/miruvor/miruvor/router/routing/parts"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/collection/edit"
 	"github.com/miruvor/miruvor/shard/delta"
@@ -72,7 +71,7 @@ func (f *follower) next() {
 	r := &followerRound{follower: f, whole: map[string]*savedKey{}}
 	f.round = r
 	r.backup = backup{router: pick(b.World, b.routers...), respond: func(*kvpb.Response) { r.pause() }, readAll: r.readAll}
-	r.begin(true)
+	r.begin(cut.Config{HoldHistory: true})
 	b.after(followerTimeout, r.pause)
 }
 
@@ -106,9 +105,7 @@ func (r *followerRound) readAll() {
 // The response to the last outstanding read also completes this iteration of the backup.
 func (r *followerRound) ask(pin cut.Pin, request *kvpb.Request, then func(*kvpb.Response)) {
 	r.open++
-	deadline := r.router.now().Add(r.router.bank.limit.duration())
-	f := r.flightOf(&cut.Step{Request: request, Pin: parts.Pin{Shard: pin.Shard}, Store: pin.Store, Deadline: deadline})
-	f.respond = func(response *kvpb.Response) {
+	r.askPin(pin, request, func(response *kvpb.Response) {
 		if d := response.GetError(); d == nil {
 			then(response)
 		} else if r.failure == nil {
@@ -118,8 +115,7 @@ func (r *followerRound) ask(pin cut.Pin, request *kvpb.Request, then func(*kvpb.
 		if r.open == 0 {
 			r.complete()
 		}
-	}
-	r.router.launch(f)
+	})
 }
 
 func (r *followerRound) scan(pin cut.Pin) {

@@ -33,7 +33,7 @@ func bankScenarios() []bankScenario {
 // bankPeriod is the length of the cycle in which seeds are assigned to transaction scenarios. In each cycle, every
 // scripted scenario gets one seed, and the random scenarios share the rest. The length is odd, so a test that runs
 // only every fourth seed still covers all scenarios.
-const bankPeriod = 49
+const bankPeriod = 53
 
 // bankScenarioOf returns the cross-shard transaction scenario that a seed selects, or nil if the seed's run has no
 // such transactions.

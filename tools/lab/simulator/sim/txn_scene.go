@@ -36,6 +36,10 @@ func directed(name string, act func(s bankScene)) bankScenario {
 		for i := range b.notes {
 			b.notes[i] = b.moveInto(b.notes[i], ident.ShardID(1+i%2))
 		}
+		for i := range b.branch.keys {
+			b.branch.keys[i] = b.moveInto(b.branch.keys[i], ident.ShardID(1+i%2))
+		}
+		b.till = newTill(b.moveInto(tillTag, otherShard))
 		s := bankScene{b}
 		s.awaitLeaders()
 		s.open(0)

@@ -8,7 +8,8 @@ import (
 )
 
 // The scenarios in this file use two lists of keys: s.accounts, which hold money, and s.notes, which do not. In both
-// lists, keys with an even index are in homeShard, and keys with an odd index are in otherShard.
+// lists, keys with an even index are in homeShard, and keys with an odd index are in otherShard. So it is in
+// s.branch, and s.till is in otherShard.
 
 func bankScenes() []bankScenario {
 	return []bankScenario{
@@ -30,6 +31,10 @@ func bankScenes() []bankScenario {
 		directed("commit after the drain of a cut", commitAfterDrain),
 		replicatedScene("cut at a deposed leader", deposedLeaderPins),
 		directed("pin lost during a backup", pinLostDuringBackup),
+		directed("rivals for the last account", rivalsForTheLastAccount),
+		directed("range lock across a restart", rangeLockAcrossARestart),
+		directed("snapshots between commit and finish", snapshotsBeforeFinish),
+		directed("commit between the pins of a snapshot", commitBetweenPins),
 	}
 }
 

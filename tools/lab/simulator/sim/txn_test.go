@@ -37,6 +37,9 @@ func TestEveryScenarioWithTransactionsUsesTheProtocol(t *testing.T) {
 	if sum.Resolved == 0 || sum.Adopted == 0 || sum.Cuts == 0 || sum.Deltas == 0 || sum.Splits == 0 || sum.Recovered == 0 {
 		t.Errorf("the seeds miss a part of the protocol: %+v", sum)
 	}
+	if min(sum.RangeCommits, sum.RangeConflicts, sum.RangeSnapshots, sum.HeldSnapshots, sum.CatchUps, sum.CommitEnds) == 0 {
+		t.Errorf("the seeds miss a use of ranges: %+v", sum.TransactionCounts)
+	}
 }
 
 func TestTwoRunsOfASeedWithTransactionsAreTheSame(t *testing.T) {
@@ -54,13 +57,13 @@ func TestOrdinaryCampaignsRunEveryScenarioWithTransactions(t *testing.T) {
 	for _, p := range allBankScenarios() {
 		missing[p.name] = true
 	}
-	for _, seed := range (&Campaign{From: 1, Seeds: 200}).seeds() {
+	for _, seed := range (&Campaign{From: 1, Seeds: extraEvery * bankPeriod}).seeds() {
 		if p := bankScenarioOf(seed); p != nil {
 			delete(missing, p.name)
 		}
 	}
 	if len(missing) > 0 {
-		t.Errorf("200 seeds do not run %v", missing)
+		t.Errorf("%d seeds do not run %v", extraEvery*bankPeriod, missing)
 	}
 }
 
