@@ -173,8 +173,9 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_CUT_LOST, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusGone, "ERR", NoRetry,
-		"A cut cannot be read any more: it was released or not scanned for 2 minutes, or one of its stores restarted or ran short of disk space.",
-		"Create another cut and read it from the start. `miructl backup create` does so twice.",
+		"A snapshot or a cut cannot be read any more: it was released or has expired, or one of its stores restarted or ran short of disk space. " +
+			"A snapshot expires after 30 s without a read and after 5 minutes in any case, and a cut after 2 minutes without a scan.",
+		"Create another one and read it from the start. `miructl backup create` does so twice.",
 	},
 	{
 		Reason_REASON_READ_ONLY, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusForbidden, "READONLY", NoRetry,
@@ -219,7 +220,7 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_QUOTA_EXCEEDED, Kind_KIND_REFUSED, codes.ResourceExhausted, http.StatusInsufficientStorage, "OOM", NoRetry,
-		"The user or the cluster has reached its quota of keys or of storage, or the disks of the shard are almost full.",
-		"Delete data, or ask an administrator to raise the quota or to add disk space.",
+		"The user or the cluster has reached its quota of keys or of storage, has too many open snapshots, or the disks of the shard are almost full.",
+		"Delete data or close snapshots, or ask an administrator to raise the quota or to add disk space.",
 	},
 }
