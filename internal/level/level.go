@@ -79,6 +79,8 @@ const (
 	Ranges Level = 14
 	// WholeCommits lets a shard's history say where each commit ends, and keep the values that a watch needs.
 	WholeCommits Level = 14
+	// Bitmaps lets edits extend a string to 512 MiB, without storing its gaps.
+	Bitmaps Level = 14
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = TimeJumps

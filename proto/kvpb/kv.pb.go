@@ -36,6 +36,9 @@ const (
 	ValueType_VALUE_TYPE_ZSET   ValueType = 3
 	ValueType_VALUE_TYPE_LIST   ValueType = 4
 	ValueType_VALUE_TYPE_STREAM ValueType = 5
+	// A string that edits have extended beyond 4 MiB, from feature level 14. Only Redis clients see it as a
+	// string. Append and SetRange work on it, and all other calls treat it as a collection.
+	ValueType_VALUE_TYPE_BITMAP ValueType = 6
 )
 
 // Enum value maps for ValueType.
@@ -47,6 +50,7 @@ var (
 		3: "VALUE_TYPE_ZSET",
 		4: "VALUE_TYPE_LIST",
 		5: "VALUE_TYPE_STREAM",
+		6: "VALUE_TYPE_BITMAP",
 	}
 	ValueType_value = map[string]int32{
 		"VALUE_TYPE_STRING": 0,
@@ -55,6 +59,7 @@ var (
 		"VALUE_TYPE_ZSET":   3,
 		"VALUE_TYPE_LIST":   4,
 		"VALUE_TYPE_STREAM": 5,
+		"VALUE_TYPE_BITMAP": 6,
 	}
 )
 
@@ -5826,7 +5831,7 @@ type Element struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of a hash: field, value and, if the field expires, that time in ms since 1970. Of a set: the
 	// member. Of a sorted set: member and score. Of a list: the value. Of a stream: a tag, which says
-	// what the other words are.
+	// what the other words are. Of a bitmap: an offset and the bytes from there on; all others are zero.
 	Words         [][]byte `protobuf:"bytes,1,rep,name=words,proto3" json:"words,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9428,7 +9433,9 @@ type SetGateRequest struct {
 	// A shard that accepts the gate gives later writes higher versions than this.
 	VersionFloor uint64 `protobuf:"varint,2,opt,name=version_floor,json=versionFloor,proto3" json:"version_floor,omitempty"`
 	// Answer only when a majority of each shard has synced the gate, and so all earlier writes.
-	Durable       bool `protobuf:"varint,3,opt,name=durable,proto3" json:"durable,omitempty"`
+	Durable bool `protobuf:"varint,3,opt,name=durable,proto3" json:"durable,omitempty"`
+	// For the router to report, of the gate's namespace. Shards ignore it.
+	Progress      *metapb.SpreadProgress `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9482,6 +9489,13 @@ func (x *SetGateRequest) GetDurable() bool {
 		return x.Durable
 	}
 	return false
+}
+
+func (x *SetGateRequest) GetProgress() *metapb.SpreadProgress {
+	if x != nil {
+		return x.Progress
+	}
+	return nil
 }
 
 type SetGateResponse struct {
@@ -10975,7 +10989,7 @@ type Request struct {
 	// The W3C traceparent of the client's span, only if that is sampled. Calls other than Stream send
 	// it as the metadata "traceparent". An invalid one is ignored.
 	Traceparent string `protobuf:"bytes,60,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
-	// From a router to a store: the epoch of a StandbyWrite. Routers ignore that of a client.
+	// From a router to a store: the writer's epoch, of the standby mode or of a gate. Routers ignore that of a client.
 	StandbyEpoch  uint64 `protobuf:"varint,61,opt,name=standby_epoch,json=standbyEpoch,proto3" json:"standby_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -12321,7 +12335,10 @@ type ErrorDetail struct {
 	// for a retry, so it undid the write. A quiet transaction with the same ops succeeds.
 	ResultNotKept bool `protobuf:"varint,14,opt,name=result_not_kept,json=resultNotKept,proto3" json:"result_not_kept,omitempty"`
 	// With BUSY from a store: the gate that the request has met. Clients never get it.
-	Gate          *Gate `protobuf:"bytes,15,opt,name=gate,proto3" json:"gate,omitempty"`
+	Gate *Gate `protobuf:"bytes,15,opt,name=gate,proto3" json:"gate,omitempty"`
+	// The limit that the request has met, such as "key", "value" or "reply"; "level" if it waits for a
+	// feature level. docs/operations/troubleshooting.md lists them. Older releases leave it empty.
+	Limit         string `protobuf:"bytes,16,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -12459,6 +12476,13 @@ func (x *ErrorDetail) GetGate() *Gate {
 		return x.Gate
 	}
 	return nil
+}
+
+func (x *ErrorDetail) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
 }
 
 // ErrorTrailer decodes the trailer grpc-status-details-bin, a google.rpc.Status, for libraries that do not.
@@ -13292,11 +13316,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12+\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x17.miruvor.kv.v1.GateKindR\x04kind\x12\x14\n" +
 	"\x05epoch\x18\x03 \x01(\x04R\x05epoch\x12!\n" +
-	"\fnamespace_id\x18\x04 \x01(\x06R\vnamespaceId\"x\n" +
+	"\fnamespace_id\x18\x04 \x01(\x06R\vnamespaceId\"\xb5\x01\n" +
 	"\x0eSetGateRequest\x12'\n" +
 	"\x04gate\x18\x01 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12#\n" +
 	"\rversion_floor\x18\x02 \x01(\x04R\fversionFloor\x12\x18\n" +
-	"\adurable\x18\x03 \x01(\bR\adurable\"\xa1\x01\n" +
+	"\adurable\x18\x03 \x01(\bR\adurable\x12;\n" +
+	"\bprogress\x18\x04 \x01(\v2\x1f.miruvor.meta.v1.SpreadProgressR\bprogress\"\xa1\x01\n" +
 	"\x0fSetGateResponse\x12\x1a\n" +
 	"\baccepted\x18\x01 \x01(\bR\baccepted\x12'\n" +
 	"\x04gate\x18\x02 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12\x17\n" +
@@ -13508,7 +13533,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x03 \x01(\rR\n" +
 	"generation\x12\x12\n" +
-	"\x04term\x18\x04 \x01(\x04R\x04term\"\xb3\x04\n" +
+	"\x04term\x18\x04 \x01(\x04R\x04term\"\xc9\x04\n" +
 	"\vErrorDetail\x12'\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x13.miruvor.kv.v1.KindR\x04kind\x12-\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x15.miruvor.kv.v1.ReasonR\x06reason\x12\x18\n" +
@@ -13528,7 +13553,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\n" +
 	"wrong_type\x18\r \x01(\bR\twrongType\x12&\n" +
 	"\x0fresult_not_kept\x18\x0e \x01(\bR\rresultNotKept\x12'\n" +
-	"\x04gate\x18\x0f \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\"D\n" +
+	"\x04gate\x18\x0f \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12\x14\n" +
+	"\x05limit\x18\x10 \x01(\tR\x05limit\"D\n" +
 	"\fErrorTrailer\x124\n" +
 	"\adetails\x18\x03 \x03(\v2\x1a.miruvor.kv.v1.PackedErrorR\adetails\"Z\n" +
 	"\vPackedError\x12\x19\n" +
@@ -13538,14 +13564,15 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12,\n" +
 	"\x05epoch\x18\x03 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\x12+\n" +
-	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers*\x8c\x01\n" +
+	"\x05peers\x18\x04 \x03(\v2\x15.miruvor.meta.v1.PeerR\x05peers*\xa3\x01\n" +
 	"\tValueType\x12\x15\n" +
 	"\x11VALUE_TYPE_STRING\x10\x00\x12\x13\n" +
 	"\x0fVALUE_TYPE_HASH\x10\x01\x12\x12\n" +
 	"\x0eVALUE_TYPE_SET\x10\x02\x12\x13\n" +
 	"\x0fVALUE_TYPE_ZSET\x10\x03\x12\x13\n" +
 	"\x0fVALUE_TYPE_LIST\x10\x04\x12\x15\n" +
-	"\x11VALUE_TYPE_STREAM\x10\x05*\xa6\x01\n" +
+	"\x11VALUE_TYPE_STREAM\x10\x05\x12\x15\n" +
+	"\x11VALUE_TYPE_BITMAP\x10\x06*\xa6\x01\n" +
 	"\n" +
 	"ExpireWhen\x12\x1b\n" +
 	"\x17EXPIRE_WHEN_UNSPECIFIED\x10\x00\x12\x18\n" +
@@ -13843,8 +13870,9 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*PackedError)(nil),             // 152: miruvor.kv.v1.PackedError
 	(*Successor)(nil),               // 153: miruvor.kv.v1.Successor
 	(*metapb.HashRange)(nil),        // 154: miruvor.meta.v1.HashRange
-	(*metapb.Epoch)(nil),            // 155: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 156: miruvor.meta.v1.Peer
+	(*metapb.SpreadProgress)(nil),   // 155: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 156: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 157: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -13985,175 +14013,176 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	122, // 135: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
 	5,   // 136: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
 	125, // 137: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	125, // 138: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	36,  // 139: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	76,  // 140: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	78,  // 141: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	129, // 142: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	10,  // 143: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	37,  // 144: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	77,  // 145: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	79,  // 146: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	130, // 147: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	134, // 148: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	133, // 149: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	154, // 150: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 151: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	133, // 152: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	102, // 153: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	125, // 154: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	90,  // 155: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	114, // 156: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 157: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	140, // 158: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	141, // 159: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	155, // 160: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	144, // 161: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	13,  // 162: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	15,  // 163: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	17,  // 164: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	19,  // 165: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	90,  // 166: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	21,  // 167: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 168: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	25,  // 169: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	27,  // 170: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	36,  // 171: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	93,  // 172: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	32,  // 173: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	42,  // 174: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	103, // 175: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	45,  // 176: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	53,  // 177: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	56,  // 178: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	60,  // 179: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	57,  // 180: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	62,  // 181: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	65,  // 182: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	69,  // 183: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	81,  // 184: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	84,  // 185: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	67,  // 186: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	135, // 187: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	137, // 188: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	138, // 189: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	123, // 190: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	126, // 191: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	139, // 192: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	143, // 193: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	150, // 194: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 195: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	16,  // 196: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	18,  // 197: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	20,  // 198: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	92,  // 199: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	22,  // 200: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 201: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	26,  // 202: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	28,  // 203: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	37,  // 204: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	94,  // 205: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	33,  // 206: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	44,  // 207: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	105, // 208: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	48,  // 209: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	54,  // 210: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	58,  // 211: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	61,  // 212: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	58,  // 213: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	63,  // 214: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	66,  // 215: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	70,  // 216: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	82,  // 217: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	85,  // 218: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	68,  // 219: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	136, // 220: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	92,  // 221: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	14,  // 222: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	121, // 223: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	127, // 224: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	142, // 225: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	145, // 226: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	146, // 227: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	7,   // 228: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	8,   // 229: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	149, // 230: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	155, // 231: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	153, // 232: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	64,  // 233: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	125, // 234: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	152, // 235: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	150, // 236: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	154, // 237: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	155, // 238: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	156, // 239: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	13,  // 240: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	15,  // 241: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	17,  // 242: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	19,  // 243: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	21,  // 244: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 245: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	25,  // 246: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	27,  // 247: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	29,  // 248: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	36,  // 249: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	42,  // 250: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	86,  // 251: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	88,  // 252: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	95,  // 253: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	97,  // 254: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	106, // 255: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	108, // 256: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	109, // 257: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	110, // 258: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	112, // 259: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	118, // 260: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	115, // 261: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	119, // 262: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	74,  // 263: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	76,  // 264: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	78,  // 265: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	123, // 266: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	128, // 267: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	126, // 268: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	147, // 269: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	147, // 270: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	14,  // 271: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	16,  // 272: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	18,  // 273: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	20,  // 274: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	22,  // 275: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 276: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	26,  // 277: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	28,  // 278: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	30,  // 279: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	37,  // 280: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	44,  // 281: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	87,  // 282: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	89,  // 283: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	96,  // 284: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	99,  // 285: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	107, // 286: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	30,  // 287: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	87,  // 288: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	111, // 289: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	113, // 290: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	87,  // 291: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	116, // 292: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	120, // 293: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	75,  // 294: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	77,  // 295: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	79,  // 296: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	124, // 297: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	131, // 298: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	127, // 299: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	148, // 300: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	148, // 301: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	271, // [271:302] is the sub-list for method output_type
-	240, // [240:271] is the sub-list for method input_type
-	240, // [240:240] is the sub-list for extension type_name
-	240, // [240:240] is the sub-list for extension extendee
-	0,   // [0:240] is the sub-list for field type_name
+	155, // 138: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	125, // 139: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	36,  // 140: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	76,  // 141: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	78,  // 142: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	129, // 143: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	10,  // 144: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	37,  // 145: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	77,  // 146: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	79,  // 147: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	130, // 148: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	134, // 149: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	133, // 150: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	154, // 151: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 152: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	133, // 153: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	102, // 154: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	125, // 155: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	90,  // 156: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	114, // 157: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 158: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	140, // 159: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	141, // 160: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	156, // 161: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	144, // 162: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	13,  // 163: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	15,  // 164: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	17,  // 165: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	19,  // 166: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	90,  // 167: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	21,  // 168: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 169: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	25,  // 170: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	27,  // 171: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	36,  // 172: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	93,  // 173: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	32,  // 174: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	42,  // 175: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	103, // 176: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	45,  // 177: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	53,  // 178: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	56,  // 179: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	60,  // 180: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	57,  // 181: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	62,  // 182: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	65,  // 183: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	69,  // 184: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	81,  // 185: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	84,  // 186: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	67,  // 187: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	135, // 188: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	137, // 189: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	138, // 190: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	123, // 191: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	126, // 192: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	139, // 193: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	143, // 194: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	150, // 195: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 196: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	16,  // 197: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	18,  // 198: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	20,  // 199: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	92,  // 200: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	22,  // 201: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 202: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	26,  // 203: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	28,  // 204: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	37,  // 205: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	94,  // 206: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	33,  // 207: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	44,  // 208: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	105, // 209: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	48,  // 210: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	54,  // 211: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	58,  // 212: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	61,  // 213: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	58,  // 214: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	63,  // 215: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	66,  // 216: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	70,  // 217: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	82,  // 218: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	85,  // 219: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	68,  // 220: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	136, // 221: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	92,  // 222: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	14,  // 223: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	121, // 224: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	127, // 225: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	142, // 226: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	145, // 227: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	146, // 228: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	7,   // 229: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	8,   // 230: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	149, // 231: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	156, // 232: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	153, // 233: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	64,  // 234: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	125, // 235: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	152, // 236: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	150, // 237: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	154, // 238: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	156, // 239: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	157, // 240: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	13,  // 241: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	15,  // 242: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	17,  // 243: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	19,  // 244: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	21,  // 245: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 246: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	25,  // 247: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	27,  // 248: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	29,  // 249: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	36,  // 250: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	42,  // 251: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	86,  // 252: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	88,  // 253: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	95,  // 254: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	97,  // 255: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	106, // 256: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	108, // 257: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	109, // 258: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	110, // 259: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	112, // 260: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	118, // 261: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	115, // 262: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	119, // 263: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	74,  // 264: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	76,  // 265: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	78,  // 266: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	123, // 267: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	128, // 268: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	126, // 269: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	147, // 270: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	147, // 271: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	14,  // 272: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	16,  // 273: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	18,  // 274: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	20,  // 275: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	22,  // 276: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 277: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	26,  // 278: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	28,  // 279: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	30,  // 280: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	37,  // 281: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	44,  // 282: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	87,  // 283: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	89,  // 284: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	96,  // 285: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	99,  // 286: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	107, // 287: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	30,  // 288: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	87,  // 289: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	111, // 290: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	113, // 291: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	87,  // 292: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	116, // 293: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	120, // 294: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	75,  // 295: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	77,  // 296: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	79,  // 297: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	124, // 298: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	131, // 299: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	127, // 300: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	148, // 301: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	148, // 302: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	272, // [272:303] is the sub-list for method output_type
+	241, // [241:272] is the sub-list for method input_type
+	241, // [241:241] is the sub-list for extension type_name
+	241, // [241:241] is the sub-list for extension extendee
+	0,   // [0:241] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }

@@ -2078,6 +2078,112 @@ func (x *DurabilityPlan) GetLeases() LeaseStage {
 	return LeaseStage_LEASE_STAGE_UNSPECIFIED
 }
 
+// SpreadProgress is how far miructl namespace spread is. Routers keep it in memory, and nothing stores it.
+type SpreadProgress struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Spreading.attempt of the run that reports.
+	Attempt uint64 `protobuf:"fixed64,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// How long that run has lasted. It orders the reports of several routers.
+	ElapsedMs uint64 `protobuf:"varint,2,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"`
+	// The counts below are of deleted keys. Otherwise they are of copied ones.
+	Cleaning bool   `protobuf:"varint,3,opt,name=cleaning,proto3" json:"cleaning,omitempty"`
+	Keys     uint64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes    uint64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	// Estimates from the start of the run, or zero if unknown.
+	TotalKeys  uint64 `protobuf:"varint,6,opt,name=total_keys,json=totalKeys,proto3" json:"total_keys,omitempty"`
+	TotalBytes uint64 `protobuf:"varint,7,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
+	// An estimate for this stage, or zero if unknown.
+	LeftMs        uint64 `protobuf:"varint,8,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SpreadProgress) Reset() {
+	*x = SpreadProgress{}
+	mi := &file_metapb_meta_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SpreadProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SpreadProgress) ProtoMessage() {}
+
+func (x *SpreadProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_metapb_meta_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SpreadProgress.ProtoReflect.Descriptor instead.
+func (*SpreadProgress) Descriptor() ([]byte, []int) {
+	return file_metapb_meta_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *SpreadProgress) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *SpreadProgress) GetElapsedMs() uint64 {
+	if x != nil {
+		return x.ElapsedMs
+	}
+	return 0
+}
+
+func (x *SpreadProgress) GetCleaning() bool {
+	if x != nil {
+		return x.Cleaning
+	}
+	return false
+}
+
+func (x *SpreadProgress) GetKeys() uint64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *SpreadProgress) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *SpreadProgress) GetTotalKeys() uint64 {
+	if x != nil {
+		return x.TotalKeys
+	}
+	return 0
+}
+
+func (x *SpreadProgress) GetTotalBytes() uint64 {
+	if x != nil {
+		return x.TotalBytes
+	}
+	return 0
+}
+
+func (x *SpreadProgress) GetLeftMs() uint64 {
+	if x != nil {
+		return x.LeftMs
+	}
+	return 0
+}
+
 // Reads sets how a cluster serves reads. A DurabilityPlan can change it.
 type Reads struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2090,7 +2196,7 @@ type Reads struct {
 
 func (x *Reads) Reset() {
 	*x = Reads{}
-	mi := &file_metapb_meta_proto_msgTypes[19]
+	mi := &file_metapb_meta_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2102,7 +2208,7 @@ func (x *Reads) String() string {
 func (*Reads) ProtoMessage() {}
 
 func (x *Reads) ProtoReflect() protoreflect.Message {
-	mi := &file_metapb_meta_proto_msgTypes[19]
+	mi := &file_metapb_meta_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2115,7 +2221,7 @@ func (x *Reads) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reads.ProtoReflect.Descriptor instead.
 func (*Reads) Descriptor() ([]byte, []int) {
-	return file_metapb_meta_proto_rawDescGZIP(), []int{19}
+	return file_metapb_meta_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Reads) GetLease() bool {
@@ -2286,7 +2392,19 @@ const file_metapb_meta_proto_rawDesc = "" +
 	"\bassigned\x18\x03 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\bassigned\x125\n" +
 	"\acertain\x18\x04 \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\acertain\x129\n" +
 	"\x06change\x18\x05 \x01(\x0e2!.miruvor.meta.v1.DurabilityChangeR\x06change\x123\n" +
-	"\x06leases\x18\x06 \x01(\x0e2\x1b.miruvor.meta.v1.LeaseStageR\x06leases\"\x1d\n" +
+	"\x06leases\x18\x06 \x01(\x0e2\x1b.miruvor.meta.v1.LeaseStageR\x06leases\"\xe8\x01\n" +
+	"\x0eSpreadProgress\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\x06R\aattempt\x12\x1d\n" +
+	"\n" +
+	"elapsed_ms\x18\x02 \x01(\x04R\telapsedMs\x12\x1a\n" +
+	"\bcleaning\x18\x03 \x01(\bR\bcleaning\x12\x12\n" +
+	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x04R\x05bytes\x12\x1d\n" +
+	"\n" +
+	"total_keys\x18\x06 \x01(\x04R\ttotalKeys\x12\x1f\n" +
+	"\vtotal_bytes\x18\a \x01(\x04R\n" +
+	"totalBytes\x12\x17\n" +
+	"\aleft_ms\x18\b \x01(\x04R\x06leftMs\"\x1d\n" +
 	"\x05Reads\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\bR\x05lease*i\n" +
 	"\bPeerRole\x12\x19\n" +
@@ -2348,7 +2466,7 @@ func file_metapb_meta_proto_rawDescGZIP() []byte {
 }
 
 var file_metapb_meta_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_metapb_meta_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_metapb_meta_proto_goTypes = []any{
 	(PeerRole)(0),            // 0: miruvor.meta.v1.PeerRole
 	(StoreState)(0),          // 1: miruvor.meta.v1.StoreState
@@ -2377,23 +2495,24 @@ var file_metapb_meta_proto_goTypes = []any{
 	(*SplitChild)(nil),       // 24: miruvor.meta.v1.SplitChild
 	(*Durability)(nil),       // 25: miruvor.meta.v1.Durability
 	(*DurabilityPlan)(nil),   // 26: miruvor.meta.v1.DurabilityPlan
-	(*Reads)(nil),            // 27: miruvor.meta.v1.Reads
-	nil,                      // 28: miruvor.meta.v1.Store.LabelsEntry
-	nil,                      // 29: miruvor.meta.v1.Store.GivenLabelsEntry
-	nil,                      // 30: miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	nil,                      // 31: miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	(*SpreadProgress)(nil),   // 27: miruvor.meta.v1.SpreadProgress
+	(*Reads)(nil),            // 28: miruvor.meta.v1.Reads
+	nil,                      // 29: miruvor.meta.v1.Store.LabelsEntry
+	nil,                      // 30: miruvor.meta.v1.Store.GivenLabelsEntry
+	nil,                      // 31: miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	nil,                      // 32: miruvor.meta.v1.DirectorySummary.GenerationsEntry
 }
 var file_metapb_meta_proto_depIdxs = []int32{
 	0,  // 0: miruvor.meta.v1.Peer.role:type_name -> miruvor.meta.v1.PeerRole
 	1,  // 1: miruvor.meta.v1.Store.state:type_name -> miruvor.meta.v1.StoreState
-	28, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
-	29, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
+	29, // 2: miruvor.meta.v1.Store.labels:type_name -> miruvor.meta.v1.Store.LabelsEntry
+	30, // 3: miruvor.meta.v1.Store.given_labels:type_name -> miruvor.meta.v1.Store.GivenLabelsEntry
 	12, // 4: miruvor.meta.v1.Store.ancestors:type_name -> miruvor.meta.v1.BootMark
 	12, // 5: miruvor.meta.v1.BootMark.last_active:type_name -> miruvor.meta.v1.BootMark
 	12, // 6: miruvor.meta.v1.DirectorySummary.boots:type_name -> miruvor.meta.v1.BootMark
 	12, // 7: miruvor.meta.v1.DirectorySummary.passive_boot:type_name -> miruvor.meta.v1.BootMark
-	30, // 8: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
-	31, // 9: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
+	31, // 8: miruvor.meta.v1.DirectorySummary.witnessed:type_name -> miruvor.meta.v1.DirectorySummary.WitnessedEntry
+	32, // 9: miruvor.meta.v1.DirectorySummary.generations:type_name -> miruvor.meta.v1.DirectorySummary.GenerationsEntry
 	10, // 10: miruvor.meta.v1.Formation.members:type_name -> miruvor.meta.v1.Peer
 	17, // 11: miruvor.meta.v1.Formation.earlier:type_name -> miruvor.meta.v1.Base
 	17, // 12: miruvor.meta.v1.CopyState.base:type_name -> miruvor.meta.v1.Base
@@ -2436,7 +2555,7 @@ func file_metapb_meta_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_metapb_meta_proto_rawDesc), len(file_metapb_meta_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   24,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

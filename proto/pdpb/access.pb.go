@@ -1827,8 +1827,14 @@ type NamespaceUsage struct {
 	// Some clients that have sent full keys of a namespace of one shard in the last hour. Only for a
 	// caller that may view the cluster.
 	FullKeyClients []string `protobuf:"bytes,61,rep,name=full_key_clients,json=fullKeyClients,proto3" json:"full_key_clients,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Set while spread_runs is, unless a router, the placement driver or miructl is too old for it.
+	SpreadProgress *metapb.SpreadProgress `protobuf:"bytes,62,opt,name=spread_progress,json=spreadProgress,proto3" json:"spread_progress,omitempty"`
+	// Some commands of a namespace of one shard that would have been refused if it were spread, in the last day.
+	SpreadExcesses []*LimitExcess `protobuf:"bytes,63,rep,name=spread_excesses,json=spreadExcesses,proto3" json:"spread_excesses,omitempty"`
+	// The calls of a namespace of one shard in the last day whose ranges would span all shards if it were spread.
+	SpreadRangeUses []*RangeUse `protobuf:"bytes,64,rep,name=spread_range_uses,json=spreadRangeUses,proto3" json:"spread_range_uses,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *NamespaceUsage) Reset() {
@@ -1950,6 +1956,176 @@ func (x *NamespaceUsage) GetFullKeyClients() []string {
 		return x.FullKeyClients
 	}
 	return nil
+}
+
+func (x *NamespaceUsage) GetSpreadProgress() *metapb.SpreadProgress {
+	if x != nil {
+		return x.SpreadProgress
+	}
+	return nil
+}
+
+func (x *NamespaceUsage) GetSpreadExcesses() []*LimitExcess {
+	if x != nil {
+		return x.SpreadExcesses
+	}
+	return nil
+}
+
+func (x *NamespaceUsage) GetSpreadRangeUses() []*RangeUse {
+	if x != nil {
+		return x.SpreadRangeUses
+	}
+	return nil
+}
+
+// LimitExcess sums up the calls of one command that were larger than one limit.
+type LimitExcess struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Command string                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
+	// What the limit counts, such as "bytes written".
+	Limit string `protobuf:"bytes,2,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The limit's value, and the size of the largest call, in that unit.
+	Allowed       uint64 `protobuf:"varint,3,opt,name=allowed,proto3" json:"allowed,omitempty"`
+	Largest       uint64 `protobuf:"varint,4,opt,name=largest,proto3" json:"largest,omitempty"`
+	Count         uint64 `protobuf:"varint,5,opt,name=count,proto3" json:"count,omitempty"`
+	LastMsAgo     uint64 `protobuf:"varint,6,opt,name=last_ms_ago,json=lastMsAgo,proto3" json:"last_ms_ago,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LimitExcess) Reset() {
+	*x = LimitExcess{}
+	mi := &file_pdpb_access_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LimitExcess) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LimitExcess) ProtoMessage() {}
+
+func (x *LimitExcess) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LimitExcess.ProtoReflect.Descriptor instead.
+func (*LimitExcess) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *LimitExcess) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *LimitExcess) GetLimit() string {
+	if x != nil {
+		return x.Limit
+	}
+	return ""
+}
+
+func (x *LimitExcess) GetAllowed() uint64 {
+	if x != nil {
+		return x.Allowed
+	}
+	return 0
+}
+
+func (x *LimitExcess) GetLargest() uint64 {
+	if x != nil {
+		return x.Largest
+	}
+	return 0
+}
+
+func (x *LimitExcess) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *LimitExcess) GetLastMsAgo() uint64 {
+	if x != nil {
+		return x.LastMsAgo
+	}
+	return 0
+}
+
+// RangeUse sums up the calls of one kind over ranges without a whole {tag}.
+type RangeUse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Such as "snapshots".
+	Kind          string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	Count         uint64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
+	LastMsAgo     uint64 `protobuf:"varint,3,opt,name=last_ms_ago,json=lastMsAgo,proto3" json:"last_ms_ago,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RangeUse) Reset() {
+	*x = RangeUse{}
+	mi := &file_pdpb_access_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RangeUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RangeUse) ProtoMessage() {}
+
+func (x *RangeUse) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RangeUse.ProtoReflect.Descriptor instead.
+func (*RangeUse) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *RangeUse) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *RangeUse) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *RangeUse) GetLastMsAgo() uint64 {
+	if x != nil {
+		return x.LastMsAgo
+	}
+	return 0
 }
 
 var File_pdpb_access_proto protoreflect.FileDescriptor
@@ -2088,7 +2264,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
 	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
 	"isolatedIn\x12%\n" +
-	"\x0ereplaced_until\x18\x06 \x01(\x04R\rreplacedUntil\"\xd4\x03\n" +
+	"\x0ereplaced_until\x18\x06 \x01(\x04R\rreplacedUntil\"\xa8\x05\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
@@ -2103,7 +2279,21 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x12eviction_exhausted\x18. \x01(\bR\x11evictionExhausted\x12\x1f\n" +
 	"\vspread_runs\x18< \x01(\bR\n" +
 	"spreadRuns\x12(\n" +
-	"\x10full_key_clients\x18= \x03(\tR\x0efullKeyClients*i\n" +
+	"\x10full_key_clients\x18= \x03(\tR\x0efullKeyClients\x12H\n" +
+	"\x0fspread_progress\x18> \x01(\v2\x1f.miruvor.meta.v1.SpreadProgressR\x0espreadProgress\x12C\n" +
+	"\x0fspread_excesses\x18? \x03(\v2\x1a.miruvor.pd.v1.LimitExcessR\x0espreadExcesses\x12C\n" +
+	"\x11spread_range_uses\x18@ \x03(\v2\x17.miruvor.pd.v1.RangeUseR\x0fspreadRangeUses\"\xa7\x01\n" +
+	"\vLimitExcess\x12\x18\n" +
+	"\acommand\x18\x01 \x01(\tR\acommand\x12\x14\n" +
+	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x18\n" +
+	"\aallowed\x18\x03 \x01(\x04R\aallowed\x12\x18\n" +
+	"\alargest\x18\x04 \x01(\x04R\alargest\x12\x14\n" +
+	"\x05count\x18\x05 \x01(\x04R\x05count\x12\x1e\n" +
+	"\vlast_ms_ago\x18\x06 \x01(\x04R\tlastMsAgo\"T\n" +
+	"\bRangeUse\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x1e\n" +
+	"\vlast_ms_ago\x18\x03 \x01(\x04R\tlastMsAgo*i\n" +
 	"\rKeyspaceState\x12\x1e\n" +
 	"\x1aKEYSPACE_STATE_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17KEYSPACE_STATE_CHECKING\x10\x01\x12\x1b\n" +
@@ -2138,7 +2328,7 @@ func file_pdpb_access_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_pdpb_access_proto_goTypes = []any{
 	(KeyspaceState)(0),             // 0: miruvor.pd.v1.KeyspaceState
 	(SpreadStage)(0),               // 1: miruvor.pd.v1.SpreadStage
@@ -2166,8 +2356,11 @@ var file_pdpb_access_proto_goTypes = []any{
 	(*ListNamespacesResponse)(nil), // 23: miruvor.pd.v1.ListNamespacesResponse
 	(*NamespaceStatus)(nil),        // 24: miruvor.pd.v1.NamespaceStatus
 	(*NamespaceUsage)(nil),         // 25: miruvor.pd.v1.NamespaceUsage
-	(*metapb.Durability)(nil),      // 26: miruvor.meta.v1.Durability
-	(*metapb.HashRange)(nil),       // 27: miruvor.meta.v1.HashRange
+	(*LimitExcess)(nil),            // 26: miruvor.pd.v1.LimitExcess
+	(*RangeUse)(nil),               // 27: miruvor.pd.v1.RangeUse
+	(*metapb.Durability)(nil),      // 28: miruvor.meta.v1.Durability
+	(*metapb.HashRange)(nil),       // 29: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),  // 30: miruvor.meta.v1.SpreadProgress
 }
 var file_pdpb_access_proto_depIdxs = []int32{
 	6,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
@@ -2175,7 +2368,7 @@ var file_pdpb_access_proto_depIdxs = []int32{
 	10, // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
 	4,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
 	0,  // 4: miruvor.pd.v1.AccessPolicy.keyspaces:type_name -> miruvor.pd.v1.KeyspaceState
-	26, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
+	28, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
 	10, // 6: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
 	5,  // 7: miruvor.pd.v1.Namespace.spreading:type_name -> miruvor.pd.v1.Spreading
 	1,  // 8: miruvor.pd.v1.Spreading.stage:type_name -> miruvor.pd.v1.SpreadStage
@@ -2195,24 +2388,27 @@ var file_pdpb_access_proto_depIdxs = []int32{
 	24, // 22: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
 	4,  // 23: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
 	25, // 24: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
-	27, // 25: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
-	11, // 26: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	13, // 27: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	15, // 28: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	18, // 29: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	20, // 30: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	22, // 31: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
-	12, // 32: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	14, // 33: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	16, // 34: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	19, // 35: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	21, // 36: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	23, // 37: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
-	32, // [32:38] is the sub-list for method output_type
-	26, // [26:32] is the sub-list for method input_type
-	26, // [26:26] is the sub-list for extension type_name
-	26, // [26:26] is the sub-list for extension extendee
-	0,  // [0:26] is the sub-list for field type_name
+	29, // 25: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
+	30, // 26: miruvor.pd.v1.NamespaceUsage.spread_progress:type_name -> miruvor.meta.v1.SpreadProgress
+	26, // 27: miruvor.pd.v1.NamespaceUsage.spread_excesses:type_name -> miruvor.pd.v1.LimitExcess
+	27, // 28: miruvor.pd.v1.NamespaceUsage.spread_range_uses:type_name -> miruvor.pd.v1.RangeUse
+	11, // 29: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	13, // 30: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	15, // 31: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	18, // 32: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	20, // 33: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	22, // 34: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	12, // 35: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	14, // 36: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	16, // 37: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	19, // 38: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	21, // 39: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	23, // 40: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	35, // [35:41] is the sub-list for method output_type
+	29, // [29:35] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }
@@ -2229,7 +2425,7 @@ func file_pdpb_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_access_proto_rawDesc), len(file_pdpb_access_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   23,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

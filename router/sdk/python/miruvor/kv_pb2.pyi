@@ -23,6 +23,7 @@ class _ValueTypeEnumTypeWrapper(google.protobuf.internal.enum_type_wrapper._Enum
     VALUE_TYPE_ZSET: _ValueType.ValueType  # 3
     VALUE_TYPE_LIST: _ValueType.ValueType  # 4
     VALUE_TYPE_STREAM: _ValueType.ValueType  # 5
+    VALUE_TYPE_BITMAP: _ValueType.ValueType  # 6
 class ValueType(_ValueType, metaclass=_ValueTypeEnumTypeWrapper):
     pass
 
@@ -32,6 +33,7 @@ VALUE_TYPE_SET: ValueType.ValueType  # 2
 VALUE_TYPE_ZSET: ValueType.ValueType  # 3
 VALUE_TYPE_LIST: ValueType.ValueType  # 4
 VALUE_TYPE_STREAM: ValueType.ValueType  # 5
+VALUE_TYPE_BITMAP: ValueType.ValueType  # 6
 global___ValueType = ValueType
 
 
@@ -1607,6 +1609,7 @@ class ErrorDetail(google.protobuf.message.Message):
     NOW_MS_FIELD_NUMBER: builtins.int
     WRONG_TYPE_FIELD_NUMBER: builtins.int
     RESULT_NOT_KEPT_FIELD_NUMBER: builtins.int
+    LIMIT_FIELD_NUMBER: builtins.int
     kind: global___Kind.ValueType
     reason: global___Reason.ValueType
     message: typing.Text
@@ -1617,6 +1620,7 @@ class ErrorDetail(google.protobuf.message.Message):
     now_ms: builtins.int
     wrong_type: builtins.bool
     result_not_kept: builtins.bool
+    limit: typing.Text
     def __init__(self,
         *,
         kind: global___Kind.ValueType = ...,
@@ -1629,8 +1633,9 @@ class ErrorDetail(google.protobuf.message.Message):
         now_ms: builtins.int = ...,
         wrong_type: builtins.bool = ...,
         result_not_kept: builtins.bool = ...,
+        limit: typing.Text = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["kind",b"kind","message",b"message","now_ms",b"now_ms","reason",b"reason","result_not_kept",b"result_not_kept","retry_after_ms",b"retry_after_ms","shard",b"shard","store",b"store","term",b"term","wrong_type",b"wrong_type"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["kind",b"kind","limit",b"limit","message",b"message","now_ms",b"now_ms","reason",b"reason","result_not_kept",b"result_not_kept","retry_after_ms",b"retry_after_ms","shard",b"shard","store",b"store","term",b"term","wrong_type",b"wrong_type"]) -> None: ...
 global___ErrorDetail = ErrorDetail
 
 class ErrorTrailer(google.protobuf.message.Message):
