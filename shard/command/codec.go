@@ -44,7 +44,7 @@ const (
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
 
-	standbyBit = 0b1000_0000 // set in the kind byte if Command.StandbyEpoch is not zero
+	epochBit = 0b1000_0000 // set in the kind byte if Command.WriterEpoch is not zero
 
 	guardBits     = 0b0000_0111
 	previousBit   = 0b0000_1000
@@ -87,8 +87,8 @@ func AppendHeader(b []byte, h Header) []byte {
 // AppendTo encodes the command, and appends it to the log entry that is being built in b.
 func (c *Command) AppendTo(b []byte) []byte {
 	kind := byte(c.Kind)
-	if c.StandbyEpoch != 0 {
-		kind |= standbyBit
+	if c.WriterEpoch != 0 {
+		kind |= epochBit
 	}
 	b = append(b, kind, c.flags())
 	b = appendBytes(b, c.Key)
@@ -138,8 +138,8 @@ func (c *Command) AppendTo(b []byte) []byte {
 		b = binary.AppendUvarint(b, s.AnsweredBelow)
 		b = binary.AppendUvarint(b, s.FirstSent)
 	}
-	if c.StandbyEpoch != 0 {
-		b = binary.AppendUvarint(b, c.StandbyEpoch)
+	if c.WriterEpoch != 0 {
+		b = binary.AppendUvarint(b, c.WriterEpoch)
 	}
 	return b
 }
@@ -165,7 +165,7 @@ func (c *Command) flags() byte {
 // Size bounds the bytes that AppendTo adds for the command.
 func (c *Command) Size() int {
 	size := commandHeadMax + len(c.Key) + len(c.Value) + len(c.Condition.Value)
-	if c.StandbyEpoch != 0 {
+	if c.WriterEpoch != 0 {
 		size += binary.MaxVarintLen64
 	}
 	if c.Step != nil {
@@ -260,8 +260,8 @@ func (d *Decoder) command(c *Command) {
 		d.fail("kind %d with flags %#x in format 1", kind, flags)
 		return
 	}
-	hasEpoch := kind&standbyBit != 0
-	kind &^= standbyBit
+	hasEpoch := kind&epochBit != 0
+	kind &^= epochBit
 	*c = Command{Kind: kind, ReturnPrevious: flags&previousBit != 0, Atomic: flags&atomicBit != 0, Key: d.bytes()}
 	switch kinds[kind].operands {
 	case valueOnly:
@@ -306,7 +306,7 @@ func (d *Decoder) command(c *Command) {
 		c.Session = Session{d.uint64(), d.uvarint(), d.uvarint(), d.uvarint()}
 	}
 	if hasEpoch {
-		if c.StandbyEpoch = d.uvarint(); c.StandbyEpoch == 0 {
+		if c.WriterEpoch = d.uvarint(); c.WriterEpoch == 0 {
 			d.fail("a standby's epoch of 0")
 		}
 	}
@@ -322,7 +322,7 @@ func (d *Decoder) writes(c *Command) {
 	}
 	c.Writes = d.Buffers.newWrites(int(n))
 	for i := range c.Writes {
-		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches() || d.rest[0]&standbyBit != 0) {
+		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches() || d.rest[0]&epochBit != 0) {
 			d.fail("a batch in a batch")
 		}
 		if d.err != nil {

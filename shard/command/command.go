@@ -119,12 +119,11 @@ type Command struct {
 	Condition Condition
 	Expiry    Expiry
 	Session   Session
-	// StandbyEpoch is set only in writes that are copied from a primary cluster to its standby. It keeps a delayed
-	// write from overwriting newer data (B13). The copying process repeatedly raises a counter in the shard,
-	// Mode.Epoch. The shard refuses the write unless StandbyEpoch equals that counter.
-	// A write passes a [Gate] in the same way.
-	StandbyEpoch uint64
-	Writes       []Command
+	// WriterEpoch names the writer of a copy: the process that feeds a standby, or a job behind a [Gate]. It is zero for
+	// clients. The shard accepts the write only while its mode or the key's gate has this epoch, so a delayed write
+	// cannot overwrite newer data (B13, G1). [RecallEpoch] is the epoch of no writer.
+	WriterEpoch uint64
+	Writes      []Command
 	// Step holds the operands of a step of a transaction over shards. It is nil for all other kinds of commands.
 	Step *Step
 }

@@ -28,8 +28,11 @@ const (
 // attempt if there is one (G9).
 const RecallEpoch = math.MaxUint64
 
+// IsRecall reports whether the command has [RecallEpoch].
+func (c *Command) IsRecall() bool { return c.WriterEpoch == RecallEpoch }
+
 // Gate keeps clients from one prefix of a namespace that is being spread. Only a write that has the gate's epoch in
-// Command.StandbyEpoch passes (G1).
+// Command.WriterEpoch passes (G1).
 type Gate struct {
 	Prefix      string
 	Kind        GateKind
@@ -158,7 +161,7 @@ func (s Gates) With(next Gate) Gates {
 }
 
 func (c *Command) checkSetGate() error {
-	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) || c.StandbyEpoch != 0 {
+	if len(c.Key) > 0 || c.ReturnPrevious || c.Condition.Guard != Unguarded || c.Session != (Session{}) || c.WriterEpoch != 0 {
 		return errors.New("setting a gate takes no key, condition or session")
 	}
 	if c.Number < 0 || c.Number > maxVersionFloor {

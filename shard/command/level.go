@@ -19,7 +19,7 @@ func (c *Command) Level() level.Level {
 		return level.Deltas
 	}
 	needed := c.Kind.Level()
-	if c.StandbyEpoch != 0 {
+	if c.WriterEpoch != 0 {
 		needed = level.Modes
 	}
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {

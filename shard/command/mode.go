@@ -16,7 +16,7 @@ const (
 	// ReadOnly accepts no writes.
 	ReadOnly
 	// Standby accepts only writes that are copied from the primary cluster. The copying process repeatedly raises the
-	// counter Mode.Epoch, and each write must carry the current value in Command.StandbyEpoch. A delayed write with
+	// counter Mode.Epoch, and each write must carry the current value in Command.WriterEpoch. A delayed write with
 	// an old value is refused, and so cannot overwrite newer data.
 	Standby
 )

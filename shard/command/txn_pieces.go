@@ -36,7 +36,7 @@ func (c *Command) Piece() Piece {
 
 func (c *Command) checkPiece() error {
 	switch {
-	case c.ReturnPrevious || c.Condition.Guard != Unguarded || c.StandbyEpoch != 0:
+	case c.ReturnPrevious || c.Condition.Guard != Unguarded || c.WriterEpoch != 0:
 		return errors.New("a piece of a transaction takes no condition or epoch, and returns nothing")
 	case len(c.Value) < pieceHeadBytes || c.Number < 0 || c.Number >= maxPieces:
 		return fmt.Errorf("a piece of a transaction needs an ID, and a number below %d", maxPieces)

@@ -19,7 +19,7 @@ import (
 // stops at a locked range.
 func (m *Machine) deleteRange(c *command.Command) (effect.Outcome, error) {
 	limit, bytesLeft := int(c.Number), math.MaxInt
-	if c.StandbyEpoch != 0 && m.state.Level >= level.Spread { // Only clients are promised that a whole step is atomic.
+	if c.WriterEpoch != 0 && m.state.Level >= level.Spread { // Only clients are promised that a whole step is atomic.
 		bytesLeft = maxDeletedBytes
 	}
 	end, locked := c.Value, m.firstLock(c.Key, c.Value)

@@ -12,7 +12,7 @@ import (
 // The check runs when the command is applied, so no outdated router or delayed request can bypass it. The caller
 // checks for retries first, so the retry of an applied write still gets its stored outcome.
 func (m *Machine) admit(c *command.Command) (why effect.Refusal, reply string) {
-	if c.StandbyEpoch == command.RecallEpoch && m.state.Level >= level.Spread {
+	if c.IsRecall() && m.state.Level >= level.Spread {
 		return effect.NotRecalled, ""
 	}
 	if m.state.Gates == "" {
@@ -21,9 +21,9 @@ func (m *Machine) admit(c *command.Command) (why effect.Refusal, reply string) {
 	switch g := m.gateOf(c); {
 	case g.Kind == command.GateOpen:
 		return m.refusalByMode(c), ""
-	case c.StandbyEpoch == 0:
+	case c.WriterEpoch == 0:
 		return effect.Gated, string(g.Encode())
-	case c.StandbyEpoch != g.Epoch:
+	case c.WriterEpoch != g.Epoch:
 		return effect.StaleStandby, ""
 	case m.state.Mode.Kind != command.ReadWrite:
 		return effect.ReadOnly, ""

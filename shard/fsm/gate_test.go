@@ -19,12 +19,12 @@ func (x *modeRig) gate(kind command.GateKind, epoch uint64) bool {
 func (x *modeRig) wantGateOutcome(c command.Command, want effect.Refusal) {
 	x.t.Helper()
 	if got := x.do(c).Refusal; got != want {
-		x.t.Errorf("kind %d with epoch %d has the refusal %d, want %d", c.Kind, c.StandbyEpoch, got, want)
+		x.t.Errorf("kind %d with epoch %d has the refusal %d, want %d", c.Kind, c.WriterEpoch, got, want)
 	}
 }
 
 func gatedPut(epoch, sequence uint64) command.Command {
-	c := command.Command{Kind: command.Put, Key: []byte(gatedPrefix + "0:k"), StandbyEpoch: epoch}
+	c := command.Command{Kind: command.Put, Key: []byte(gatedPrefix + "0:k"), WriterEpoch: epoch}
 	if sequence != 0 {
 		c.Session = command.Session{Client: 1, Sequence: sequence, FirstSent: modeTimeMs}
 	}
@@ -117,7 +117,7 @@ func TestOnlyAJobsRangeDeletionEndsAfterAMegabyte(t *testing.T) {
 				gate := command.Gate{Prefix: gatedPrefix, Kind: command.GateLoading, Epoch: 1}
 				h.expect(0, command.Command{Kind: command.SetGate, Value: []byte(gate.Encode())})
 			}
-			step := command.Command{Kind: command.DeleteRange, Key: []byte(gatedPrefix), Value: []byte("{__ns:shop__~"), Number: 9, StandbyEpoch: uint64(epoch)}
+			step := command.Command{Kind: command.DeleteRange, Key: []byte(gatedPrefix), Value: []byte("{__ns:shop__~"), Number: 9, WriterEpoch: uint64(epoch)}
 			if got := h.expect(0, step); got.Deleted != want.Deleted || got.ResumeKey != want.ResumeKey {
 				t.Errorf("unflushed %04b, epoch %d: got %+v, want %d keys and the resume key %q", unflushed, epoch, got, want.Deleted, want.ResumeKey)
 			}

@@ -9,9 +9,9 @@ import (
 // otherwise the reason for refusing it.
 func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 	switch mode := &m.state.Mode; {
-	case c.StandbyEpoch != 0 && (mode.Kind != command.Standby || mode.Epoch != c.StandbyEpoch):
+	case c.WriterEpoch != 0 && (mode.Kind != command.Standby || mode.Epoch != c.WriterEpoch):
 		return effect.StaleStandby
-	case c.StandbyEpoch != 0, mode.Kind == command.ReadWrite, !c.ChangesKeys():
+	case c.WriterEpoch != 0, mode.Kind == command.ReadWrite, !c.ChangesKeys():
 		return 0
 	case mode.Kind == command.Standby:
 		return effect.Standby

@@ -59,7 +59,7 @@ func (x *modeRig) set(kind command.ModeKind, epoch, floor uint64) bool {
 }
 
 func putAtEpoch(epoch uint64) command.Command {
-	return command.Command{Kind: command.Put, Key: []byte("k"), StandbyEpoch: epoch}
+	return command.Command{Kind: command.Put, Key: []byte("k"), WriterEpoch: epoch}
 }
 
 func TestAReadOnlyShardRefusesEveryWriteOfAClient(t *testing.T) {

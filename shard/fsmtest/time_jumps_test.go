@@ -180,7 +180,7 @@ func TestAStandbyKeepsItsExpiriesAndReportsNone(t *testing.T) {
 	s.Apply(command.Command{Kind: command.SetMode, Value: command.Mode{Kind: command.Standby, Epoch: 1}.AppendTo(nil)}, futureMs)
 	s.advance(futureMs)
 	s.repair(t, presentMs)
-	s.Apply(command.Command{Kind: command.Put, Key: []byte("kept"), Expiry: until(futureMs + 60_000), StandbyEpoch: 1}, presentMs)
+	s.Apply(command.Command{Kind: command.Put, Key: []byte("kept"), Expiry: until(futureMs + 60_000), WriterEpoch: 1}, presentMs)
 	s.wantExpiries(t, map[string]uint64{"kept": futureMs + 60_000})
 	s.wantRedated(t, 0, 1)
 	if got := s.machine.Timeline().EarlyExpiries; len(got) > 0 {

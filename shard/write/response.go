@@ -176,3 +176,10 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	}
 	return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the command was refused for a reason (%d) that this version does not know", why)
 }
+
+// FoundNoOutcome reports whether the answer to a write with [command.RecallEpoch] says that the shard has applied no
+// attempt of it (G9). A shard also answers so if it has stored only its own part of a batch, which it has then applied
+// in the new layout.
+func FoundNoOutcome(d *kvpb.ErrorDetail) bool {
+	return d.GetReason() == kvpb.Reason_REASON_INVALID_ARGUMENT && !d.IsOutcome()
+}

@@ -72,7 +72,7 @@ type Result struct {
 // for a read, and for an operation, condition or expiry that this build does not know.
 func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
 	c, ok = commandOfCall(r)
-	c.StandbyEpoch = r.StandbyEpoch
+	c.WriterEpoch = r.StandbyEpoch
 	return c, ok
 }
 

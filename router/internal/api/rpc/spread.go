@@ -17,7 +17,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/parts"
-	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -77,7 +76,7 @@ func (s *service) deleteGated(r *kvpb.DeleteRangeRequest, stream grpc.ServerStre
 	if len(r.Prefix) > 0 {
 		keys = guard.Span{Start: r.Prefix, End: kvpb.PrefixEnd(r.Prefix)}
 	}
-	err := s.config.Scanner.DeleteRange(guard.ForStandby(ctx, r.GateEpoch), r, stream.Send)
+	err := s.config.Scanner.DeleteRange(guard.ForWriter(ctx, r.GateEpoch), r, stream.Send)
 	caller.Audit("delete_range", keys.String(), err)
 	return err
 }
@@ -111,7 +110,7 @@ func (s *service) recall(ctx context.Context, keys *plainkeys.Keyspace, plain *k
 		return kvpb.ErrorResponse(d)
 	}
 	responses := make(chan *kvpb.Response, 1)
-	s.calls.Dispatcher.StartPinned(guard.ForStandby(ctx, command.RecallEpoch), dispatch.Pinned{
+	s.calls.Dispatcher.StartPinned(guard.ForRecall(ctx), dispatch.Pinned{
 		Pin: parts.PinOf(table.Find(anyKey)), Request: write.ToOneShard(r), Deadline: s.calls.Deadline(ctx),
 		Respond: func(r *kvpb.Response) { responses <- r },
 		Moved: func(*parts.Doubt) {
@@ -119,8 +118,7 @@ func (s *service) recall(ctx context.Context, keys *plainkeys.Keyspace, plain *k
 		},
 	})
 	stored := <-responses
-	// The shard also answers so if it has stored only its part of a batch, which it has then applied in the new layout.
-	if d := stored.GetError(); d.GetReason() == kvpb.Reason_REASON_INVALID_ARGUMENT && !d.IsOutcome() {
+	if write.FoundNoOutcome(stored.GetError()) {
 		return nil
 	}
 	stored = write.FromOneShard(r.GetTxn(), stored)

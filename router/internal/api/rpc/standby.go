@@ -84,7 +84,7 @@ func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest)
 	if d := guard.From(ctx).AuthorizeAdmin("standby_write"); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	ctx = guard.ForStandby(ctx, r.Epoch)
+	ctx = guard.ForWriter(ctx, r.Epoch)
 	switch {
 	case r.Epoch == 0:
 	case r.GetBatchWrite() != nil && !r.GetBatchWrite().Atomic:

@@ -176,7 +176,7 @@ func (f *flight) send(table *routes.Table) {
 	c.Request.Call = f.req.Call
 	c.Request.Session = f.session()
 	if f.caller != nil { // the steps of a transaction have no caller
-		c.Request.StandbyEpoch = f.caller.StandbyEpoch()
+		c.Request.StandbyEpoch = f.caller.WriterEpoch()
 	}
 	c.Request.LongestValue = f.valueLimit()
 	if f.readLocally(c) {

@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/command"
 )
 
 // Caller is the client of a connection or call. It is safe for concurrent use.
@@ -36,11 +37,7 @@ type Caller struct {
 	claimed atomic.Pointer[view]
 
 	defaultNamespace string // the namespace for a caller that has none of its own
-	// standbyEpoch is set only for the caller that copies a primary cluster's writes into this standby cluster.
-	//
-	// A counter increases whenever the cluster changes its mode, for example to read-only or standby. standbyEpoch is
-	// the counter's value from when the cluster became a standby. It is unrelated to a shard's epoch.
-	standbyEpoch uint64
+	writerEpoch      uint64 // the epoch that was passed to ForWriter
 
 	selection *selection   // the namespace and database that were passed to Select; may be nil
 	fullKeyAt atomic.Int64 // the Unix time at which NoteFullKeys last recorded the caller
@@ -306,19 +303,19 @@ func With(ctx context.Context, c *Caller) context.Context {
 // Trusted returns a context for the router's own requests, which need no rights and use no quota.
 func Trusted(ctx context.Context) context.Context { return With(ctx, fixed(nil)) }
 
-// ForStandby returns a context for the writes that a standby cluster copies from its primary. They need no
-// permissions and use no quota, because the primary has already checked them.
-func ForStandby(ctx context.Context, epoch uint64) context.Context {
+// ForWriter returns a context for the writes of a copy, into a standby or behind a gate. They need no permissions and
+// use no quota, because the originals were checked. Shards accept them only with the writer's current epoch.
+func ForWriter(ctx context.Context, epoch uint64) context.Context {
 	c := fixed(nil)
-	c.standbyEpoch = epoch
+	c.writerEpoch = epoch
 	return With(ctx, c)
 }
 
-// StandbyEpoch returns the epoch that was passed to ForStandby, or zero for an ordinary caller.
-//
-// This epoch is unrelated to a shard's. It is a counter that increases whenever the cluster changes its mode, for
-// example to read-only or standby. The result is its value from when the cluster became a standby.
-func (c *Caller) StandbyEpoch() uint64 { return c.standbyEpoch }
+// ForRecall returns a context for a write that has no effect, and only asks for its stored outcome (G9).
+func ForRecall(ctx context.Context) context.Context { return ForWriter(ctx, command.RecallEpoch) }
+
+// WriterEpoch returns the epoch that was passed to ForWriter, or zero for an ordinary caller.
+func (c *Caller) WriterEpoch() uint64 { return c.writerEpoch }
 
 // From returns the Caller that a context carries. If the context has none, From returns a Caller whose requests are
 // all refused.

@@ -3,7 +3,6 @@ package job
 import (
 	"bytes"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -39,14 +39,12 @@ func (r *Restore) raiseVersions(ctx context.Context, kv *client.Client) error {
 		r.report(skipped)
 		return nil
 	}
-	// All shards accept the opening of a prefix that has no gate. The target's may have one, from a removed namespace.
-	unusedPrefix := keyspace.Namespace{Name: "versions-" + rand.Text(), Spread: true}.Prefix()
-	_, err := bulk.Retry(ctx, bulk.Options{Patience: r.Options.Patience}, new(bulk.Progress), func() (*kvpb.SetGateResponse, error) {
-		all, err := kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: unusedPrefix}})
+	_, err := bulk.Retry(ctx, bulk.Options{Patience: r.Options.Patience}, new(bulk.Progress), func() (uint64, error) {
+		highest, err := admin.HighestVersion(ctx, kv)
 		if err != nil || r.Options.DryRun {
-			return nil, err
+			return highest, err
 		}
-		return kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: unusedPrefix, Epoch: 1}, VersionFloor: max(all.Version, r.Options.Census.Version)})
+		return highest, admin.RaiseVersions(ctx, kv, max(highest, r.Options.Census.Version))
 	})
 	if failed, ok := errors.AsType[*client.Error](err); ok && failed.Reason == kvpb.Reason_REASON_PERMISSION_DENIED {
 		skipped.Note = "it needs the role admin"
