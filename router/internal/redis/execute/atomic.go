@@ -95,22 +95,3 @@ func (e *Executor) startPerKey(c *Client, requests []Request) {
 func (e *Executor) startSharedRead(c *Client, r Request) {
 	e.config.Store.StartTxn(c.Context, r.Request, transact.Options{}, func(result transact.Result) { r.Respond(result.Response) })
 }
-
-// NthRead returns the response to read number n of a Txn that combines the reads of several commands. "ops" is the
-// Txn, and "all" is the Txn's response.
-//
-// The shard may have refused the Txn, because its response was too large or the feature level too low. NthRead then
-// sends read number n alone, and waits for the response. Call NthRead in order, just before writing each reply, so
-// that only one large response is in memory at a time.
-func (e *Executor) NthRead(c *Client, ops *kvpb.TxnRequest, all *kvpb.Response, n int) (response *kvpb.Response, ranAlone bool) {
-	if all.GetError() == nil {
-		return write.FromTxn(all.GetTxn().Answers[n]), false
-	}
-	if !sharedRead.leadsTo(perKey, all) {
-		return all, false
-	}
-	responses := make(chan *kvpb.Response, 1)
-	alone := &kvpb.Request{Call: &kvpb.Request_Get{Get: ops.ThenOps[n].GetGet()}}
-	e.Start(c, Command{Request: Request{Request: alone, Respond: func(r *kvpb.Response) { responses <- r }}, MayReadMuch: true})
-	return <-responses, true
-}

@@ -198,7 +198,7 @@ func (r *chainedRequests) run(ctx context.Context, tx *optimistic.Tx) error {
 			return err
 		}
 		size += response.SizeVT()
-		if !r.hold(size) {
+		if mayHaveMetLimit(tx, response) || !r.hold(size) {
 			return errLeftChain
 		}
 		r.responses = append(r.responses, response)

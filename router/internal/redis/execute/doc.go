@@ -5,7 +5,7 @@
 //
 // Two other packages take part in that choice:
 //
-//   - Package resp decides when to join the commands of an ordered pipeline into one Txn. If that Txn is refused,
+//   - Package resp decides when to merge the commands of a pipeline into one request. If that request is refused,
 //     resp asks RunsPerCommand whether to run them one by one. Package resp also tries an EXEC with APPEND as a Txn
 //     first, and as a job if that is refused.
 //   - Package optimistic decides how a job commits, and has its own fallbacks. It may restrict a round to one
@@ -28,5 +28,6 @@
 //	how requests share the commits of scripts              chain.go
 //	how MSET, MGET and DEL become one Txn, or run per key  atomic.go
 //	how pipelined reads share one Txn                      atomic.go
+//	when merged commands must run alone                    merged.go
 //	the conflicts allowed before falling back to locks     limits.go
 package execute

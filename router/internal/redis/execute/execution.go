@@ -45,6 +45,7 @@ type execution struct {
 	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
 	// does not start as a job unless it has to, because a job's response has no versions.
 	needsVersions bool
+	merged        bool
 
 	strategy strategy
 	// queuedAt is when the command first became a job, or zero if it never has.
@@ -53,6 +54,8 @@ type execution struct {
 	noMoreJobs bool
 	// exceedsStore is true once a store has refused the request itself as too large.
 	exceedsStore bool
+	// resultNotKept is true once a store has refused the request because of its result (C12).
+	resultNotKept bool
 	// jobRefusal is the error of the command's last job.
 	jobRefusal *kvpb.ErrorDetail
 	longReads  int
@@ -124,6 +127,11 @@ func (x *execution) handleResponse(r *kvpb.Response) { x.handle(transact.Result{
 // must not block.
 func (x *execution) handle(result transact.Result) {
 	why := refusalOf(result)
+	if x.failedForMerging(why) {
+		x.finish(kvpb.ErrorResponse(kvpb.DetailOf(errCannotShare)))
+		return
+	}
+	x.resultNotKept = x.resultNotKept || why == transact.ResultNotKept
 	if why == transact.TooLarge && (x.strategy == direct || x.strategy == persistent) {
 		x.exceedsStore = true
 	}

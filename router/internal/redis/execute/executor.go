@@ -105,6 +105,8 @@ type Command struct {
 	// SharedRead is true if the request is a read-only Txn that combines the reads of several commands. The Executor
 	// then sends it in a way that needs no Raft log entry.
 	SharedRead bool
+	// Merged is true if the request combines several commands of a pipeline. Pass its response to RunsPerCommand.
+	Merged bool
 }
 
 // Request pairs a request with the callback for its response. The request's permissions have already been checked.
@@ -132,7 +134,7 @@ func (e *Executor) Start(c *Client, cmd Command) {
 	case cmd.AnyKeys, cmd.WritesOps, cmd.MayReadMuch, cmd.MayReturnMuch, edits.repeated:
 		x := e.newExecution(c, cmd.Request)
 		x.anyKeys, x.mayReadMuch, x.edits = cmd.AnyKeys, cmd.MayReadMuch, edits
-		x.mayReturnMuch = cmd.MayReturnMuch
+		x.mayReturnMuch, x.merged = cmd.MayReturnMuch, cmd.Merged
 		if !cmd.AnyKeys {
 			x.ops, x.needsVersions = cmd.WritesOps, cmd.NeedsVersions
 		}
@@ -142,6 +144,14 @@ func (e *Executor) Start(c *Client, cmd Command) {
 	default:
 		e.config.Store.Start(c.Context, cmd.Request.Request, cmd.Respond)
 	}
+}
+
+// Do is like Start for a single request, but waits for the response and returns it. It ignores Request.Respond.
+func (e *Executor) Do(c *Client, cmd Command) *kvpb.Response {
+	responses := make(chan *kvpb.Response, 1)
+	cmd.Respond = func(r *kvpb.Response) { responses <- r }
+	e.Start(c, cmd)
+	return <-responses
 }
 
 // submit fills in the client's identity in a job, and passes the job to the runner.

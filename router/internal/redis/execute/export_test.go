@@ -10,7 +10,7 @@ type Strategy = strategy
 
 const (
 	Direct, Queued, OnlyQueued, Persistent, Editing = direct, queued, onlyQueued, persistent, editing
-	SharedRead, PerKey, Joined, Chained, PerCommand = sharedRead, perKey, joined, chained, perCommand
+	PerKey, Joined, Chained, PerCommand             = perKey, joined, chained, perCommand
 	LongRead, Located                               = longRead, located
 	StrategyCount                                   = strategyCount
 )

@@ -120,6 +120,9 @@ func (x *execution) runIn(tx *optimistic.Tx) (*kvpb.Response, error) {
 	if x.mayReturnMuch && response.GetError().GetReason() == kvpb.Reason_REASON_TOO_LARGE {
 		return x.runEach(tx, txn)
 	}
+	if err == nil && x.merged && mayHaveMetLimit(tx, response) {
+		return nil, errCannotShare
+	}
 	return response, err
 }
 

@@ -32,13 +32,11 @@ const (
 	longRead
 	// located finds the matches of an LREM or LINSERT by a long read, and then writes if the list has not changed.
 	located
-	// sharedRead runs the reads of several commands as one read-only Txn (atomic.go).
-	sharedRead
 	// perKey sends each request of the command by itself, which is not atomic (atomic.go).
 	perKey
-	// joined is the strategy that combines consecutive commands of a pipeline into one Txn, so that they take effect
-	// in order (X28). Package resp builds the Txn, and this package runs it like any other request. If the Txn is
-	// refused in the end, the commands may be retried one by one.
+	// joined is the strategy that merges commands of a pipeline into one request: those on one key, or consecutive ones
+	// that must take effect in order (X28). Package resp builds the request, and this package runs it like any other.
+	// If it is refused in the end, the commands may be retried one by one (merged.go).
 	joined
 	// chained runs consecutive commands of a pipeline as jobs of one queue, so that they share commits (chain.go).
 	chained
@@ -89,9 +87,7 @@ var transitions = []transition{
 	// Only a job can hold back the writers that keep changing the list (X18), or has the limits for very many matches.
 	{located, on(transact.Busy, transact.TooLarge), queued},
 
-	{sharedRead, on(transact.Unimplemented, transact.TooLarge, transact.ResultNotKept), perKey},
-
-	// The refusal may be due to the size of the Txn, to the feature level, or to a single command.
+	// The refusal may be due to the size of the request, to the feature level, or to a single command (X43).
 	{joined, on(transact.TooLarge, transact.ResultNotKept, transact.Unimplemented, transact.CrossShard, transact.NotAllowed), perCommand},
 	// A chain only saves commits, so it must not cause an error that the command alone would not get.
 	{chained, anyRefusal, perCommand},
@@ -116,22 +112,17 @@ func (s strategy) leadsTo(next strategy, response *kvpb.Response) bool {
 	return s.after(refusalOf(transact.Result{Response: response}), func(to strategy) bool { return to == next }) == next
 }
 
-// refusalOf is like Result.Refusal, but also knows that a shard refuses a batch as too large by refusing each write.
+// refusalOf is like Result.Refusal, but also knows that a batch is refused by refusing each of its writes alike.
 func refusalOf(result transact.Result) transact.Refusal {
 	answers := result.Response.GetBatchWrite().GetAnswers()
 	if len(answers) == 0 {
 		return result.Refusal()
 	}
+	first := answers[0].GetError()
 	for _, a := range answers {
-		if d := a.GetError(); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.GetReason() != kvpb.Reason_REASON_TOO_LARGE {
+		if d := a.GetError(); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.GetReason() != first.GetReason() {
 			return transact.NotRefused
 		}
 	}
-	return transact.TooLarge
-}
-
-// RunsPerCommand reports whether pipelined commands that were combined into one Txn must be retried one by one. The
-// argument is the response to that Txn. If the result is true, the Txn was refused and had no effect.
-func RunsPerCommand(response *kvpb.Response) bool {
-	return joined.leadsTo(perCommand, response)
+	return transact.Result{Response: kvpb.ErrorResponse(first)}.Refusal()
 }

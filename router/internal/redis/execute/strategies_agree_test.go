@@ -39,7 +39,7 @@ type path func(*scene, execute.Strategy, []*kvpb.Request) []*kvpb.Response
 var paths = map[execute.Strategy]path{
 	execute.Direct: (*scene).asTxn, execute.Persistent: (*scene).asTxn,
 	execute.Queued: (*scene).asTxn, execute.OnlyQueued: (*scene).asTxn, execute.Editing: (*scene).asTxn,
-	execute.Joined: (*scene).asTxn, execute.SharedRead: (*scene).asTxn,
+	execute.Joined: (*scene).asTxn,
 	execute.PerKey: (*scene).singly, execute.PerCommand: (*scene).singly,
 	execute.LongRead: (*scene).singly, execute.Located: (*scene).singly,
 	execute.Chained: (*scene).asChain,
@@ -122,9 +122,8 @@ func (s *scene) await(strategy execute.Strategy, r *kvpb.Request) *kvpb.Response
 	case execute.PerCommand:
 		s.executor.Start(s.client, execute.Command{Request: request})
 	case execute.Joined:
-		s.executor.Start(s.client, execute.Command{Request: request, AnyKeys: true, KeepsEachWrite: true})
-	case execute.SharedRead:
-		s.executor.Start(s.client, execute.Command{Request: request, SharedRead: true})
+		writes := write.TxnWrites(r.GetTxn())
+		s.executor.Start(s.client, execute.Command{Request: request, AnyKeys: writes, KeepsEachWrite: writes, SharedRead: !writes})
 	default:
 		s.executor.StartWith(strategy, s.client, r, request.Respond)
 	}
@@ -148,9 +147,6 @@ func (s *scene) asTxn(strategy execute.Strategy, requests []*kvpb.Request) (resp
 	txn := &kvpb.TxnRequest{NonAtomic: true}
 	for _, r := range requests {
 		txn.ThenOps = append(txn.ThenOps, write.ToTxn(r))
-	}
-	if strategy == execute.SharedRead && write.TxnWrites(txn) {
-		return nil
 	}
 	response := s.await(strategy, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
 	if d := response.GetError(); d != nil {

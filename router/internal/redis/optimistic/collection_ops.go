@@ -139,17 +139,20 @@ func refusesOps(d *kvpb.ErrorDetail) bool {
 }
 
 // separateJobs decides whether the jobs of a failed commit should be retried one by one. If so, it marks each job to
-// commit alone, and returns true. Separate commits help in two cases:
-//   - The shard has refused an op or a condition (opsRefused). Perhaps only one job is at fault.
-//   - The disks are full. A job that only deletes can still commit.
+// commit alone, and returns true. Separate commits help if only some jobs may be at fault (X43):
+//   - The shard has refused an op or a condition (opsRefused), or the size of the commit.
+//   - The disks are full, or the cluster is read-only. A job that only deletes, or only reads, can still succeed.
 func (r *round) separateJobs(err error) (separated bool) {
 	if err == nil || len(r.jobs) < 2 {
 		return false
 	}
 	_, refused := errors.AsType[opsRefused](err)
 	d := kvpb.DetailOf(err)
-	full := d.GetKind() == kvpb.Kind_KIND_REFUSED && d.GetReason() == kvpb.Reason_REASON_QUOTA_EXCEEDED
-	if !refused && !full {
+	switch d.GetReason() {
+	case kvpb.Reason_REASON_TOO_LARGE, kvpb.Reason_REASON_QUOTA_EXCEEDED, kvpb.Reason_REASON_READ_ONLY:
+		refused = refused || d.Kind == kvpb.Kind_KIND_REFUSED
+	}
+	if !refused {
 		return false
 	}
 	for _, j := range r.jobs {

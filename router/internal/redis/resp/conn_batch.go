@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"hash/maphash"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -21,7 +22,8 @@ import (
 // later one. Waiting for each response would cost a round trip per command. So a batch has at most one request in
 // flight per key. Reads of one key share a request, and consecutive writes to one key become one request that the
 // shard applies in order. Any other command on that key must wait for the next batch. Transactions and scripts may
-// use any key of a hash tag, so tagOrder keeps their order per hash tag.
+// use any key of a hash tag, so tagOrder keeps their order per hash tag. If a shared request is refused, its commands
+// run alone (conn_batch_alone.go).
 //
 // The batch holds three lists. A call is a command, a slot is a store request, and a ref links a call to a slot. In
 // this example, the ref 0/1 means write 1 of slot 0:
@@ -317,6 +319,9 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 			responses = append(responses, response)
 			at++
 		}
+		if len(b.calls) > 1 && slices.Contains(responses, noMemory) {
+			b.readAgain(w, b.refs[at-c.refs:at], responses)
+		}
 		// A command whose reply was merely held up by an earlier command is not slow.
 		var awaited time.Duration
 		if b.waited && c.refs > 0 {
@@ -349,14 +354,18 @@ func (b *batch) start(upTo int) {
 	b.missing.Add(int64(upTo - b.begun))
 	for ; b.begun < upTo; b.begun++ {
 		s := b.slots[b.begun]
-		if s.job != nil {
-			b.startJob(s.job.Prepare(s.respond))
-		} else if s.group == nil || s == s.group.slots[0] {
-			b.executor.Start(b.client, s.command(b.observe != nil))
-		}
+		b.startSlot(s)
 		if (b.begun+1)%yieldEvery == 0 && s.response.Load() != nil {
 			runtime.Gosched()
 		}
+	}
+}
+
+func (b *batch) startSlot(s *slot) {
+	if s.job != nil {
+		b.startJob(s.job.Prepare(s.respond))
+	} else if s.group == nil || s == s.group.slots[0] {
+		b.executor.Start(b.client, s.command(b.observe != nil))
 	}
 }
 
@@ -368,9 +377,7 @@ func (b *batch) awaitAll() {
 		return
 	}
 	if len(b.calls) == 1 {
-		for b.missing.Load() > 0 {
-			<-b.completed
-		}
+		b.awaitStarted()
 		return
 	}
 	b.timer.Reset(coalesceDelay)
@@ -384,11 +391,28 @@ func (b *batch) awaitAll() {
 	}
 }
 
+func (b *batch) awaitStarted() {
+	for b.missing.Load() > 0 {
+		<-b.completed
+	}
+}
+
 // await waits for the response to one request. It first starts further requests, so that the maximum number is in
 // flight.
 func (b *batch) await(w *wire.Writer, r ref) *kvpb.Response {
 	s := r.slot
 	b.start(s.at + window)
+	response := b.awaitResponse(s)
+	switch {
+	case s.reads != nil:
+		return b.nthRead(w, s, response, r.nth)
+	case s.merged != nil:
+		return b.nthWrite(s, response, r.nth)
+	}
+	return response
+}
+
+func (b *batch) awaitResponse(s *slot) *kvpb.Response {
 	if s.response.Load() == nil {
 		b.flush()
 		b.wakeOnEach.Store(true)
@@ -398,17 +422,7 @@ func (b *batch) await(w *wire.Writer, r ref) *kvpb.Response {
 		b.wakeOnEach.Store(false)
 		b.waited = true
 	}
-	response := s.response.Load()
-	if s.reads != nil {
-		if response.GetError() != nil && b.clientIsGone(w) {
-			return skippedRead
-		}
-		return b.nthRead(s, response, r.nth)
-	}
-	if s.merged == nil || response.GetError() != nil {
-		return response
-	}
-	return commands.NthResponse(response.GetBatchWrite(), r.nth)
+	return s.response.Load()
 }
 
 // clear resets the batch for reuse. All its requests must have been answered.
@@ -416,11 +430,10 @@ func (b *batch) clear() {
 	b.returning.adapt(b.slots[:b.used])
 	b.order.run, b.order.closed = run{}, false
 	for _, s := range b.slots[:b.used] {
-		s.heldIn.Release(s.held)
+		s.release()
 		s.response.Store(nil)
 		s.batchRequest = batchRequest{}
 		s.merged, s.reads = nil, nil
-		s.held = 0
 	}
 	clear(b.calls)
 	clear(b.refs)

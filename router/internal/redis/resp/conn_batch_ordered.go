@@ -60,6 +60,7 @@ type run struct {
 	first                       []byte // the first key that the commands use
 	hash                        partition.Hash
 	manyHashes                  bool
+	wrote                       bool // the Txn has been sent, and had writes
 }
 
 // notRun is the error for a request that is skipped to keep a pipeline in order (PipelinesOrdered). Requests are
@@ -233,6 +234,10 @@ func (o *totalOrder) addOperation(r *run, key []byte, bytes int) bool {
 func (b *batch) sendRun() bool {
 	slots := b.slots[:b.used]
 	txn, writes, ops := joinSlots(slots, b.order.run.operations)
+	// The responses of these reads would have to be kept beyond the memory limit.
+	if writes && b.budget.Overdrawn() && slices.ContainsFunc(slots, (*slot).onlyReads) {
+		return false
+	}
 	var response *kvpb.Response
 	if len(txn.ThenOps) > 0 {
 		b.flush() // send the replies of the previous batch before waiting
@@ -241,6 +246,7 @@ func (b *batch) sendRun() bool {
 			return false
 		}
 	}
+	b.order.run.wrote = writes
 	b.missing.Add(int64(len(slots)))
 	b.begun = len(slots)
 	answers := response.GetTxn().GetAnswers()
@@ -279,14 +285,12 @@ func joinSlots(slots []*slot, operations int) (txn *kvpb.TxnRequest, writes, ops
 }
 
 func (b *batch) awaitTxn(txn *kvpb.TxnRequest, writes, ops bool) *kvpb.Response {
-	responses := make(chan *kvpb.Response, 1)
-	request := execute.Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, Respond: func(r *kvpb.Response) { responses <- r }}
 	cmd := execute.Command{
-		Request: request, SharedRead: !writes, AnyKeys: writes && b.order.run.manyHashes, WritesOps: writes && ops, NeedsVersions: b.observe != nil,
+		Request: execute.Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}}, Merged: true,
+		SharedRead: !writes, AnyKeys: writes && b.order.run.manyHashes, WritesOps: writes && ops, NeedsVersions: b.observe != nil,
 	}
 	cmd.KeepsEachWrite = (cmd.AnyKeys || cmd.WritesOps) && overwrites(txn)
-	b.executor.Start(b.client, cmd)
-	return <-responses
+	return b.executor.Do(b.client, cmd)
 }
 
 // overwrites reports whether a Txn writes some key twice. Repeated ops on a collection do not count.

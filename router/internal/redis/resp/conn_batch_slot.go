@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -23,6 +24,32 @@ type slot struct {
 	wanted  int
 	heldIn  *budget.Budget
 	respond func(*kvpb.Response)
+}
+
+// addRead adds a read op to a slot that already holds a read op on the same key. The ops become one Txn, which reads
+// a single snapshot (X12). As concurrent requests, the second might see an older state than the first.
+func (s *slot) addRead(req *commands.KeyRequest) ref {
+	if s.reads == nil {
+		s.reads = &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{write.ToTxn(s.Request)}}
+		s.Request = &kvpb.Request{Call: &kvpb.Request_Txn{Txn: s.reads}}
+	}
+	s.reads.ThenOps = append(s.reads.ThenOps, write.ToTxn(req.Request))
+	s.Bytes += req.Bytes
+	return ref{s, len(s.reads.ThenOps) - 1}
+}
+
+func (s *slot) onlyReads() bool { return !s.Write && s.job == nil }
+
+// release frees the memory that is reserved for the response.
+func (s *slot) release() {
+	s.heldIn.Release(s.held)
+	s.held = 0
+}
+
+// drop replaces the response as if there had been no memory for it.
+func (s *slot) drop() {
+	s.release()
+	s.response.Store(noMemory)
 }
 
 // valueBytes returns the memory that the values in a response take.

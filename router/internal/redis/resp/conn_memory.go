@@ -101,7 +101,8 @@ func (b *batch) hold(s *slot, n int) bool {
 		}
 	}
 	// Keep the response of a write such as GETDEL even if memory is short. It has the only copy of the old value.
-	if s.Write {
+	// Likewise, a read cannot be repeated after the writes that shared its request.
+	if s.Write || b.order.run.wrote {
 		b.budget.ForceAcquire(n)
 	} else if !b.budget.TryAcquire(n) {
 		return false

@@ -78,7 +78,7 @@ func (s *slot) command(needsVersions bool) execute.Command {
 	}
 	return execute.Command{
 		Request: s.request(), AnyKeys: s.AnyKeys, SharedRead: s.reads != nil, WritesOps: s.Ops && s.Write, NeedsVersions: needsVersions,
-		MayReadMuch: s.Ops && !s.Write && (s.MayExceed || s.WholeTag), MayReturnMuch: s.MayReturnMuch,
+		MayReadMuch: s.Ops && !s.Write && (s.MayExceed || s.WholeTag), MayReturnMuch: s.MayReturnMuch, Merged: s.merged != nil,
 	}
 }
 

@@ -33,7 +33,7 @@
 //	a connection's namespace; its channels      conn_namespace.go; namespace.go
 //	a connection whose namespace is spread      conn_spread.go
 //	how a reply is sent without a timer         wire/socket.go
-//	how pipelined reads of a collection run     conn_batch_reads.go
+//	when a merged command runs again alone      conn_batch_alone.go
 //	what counts towards the memory limit        conn_memory.go
 //	what protects a store in the same process   conn_combined.go
 //	when a stalled client is disconnected       conn_disconnect.go

@@ -11,3 +11,10 @@ func ShortestForm(name string) (form string, waits bool) {
 }
 
 var sharedTable = newTable()
+
+// LeaveMemory reserves all but the given number of bytes of the memory for commands and replies.
+func (s *Server) LeaveMemory(bytes int) (release func()) {
+	taken := int(s.budget.Limit()) - bytes
+	s.budget.ForceAcquire(taken)
+	return func() { s.budget.Release(taken) }
+}
