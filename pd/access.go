@@ -227,17 +227,8 @@ func (s *Server) checkAccess(t *term, change accessChange) error {
 	var routers []*pdpb.RouterReport
 	var tooOld []string
 	t.withView(func(v *cluster.View) { at, routers, tooOld = v.Level(), v.Routers(), v.TooOldForStorageQuotas() })
-	if at < meta.AccessLevel {
-		return fmt.Errorf("users, roles and quotas need feature level %d, and the cluster is at level %d: see miructl cluster level", meta.AccessLevel, at)
-	}
-	if at < level.Settings && access.HasKeyspaceEvents(next) {
-		return fmt.Errorf("a stored notify-keyspace-events needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Settings, at)
-	}
-	if at < level.Repair && access.HasRedisCluster(next) {
-		return fmt.Errorf("the Redis mode cluster needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Repair, at)
-	}
-	if at < level.Spread && access.HasSpreading(next) {
-		return fmt.Errorf("spreading a namespace needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Spread, at)
+	if err := checkPolicyLevel(next, at); err != nil {
+		return err
 	}
 	if next.Enabled && !t.policy.Load().Enabled() {
 		if err := s.checkProtectable(); err != nil {
@@ -250,16 +241,33 @@ func (s *Server) checkAccess(t *term, change accessChange) error {
 	if len(tooOld) > 0 && access.AddsStorageQuota(next, t.policy.Load().Record()) {
 		return fmt.Errorf("%s is too old for a quota of storage: upgrade or stop it", tooOld[0])
 	}
-	if at < level.Spread && access.HasRestoring(next) {
-		return fmt.Errorf("restoring a namespace in place needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Spread, at)
-	}
-	if at < level.Eviction && access.HasCache(next) {
-		return fmt.Errorf("eviction needs feature level %d, and the cluster is at level %d: see miructl cluster level", level.Eviction, at)
-	}
 	if err := t.checkNamespaces(next, change.basis(t.modeName())); err != nil {
 		return err
 	}
 	return access.Validate(next)
+}
+
+// policyLevels lists the feature level that each part of an access policy needs.
+var policyLevels = []struct {
+	subject string // with its verb
+	level   level.Level
+	isUsed  func(*pdpb.AccessPolicy) bool
+}{
+	{"users, roles and quotas need", meta.AccessLevel, func(*pdpb.AccessPolicy) bool { return true }},
+	{"a stored notify-keyspace-events needs", level.Settings, access.HasKeyspaceEvents},
+	{"eviction needs", level.Eviction, access.HasCache},
+	{"the Redis mode cluster needs", level.Repair, access.HasRedisCluster},
+	{"spreading a namespace needs", level.Spread, access.HasSpreading},
+	{"restoring a namespace in place needs", level.Spread, access.HasRestoring},
+}
+
+func checkPolicyLevel(policy *pdpb.AccessPolicy, at level.Level) error {
+	for _, part := range policyLevels {
+		if at < part.level && part.isUsed(policy) {
+			return fmt.Errorf("%s feature level %d, and the cluster is at level %d: see miructl cluster level", part.subject, part.level, at)
+		}
+	}
+	return nil
 }
 
 func ignoresUsers(r *pdpb.RouterReport) bool { return level.Of(r.NewestLevel) < meta.AccessLevel }

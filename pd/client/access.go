@@ -77,33 +77,6 @@ func (c *Client) MirrorAccess(ctx context.Context, edit func(*pdpb.AccessPolicy)
 	return err
 }
 
-// StoresKeyspaceEvents reports whether the cluster's release and feature level allow the Redis setting
-// notify-keyspace-events to be stored.
-func (c *Client) StoresKeyspaceEvents(ctx context.Context) (bool, error) {
-	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
-	return read.GetKnowsKeyspaceEvents(), err
-}
-
-// StoresEviction reports whether the cluster can store the setting that lets a namespace evict keys. That depends on
-// its release and feature level.
-func (c *Client) StoresEviction(ctx context.Context) (bool, error) {
-	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
-	return read.GetKnowsEviction(), err
-}
-
-// StoresRedisCluster reports whether the cluster's release and feature level allow a namespace to serve Redis Cluster
-// clients.
-func (c *Client) StoresRedisCluster(ctx context.Context) (bool, error) {
-	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
-	return read.GetKnowsRedisCluster(), err
-}
-
-// StoresSpreading reports whether the cluster's release and feature level allow a namespace to be spread.
-func (c *Client) StoresSpreading(ctx context.Context) (bool, error) {
-	read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})
-	return read.GetKnowsSpreading(), err
-}
-
 func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.AccessPolicy) error) (*pdpb.SetAccessResponse, error) {
 	for range maxEdits {
 		read, err := callAccess(ctx, c, "get users", pdpb.AccessClient.GetAccess, &pdpb.GetAccessRequest{})

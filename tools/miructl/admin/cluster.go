@@ -48,6 +48,8 @@ type Cluster struct {
 	// cluster is the ID of the first cluster that answered. The command refuses the servers of any other cluster,
 	// such as a placement driver that has started again with an empty directory.
 	cluster atomic.Uint64
+	// level is the feature level of the last answer, or zero.
+	level atomic.Uint64
 }
 
 // AskPD calls fn with a client of the placement drivers.

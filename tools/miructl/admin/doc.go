@@ -1,6 +1,6 @@
 // Package admin gives a command of miructl its two counterparts: the Cluster that it works on, and the Terminal
 // of its user. Package cli sets both up from the command line. The packages that run long commands (backup/job,
-// importer and exporter) receive them, and so know neither flags nor output formats.
+// importer, exporter and spread) receive them, and so know neither flags nor output formats.
 //
 // A call to the cluster belongs here only if several of those packages need it. The package must import none of them.
 //
@@ -9,5 +9,8 @@
 //	how a change of users or roles is sent             access.go
 //	looking up and adding namespaces                   namespaces.go
 //	the epochs of gates; when a run is superseded      claim.go
+//	the question for the feature level                 level.go
+//	how a long command observes the other clients      clients.go
+//	raising the versions of all shards                 versions.go
 //	which settings need a confirmation                 settings.go
 package admin

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -224,7 +225,7 @@ func TestCollectionsRoundTripDespiteABrokenDump(t *testing.T) {
 
 func TestSmallCollectionsTakeNoCallOfTheirOwn(t *testing.T) {
 	slowtest.Skip(t)
-	const keys, probes = 600, 64
+	const keys = 600
 	from := newTroubled(t)
 	for i := range keys / 3 {
 		from.do("hset", fmt.Sprint("h", i), "name", i)
@@ -242,7 +243,7 @@ func TestSmallCollectionsTakeNoCallOfTheirOwn(t *testing.T) {
 		to.expectRestored(b, RestoreOptions{Merge: true}, Restored{Existing: keys})
 		to.expectRestored(b, RestoreOptions{Merge: true, DryRun: true}, Restored{Existing: keys})
 		to.expectSameAs(from)
-		if dumps, others := from.singles.Load(), to.singles.Load(); !released && (dumps > 0 || others > 3*probes) {
+		if dumps, others := from.singles.Load(), to.singles.Load(); !released && (dumps > 0 || others > 0) {
 			t.Errorf("the backup made %d calls for single keys, and the restores %d", dumps, others)
 		}
 	}
@@ -368,6 +369,7 @@ func (oldCluster) Dump(context.Context, []byte, client.Source) iter.Seq2[client.
 func TestAnOldClusterRefusesCollectionsBeforeAnyEffect(t *testing.T) {
 	b, to := filled(t).backUp(Options{}), oldCluster{holding()}
 	o := RestoreOptions{Checked: func(context.Context) error { return errors.New("the settings were applied") }}
+	o.LacksLevel = func(context.Context, level.Level) bool { return true }
 	if _, err := Restore(t.Context(), to, b.In(b.at), o, new(bulk.Progress)); !strings.Contains(fmt.Sprint(err), "feature level 7") || to.puts > 0 {
 		t.Errorf("%d puts, %v", to.puts, err)
 	}

@@ -31,7 +31,7 @@ type Options struct {
 	// Rate limits the bytes of keys and values that are read per second. Zero means no limit.
 	Rate uint64
 	// Clients, if set, makes a backup without a Rate slow down while it delays the cluster's clients.
-	Clients OpenClients
+	Clients bulk.OpenClients
 	// Patience is how long a scan is retried without progress. The default is one minute.
 	Patience time.Duration
 	// PartBytes is the size at which the backup closes a data file and begins the next. The default is
@@ -84,8 +84,8 @@ func Create(ctx context.Context, from Source, to Location, o Options, done *bulk
 		if o.Rate > 0 {
 			return c.scanCut(ctx, from)
 		}
-		pace := newScanPacer()
-		defer pace.yieldTo(ctx, o.Clients, func(t Traffic) float64 { return t.Writes })()
+		pace := bulk.NewPacer(1) // The scan is the only call.
+		defer pace.YieldTo(ctx, o.Clients, func(t bulk.Traffic) float64 { return t.Writes })()
 		c.rateLimiter.pace, c.rateLimiter.rested = pace, time.Now()
 		return c.scanCut(ctx, from)
 	})

@@ -136,10 +136,10 @@ const rateBurstBytes = 64 << 10
 // fill its buffers, and not relieve the stores.
 const scanSpell = 100 * time.Millisecond
 
-// rateLimiter holds a backup's reading to the user's limit and to its [pacer]. Either may be nil.
+// rateLimiter holds a backup's reading to the user's limit and to its [bulk.Pacer]. Either may be nil.
 type rateLimiter struct {
 	limit *rate.Limiter
-	pace  *pacer
+	pace  *bulk.Pacer
 	// rested is when the last rest ended, and unpaced counts the bytes since the last look at the clock.
 	rested  time.Time
 	unpaced int64
@@ -158,7 +158,7 @@ func (p *rateLimiter) wait(ctx context.Context, n int64) error {
 	if p.pace != nil && p.unpaced >= rateBurstBytes {
 		p.unpaced = 0
 		if worked := time.Since(p.rested); worked >= scanSpell {
-			p.pace.rest(ctx, worked)
+			p.pace.Rest(ctx, worked)
 			p.rested = time.Now()
 		}
 	}

@@ -108,7 +108,7 @@ func (s *deltaStates) eachHeld(ctx context.Context, visit func(*kvpb.Record) err
 // The caller must rewrite the remaining collections as a whole.
 func (s *deltaStates) editInPlace(ctx context.Context, editor Editor) error {
 	group, reading := errgroup.WithContext(ctx)
-	group.SetLimit(batchesInflight)
+	group.SetLimit(bulk.WidthFor(0))
 	rewrites := map[string]*bool{}
 	var next *inPlaceEdit
 	err := s.eachHeld(reading, func(r *kvpb.Record) error {

@@ -17,6 +17,7 @@ import (
 
 const (
 	strainedCall  = 101 * time.Millisecond
+	strainedProbe = 20 * time.Millisecond
 	strainedPages = 100
 )
 
@@ -52,26 +53,26 @@ func (s *strained) Scan(context.Context, client.Range) iter.Seq2[client.Record, 
 	}
 }
 
-func (s *strained) Traffic(context.Context) (Traffic, error) {
+func (s *strained) Traffic(context.Context) (bulk.Traffic, error) {
 	switch {
 	case s.hidden:
-		return Traffic{}, ErrClientsHidden
+		return bulk.Traffic{}, bulk.ErrClientsHidden
 	case time.Now().Before(s.clientsFrom):
-		return Traffic{}, nil
+		return bulk.Traffic{}, nil
 	}
-	return Traffic{Reads: 100, Writes: 100}, nil
+	return bulk.Traffic{Reads: 100, Writes: 100}, nil
 }
 
 func (s *strained) Probe(context.Context) error {
 	if s.calls.Load() > s.bears {
-		time.Sleep(2 * probeSlack) // in virtual time
+		time.Sleep(strainedProbe) // in virtual time
 	}
 	return nil
 }
 
-func (s *strained) NoteSlowed()   { s.noted = true }
-func (s *strained) Close()        {}
-func (s *strained) open() Clients { return s }
+func (s *strained) NoteSlowed()        { s.noted = true }
+func (s *strained) Close()             {}
+func (s *strained) open() bulk.Clients { return s }
 
 // fullBatches is a backup of so many records, each of which fills a batch.
 type fullBatches int
@@ -100,7 +101,7 @@ func TestARestoreIsAsWideAsStoresAndClientsAllow(t *testing.T) {
 	}{
 		"no clients":             {stores: 3, clientsIn: never, least: 8.5, most: 9},
 		"twice the stores":       {stores: 6, clientsIn: never, least: 17, most: 18},
-		"very many stores":       {stores: 500, clientsIn: never, least: 60, most: maxBatchesInflight},
+		"very many stores":       {stores: 500, clientsIn: never, least: 60, most: 64},
 		"no right to look":       {stores: 3, hidden: true, least: 8.5, most: 9},
 		"content clients":        {stores: 3, bears: 9, least: 8, most: 9},
 		"suffering clients":      {stores: 3, bears: 3, least: 1.5, most: 3},
@@ -128,16 +129,5 @@ func TestABackupRestsOnlyWhileClientsSuffer(t *testing.T) {
 				t.Errorf("the backup read for %.2f of the time, want %v: %v", width, want, err)
 			}
 		})
-	}
-}
-
-func TestSlowBatchesNarrowARestore(t *testing.T) {
-	p := newPacer(20)
-	for range 10 {
-		p.admit(1)
-		p.leave(t.Context(), 1, slowBatch)
-	}
-	if !p.admit(batchesInflight-1) || !p.admit(1) || p.admit(1) {
-		t.Errorf("the width is %v", p.forStores)
 	}
 }

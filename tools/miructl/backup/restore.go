@@ -51,10 +51,10 @@ type RestoreOptions struct {
 	// Stores is the number of the cluster's stores, if it is known. More stores get more batches at once.
 	Stores int
 	// Clients, if set, makes the restore slow down while it delays the cluster's clients.
-	Clients OpenClients
+	Clients bulk.OpenClients
 	// Patience is how long one batch is retried. The default is one minute.
 	Patience time.Duration
-	// LacksLevel, if set, is asked before large members are written.
+	// LacksLevel, if set, is asked before collections are written.
 	LacksLevel LevelCheck
 	// ClockLead is how far this machine's clock is known to be ahead of the cluster's time. A key is left out only if it
 	// has expired by both.
@@ -146,8 +146,8 @@ func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done
 			return Restored{}, err
 		}
 	}
-	r.pace = newPacer(o.Stores)
-	defer r.pace.yieldTo(ctx, o.Clients, r.othersIn)()
+	r.pace = bulk.NewPacer(bulk.WidthFor(o.Stores))
+	defer r.pace.YieldTo(ctx, o.Clients, r.othersIn)()
 	if o.surveys() {
 		if err := r.batches(ctx, from, r.survey, r.surveyLarge); err != nil {
 			return Restored{}, err
@@ -185,7 +185,7 @@ type restoration struct {
 	options RestoreOptions
 	done    *bulk.Progress
 	// pace is nil if nothing but the default limits the batches.
-	pace *pacer
+	pace *bulk.Pacer
 	// selecting serializes the calls of RestoreOptions.Selected.
 	selecting sync.Mutex
 
@@ -230,7 +230,7 @@ func (r *restoration) mustBeEmpty(ctx context.Context) error {
 }
 
 // othersIn returns the requests per second that cannot be the restore's own. It reads only to survey or compare keys.
-func (r *restoration) othersIn(t Traffic) float64 {
+func (r *restoration) othersIn(t bulk.Traffic) float64 {
 	if r.options.surveys() || r.existing.Load() > 0 {
 		return 0
 	}

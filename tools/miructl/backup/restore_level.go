@@ -8,35 +8,38 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
-	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 // ErrLowLevel says that the backup has data which the cluster cannot hold yet.
 var ErrLowLevel = errors.New("the cluster's feature level is too low")
 
-// LevelCheck reports whether the cluster is known to be below a feature level. No read shows whether a shard accepts
-// large members, as [bulk.Probes] does for collections.
+// LevelCheck reports whether the cluster is known to be below a feature level.
 type LevelCheck func(context.Context, level.Level) bool
 
 // levelNeeds gathers what the records of a backup need of the cluster's feature level.
 type levelNeeds struct {
 	selection Selection
-	probes    bulk.Probes
+	// collection is the first collection to be written.
+	collection []byte
 	// withLargeName is the first key to be written that has a large field or member.
 	withLargeName []byte
 }
 
 func (n *levelNeeds) note(r *kvpb.Record) {
-	if !isPiece(r) {
+	if !isPiece(r) || n.withLargeName != nil {
 		return
 	}
-	if keysIn(r) > 0 {
-		n.probes.Note(r.Key)
-	}
-	if n.withLargeName != nil || !collection.HasLargeName(r.Value) || hasExpired(r) {
+	hasLargeName := collection.HasLargeName(r.Value)
+	if (n.collection != nil && !hasLargeName) || hasExpired(r) {
 		return
 	}
-	if _, selected := n.selection.rename(r.Key); selected {
+	if _, selected := n.selection.rename(r.Key); !selected {
+		return
+	}
+	if n.collection == nil {
+		n.collection = r.Key
+	}
+	if hasLargeName {
 		n.withLargeName = r.Key
 	}
 }
@@ -46,12 +49,9 @@ func (r *restoration) checkLevel(ctx context.Context, needs levelNeeds) error {
 	if r.options.StringsOnly {
 		return nil
 	}
-	err := bulk.Probes(r.options.Selection.probes(needs.probes)).Check(ctx, r.to, r.retries(), r.done)
-	if hasReason(err, kvpb.Reason_REASON_UNIMPLEMENTED) {
-		return fmt.Errorf("%w\n--strings-only restores the other keys.", err)
-	}
-	if err != nil {
-		return err
+	if lacks := r.options.LacksLevel; needs.collection != nil && lacks != nil && lacks(ctx, level.Collections) {
+		return fmt.Errorf("nothing was written: %w: collections such as %.80q need feature level %d; upgrade the cluster, and see miructl cluster level\n"+
+			"--strings-only restores the other keys.", ErrLowLevel, needs.collection, level.Collections)
 	}
 	return r.checkLargeNames(ctx, needs)
 }

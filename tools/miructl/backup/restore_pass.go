@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/partition"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 // pass reads all records once, with a goroutine for each [section]. They group strings and small collections into
@@ -19,7 +20,7 @@ type pass struct {
 	do      func(context.Context, []*kvpb.Record) error
 	doLarge func(context.Context, *largeCollection, *kvpb.Record) error
 
-	pace *pacer
+	pace *bulk.Pacer
 	open batcher
 	// reading ends with the first error, which fail records.
 	reading context.Context
@@ -38,7 +39,8 @@ func (r *restoration) batches(ctx context.Context, from recordSource,
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	var failed sync.Once
-	p := &pass{restoration: r, do: do, doLarge: doLarge, pace: cmp.Or(r.pace, newPacer(0)), reading: reading, fail: func(err error) {
+	pace := cmp.Or(r.pace, bulk.NewPacer(bulk.WidthFor(0)))
+	p := &pass{restoration: r, do: do, doLarge: doLarge, pace: pace, reading: reading, fail: func(err error) {
 		failed.Do(func() { first = err })
 		stop()
 	}}
@@ -83,7 +85,7 @@ func (p *pass) accept(ctx context.Context, large *largeCollection, record *kvpb.
 	case p.options.StringsOnly && isPiece(record):
 		p.leftOut.Add(keysIn(record))
 	case extent.Offset > 0 || !extent.Last:
-		leave, err := p.pace.enter(p.reading, sizeOf(record))
+		leave, err := p.pace.Enter(p.reading, sizeOf(record))
 		if err != nil {
 			return err
 		}
@@ -103,7 +105,7 @@ func (p *pass) send(ctx context.Context, b recordBatch) error {
 	if len(b.records) == 0 {
 		return nil
 	}
-	leave, err := p.pace.enter(p.reading, b.bytes)
+	leave, err := p.pace.Enter(p.reading, b.bytes)
 	if err != nil {
 		return err
 	}
@@ -120,7 +122,7 @@ const (
 	// batchRecords and batchBytes limit each batch of records that a restore writes in one call. A single record may
 	// exceed batchBytes.
 	batchRecords = 1024
-	batchBytes   = 1 << 20
+	batchBytes   = bulk.BatchBytes
 	// hashGroups is the number of ranges into which the key hashes are divided. Records are collected in one batch
 	// per range, so that a batch touches few shards.
 	hashGroups = 16

@@ -86,15 +86,3 @@ func (s Selection) targets() [][]byte {
 	}
 	return all
 }
-
-// Before a restore writes collections, it reads some sample keys to test whether the cluster supports them. This
-// method moves the sample keys under a prefix to which the restore will write. The user may lack permission to read
-// keys elsewhere.
-func (s Selection) probes(keys [][]byte) (moved [][]byte) {
-	targets := s.targets()
-	for _, key := range keys {
-		key = slices.Concat(targets[len(targets)-1], key)
-		moved = append(moved, key[:min(len(key), command.MaxKey)])
-	}
-	return moved
-}

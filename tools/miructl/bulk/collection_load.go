@@ -9,8 +9,6 @@ import (
 
 	"github.com/cenkalti/backoff/v5"
 
-	"github.com/miruvor/miruvor/internal/level"
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
@@ -260,41 +258,6 @@ func (h Held) equals(whole client.Piece, expiry time.Time) bool {
 	has.Add(*h.first)
 	want.Add(whole)
 	return has == want
-}
-
-// Probes is a sample of keys for testing whether the cluster supports collections. The test calls Dump on each key,
-// and a shard without that support refuses the call. After an upgrade, the shards gain the support one by one. So the
-// sample is large enough to reach every shard of most clusters.
-type Probes [][]byte
-
-const maxProbes = 64
-
-// Note adds a key to the sample p, unless p already has maxProbes keys.
-func (p *Probes) Note(key []byte) {
-	if len(*p) < maxProbes {
-		*p = append(*p, key)
-	}
-}
-
-// Check fails if the cluster does not support collections yet. It finds out by trying to read each sample key as a
-// collection, and writes nothing.
-func (p Probes) Check(ctx context.Context, to Collections, o Options, done *Progress) error {
-	for _, key := range p {
-		_, err := Retry(ctx, o, done, func() (client.Piece, error) {
-			for piece, err := range to.Dump(ctx, key, client.Source{}) {
-				return piece, err
-			}
-			return client.Piece{}, nil
-		})
-		if failed, ok := errors.AsType[*client.Error](err); ok && failed.Reason == kvpb.Reason_REASON_UNIMPLEMENTED {
-			return fmt.Errorf("nothing was written: collections such as %.80s need feature level %d; upgrade the cluster, and see miructl cluster level: %w",
-				kvtext.Escape(key), level.Collections, err)
-		}
-		if err != nil && !errors.Is(err, client.ErrWrongType) {
-			return fmt.Errorf("read key %.80s: %w", kvtext.Escape(key), err)
-		}
-	}
-	return nil
 }
 
 // Retry calls the given function until a call succeeds, an error is not retryable, or Options.Patience has passed.

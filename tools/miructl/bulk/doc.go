@@ -1,5 +1,5 @@
 // Package bulk moves many records between a file and a cluster. Load writes them, and Verify compares them.
-// miructl kv load and kv verify use it directly, and restores and imports use its parts.
+// miructl kv load and kv verify use it directly, and backups, restores, imports and spreading use its parts.
 //
 // The records are divided among lanes, which call the cluster concurrently. A key always takes the same lane, so
 // its records are written in the order of the file, and the last one wins. The package reaches the cluster only
@@ -12,5 +12,6 @@
 //	what a run that has stopped tells the user     resume.go
 //	how large collections are written; small ones  collection_load.go; collection_batch.go
 //	their digest; the temporary file for pieces    collection_digest.go; collection_spool.go
+//	the load on stores; yielding to clients        pace.go; pace_clients.go
 //	the list of the largest keys                   biggest.go
 package bulk

@@ -43,7 +43,7 @@ var ErrTooManyDifferences = fmt.Errorf("more than %d keys differ: is it the righ
 // Limits of a batch of reads.
 const (
 	batchRecords = 64
-	batchBytes   = 1 << 20
+	batchBytes   = BatchBytes
 )
 
 // Verify compares each record of the file with what the cluster holds under its key, and returns the differences in

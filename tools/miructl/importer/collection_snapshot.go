@@ -165,7 +165,6 @@ func (b *builder) finish() error {
 	s.Collections++
 	s.Elements += int64(b.about.Digest.Elements)
 	b.noteIfLarge()
-	s.probes.Note(b.about.Key)
 	return temporaryFileError(s.indexEncoder.Encode(b.about))
 }
 

@@ -26,12 +26,6 @@ const (
 	batchCollections = 64
 )
 
-// Check fails if the data to import has collections, and the cluster does not support collections yet. It writes
-// nothing.
-func (t Target) Check(ctx context.Context, s *Snapshot) error {
-	return s.probes.Check(ctx, t.Cluster, t.Options, new(bulk.Progress))
-}
-
 // eachBatch divides collections of the snapshot into batches, and runs the callback on the batches concurrently.
 // "small" selects either the small collections or the large ones. Each large collection is a batch of its own.
 //

@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/rdb"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
@@ -68,16 +67,8 @@ func (r Result) Check() error {
 	return nil
 }
 
-func (r *Import) isBelow(ctx context.Context, needed level.Level) (below bool) {
-	err := r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		status, err := pd.ClusterStatus(ctx)
-		below = err == nil && level.Of(status.GetLevel().GetLevel()) < needed
-		return err
-	})
-	if err != nil {
-		r.Terminal.Warnf("the import needs feature level %d, and cannot check it: %v", needed, err)
-	}
-	return below
+func (r *Import) isBelow(ctx context.Context, needed level.Level) bool {
+	return r.Cluster.LevelCheck(func(warning string) { r.Terminal.Warnf("%s", warning) })(ctx, needed)
 }
 
 // FindKeyspace looks up the import's destination namespace by name, and stores its details in r.Into and
@@ -162,7 +153,11 @@ func (r *Import) checkTarget(ctx context.Context, target Target, snapshot *Snaps
 			return err
 		}
 	}
-	return target.Check(ctx, snapshot)
+	if snapshot.Collections > 0 && r.isBelow(ctx, level.Collections) {
+		return exit.Refusal(fmt.Errorf("nothing was written: collections need feature level %d; upgrade the cluster, and see miructl cluster level",
+			level.Collections))
+	}
+	return nil
 }
 
 func (r *Import) warnIfEmpty(snapshot *Snapshot) {

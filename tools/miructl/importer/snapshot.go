@@ -58,7 +58,6 @@ type Snapshot struct {
 	//   - "pieces" holds the elements of the collections.
 	strings, index, pieces *bulk.Spool
 	encoder, indexEncoder  *gob.Encoder
-	probes                 bulk.Probes
 	omitted                Omissions
 	seen                   *atomic.Int64
 

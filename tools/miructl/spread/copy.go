@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/shard/delta"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 var (
@@ -33,6 +34,7 @@ var (
 type copier struct {
 	*attempt
 	roundTime func() time.Duration
+	pace      *bulk.Pacer
 
 	// first is the answer to the gate before the first write.
 	first    *kvpb.SetGateResponse
@@ -44,7 +46,6 @@ type copier struct {
 	// touched holds the changed collections of the rounds since "position".
 	touched map[string]bool
 	slow    slowKeys
-	window  *window
 
 	// took is the time that the last round needed for the changes.
 	took time.Duration
@@ -95,10 +96,9 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 			return err
 		}
 	}
-	w := newWriter(ctx, c.kv(), cut, r.Gate.Epoch)
-	w.slow, w.urgent = &c.slow, urgent
+	w := newWriter(ctx, gatedShards{c.kv().StandbyWriter(r.Gate.Epoch), c.kv(), cut}, c.pace, &c.slow)
+	w.clientsWait = urgent
 	c.failed = true
-	began := time.Now()
 	next, keys, err := c.read(w, cut)
 	if err = w.finish(err); errors.Is(err, client.ErrHistoryGone) {
 		return c.explainOverflow(err)
@@ -108,7 +108,7 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 	}
 	c.position, c.next, c.complete, c.failed = cut.Positions, next, next == nil, false
 	clear(c.touched)
-	c.took = time.Since(began)
+	c.took = time.Since(w.began)
 	c.slowKey, c.slowFor = w.slowNow.slowest()
 	c.keys.Add(keys)
 	return nil
@@ -129,8 +129,7 @@ func (c *copier) read(w *writer, cut client.Cut) (next []byte, keys int64, err e
 	if err := c.readChanges(w, cut); err != nil || c.complete {
 		return nil, 0, err
 	}
-	c.window = c.window.next()
-	w.window = c.window
+	w.endChanges()
 	until := time.Now().Add(c.roundTime())
 	rest := client.Range{Start: c.next, End: kvpb.PrefixEnd(c.oldPrefix), Cut: cut.Token, WithTypes: true, WithPieces: true}
 	for record, err := range c.kv().Scan(w.ctx, rest) {

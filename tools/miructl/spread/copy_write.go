@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"sync"
 	"time"
 
@@ -16,7 +17,33 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// writer writes the records of one cut under the new prefix. One goroutine adds them, and others send them.
+// shards is what a [writer] needs of the cluster: reads at its cut, and writes with its epoch.
+type shards interface {
+	dump(ctx context.Context, key []byte) iter.Seq2[client.Piece, error]
+	// editInPlace returns false if the edit does not fit the copy.
+	editInPlace(ctx context.Context, changed *kvpb.Record) (bool, error)
+	BatchWrite(context.Context, ...client.Op) ([]client.Outcome, error)
+	BatchLoad(context.Context, ...client.LoadOp) ([]client.Outcome, error)
+	Load(context.Context, []byte, client.Piece, ...client.WriteOption) (client.Write, error)
+}
+
+// gatedShards implements [shards].
+type gatedShards struct {
+	client.StandbyWriter
+	kv  *client.Client
+	cut client.Cut
+}
+
+func (s gatedShards) dump(ctx context.Context, key []byte) iter.Seq2[client.Piece, error] {
+	return s.kv.Dump(ctx, key, client.Source{Cut: s.cut.Token})
+}
+
+func (s gatedShards) editInPlace(ctx context.Context, changed *kvpb.Record) (bool, error) {
+	return backup.EditFromCut(ctx, s.kv, s.cut, changed, s.StandbyWriter, keyspace.InOtherLayout(changed.Key))
+}
+
+// writer writes the records of one cut under the new prefix. One goroutine adds them, and others send them. Each write
+// passes the pacer. Those of changed keys are urgent, because the copy must keep up with the clients.
 //
 // It repeats no write, because only the next round's epoch fences one that may still arrive. It does not judge expiry
 // by this machine's clock: the shards do.
@@ -24,25 +51,67 @@ type writer struct {
 	// ctx ends at the first failed write.
 	ctx     context.Context
 	running *errgroup.Group
-	kv      *client.Client
-	to      client.StandbyWriter
-	cut     client.Cut
+	to      shards
+	pace    *bulk.Pacer
+	began   time.Time
 	// slow is the job's, and slowNow only this round's.
 	slow, slowNow *slowKeys
-	// urgent says that clients wait for this round.
-	urgent bool
-	window *window
+	// clientsWait says that this is the last round.
+	clientsWait bool
+
+	// further says that the changes have ended, and the records are now those of the scan.
+	further bool
+	// tasks counts the goroutines whose end has not been received from "ended".
+	tasks int
+	ended chan struct{}
 
 	ops   []client.Op
 	loads []client.LoadOp
 	bytes int
 }
 
-func newWriter(ctx context.Context, kv *client.Client, cut client.Cut, epoch uint64) *writer {
-	w := &writer{kv: kv, to: kv.StandbyWriter(epoch), cut: cut, slowNow: new(slowKeys)}
+func newWriter(ctx context.Context, to shards, pace *bulk.Pacer, slow *slowKeys) *writer {
+	w := &writer{to: to, pace: pace, began: time.Now(), slow: slow, slowNow: new(slowKeys), ended: make(chan struct{}, writesInFlight)}
 	w.running, w.ctx = errgroup.WithContext(ctx)
-	w.running.SetLimit(writesInFlight)
 	return w
+}
+
+// endChanges precedes the records of the scan.
+func (w *writer) endChanges() {
+	w.flush()
+	w.further = true
+}
+
+// start runs a task, which is a batch or a collection. It starts no more of them than can write at once, because the
+// round must wait for all.
+func (w *writer) start(task func(further bool) error) {
+	further := w.further
+	for w.tasks == writesInFlight || (further && w.tasks >= w.pace.Width()) {
+		<-w.ended
+		w.tasks--
+	}
+	w.tasks++
+	w.running.Go(func() error {
+		defer func() { w.ended <- struct{}{} }()
+		return task(further)
+	})
+}
+
+// paced runs one write, and returns how long the pacer has delayed it.
+func (w *writer) paced(further bool, bytes int, write func() error) (delay time.Duration, err error) {
+	asked, enter := time.Now(), w.pace.EnterUrgently
+	if further && asked.Sub(w.began) < overdueRound {
+		enter = w.pace.Enter
+	}
+	leave, err := enter(w.ctx, int64(bytes))
+	if err != nil {
+		return 0, err
+	}
+	sent := time.Now()
+	err = write()
+	took := time.Since(sent)
+	leave()
+	return time.Since(asked) - took, err
 }
 
 // addChanged takes a record of CutChanges.
@@ -57,7 +126,7 @@ func (w *writer) addChanged(r *kvpb.Record) error {
 		w.grow(len(r.Key))
 		return nil
 	case r.Edit != nil:
-		w.running.Go(func() error { return w.edit(r) })
+		w.start(func(bool) error { return w.edit(r) })
 		return nil
 	case record.Type == client.TypeString:
 		record.Value = r.Value
@@ -83,7 +152,7 @@ func (w *writer) add(r client.Record) {
 		w.loads = append(w.loads, client.LoadOp{Key: key, Piece: *r.Piece, Options: expiring(r.Expiry)})
 		w.grow(len(key) + sizeOf(r.Piece))
 	default:
-		w.running.Go(func() error { return w.copyCollection(r.Key) })
+		w.start(func(further bool) error { return w.copyCollection(r.Key, further) })
 	}
 }
 
@@ -106,27 +175,26 @@ func sizeOf(p *client.Piece) (bytes int) {
 
 func (w *writer) grow(bytes int) {
 	w.bytes += bytes
-	if w.bytes >= batchBytes || len(w.ops)+len(w.loads) == batchRecords {
+	if w.bytes >= bulk.BatchBytes || len(w.ops)+len(w.loads) == batchRecords {
 		w.flush()
 	}
 }
 
 func (w *writer) flush() {
-	ops, loads := w.ops, w.loads
+	ops, loads, bytes := w.ops, w.loads, w.bytes
 	w.ops, w.loads, w.bytes = nil, nil, 0
 	if len(ops) > 0 {
-		w.send(func() error { return firstError(w.to.BatchWrite(w.ctx, ops...)) })
+		w.send(bytes, func() error { return firstError(w.to.BatchWrite(w.ctx, ops...)) })
 	}
 	if len(loads) > 0 {
-		w.send(func() error { return firstError(w.to.BatchLoad(w.ctx, loads...)) })
+		w.send(bytes, func() error { return firstError(w.to.BatchLoad(w.ctx, loads...)) })
 	}
 }
 
-func (w *writer) send(batch func() error) {
-	leave := w.window.enter()
-	w.running.Go(func() error {
-		defer leave()
-		return batch()
+func (w *writer) send(bytes int, batch func() error) {
+	w.start(func(further bool) error {
+		_, err := w.paced(further, bytes, batch)
+		return err
 	})
 }
 
@@ -139,33 +207,50 @@ func firstError(outcomes []client.Outcome, err error) error {
 
 // edit falls back to the whole collection, for example if its copy has expired before this renewal.
 func (w *writer) edit(r *kvpb.Record) error {
-	edited, err := backup.EditFromCut(w.ctx, w.kv, w.cut, r, w.to, keyspace.InOtherLayout(r.Key))
+	var edited bool
+	_, err := w.paced(false, 0, func() (err error) {
+		edited, err = w.to.editInPlace(w.ctx, r)
+		return err
+	})
 	if edited || err != nil {
 		return err
 	}
-	return w.copyCollection(r.Key)
+	return w.copyCollection(r.Key, false)
 }
 
 // copyCollection sets the expiry with the last piece, so that the key cannot vanish between two pieces.
-func (w *writer) copyCollection(key []byte) error {
-	if took, isSlow := w.slow.took.Load(string(key)); isSlow && w.urgent {
+func (w *writer) copyCollection(key []byte, further bool) error {
+	if took, isSlow := w.slow.took.Load(string(key)); isSlow && w.clientsWait {
 		return fmt.Errorf("key %.80q must be copied whole, so clients would wait for %v: choose a time at which it does not change", key, took)
 	}
-	defer w.slow.note(key, time.Now())
-	defer w.slowNow.note(key, time.Now())
-	for piece, err := range w.kv.Dump(w.ctx, key, client.Source{Cut: w.cut.Token}) {
-		var options []client.WriteOption
-		if piece.Last {
-			options = expiring(piece.Expiry)
-		}
+	began := time.Now()
+	var yielded time.Duration // The last round would not spend this time.
+	defer func() {
+		w.slow.note(key, time.Since(began)-yielded)
+		w.slowNow.note(key, time.Since(began)-yielded)
+	}()
+	for piece, err := range w.to.dump(w.ctx, key) {
+		var delay time.Duration
 		if err == nil {
-			_, err = w.to.Load(w.ctx, keyspace.InOtherLayout(key), piece, options...)
+			delay, err = w.paced(further, sizeOf(&piece), func() error { return w.load(key, piece) })
 		}
 		if err != nil {
 			return fmt.Errorf("copy key %.80q: %w", key, err)
 		}
+		if further {
+			yielded += delay
+		}
 	}
 	return nil
+}
+
+func (w *writer) load(key []byte, piece client.Piece) error {
+	var options []client.WriteOption
+	if piece.Last {
+		options = expiring(piece.Expiry)
+	}
+	_, err := w.to.Load(w.ctx, keyspace.InOtherLayout(key), piece, options...)
+	return err
 }
 
 // finish waits for all writes. A failed write is the better explanation, because it cancels the reading.
@@ -181,8 +266,8 @@ type slowKeys struct {
 	took sync.Map
 }
 
-func (s *slowKeys) note(key []byte, began time.Time) {
-	took := time.Since(began).Round(time.Second)
+func (s *slowKeys) note(key []byte, took time.Duration) {
+	took = took.Round(time.Second)
 	if took <= slowCopy {
 		s.took.Delete(string(key))
 		return

@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
@@ -176,13 +177,22 @@ func (j *Job) move(ctx context.Context) error {
 	if j.RoundTime == nil {
 		j.RoundTime = func() time.Duration { return defaultRoundTime }
 	}
+	pace := bulk.NewPacer(writesInFlight)
+	defer j.yieldToClients(ctx, pace)()
 	for starts := 1; ; starts++ {
-		err := j.copyAndSwitch(ctx, &copier{attempt: j.attempt, roundTime: j.RoundTime})
+		err := j.copyAndSwitch(ctx, &copier{attempt: j.attempt, roundTime: j.RoundTime, pace: pace})
 		if !errors.Is(err, errStartOver) || starts == maxStarts {
 			return err
 		}
 		j.Terminal.Warnf("%v", err)
 	}
+}
+
+// yieldToClients takes all traffic for that of clients, because the job both reads and writes.
+func (j *Job) yieldToClients(ctx context.Context, pace *bulk.Pacer) (stop func()) {
+	_, routers, _ := j.Cluster.FindRouters(ctx) // Without any, only slow batches narrow the pace.
+	clients := j.Cluster.ObserveClients(routers, func(note string) { j.Terminal.Notef("%s", note) })
+	return pace.YieldTo(ctx, clients, func(t bulk.Traffic) float64 { return t.Reads + t.Writes })
 }
 
 func (j *Job) copyAndSwitch(ctx context.Context, c *copier) error {

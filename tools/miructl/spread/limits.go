@@ -6,6 +6,8 @@ const (
 	// defaultRoundTime is how long a round copies further keys. The source's history must hold the changes of one round, and
 	// its store reclaims no space during one.
 	defaultRoundTime = 5 * time.Second
+	// A round that large collections have prolonged to overdueRound no longer yields to clients, for the same reason.
+	overdueRound = 3 * defaultRoundTime
 
 	// The last round takes about as long as the one before, and clients wait for it. So a switch begins after a round of
 	// at most shortRound. Each of the maxCatchUps rounds that misses this adds catchUpAllowance.
@@ -31,9 +33,6 @@ const (
 
 	// These bound the memory of a round to about 100 MiB, unless it edits large collections.
 	batchRecords   = 1024
-	batchBytes     = 1 << 20
 	elementBytes   = 64
 	writesInFlight = 8
-	// slowBatch is the time from which a batch narrows the window.
-	slowBatch = 250 * time.Millisecond
 )

@@ -33,16 +33,16 @@ type Plan struct {
 // MakePlan changes nothing. It fails if the namespace cannot be spread now.
 func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatus) (Plan, error) {
 	var policy *pdpb.AccessPolicy
-	var stored bool
 	err := c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
-		if policy, err = pd.GetAccess(ctx); err == nil {
-			stored, err = pd.StoresSpreading(ctx)
-		}
-		if err != nil {
+		if policy, err = pd.GetAccess(ctx); err != nil {
 			return c.Explain(err)
 		}
 		return nil
 	})
+	if err != nil {
+		return Plan{}, err
+	}
+	lacksLevel, err := c.LacksLevel(ctx, level.Spread)
 	n := status.Namespace
 	other := slices.IndexFunc(policy.GetNamespaces(), func(o *pdpb.Namespace) bool { return o.Id != n.Id && o.Spreading != nil && !o.Removing })
 	switch {
@@ -50,7 +50,7 @@ func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatu
 		return Plan{}, err
 	case n.Removing:
 		return Plan{}, exit.Negative(admin.BeingRemoved(n))
-	case !stored:
+	case lacksLevel:
 		return Plan{}, exit.Refusal(fmt.Errorf("spreading a namespace needs feature level %d: see miructl cluster level", level.Spread))
 	case other >= 0:
 		return Plan{}, exit.Refusal(fmt.Errorf("one namespace is spread at a time: first finish miructl namespace spread %s", policy.Namespaces[other].Name))

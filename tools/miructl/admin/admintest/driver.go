@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -81,7 +82,7 @@ func (d *Driver) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.Discove
 
 // ClusterStatus describes a cluster whose Raft logs are in memory.
 func (d *Driver) ClusterStatus(context.Context, *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
-	return &pdpb.ClusterStatusResponse{Cluster: 1, Settings: &pdpb.ClusterSettings{}}, nil
+	return &pdpb.ClusterStatusResponse{Cluster: 1, Settings: &pdpb.ClusterSettings{}, Level: &pdpb.LevelStatus{Level: uint32(level.Namespaces)}}, nil
 }
 
 // ListStores lists no store.

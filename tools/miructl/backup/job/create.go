@@ -70,7 +70,7 @@ func (c *Create) create(ctx context.Context, kv *client.Client) (Created, error)
 	o := c.Options
 	o.Cluster, o.Shards = cluster.String(), shards
 	o.Warn = func(message string) { c.Terminal.Warnf("%s", message) }
-	o.Clients = observeClients(c.Cluster, routers, func(note string) { c.Terminal.Notef("%s", note) })
+	o.Clients = c.Cluster.ObserveClients(routers, func(note string) { c.Terminal.Notef("%s", note) })
 	warnOfUnknownExcluded(ctx, c.Cluster, o.Excluded, o.Warn)
 	var lacking []string
 	began := c.policyRevision(ctx)

@@ -109,7 +109,7 @@ func (r *Follow) follow(ctx context.Context, o backup.FollowOptions) error {
 	if err != nil {
 		return err
 	}
-	o.Clients = observeClients(r.Cluster, routers, func(note string) { r.Log.Info("the base is " + note) })
+	o.Clients = r.Cluster.ObserveClients(routers, func(note string) { r.Log.Info("the base is " + note) })
 	o.Cluster, r.routers, r.advanced = cluster.String(), routers, time.Now()
 	return r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		r.Log.Info("following", "cluster", o.Cluster, "location", r.To.String(), "every", o.Every)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
+	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
@@ -163,7 +164,7 @@ func (r *Restore) prepare(ctx context.Context) (err error) {
 }
 
 func (r *Restore) restore(ctx context.Context) (err error) {
-	r.Options.LacksLevel = newLevelCheck(r.Cluster, func(warning string) { r.Terminal.Warnf("%s", warning) })
+	r.Options.LacksLevel = r.Cluster.LevelCheck(func(warning string) { r.Terminal.Warnf("%s", warning) })
 	r.report(r.Scope.halfRestored...)
 	switch {
 	case r.NoKeys:
@@ -265,4 +266,18 @@ func (r *Restore) howToResume(cause error) string {
 
 func (r *Restore) report(changes ...backup.Change) {
 	r.result.Changes = append(r.result.Changes, changes...)
+}
+
+// fitToCluster sets the options that decide the restore's pace. Their defaults serve if the cluster does not answer.
+func (r *Restore) fitToCluster(ctx context.Context) {
+	if _, routers, err := r.Cluster.FindRouters(ctx); err == nil && !r.FullSpeed {
+		r.Options.Clients = r.Cluster.ObserveClients(routers, func(note string) { r.Terminal.Notef("%s; --full-speed ignores them", note) })
+	}
+	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
+	defer cancel()
+	_ = r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+		cluster, err := pd.ClusterStatus(ctx)
+		r.Options.Stores = int(cluster.GetStoresUp())
+		return err
+	})
 }

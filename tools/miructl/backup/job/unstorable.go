@@ -7,7 +7,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
@@ -18,27 +17,23 @@ import (
 // options from the given policies, and returns a list of what it has removed.
 func dropUnstorable(ctx context.Context, c *admin.Cluster, policies ...*pdpb.AccessPolicy) (dropped []backup.Change, err error) {
 	for _, option := range []struct {
-		isUsed   func(*pdpb.AccessPolicy) bool
-		isStored func(*pdclient.Client, context.Context) (bool, error)
-		drop     func([]*pdpb.AccessPolicy) []backup.Change
+		isUsed func(*pdpb.AccessPolicy) bool
+		needs  level.Level
+		drop   func([]*pdpb.AccessPolicy) []backup.Change
 	}{
-		{access.HasKeyspaceEvents, (*pdclient.Client).StoresKeyspaceEvents, dropKeyspaceEvents},
-		{access.HasCache, (*pdclient.Client).StoresEviction, dropEviction},
-		{access.HasRedisCluster, (*pdclient.Client).StoresRedisCluster, dropRedisCluster},
-		{access.HasSpreading, (*pdclient.Client).StoresSpreading, dropSpreading},
+		{access.HasKeyspaceEvents, level.Settings, dropKeyspaceEvents},
+		{access.HasCache, level.Eviction, dropEviction},
+		{access.HasRedisCluster, level.Repair, dropRedisCluster},
+		{access.HasSpreading, level.Spread, dropSpreading},
 	} {
 		if !slices.ContainsFunc(policies, option.isUsed) {
 			continue
 		}
-		var stored bool
-		err = c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
-			stored, err = option.isStored(pd, ctx)
-			return err
-		})
+		lacks, err := c.LacksLevel(ctx, option.needs)
 		if err != nil {
 			return nil, err
 		}
-		if !stored {
+		if lacks {
 			dropped = append(dropped, option.drop(policies)...)
 		}
 	}

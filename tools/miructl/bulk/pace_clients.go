@@ -1,4 +1,4 @@
-package backup
+package bulk
 
 import (
 	"context"
@@ -27,7 +27,7 @@ const (
 // ErrClientsHidden says that the user may not see the cluster's traffic, or read any key.
 var ErrClientsHidden = errors.New("the clients cannot be observed")
 
-// OpenClients connects to the cluster for the time of one backup or restore.
+// OpenClients connects to the cluster for the time of one long command.
 type OpenClients func() Clients
 
 // Clients shows how the cluster serves its other clients. One goroutine at a time uses it.
@@ -44,10 +44,10 @@ type Clients interface {
 // Traffic is in requests per second.
 type Traffic struct{ Reads, Writes float64 }
 
-// yieldTo narrows the pacer while the cluster has clients and probes are slow, until stop is called. It must precede
+// YieldTo narrows the pacer while the cluster has clients and probes are slow, until stop is called. It must precede
 // the work, when all traffic is the clients' and their latency is normal. To notice clients that come later, it asks
 // othersIn for the part of the traffic that the work cannot have caused.
-func (p *pacer) yieldTo(ctx context.Context, open OpenClients, othersIn func(Traffic) float64) (stop func()) {
+func (p *Pacer) YieldTo(ctx context.Context, open OpenClients, othersIn func(Traffic) float64) (stop func()) {
 	if open == nil {
 		return func() {}
 	}
@@ -110,7 +110,7 @@ func awaitClients(ctx context.Context, clients Clients, othersIn func(Traffic) f
 	return false
 }
 
-func (p *pacer) followProbes(ctx context.Context, clients Clients, limit time.Duration) {
+func (p *Pacer) followProbes(ctx context.Context, clients Clients, limit time.Duration) {
 	began, note := time.Now(), sync.OnceFunc(clients.NoteSlowed)
 	for idle(ctx, probeEvery) {
 		slow := timeProbe(ctx, clients) > limit
@@ -122,6 +122,9 @@ func (p *pacer) followProbes(ctx context.Context, clients Clients, limit time.Du
 
 // idle waits for the given time, and reports whether ctx has lasted.
 func idle(ctx context.Context, d time.Duration) bool {
-	sleep(ctx, d)
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
 	return ctx.Err() == nil
 }

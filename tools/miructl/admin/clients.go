@@ -1,4 +1,4 @@
-package job
+package admin
 
 import (
 	"context"
@@ -10,16 +10,14 @@ import (
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/hedge"
-	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
-	"github.com/miruvor/miruvor/tools/miructl/admin"
-	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
-// routerClients implements [backup.Clients] through one router. After a failure it connects to the next.
+// routerClients implements [bulk.Clients] through one router. After a failure it connects to the next.
 type routerClients struct {
-	cluster *admin.Cluster
+	cluster *Cluster
 	routers []string
 	note    func(string)
 
@@ -29,13 +27,14 @@ type routerClients struct {
 	hidden bool
 }
 
-func observeClients(cluster *admin.Cluster, routers []string, note func(string)) backup.OpenClients {
-	return func() backup.Clients {
-		return &routerClients{cluster: cluster, routers: routers, note: note, hidden: len(routers) == 0}
+// ObserveClients lets a [bulk.Pacer] see the other clients, through the given routers.
+func (c *Cluster) ObserveClients(routers []string, note func(string)) bulk.OpenClients {
+	return func() bulk.Clients {
+		return &routerClients{cluster: c, routers: routers, note: note, hidden: len(routers) == 0}
 	}
 }
 
-func (c *routerClients) Traffic(ctx context.Context) (t backup.Traffic, _ error) {
+func (c *routerClients) Traffic(ctx context.Context) (t bulk.Traffic, _ error) {
 	err := c.call(func() error {
 		load, err := loadpb.NewLoadClient(c.conn).GetLoad(ctx, &loadpb.GetLoadRequest{Limit: 1})
 		if err != nil {
@@ -43,7 +42,7 @@ func (c *routerClients) Traffic(ctx context.Context) (t backup.Traffic, _ error)
 		}
 		c.hidden = !load.GetScope().GetCluster() || !load.GetScope().GetAllKeys()
 		all := load.GetCluster().GetTraffic()
-		t = backup.Traffic{Reads: all.GetReadsPerSecond(), Writes: all.GetWritesPerSecond()}
+		t = bulk.Traffic{Reads: all.GetReadsPerSecond(), Writes: all.GetWritesPerSecond()}
 		return nil
 	})
 	return t, err
@@ -58,7 +57,7 @@ func (c *routerClients) Probe(ctx context.Context) error {
 
 func (c *routerClients) call(do func() error) error {
 	if c.hidden {
-		return backup.ErrClientsHidden
+		return bulk.ErrClientsHidden
 	}
 	if err := c.connect(); err != nil {
 		return err
@@ -71,7 +70,7 @@ func (c *routerClients) call(do func() error) error {
 		c.Close()
 	}
 	if c.hidden {
-		return backup.ErrClientsHidden
+		return bulk.ErrClientsHidden
 	}
 	return err
 }
@@ -104,18 +103,4 @@ func (c *routerClients) Close() {
 		_ = c.conn.Close()
 		c.conn = nil
 	}
-}
-
-// fitToCluster sets the options that decide the restore's pace. Their defaults serve if the cluster does not answer.
-func (r *Restore) fitToCluster(ctx context.Context) {
-	if _, routers, err := r.Cluster.FindRouters(ctx); err == nil && !r.FullSpeed {
-		r.Options.Clients = observeClients(r.Cluster, routers, func(note string) { r.Terminal.Notef("%s; --full-speed ignores them", note) })
-	}
-	ctx, cancel := context.WithTimeout(ctx, followPDTimeout)
-	defer cancel()
-	_ = r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-		cluster, err := pd.ClusterStatus(ctx)
-		r.Options.Stores = int(cluster.GetStoresUp())
-		return err
-	})
 }
