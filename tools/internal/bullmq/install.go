@@ -1,11 +1,12 @@
 // Package bullmq runs the job queue BullMQ for tests and benchmarks. It holds these TypeScript programs:
 //   - features.ts uses each part of the library once.
 //   - load.ts adds and processes many jobs.
+//   - mixed.ts does that with delays, retries, children and retention.
 //   - backlog.ts removes many jobs.
 //   - burst.ts runs large jobs, and many that are due together.
 //   - sentinel.ts finds its server through Sentinel.
 //
-// A Ledger records what load.ts reports, and finds lost jobs.
+// A Ledger records what load.ts or mixed.ts reports, and finds lost jobs.
 package bullmq
 
 import (

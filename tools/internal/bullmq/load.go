@@ -10,6 +10,7 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -34,6 +35,8 @@ const InFlight = 64
 // Load describes one run of the BullMQ load generator, load.ts. Its workers end when the queue is empty.
 type Load struct {
 	Mode Mode
+	// Mixed runs mixed.ts instead, which needs the mode AddAndWork and a single address, and ignores Wait.
+	Mixed bool
 	// Addrs are the servers' addresses on 127.0.0.1. Jobs are added through the first address. One BullMQ worker
 	// connects to each address.
 	Addrs []string
@@ -66,7 +69,11 @@ func NewLedger(queue string) *Ledger { return &Ledger{Queue: queue, runs: map[in
 
 // Run runs a load to its end. It returns the time from the first connection to the last job.
 func (p Programs) Run(ctx context.Context, load Load, ledger *Ledger) (took time.Duration, _ error) {
-	args := []string{filepath.Join(string(p), "load.js"), string(load.Mode), ledger.Queue, strconv.Itoa(load.Jobs)}
+	program := "load.js"
+	if load.Mixed {
+		program = "mixed.js"
+	}
+	args := []string{filepath.Join(string(p), program), string(load.Mode), ledger.Queue, strconv.Itoa(load.Jobs)}
 	for _, addr := range load.Addrs {
 		_, port, err := net.SplitHostPort(addr)
 		if err != nil {
@@ -137,6 +144,16 @@ func (l *Ledger) Repeats() int { return l.Ran() - len(l.runs) }
 
 // Key returns the name of one of the queue's keys, such as "wait".
 func (l *Ledger) Key(name string) string { return "bull:" + l.Queue + ":" + name }
+
+// CheckEachRanOnce verifies that BullMQ has reported no error, and that each job which was added has run exactly once.
+func (l *Ledger) CheckEachRanOnce() error {
+	lost := slices.DeleteFunc(slices.Clone(l.added), func(n int) bool { return l.runs[n] > 0 })
+	if len(l.Errors) == 0 && len(lost) == 0 && l.Repeats() == 0 {
+		return nil
+	}
+	return fmt.Errorf("of %d jobs of the queue %s, %d did not run and %d ran again; BullMQ reported %d errors, such as %q",
+		len(l.added), l.Queue, len(lost), l.Repeats(), len(l.Errors), l.Errors[:min(3, len(l.Errors))])
+}
 
 // Check verifies that no BullMQ job was lost. Each job that was added successfully must have run, and the server must
 // list it as completed with the right result.

@@ -24,6 +24,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/scan"
 	"github.com/miruvor/miruvor/tools/miruload/studies/scorecard"
 	"github.com/miruvor/miruvor/tools/miruload/studies/scripts"
+	"github.com/miruvor/miruvor/tools/miruload/studies/spreading"
 	"github.com/miruvor/miruvor/tools/miruload/studies/sweep"
 	"github.com/miruvor/miruvor/tools/miruload/studies/transactions"
 	"github.com/miruvor/miruvor/tools/miruload/studies/watch"
@@ -45,6 +46,7 @@ var studies = []func(*runner.Runner) runner.Study{
 	scan.Study,
 	scorecard.Study,
 	scripts.Study,
+	spreading.Study,
 	sweep.Study,
 	transactions.Study,
 	watch.Study,
