@@ -22,4 +22,5 @@
 //	how a file is buffered and skipped       reader_file.go
 //	listpacks; ziplists and intsets          packed_listpack.go; packed.go
 //	how elements become pieces; their order  value.go; order.go
+//	the payload of FUNCTION DUMP             libraries.go
 package rdb
