@@ -1,9 +1,6 @@
 package optimistic
 
 import (
-	"bytes"
-
-	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
@@ -11,16 +8,15 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// pageReader saves round trips for a job that uses many keys in a one-shard namespace (X30). Instead of reading one
+// pageReader saves round trips for a job that uses many keys with one {tag} (X30). Instead of reading one
 // key, it scans the range around that key. The result of one scan is called a page.
 //
 // The pageReader decides when to scan, sends the scans, and reserves memory for the pages. It serves only one
-// namespace per attempt.
+// partition hash per attempt.
 type pageReader struct {
-	// prefix is the hash tag with which all keys of the scanned namespace begin. It is nil until a job first wants a
-	// range scan. Once it is set, the attempt scans no other namespace.
+	// prefix is the [readahead.TagPrefix] of the first key for which a job has wanted a range scan, or nil.
 	prefix []byte
-	// hash is the partition hash that all keys of the scanned namespace share.
+	// hash is the partition hash that all scanned keys share.
 	hash partition.Hash
 	// usable is true if the shard's feature level lets jobs read by range scans, and no scan has failed.
 	usable bool
@@ -40,20 +36,20 @@ type pageReader struct {
 	readKeyBytes int
 }
 
-// open prepares for range scans in the key's namespace, and reports whether they are possible. They need a one-shard
-// namespace, and a shard with the feature level WideTxns.
+// open prepares for range scans around a key, and reports whether they are possible. They need a key with a {tag},
+// and a shard with the feature level WideTxns.
 //
-// The first call for such a namespace sends a get to learn the shard's level. It also records the shard's time for
+// The first call for such a key sends a get to learn the shard's level. It also records the shard's time for
 // computing TTLs, because scans do not return that time.
 func (p *pageReader) open(tx *Tx, key []byte) bool {
-	if p.prefix != nil {
-		return p.usable && bytes.HasPrefix(key, p.prefix)
-	}
-	end := bytes.IndexByte(key, '}')
-	if !keyspace.InOneShard(key) || end < 0 || tx.confined {
+	prefix := readahead.TagPrefix(key)
+	if prefix == nil || tx.confined {
 		return false
 	}
-	p.prefix, p.hash = key[:end+1:end+1], partition.Of(key)
+	if p.prefix != nil {
+		return p.usable && partition.Of(key) == p.hash
+	}
+	p.prefix, p.hash = prefix, partition.Of(key)
 	response := tx.askShard(key)
 	p.usable = level.Of(response.GetGet().GetLevel()) >= level.WideTxns
 	if p.usable && tx.clock.shardMs(p.hash) == 0 {
@@ -132,7 +128,7 @@ func (p *pageReader) fetch(tx *Tx, key []byte) error {
 	if limit == 0 {
 		return tooLarge{tx.exceeds("uses keys that lie among more than %d others; nothing was written: use fewer at once", command.MaxRangeRecords)}
 	}
-	scans := p.loaded.Requests(p.prefix, key, limit)
+	scans := p.loaded.Requests(readahead.TagPrefix(key), key, limit)
 	responses := make([]chan *kvpb.Response, len(scans))
 	for i, scan := range scans {
 		responses[i] = make(chan *kvpb.Response, 1)

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// In a one-shard namespace, the first attempt of a round makes speculative reads (X29). It assumes that a cached key
-// is unchanged, and that any other key is absent. The commit is then usually the round's only request.
+// The first attempt of a round reads keys with a {tag} speculatively (X29). It assumes that a cached key is unchanged,
+// and that any other key is absent. The commit is then usually the round's only request.
 //
 // The shard verifies these assumptions before a job's result or error is reported (validate.go). If one was wrong,
 // the next attempt reads every key from the shard.

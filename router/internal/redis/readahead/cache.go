@@ -5,7 +5,6 @@ import (
 	"hash/maphash"
 	"sync"
 
-	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 )
@@ -61,9 +60,9 @@ type entry struct {
 // NewCache returns a Cache that takes at most maxBytes of memory. A size of zero disables the Cache.
 func NewCache(maxBytes int) *Cache { return &Cache{maxBytes: maxBytes, seed: maphash.MakeSeed()} }
 
-// Covers reports whether a key may be cached. The key must belong to a one-shard namespace. In other namespaces a
-// commit may span several shards. Such a commit does not return the new key versions, which the Cache needs.
-func (c *Cache) Covers(key []byte) bool { return keyspace.InOneShard(key) && c.maxBytes > 0 }
+// Covers reports whether a key may be cached. The key must have a {tag}, as all keys of a one-shard namespace do. Other
+// keys usually commit over several shards. Such a commit does not return the new versions, which the Cache needs.
+func (c *Cache) Covers(key []byte) bool { return c.maxBytes > 0 && TagPrefix(key) != nil }
 
 // Node returns a cached part of a large collection. Such a collection is stored as a tree of numbered nodes. The
 // result is nil unless the node is cached for the given version of the key.

@@ -7,8 +7,8 @@
 //	mechanism          supplies                                    applies               here
 //	declared keys      the keys in KEYS, before the round runs     everywhere            -
 //	prediction         keys that contain the IDs of waiting calls  everywhere            Example
-//	speculative read   a cached record, in place of a read         one-shard namespaces  Cache
-//	pages              the neighbours of a job's many keys         one-shard namespaces  Pages
+//	speculative read   a cached record, in place of a read         keys with a {tag}     Cache
+//	pages              the neighbours of a job's many keys         keys with a {tag}     Pages
 //	sweep              many nodes of a collection, for a loop      everywhere            Sweep
 //
 // The gain of each mechanism is stated beside its code. The figures compare the CPU time of the router and the stores

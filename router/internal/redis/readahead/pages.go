@@ -6,10 +6,11 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// Pages holds the results of the range scans that one attempt of a round has made in a one-shard namespace (X30). The
-// result of one scan is called a page. The zero value is empty.
+// Pages holds the results of the range scans that one attempt of a round has made (X30). The result of one scan is
+// called a page. The zero value is empty.
 //
 // A script that walks a task queue may look up thousands of keys, which lie close together and mostly do not exist.
 // Reading them individually would take thousands of round trips. A page gives the state of every key in its range,
@@ -20,8 +21,7 @@ import (
 //  2. Use returns the record of the key.
 //  3. If the job has too many keys to check individually, Comparisons returns range checks for its commit.
 //
-// Without pages, draining 1,000 BullMQ jobs in such a namespace takes three times the CPU (medians of five pairs of
-// benchmark runs).
+// Without pages, draining 1,000 BullMQ jobs in one shard takes three times the CPU (medians of five pairs of runs).
 //
 // Invariants:
 //
@@ -43,6 +43,17 @@ type page struct {
 	// firstUsed and lastUsed are the lowest and the highest key that Pages.Use has looked up in this scan result.
 	// They are nil before the first lookup.
 	firstUsed, lastUsed []byte
+}
+
+// TagPrefix returns a key up to the end of its {tag}, or nil if it has no tag. All keys with that prefix have one
+// partition hash. The prefix of a one-shard namespace is such a tag.
+func TagPrefix(key []byte) []byte {
+	tag := partition.Tag(key)
+	if len(tag) == len(key) {
+		return nil
+	}
+	end := bytes.IndexByte(key, '{') + len(tag) + 2
+	return key[:end:end]
 }
 
 // Len returns the number of pages.
@@ -81,18 +92,17 @@ func (p *Pages) LimitAfter(usedKeys int) int {
 }
 
 // Requests returns one or two scan requests for the neighbours of a key. The first scan reads forwards from the key,
-// and the second reads backwards. A scan stays within the namespace, and stops before any range that was already
+// and the second reads backwards. A scan stays within the prefix, and stops before any range that was already
 // scanned.
 //
-// The key must lie outside all earlier scans. The prefix must be the namespace's key prefix, which is a hash tag in
-// braces.
+// The key must lie outside all earlier scans. The prefix must be its [TagPrefix].
 func (p *Pages) Requests(prefix, key []byte, limit int) []*kvpb.ScanPageRequest {
 	start, end := prefix, append(bytes.Clone(prefix[:len(prefix)-1]), '}'+1)
 	at, _ := p.find(key)
-	if at > 0 {
+	if at > 0 && bytes.Compare(p.sorted[at-1].end, start) > 0 {
 		start = p.sorted[at-1].end
 	}
-	if at < len(p.sorted) {
+	if at < len(p.sorted) && bytes.Compare(p.sorted[at].start, end) < 0 {
 		end = p.sorted[at].start
 	}
 	requests := append(make([]*kvpb.ScanPageRequest, 0, 2), &kvpb.ScanPageRequest{Start: key, End: end})

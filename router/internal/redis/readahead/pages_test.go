@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // pagesAroundM has read two records on each side of {n}m, and both scans have stopped at that limit.
@@ -59,5 +60,23 @@ func TestAComparisonSpansTheUsedKeysOfItsPage(t *testing.T) {
 	got := p.Comparisons()
 	if len(got) != 1 || string(got[0].First) != "{n}h" || string(got[0].Last) != "{n}l" || got[0].Records != 1 || got[0].VersionSum != 'k' {
 		t.Errorf("got %v, want the range from h to l with the record k", got)
+	}
+}
+
+func TestAScanStaysWithinTheTagOfItsKey(t *testing.T) {
+	p := pagesAroundM()
+	for key, want := range map[string]string{"a:{n}:b": "a:{n}", "~{n}{x}": "~{n}", "{}{n}": "", "n}{": "", "}{n}": "}{n}"} {
+		prefix := TagPrefix([]byte(key))
+		if string(prefix) != want {
+			t.Fatalf("%s has the prefix %q", key, prefix)
+		}
+		if prefix == nil {
+			continue
+		}
+		for _, r := range p.Requests(prefix, []byte(key), 2) {
+			if hashes := partition.OfKeys(r.Start, r.End); hashes.First != hashes.Last {
+				t.Errorf("%s: a scan from %q to %q", key, r.Start, r.End)
+			}
+		}
 	}
 }

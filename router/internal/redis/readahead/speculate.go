@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"hash/maphash"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // This file decides when the Cache allows a speculative read. A wrong speculative read makes the whole round run
@@ -84,13 +84,17 @@ func (c *Cache) shapeOf(r Reader, key []byte) uint64 {
 	} else {
 		_, _ = h.WriteString(r.Command)
 	}
-	namespace := partition.Tag(key)
+	namespace, _, _ := keyspace.CutNamespace(key)
 	_, _ = h.Write(namespace)
-	for _, word := range words(key[len(namespace):]) {
+	writeShape(&h, key[len(namespace):])
+	return h.Sum64()
+}
+
+func writeShape(h *maphash.Hash, text []byte) {
+	for _, word := range words(text) {
 		if !bytes.ContainsAny(word, "0123456789") {
 			_, _ = h.Write(word)
 		}
 		_ = h.WriteByte(0)
 	}
-	return h.Sum64()
 }
