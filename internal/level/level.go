@@ -81,10 +81,15 @@ const (
 	WholeCommits Level = 14
 	// Bitmaps lets edits extend a string to 512 MiB, without storing its gaps.
 	Bitmaps Level = 14
+	// NamedLimits lets the error reply of an op, which a shard may store, name the limit that it has met.
+	NamedLimits Level = 14
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = TimeJumps
 )
+
+// Remedy ends the refusal of a request that needs a higher level. It holds whether or not something blocks the raise.
+const Remedy = "once all processes are upgraded, run `miructl cluster level raise`"
 
 // Of converts a received or stored number to a feature level. Zero becomes First, because a process that reports no
 // level supports only the first level (L7).

@@ -1,35 +1,46 @@
 package redislimit
 
 import (
+	"errors"
+	"fmt"
+	"io"
 	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// Package resp provokes each limit. This test also covers new refusals, and those that take too much data to provoke.
-func TestEveryRefusalForSizeInTheSourcesIsRecognized(t *testing.T) {
-	refusal := regexp.MustCompile(`(?:tooLarge\(|\.exceeds\(|REASON_TOO_LARGE,|err\w*Too(?:Large|Big)\w* += (?:fmt.Sprintf\()?)\s*"(?:ERR )?([^"%][^"]*)"`)
-	verb := regexp.MustCompile(`%[dsv]`)
-	found := 0
-	for _, dir := range []string{"shard/collection", "router/internal/redis/*", "router/routing/transact"} {
-		files, _ := filepath.Glob("../../" + dir + "/*.go")
-		for _, file := range files {
-			if strings.HasSuffix(file, "_test.go") {
-				continue
-			}
-			source, _ := os.ReadFile(file)
-			for _, match := range refusal.FindAllStringSubmatch(string(source), -1) {
-				found++
-				if limit := Of("ERR " + verb.ReplaceAllString(strings.ReplaceAll(match[1], "'%s'", "'get'"), "1")); limit == "" || limit == Other {
-					t.Errorf("%s: add %q to a row of this package", file, match[1])
-				}
-			}
+func TestALimitSurvivesWrappingAndGRPC(t *testing.T) {
+	sent := kvpb.Error(Level.Detail("wait"))
+	for want, err := range map[Limit]error{
+		"":     io.EOF,
+		Key:    fmt.Errorf("in a script: %w", Key.Wrap(io.EOF)),
+		Level:  status.Convert(sent).Err(),
+		Memory: kvpb.Error(Memory.Mark(kvpb.Detail(kvpb.Reason_REASON_BUSY, "full"))),
+	} {
+		if got := Of(err); got != want {
+			t.Errorf("%v names %q, want %q", err, got, want)
 		}
 	}
-	if found < 20 {
-		t.Errorf("found only %d refusals: has the way to write them changed?", found)
+	if !errors.Is(Key.Wrap(io.EOF), io.EOF) || kvpb.DetailOf(sent).Reason != kvpb.Reason_REASON_UNIMPLEMENTED || Limit("later").Known() != Other {
+		t.Error("a cause, a reason or a later limit is lost")
+	}
+}
+
+func TestTheTextsOfOlderStoresAreRecognized(t *testing.T) {
+	for text, want := range map[string]Limit{
+		"ERR the request needs feature level 12, and shard 3 is at level 10: `miructl cluster level` shows what blocks the raise": Level,
+
+		"ERR a read of one moment has 20000 keys; at most 16384": Request,
+		"ERR the value would exceed 4194304 bytes":               Value,
+		"ERR unknown command 'the value has 1 bytes'":            "",
+	} {
+		if got := OfOlder(text); got != want {
+			t.Errorf("%q is at %q, want %q", text, got, want)
+		}
 	}
 }
 

@@ -1,6 +1,8 @@
 package store
 
 import (
+	"github.com/miruvor/miruvor/internal/redislimit"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -12,7 +14,7 @@ func (s *Store) checkPiece(h *replicaHandle, p *kvpb.TxnPiece) *kvpb.ErrorDetail
 		return d
 	}
 	if limit := uint64(piecedMemoryFactor * s.config.MaxInFlightBytes); p.MemoryBytes > limit {
-		return h.ifLeading(refused(kvpb.Reason_REASON_TOO_LARGE, h.shard,
+		return h.ifLeading(refusal.AtLimit(redislimit.Memory, h.shard,
 			"the commit needs %d bytes of memory, and store %v has %d for one; nothing was written: write less at once, or raise the stores' --memory",
 			p.MemoryBytes, s.config.Store, limit))
 	}

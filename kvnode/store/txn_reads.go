@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -42,7 +44,7 @@ func (h *replicaHandle) checkFetch(r *Request) *kvpb.ErrorDetail {
 	case h.level.load() < level.Transactions:
 		return h.ifLeading(aboveLevel(h, level.Transactions))
 	case len(fetch.Keys) > command.MaxTxnKeys:
-		return refused(kvpb.Reason_REASON_TOO_LARGE, h.shard, "a read of one moment has %d keys; at most %d", len(fetch.Keys), command.MaxTxnKeys)
+		return refusal.AtLimit(redislimit.Request, h.shard, "a read of one moment has %d keys; at most %d", len(fetch.Keys), command.MaxTxnKeys)
 	case len(fetch.Ops) != 0 && len(fetch.Ops) != len(fetch.Keys):
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "a read of one moment has %d ops for %d keys", len(fetch.Ops), len(fetch.Keys))
 	}
@@ -168,7 +170,7 @@ func (f *fetcher) runOp(i int, key, op []byte) {
 	f.room -= len(got.Value)
 	f.work += work
 	if f.work > command.MaxOutput {
-		f.err = kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the transaction reads more than %d MiB of collections in one shard: split it", command.MaxOutput>>20)
+		f.err = kvpb.Error(redislimit.Work.Detail("the transaction reads more than %d MiB of collections in one shard: split it", command.MaxOutput>>20))
 	}
 }
 

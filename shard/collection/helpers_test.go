@@ -62,7 +62,7 @@ func (k *modelKey) run(op Op) Value {
 	if !k.unchecked {
 		k.check()
 	}
-	v, rest := result.Reply.decode()
+	v, rest := result.Reply.withoutSuffix().decode()
 	if len(result.Reply) == 0 || len(rest) > 0 {
 		k.t.Fatalf("%s replies %q, which is not one value", op.Code, result.Reply)
 	}

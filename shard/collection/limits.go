@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
@@ -48,7 +49,7 @@ func checkNamesAt(l level.Level, names ...[]byte) error {
 	}
 	for _, name := range names {
 		if len(name) > limit {
-			return tooLarge("a field, member or name has %d bytes, and the limit is %d: use a shorter one", len(name), limit)
+			return tooLarge(redislimit.Member, "a field, member or name has %d bytes, and the limit is %d: use a shorter one", len(name), limit)
 		}
 	}
 	return nil
@@ -59,7 +60,7 @@ func checkField(l level.Level, name, value []byte) error {
 		return err
 	}
 	if size := len(name) + len(value); size > MaxField {
-		return tooLarge("a field and its value have %d bytes together, and the limit is %d: use a shorter field", size, MaxField)
+		return tooLarge(redislimit.Member, "a field and its value have %d bytes together, and the limit is %d: use a shorter field", size, MaxField)
 	}
 	return nil
 }
@@ -67,7 +68,7 @@ func checkField(l level.Level, name, value []byte) error {
 func checkValues(values ...[]byte) error {
 	for _, value := range values {
 		if len(value) > MaxValue {
-			return tooLarge("a value has %d bytes, and the limit is %d: split it", len(value), MaxValue)
+			return tooLarge(redislimit.Value, "a value has %d bytes, and the limit is %d: split it", len(value), MaxValue)
 		}
 	}
 	return nil

@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // Op is a parsed command on one collection. It does not include the collection's key. The comment on each Code
@@ -77,7 +79,7 @@ func (op *Op) Validate() error {
 		}
 	}
 	if op.Size() > MaxOp {
-		return tooLarge("the arguments have more than %d bytes; nothing was changed: send them in several commands", MaxOp)
+		return tooLarge(redislimit.Request, "the arguments have more than %d bytes; nothing was changed: send them in several commands", MaxOp)
 	}
 	return nil
 }

@@ -1,6 +1,10 @@
 package collection
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/miruvor/miruvor/internal/redislimit"
+)
 
 // Piece is a chunk of consecutive elements of a collection. The op Dump returns pieces, and the op Load takes them
 // (C22). Backups store pieces, so the format of a piece must stay independent of how stores lay out a collection.
@@ -69,7 +73,7 @@ func ParsePiece(b []byte) (Piece, error) {
 	p := parsePieceHeader(&d)
 	n := d.count()
 	if n > maxPieceElements {
-		return Piece{}, tooLarge("a piece has %d elements, and the limit is %d: split it", n, maxPieceElements)
+		return Piece{}, tooLarge(redislimit.Request, "a piece has %d elements, and the limit is %d: split it", n, maxPieceElements)
 	}
 	p.Elements = make([]Element, n)
 	for i := range p.Elements {

@@ -3,6 +3,7 @@ package collection
 import (
 	"iter"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -98,7 +99,7 @@ const maxDrawnRanks = 1 << 20
 // distinct positions, and must not exceed the size. A negative count asks for -count positions that may repeat.
 func (c *call) drawRanks(size uint64, count int64) ([]uint64, error) {
 	if magnitude(count) > maxDrawnRanks {
-		return nil, tooLarge("the count is above %d, the most random elements of one command: ask for fewer", maxDrawnRanks)
+		return nil, tooLarge(redislimit.Reply, "the count is above %d, the most random elements of one command: ask for fewer", maxDrawnRanks)
 	}
 	drawn := make([]uint64, magnitude(count))
 	if count < 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -63,7 +64,8 @@ func (c *call) refuse(op *Op, limits *tree.Limits, err error) (Result, error) {
 	long := false
 	switch {
 	case errors.Is(err, errLongSearch):
-		long, err = true, tooLarge("the command would work on more than %d bytes of a list; nothing was changed: send it alone", shortSearchWork.Get())
+		long, err = true, tooLarge(redislimit.Work, "the command would work on more than %d bytes of a list; nothing was changed: send it alone",
+			shortSearchWork.Get())
 	case errors.Is(err, errReplyFull):
 		long, err = true, replyTooLarge(c.reply.limit)
 	case errors.Is(err, tree.ErrTooMuch):
@@ -79,11 +81,11 @@ func replyTooLarge(limit int) error {
 	if limit != MaxReply && limit != MaxLargeReply {
 		remedy += "; or raise --memory of the routers and stores"
 	}
-	return tooLarge("the reply would have more than %d bytes; nothing was changed: %s", limit, remedy)
+	return tooLarge(redislimit.Reply, "the reply would have more than %d bytes; nothing was changed: %s", limit, remedy)
 }
 
 func tooMuchWork(limits *tree.Limits, remedy string) error {
-	return tooLarge("the command would read more than %d records or work on more than %d bytes of the collection; nothing was changed: %s",
+	return tooLarge(redislimit.Work, "the command would read more than %d records or work on more than %d bytes of the collection; nothing was changed: %s",
 		limits.Reads, limits.Work, remedy)
 }
 
@@ -95,6 +97,57 @@ func invalid(format string, args ...any) error {
 	return &Refusal{Invalid, "ERR " + fmt.Sprintf(format, args...)}
 }
 
-func tooLarge(format string, args ...any) error {
-	return &Refusal{TooLarge, "ERR " + fmt.Sprintf(format, args...)}
+func tooLarge(limit redislimit.Limit, format string, args ...any) error {
+	return limit.Wrap(&Refusal{TooLarge, "ERR " + fmt.Sprintf(format, args...)})
+}
+
+// ErrorReply returns the reply of an op that has ended with the given error. If a restriction of Miruvor has caused it,
+// a suffix follows the text: the [Reason] in one byte, and the name of the limit, if any. Older routers ignore it (L15).
+func ErrorReply(err error) Reply {
+	var b Builder
+	b.Error(err.Error())
+	if limit := redislimit.Of(err); limit != "" {
+		return append(append(b.Reply(), byte(TooLarge)), limit...)
+	}
+	if ReasonOf(err) == Loading {
+		return append(b.Reply(), byte(Loading))
+	}
+	return b.Reply()
+}
+
+// Err is the inverse of [ErrorReply]. It returns nil unless the reply is an error. A reason that no suffix gives
+// is [Failed].
+func (r Reply) Err() error {
+	v, suffix := r.Next()
+	if v.Kind != KindError {
+		return nil
+	}
+	text := string(v.Bytes)
+	if len(suffix) > 0 {
+		return redislimit.Limit(suffix[1:]).Wrap(&Refusal{Reason(suffix[0]), text})
+	}
+	if limit := redislimit.OfOlder(text); limit != "" {
+		return limit.Wrap(&Refusal{TooLarge, text})
+	}
+	if text == LoadingText { // as a shard below level.NamedLimits replies
+		return errLoading
+	}
+	return failed(text)
+}
+
+// ReasonOf returns the reason of a [Refusal], and zero for any other error.
+func ReasonOf(err error) Reason {
+	if refusal, ok := errors.AsType[*Refusal](err); ok {
+		return refusal.Reason
+	}
+	return 0
+}
+
+// withoutSuffix returns the reply as a shard below level.NamedLimits gives it.
+func (r Reply) withoutSuffix() Reply {
+	if len(r) == 0 || Kind(r[0]) != KindError {
+		return r
+	}
+	_, suffix := r.Next()
+	return r[:len(r)-len(suffix)]
 }

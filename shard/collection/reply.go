@@ -9,6 +9,8 @@ import "math"
 //   - double: 8 bytes
 //   - text: the length, then the bytes
 //   - aggregate (such as an array): the number of items in 4 bytes, then the items
+//
+// A reply that is an error may have a suffix ([ErrorReply]).
 type Reply []byte
 
 // Kind is the kind of a Value. Its numeric values are stored on disk, and must not change.
@@ -95,5 +97,5 @@ func (r Reply) decode() (Value, Reply) {
 
 // Checksum returns a non-zero hash of the reply. Routers run scripts optimistically, and send the hash of an op's
 // reply with the commit. The shard runs the op again, and compares the hashes to check that the reply is unchanged
-// (C15).
-func (r Reply) Checksum() uint64 { return hashOf(r) | 1 }
+// (C15). The hash leaves out the suffix of an error, which depends on the feature level.
+func (r Reply) Checksum() uint64 { return hashOf(r.withoutSuffix()) | 1 }

@@ -2,7 +2,6 @@ package collection
 
 import (
 	"cmp"
-	"errors"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
@@ -81,7 +80,13 @@ type Result struct {
 
 // Run executes an op on the stored collection s. It returns errors from s.Nodes and s.Meter unchanged. Any other
 // error means corrupt data, and wraps ErrCorrupt.
-func Run(op *Op, s Stored) (Result, error) { return run(op, s, &treeLimits) }
+func Run(op *Op, s Stored) (Result, error) {
+	result, err := run(op, s, &treeLimits)
+	if result.Refused != 0 && cmp.Or(s.Level, level.Newest) < level.NamedLimits {
+		result.Reply = result.Reply.withoutSuffix()
+	}
+	return result, err
+}
 
 // call is the state of one op. If the op is refused, all its changes are discarded.
 type call struct {
@@ -208,11 +213,9 @@ func (c *call) size() uint64 {
 
 // refused converts a *Refusal into a Result with an error reply. Any other error is returned unchanged.
 func refused(err error, work int) (Result, error) {
-	refusal, ok := errors.AsType[*Refusal](err)
-	if !ok {
+	reason := ReasonOf(err)
+	if reason == 0 {
 		return Result{}, err
 	}
-	var b Builder
-	b.Error(refusal.Text)
-	return Result{Reply: b.Reply(), Refused: refusal.Reason, Work: work}, nil
+	return Result{Reply: ErrorReply(err), Refused: reason, Work: work}, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"iter"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -240,10 +241,10 @@ func validEntry(words [][]byte) error {
 		return invalid("an entry of a stream needs one or more fields, each with a value")
 	}
 	if len(words) > 2*maxEntryFields {
-		return tooLarge("a stream entry has more than %d fields, the maximum: add several entries", maxEntryFields)
+		return tooLarge(redislimit.Value, "a stream entry has more than %d fields, the maximum: add several entries", maxEntryFields)
 	}
 	if entryBytes(words) > MaxValue {
-		return tooLarge("the fields and values of a stream entry have more than %d bytes, the maximum: add several entries", MaxValue)
+		return tooLarge(redislimit.Value, "the fields and values of a stream entry have more than %d bytes, the maximum: add several entries", MaxValue)
 	}
 	return nil
 }

@@ -3,6 +3,7 @@ package collection
 import (
 	"encoding/binary"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -40,7 +41,7 @@ func validGroupNames(n int) func(*Op) error {
 func checkGroupNames(names ...[]byte) error {
 	for _, name := range names {
 		if len(name) > MaxGroupName {
-			return tooLarge("the name of a consumer group or consumer has more than %d bytes, the maximum: use a shorter one", MaxGroupName)
+			return tooLarge(redislimit.Member, "the name of a consumer group or consumer has more than %d bytes, the maximum: use a shorter one", MaxGroupName)
 		}
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -165,7 +166,7 @@ const claimIDsAt = 5
 
 func validClaimOp(op *Op) error {
 	if len(op.Ints) > claimIDsAt+2*maxReadEntries {
-		return tooLarge("XCLAIM has more than %d IDs, the maximum: claim fewer at once", maxReadEntries)
+		return tooLarge(redislimit.Request, "XCLAIM has more than %d IDs, the maximum: claim fewer at once", maxReadEntries)
 	}
 	return checkGroupNames(op.Args[:2]...)
 }

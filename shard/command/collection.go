@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
@@ -26,7 +27,7 @@ const (
 func (c *Command) checkOp() error {
 	switch {
 	case len(c.Value) > collection.MaxOp:
-		return tooLarge("operation on a collection", len(c.Value), collection.MaxOp)
+		return tooLarge(redislimit.Request, "operation on a collection", len(c.Value), collection.MaxOp)
 	case c.ReturnPrevious || c.Condition.Guard == IfValue:
 		return errors.New("a collection has no value to return or to compare")
 	}

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // Parts splits the Writes of a valid Txn into three. The comparisons come first, followed by the branch that runs if
@@ -32,9 +34,9 @@ func CheckTxn(parts, maxParts, size int) error {
 	case parts == 0:
 		return errors.New("the transaction is empty: give a comparison or an operation")
 	case parts > maxParts:
-		return TooLargeError(fmt.Sprintf("the transaction has %d comparisons and operations, at most %d are allowed", parts, maxParts))
+		return redislimit.Request.Errorf("the transaction has %d comparisons and operations, at most %d are allowed", parts, maxParts)
 	case size > MaxBatchBytes:
-		return tooLarge("transaction", size, MaxBatchBytes)
+		return tooLarge(redislimit.Request, "transaction", size, MaxBatchBytes)
 	}
 	return nil
 }

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // Counts returns the CompareCount comparisons of a valid command.
@@ -32,7 +34,7 @@ func (c *Command) checkRanges(compares []Command) error {
 		case c.Kind == Txn, part.Kind == CompareRange && c.Kind != LargeTxn, i+1 < len(compares) && compares[i+1].Kind != part.Kind:
 			return fmt.Errorf("part %d: ranges are the last comparisons, and need a kind of transaction that has them", i)
 		case part.Number < 0, part.Number > MaxRangeRecords-records:
-			return TooLargeError(fmt.Sprintf("the transaction compares ranges of more than %d records", MaxRangeRecords))
+			return redislimit.Request.Errorf("the transaction compares ranges of more than %d records", MaxRangeRecords)
 		case part.Kind == CompareCount:
 			counts++
 		}
@@ -45,7 +47,7 @@ func (c *Command) checkRanges(compares []Command) error {
 func CheckRanges(ranges, elseOps int) error {
 	switch {
 	case ranges > MaxRanges:
-		return TooLargeError(fmt.Sprintf("the transaction compares %d ranges, at most %d are allowed", ranges, MaxRanges))
+		return redislimit.Request.Errorf("the transaction compares %d ranges, at most %d are allowed", ranges, MaxRanges)
 	case ranges > 0 && elseOps > 0:
 		return errors.New("a transaction that compares a range has no else branch: read again when the comparison has failed")
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -167,7 +168,7 @@ func (s *Step) check(kind Kind) error {
 		return fmt.Errorf("the transaction has %d parts, at most %d are allowed", len(s.Participants), MaxTxnKeys)
 	}
 	if size := max(len(s.ThenOthers.Results), len(s.ElseOthers.Results)); size > MaxOthersBytes {
-		return tooLarge("result of the other parts", size, MaxOthersBytes)
+		return tooLarge(redislimit.Reply, "result of the other parts", size, MaxOthersBytes)
 	}
 	return nil
 }

@@ -1,14 +1,13 @@
 package command
 
-import "fmt"
+import (
+	"fmt"
 
-// TooLargeError is the error for an exceeded size limit.
-type TooLargeError string
+	"github.com/miruvor/miruvor/internal/redislimit"
+)
 
-func (e TooLargeError) Error() string { return string(e) }
-
-func tooLarge(what string, bytes, limit int) error {
-	return TooLargeError(fmt.Sprintf("the %s has %d bytes, at most %d are allowed", what, bytes, limit))
+func tooLarge(limit redislimit.Limit, what string, bytes, most int) error {
+	return limit.Errorf("the %s has %d bytes, at most %d are allowed", what, bytes, most)
 }
 
 // Validate reports the first limit that the command breaks.
@@ -90,7 +89,7 @@ func CheckKey(key []byte) error {
 	case len(key) == 0:
 		return fmt.Errorf("the key is empty: a key has 1 to %d bytes", MaxKey)
 	case len(key) > MaxKey:
-		return tooLarge("key", len(key), MaxKey)
+		return tooLarge(redislimit.Key, "key", len(key), MaxKey)
 	}
 	return nil
 }
@@ -99,11 +98,11 @@ func (c *Command) checkSizes() error {
 	switch offset := c.Kind.Offset(c.Number); {
 	case c.Kind == Collection: // checkOp checks the size of an op
 	case c.Kind == IncrementFloat && len(c.Value) > MaxNumber:
-		return tooLarge("number", len(c.Value), MaxNumber)
+		return tooLarge(redislimit.Value, "number", len(c.Value), MaxNumber)
 	case len(c.Value) > MaxValue:
-		return tooLarge("value", len(c.Value), MaxValue)
+		return tooLarge(redislimit.Value, "value", len(c.Value), MaxValue)
 	case kinds[c.Kind].perByte > 0 && c.Number < 0, offset > int64(MaxValue-len(c.Value)):
-		return TooLargeError(fmt.Sprintf("%d bytes at %d would make a value of more than %d bytes", len(c.Value), uint64(offset), MaxValue))
+		return redislimit.Value.Errorf("%d bytes at %d would make a value of more than %d bytes", len(c.Value), uint64(offset), MaxValue)
 	case c.Kind == DeleteRange && (c.Number < 1 || c.Number > MaxDeletes):
 		return fmt.Errorf("a step removes 1 to %d keys, not %d", MaxDeletes, c.Number)
 	}
@@ -116,7 +115,7 @@ func (c *Command) checkCondition() error {
 	case guard > IfValue:
 		return fmt.Errorf("there is no condition of kind %d", guard)
 	case len(c.Condition.Value) > MaxValue:
-		return tooLarge("value of the condition", len(c.Condition.Value), MaxValue)
+		return tooLarge(redislimit.Value, "value of the condition", len(c.Condition.Value), MaxValue)
 	case c.Kind.IsRemoval() && guard != IfVersion:
 		return fmt.Errorf("a Reap or an Evict needs a version condition")
 	case guard != Unguarded && (c.Kind == Batch || c.Kind == Txn || c.Kind == DeleteRange || c.Kind == RaiseFence || c.Kind == Tick):
@@ -163,9 +162,9 @@ func CheckBatch(writes, bytes int) error {
 	case writes == 0:
 		return fmt.Errorf("the batch is empty")
 	case writes > MaxBatch:
-		return TooLargeError(fmt.Sprintf("the batch has %d writes, at most %d are allowed", writes, MaxBatch))
+		return redislimit.Request.Errorf("the batch has %d writes, at most %d are allowed", writes, MaxBatch)
 	case bytes > MaxBatchBytes:
-		return tooLarge("batch", bytes, MaxBatchBytes)
+		return tooLarge(redislimit.Request, "batch", bytes, MaxBatchBytes)
 	}
 	return nil
 }

@@ -1,9 +1,9 @@
 package write
 
 import (
-	"errors"
 	"fmt"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -55,18 +55,18 @@ func CheckBatch(r *kvpb.BatchWriteRequest) *kvpb.ErrorDetail {
 		offsets += w.Op.Offset(w.Number)
 	}
 	if offsets > command.MaxOutput {
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the offsets of the batch add up to %d bytes, at most %d are allowed", offsets, command.MaxOutput)
+		return redislimit.Request.Detail("the offsets of the batch add up to %d bytes, at most %d are allowed", offsets, command.MaxOutput)
 	}
 	return nil
 }
 
 // Refusal converts a validation error from package command into an error for clients. It returns nil for nil.
 func Refusal(err error) *kvpb.ErrorDetail {
-	switch {
-	case err == nil:
+	if err == nil {
 		return nil
-	case errors.As(err, new(command.TooLargeError)):
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "%v", err)
+	}
+	if limit := redislimit.Of(err); limit != "" {
+		return limit.Detail("%v", err)
 	}
 	return invalid(err.Error())
 }

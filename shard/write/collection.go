@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -48,7 +49,7 @@ func ReplyOf(r *kvpb.Response) (collection.Reply, *kvpb.ErrorDetail) {
 			return is.PinGet.Value, nil
 		}
 	}
-	return nil, kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED,
+	return nil, redislimit.Level.Detail(
 		"collections need feature level %d, which the store of this key does not support: upgrade it (miructl cluster level)", level.Collections)
 }
 
@@ -72,7 +73,7 @@ func ScanMetCollection(key []byte, t collection.Type) *kvpb.ErrorDetail {
 // ResultNotKept returns the error for a collection write that would produce too large a result. A shard stores each
 // result in order to answer retries, and therefore limits its size (C12).
 func ResultNotKept() *kvpb.ErrorDetail {
-	d := kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+	d := redislimit.Reply.Detail(
 		"the result of a write to a collection is too large to keep for a retry; nothing was written: ask for fewer elements at once")
 	d.ResultNotKept = true
 	return d
@@ -97,10 +98,7 @@ func checkOp(encoded []byte) *kvpb.ErrorDetail {
 	}
 	// Strip "ERR ", because the router adds that prefix when it answers a Redis client.
 	text := strings.TrimPrefix(why.Text, "ERR ")
-	if why.Reason == collection.TooLarge {
-		return Refusal(command.TooLargeError(text))
-	}
-	return invalid(text)
+	return Refusal(redislimit.Of(err).Wrap(errors.New(text)))
 }
 
 // ReadOf converts a get request to the command that a shard executes.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -129,21 +131,21 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	case effect.Overflow:
 		return kvpb.Detail(kvpb.Reason_REASON_OVERFLOW, "the sum would leave the range of its kind of number")
 	case effect.TooLarge:
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the value would exceed %d bytes", command.MaxValue)
+		return redislimit.Value.Detail("the value would exceed %d bytes", command.MaxValue)
 	case effect.SessionExpired:
 		return kvpb.Detail(kvpb.Reason_REASON_SESSION_EXPIRED,
 			"shard %v does not know any more what came of the first attempt; it did not apply this one", shard)
 	case effect.BatchTooLarge:
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the values that the batch makes would exceed %d bytes", command.MaxOutput)
+		return redislimit.Commit.Detail("the values that the batch makes would exceed %d bytes", command.MaxOutput)
 	case effect.TxnTooLarge:
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+		return redislimit.Reply.Detail(
 			"the transaction would return more than %d MiB of values, write more than %d MiB or read more than %d GiB, "+
 				"or its ranges have more than %d records, expired ones included; nothing was written: split it",
 			command.MaxTxnReturned>>20, command.MaxOutput>>20, command.MaxTxnRead>>30, command.MaxRangeRecords)
 	case effect.EntryBudgetExceeded:
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "concurrent writes produced %d MiB of values: retry", command.MaxOutput>>20)
 	case effect.AboveLevel:
-		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the command needs a higher feature level than shard %v has", shard)
+		return redislimit.Level.Detail("the command needs a higher feature level than shard %v has: %s", shard, level.Remedy)
 	case effect.ShardEnded:
 		return kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard %v has split", shard)
 	case effect.Locked:

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -60,7 +61,7 @@ func checkRange(compare *kvpb.Compare) *kvpb.ErrorDetail {
 	case len(r.Prefix) > 0 && len(r.Start)+len(r.End) > 0:
 		return invalid("a range is either a prefix, or a start and an end")
 	case max(len(start), len(end)) > command.MaxBound:
-		return Refusal(command.TooLargeError(fmt.Sprintf("a bound of the range has %d bytes, keys have at most %d", max(len(start), len(end)), command.MaxKey)))
+		return Refusal(redislimit.Key.Errorf("a bound of the range has %d bytes, keys have at most %d", max(len(start), len(end)), command.MaxKey))
 	}
 	// The shard only counts the records. A duplicate or a key from elsewhere would make up for one that has come.
 	keys := make([][]byte, len(r.Records))
@@ -94,8 +95,8 @@ func checkRanges(txn *kvpb.TxnRequest) *kvpb.ErrorDetail {
 	case ranges == 0:
 		return nil
 	case spanning > command.MaxSpanningRanges:
-		return Refusal(command.TooLargeError(fmt.Sprintf(
-			"the transaction compares %d ranges that span all shards, at most %d are allowed: keep each range within one {tag}", spanning, command.MaxSpanningRanges)))
+		return Refusal(redislimit.Request.Errorf(
+			"the transaction compares %d ranges that span all shards, at most %d are allowed: keep each range within one {tag}", spanning, command.MaxSpanningRanges))
 	}
 	if err := command.CheckRanges(ranges, len(txn.ElseOps)); err != nil {
 		return Refusal(err)
@@ -131,9 +132,8 @@ func LacksRanges(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	if d.IsOutcome() || (d.GetReason() != kvpb.Reason_REASON_UNIMPLEMENTED && d.GetReason() != kvpb.Reason_REASON_INVALID_ARGUMENT) {
 		return nil
 	}
-	refusal := kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED,
-		"comparing a range needs feature level %d, which shard %d lacks; nothing was written: upgrade all processes, then run `miructl cluster level raise`",
-		level.Ranges, d.Shard)
+	refusal := redislimit.Level.Detail(
+		"comparing a range needs feature level %d, which shard %d lacks; nothing was written: %s", level.Ranges, d.Shard, level.Remedy)
 	refusal.Shard, refusal.Store = d.Shard, d.Store
 	return refusal
 }

@@ -1,9 +1,8 @@
 package write
 
 import (
-	"fmt"
-
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -234,7 +233,7 @@ func CheckLargeTxn(r *kvpb.LargeTxnRequest) *kvpb.ErrorDetail {
 		different[string(key)] = true
 	}
 	if len(different) > command.MaxTxnKeys {
-		return Refusal(command.TooLargeError(fmt.Sprintf("the transaction has %d keys, at most %d are allowed", len(different), command.MaxTxnKeys)))
+		return Refusal(redislimit.Request.Errorf("the transaction has %d keys, at most %d are allowed", len(different), command.MaxTxnKeys))
 	}
 	return nil
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
-	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 const noRoom = "the gRPC requests that are being received leave no room for this one"
@@ -207,7 +207,7 @@ func (c *call) decode(request proto.Message) error {
 		}
 		length, overhead := measure(wire, request)
 		if overhead > maxOverhead {
-			return c.refusal(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the request is malformed or has too many fields: send less at once"))
+			return c.refusal(redislimit.Request.Detail("the request is malformed or has too many fields: send less at once"))
 		}
 		// Reserve the extra memory that decoding this part of the message needs. The message's earlier parts have
 		// already reserved c.overhead bytes for decoding. Reuse those bytes, and acquire only the difference.

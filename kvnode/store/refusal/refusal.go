@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -27,9 +28,14 @@ func Busy(shard ident.ShardID, retryMs uint32, format string, args ...any) *kvpb
 
 // AboveLevel refuses a request that needs a higher feature level than the shard has reached.
 func AboveLevel(shard ident.ShardID, reached, needed level.Level) *kvpb.ErrorDetail {
-	return New(kvpb.Reason_REASON_UNIMPLEMENTED, shard,
-		"the request needs feature level %d, and shard %v is at level %d: `miructl cluster level` shows what blocks the raise",
-		needed, shard, reached)
+	return AtLimit(redislimit.Level, shard, "the request needs feature level %d, and shard %v is at level %d: %s", needed, shard, reached, level.Remedy)
+}
+
+// AtLimit refuses a request that exceeds a limit.
+func AtLimit(limit redislimit.Limit, shard ident.ShardID, format string, args ...any) *kvpb.ErrorDetail {
+	d := limit.Detail(format, args...)
+	d.Shard = uint64(shard)
+	return d
 }
 
 // ShuttingDown refuses a request because the store is stopping.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/command"
@@ -314,6 +315,6 @@ func holds(c *kvpb.Condition, record *kvpb.GetResponse) bool {
 }
 
 func tooLarge() *kvpb.ErrorDetail {
-	return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+	return redislimit.Reply.Detail(
 		"the transaction would return more than %d MiB of values: read fewer keys at once", command.MaxTxnReturned>>20)
 }

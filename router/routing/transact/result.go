@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -97,8 +98,8 @@ func (t *Txn) unavailable(shard ident.ShardID) {
 		t.fail(write.LacksRanges(&kvpb.ErrorDetail{Reason: kvpb.Reason_REASON_UNIMPLEMENTED, Shard: uint64(shard)}))
 		return
 	}
-	d := t.refusalBelowLevel()
-	d.Message += fmt.Sprintf(", or wait until shard %v has feature level %d (miructl cluster level)", shard, level.Transactions)
+	d := redislimit.Level.Mark(t.refusalBelowLevel())
+	d.Message += fmt.Sprintf(", or wait until shard %v has feature level %d (miructl cluster level raise)", shard, level.Transactions)
 	d.Shard = uint64(shard)
 	if t.doubt != nil {
 		t.doubt.Message += "; then a split separated the keys, so all or none were written: read them to find out, and give them one {tag}"
@@ -117,7 +118,7 @@ func (t *Txn) refusalBelowLevel() *kvpb.ErrorDetail {
 		return d
 	}
 	if size, _ := request.Parts(t.call.Request); size > command.MaxBatch {
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+		return redislimit.Request.Detail(
 			"the transaction has more than %d comparisons and operations; nothing was written: split it", command.MaxBatch)
 	}
 	return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the keys cannot be read at one moment without the log: read them one by one")

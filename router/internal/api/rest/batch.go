@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -121,7 +122,7 @@ func parseBatch(body []byte, maxValueBytes int64) (*batch, *kvpb.ErrorDetail) {
 		b.size++
 	}
 	if b.size > maxOperations {
-		return nil, tooLarge("the batch has %d operations, at most %d are allowed", b.size, maxOperations)
+		return nil, redislimit.Request.Detail("the batch has %d operations, at most %d are allowed", b.size, maxOperations)
 	}
 	for _, v := range operations.children() {
 		i := len(b.reads) + len(b.writes)

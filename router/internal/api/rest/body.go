@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -26,7 +27,7 @@ func (h *handler) body(w http.ResponseWriter, r *http.Request, limit int64, what
 		return nil, func() {}, nil
 	}
 	if r.ContentLength > limit {
-		return nil, nil, tooLarge("the %s has %d bytes, at most %d are allowed", what, r.ContentLength, limit)
+		return nil, nil, redislimit.Request.Detail("the %s has %d bytes, at most %d are allowed", what, r.ContentLength, limit)
 	}
 	if !h.budget.AwaitRoom(r.Context(), int(r.ContentLength)) {
 		return nil, nil, h.full()
@@ -67,7 +68,7 @@ func (b *bodyReader) readAll(what string, limit int64) *kvpb.ErrorDetail {
 		case errors.Is(err, io.EOF):
 			return nil
 		case errors.As(err, &long):
-			return tooLarge("the %s has more than %d bytes, the maximum", what, limit)
+			return redislimit.Request.Detail("the %s has more than %d bytes, the maximum", what, limit)
 		case err != nil:
 			return invalid("the %s did not arrive whole: %v", what, err)
 		}
@@ -170,8 +171,4 @@ func (h *handler) full() *kvpb.ErrorDetail {
 		humanize.IBytes(uint64(h.budget.Limit())), h.budget.Explain())
 	d.RetryAfterMs = 100
 	return d
-}
-
-func tooLarge(format string, args ...any) *kvpb.ErrorDetail {
-	return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, format, args...)
 }

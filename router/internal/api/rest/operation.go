@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -138,11 +139,11 @@ func (o *operation) checkSizes(maxValueBytes int64) *kvpb.ErrorDetail {
 	const format = "%q has %d bytes, at most %d are allowed"
 	switch {
 	case len(o.key) > maxKeyBytes:
-		return tooLarge(format, "key", len(o.key), maxKeyBytes)
+		return redislimit.Key.Detail(format, "key", len(o.key), maxKeyBytes)
 	case int64(len(o.value)) > maxValueBytes:
-		return tooLarge(format, "value", len(o.value), maxValueBytes)
+		return redislimit.Value.Detail(format, "value", len(o.value), maxValueBytes)
 	case int64(len(o.ifValue)) > maxValueBytes:
-		return tooLarge(format, "if_value", len(o.ifValue), maxValueBytes)
+		return redislimit.Value.Detail(format, "if_value", len(o.ifValue), maxValueBytes)
 	}
 	return nil
 }

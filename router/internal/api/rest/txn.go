@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -80,7 +81,7 @@ func (p *txnParser) addAll(list string, array jsonValue) *kvpb.ErrorDetail {
 	before := p.parts
 	for _, v := range array.children() {
 		if p.parts == maxOperations {
-			return tooLarge("the transaction has more than %d comparisons and operations, the maximum", maxOperations)
+			return redislimit.Request.Detail("the transaction has more than %d comparisons and operations, the maximum", maxOperations)
 		}
 		var d *kvpb.ErrorDetail
 		switch list {
@@ -154,7 +155,7 @@ func (p *txnParser) addRange(v jsonValue) *kvpb.ErrorDetail {
 	}
 	for _, v := range records.children() {
 		if p.records++; p.records > maxOperations {
-			return tooLarge("the ranges have more than %d records, the maximum", maxOperations)
+			return redislimit.Request.Detail("the ranges have more than %d records, the maximum", maxOperations)
 		}
 		record, err := parseKeyVersion(v)
 		if err != nil {

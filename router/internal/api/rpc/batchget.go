@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -41,7 +42,7 @@ func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.
 // admitGets replaces r.Keys by the full keys, checks those, and charges the batch to the caller's quotas.
 func admitGets(ctx context.Context, r *kvpb.BatchGetRequest) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
 	if len(r.Keys) > command.MaxBatch {
-		return nil, kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
+		return nil, redislimit.Request.Detail("the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
 	}
 	keys, d := guard.From(ctx).Keyspace(ctx, "batch_get")
 	if d == nil {
@@ -121,7 +122,7 @@ func (b *batch) resultOf(r *kvpb.Response) *kvpb.BatchGetAnswer {
 	}
 	if b.bytes.Add(int64(r.SizeVT())) > dispatch.MaxResponseBytes {
 		b.enough()
-		r = kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+		r = kvpb.ErrorResponse(redislimit.Reply.Detail(
 			"the values of this batch exceed %d bytes: ask for fewer keys at once", dispatch.MaxResponseBytes))
 	}
 	r = b.held.Admit(r, calls.ResponseCost(r))

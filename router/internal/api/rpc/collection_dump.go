@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -83,17 +84,17 @@ func dumpResponse(r *kvpb.Response) (*kvpb.DumpResponse, error) {
 	}
 	got := cmp.Or(r.GetGet(), r.GetPinGet())
 	dumped := &kvpb.DumpResponse{Version: got.Version, ExpiryMs: got.ExpiryMs}
-	switch v := reply.Decode(); {
-	case !got.Found, v.Kind == collection.KindError && string(v.Bytes) == collection.LoadingText:
+	switch refusal := reply.Err(); {
+	case !got.Found, collection.ReasonOf(refusal) == collection.Loading:
 		return dumped, nil
 	case got.Type == kvpb.ValueType_VALUE_TYPE_STRING:
 		d := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the key holds a string, which has no pieces: use Get")
 		d.WrongType = true
 		return nil, kvpb.Error(d)
-	case v.Kind == collection.KindError:
-		return nil, kvpb.Error(refusalOfOp(collection.TooLarge, v.Bytes))
+	case refusal != nil:
+		return nil, kvpb.Error(refusalOfOp(collection.TooLarge, reply))
 	default:
-		piece, err := collection.ParsePiece(v.Bytes)
+		piece, err := collection.ParsePiece(reply.Decode().Bytes)
 		if err != nil {
 			return nil, kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this router cannot read the store's piece (%v): upgrade it", err)
 		}
@@ -104,10 +105,10 @@ func dumpResponse(r *kvpb.Response) (*kvpb.DumpResponse, error) {
 
 // refusalOfOp converts the error reply of a collection op. It drops the first word of the text, an error code that
 // only Redis clients need.
-func refusalOfOp(why collection.Reason, text []byte) *kvpb.ErrorDetail {
-	_, message, _ := strings.Cut(string(text), " ")
+func refusalOfOp(why collection.Reason, reply collection.Reply) *kvpb.ErrorDetail {
+	_, message, _ := strings.Cut(string(reply.Decode().Bytes), " ")
 	if why == collection.TooLarge {
-		return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "%s", message)
+		return cmp.Or(redislimit.Of(reply.Err()), redislimit.Other).Detail("%s", message)
 	}
 	d := kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "%s", message)
 	d.WrongType = why == collection.WrongType

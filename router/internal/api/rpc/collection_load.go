@@ -174,7 +174,7 @@ func outcomeOfLoad(got *kvpb.WriteAnswer) (*kvpb.LoadResponse, *kvpb.ErrorDetail
 	case got.GetError() != nil:
 		return nil, got.GetError()
 	case result.GetNumber() != 0:
-		return nil, refusalOfOp(collection.Reason(result.Number), collection.Reply(result.Text).Decode().Bytes)
+		return nil, refusalOfOp(collection.Reason(result.Number), collection.Reply(result.Text))
 	case result.GetApplied():
 		return &kvpb.LoadResponse{Applied: true, Version: result.Version}, nil
 	}

@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
@@ -42,7 +43,7 @@ func planSetBit(p *Planner, args [][]byte) Reply {
 		return Fails(errBitOffset)
 	}
 	if offset/8 >= MaxValueBytes {
-		return p.exceed(errBitOffset)
+		return p.exceed(redislimit.Value.Errorf(errBitOffset))
 	}
 	if bit := string(args[3]); bit != "0" && bit != "1" {
 		return Fails(errBit)
@@ -57,7 +58,7 @@ func planGetBit(p *Planner, args [][]byte) Reply {
 		return Fails(errBitOffset)
 	}
 	if offset/8 >= MaxValueBytes {
-		return p.exceed(errBitOffset)
+		return p.exceed(redislimit.Value.Errorf(errBitOffset))
 	}
 	return p.stringOp(args[1], collection.Op{Code: collection.GetBit, Ints: []int64{offset}})
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 )
@@ -22,7 +23,7 @@ func planBitField(mayWrite bool) planFunc {
 		case errText != "":
 			return Fails(errText)
 		case slices.ContainsFunc(fields, func(f collection.BitField) bool { return f.EndBytes() > MaxValueBytes }):
-			return p.exceed(errBitOffset)
+			return p.exceed(redislimit.Value.Errorf(errBitOffset))
 		case op.Code.Writes() && !mayWrite:
 			return Fails("ERR BITFIELD_RO only supports the GET subcommand")
 		default:

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -47,7 +48,7 @@ type Job interface {
 	Permit(name string, req KeyRequest) string
 	// NoteLimit records that the command has exceeded one of Miruvor's limits. The job then commits nothing, so that
 	// a MULTI or script does not take effect in part (X31). Errors from Job.Permit and Job.Do need not be noted.
-	NoteLimit(errText string)
+	NoteLimit(refusal error)
 	// Do runs a request. The caller must already have checked the user's permissions for it.
 	Do(req KeyRequest) (*kvpb.Response, error)
 	// Pace lets other jobs run if this job has used the CPU for too long. It also charges the given bytes to the
@@ -70,6 +71,9 @@ type Job interface {
 type commandError string
 
 func (e commandError) Error() string { return string(e) }
+
+// failCommand makes a commandError of an error reply, and keeps its limit.
+func failCommand(err error) error { return redislimit.Of(err).Wrap(commandError(err.Error())) }
 
 // compose plans a command such as RENAME as a job, in which f runs several single-key operations. "reads" and
 // "writes" list the keys that the command names. There must be at least one key.
@@ -147,10 +151,11 @@ func (k *composer) execute(f func(*composer) (collection.Value, error)) (*kvpb.R
 		v, err = f(k)
 		return err
 	})
-	if text, ok := errors.AsType[commandError](err); ok {
+	if errors.As(err, new(commandError)) {
 		clear(k.used)
-		v = errorValue(string(text))
-	} else if err != nil {
+		return replyResponse(collection.ErrorReply(err)), nil
+	}
+	if err != nil {
 		return nil, err
 	}
 	return replyResponse(encodeValue(v)), nil
@@ -160,7 +165,7 @@ func (k *composer) execute(f func(*composer) (collection.Value, error)) (*kvpb.R
 func (k *composer) run(key []byte, op collection.Op) (collection.Value, error) {
 	req, err := opRequest(k.db, key, &op)
 	if isLimit(err) {
-		return nullValue, k.exceed(err.Error())
+		return nullValue, k.exceed(err)
 	}
 	if err != nil {
 		return nullValue, commandError(err.Error())
@@ -176,16 +181,15 @@ func (k *composer) run(key []byte, op collection.Op) (collection.Value, error) {
 	}
 	r, d := write.ReplyOf(response)
 	if d != nil {
-		return nullValue, commandError(TextOf(d))
+		return nullValue, failCommand(ErrorOf(d))
+	}
+	if err := r.Err(); err != nil {
+		return nullValue, failCommand(err)
 	}
 	if err := k.hold(countValues(r) * decodedValueBytes); err != nil {
 		return nullValue, err
 	}
-	v := r.Decode()
-	if v.Kind == collection.KindError {
-		return nullValue, commandError(v.Bytes)
-	}
-	return v, nil
+	return r.Decode(), nil
 }
 
 func countValues(r collection.Reply) (n int) {
@@ -233,10 +237,10 @@ func (k *composer) prefetch(keys [][]byte) error {
 }
 
 // exceed fails the command for exceeding one of Miruvor's limits, and keeps the whole job from committing. It returns
-// the given text as the command's error reply.
-func (k *composer) exceed(text string) error {
-	k.job.NoteLimit(text)
-	return commandError(text)
+// the given error as the command's error reply.
+func (k *composer) exceed(err error) error {
+	k.job.NoteLimit(err)
+	return failCommand(err)
 }
 
 // hold counts the given bytes against the job's memory limit until the current command ends.
@@ -250,8 +254,8 @@ func (k *composer) plan(add func(*Planner)) (*kvpb.Response, error) {
 	if p.OverLimit {
 		return nil, k.exceed(p.Refusal)
 	}
-	if p.Refusal != "" {
-		return nil, commandError(p.Refusal)
+	if p.Refusal != nil {
+		return nil, failCommand(p.Refusal)
 	}
 	return k.do(&p.Requests[0])
 }
@@ -273,7 +277,7 @@ func (k *composer) do(req *KeyRequest) (*kvpb.Response, error) {
 		return nil, err
 	}
 	if d := response.GetError(); d != nil {
-		return nil, commandError(TextOf(d))
+		return nil, failCommand(ErrorOf(d))
 	}
 	k.used[string(req.Key)] = k.used[string(req.Key)] || req.Write
 	size := response.SizeVT()

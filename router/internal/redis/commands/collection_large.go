@@ -2,8 +2,8 @@ package commands
 
 import (
 	"errors"
-	"fmt"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
@@ -35,7 +35,7 @@ func (k *composer) checkResult(bytes int) error {
 	if err != nil || bytes <= limit {
 		return err
 	}
-	return k.exceed(fmt.Sprintf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", limit))
+	return k.exceed(redislimit.Reply.Errorf("ERR the command needs more than %d bytes of elements; nothing was written: read them in steps", limit))
 }
 
 var additions = map[collection.Type]collection.Code{
@@ -67,7 +67,7 @@ func (k *composer) checkSortedMembers(t collection.Type, members uint64) error {
 	if t != collection.SortedSet || members <= maxCopiedMembers {
 		return nil
 	}
-	return k.exceed(fmt.Sprintf("ERR the collection is too large for '%s', which takes a sorted set of up to %d members; nothing was written: "+
+	return k.exceed(redislimit.Commit.Errorf("ERR the collection is too large for '%s', which takes a sorted set of up to %d members; nothing was written: "+
 		"use ZSCAN and ZADD, or miructl", k.name, maxCopiedMembers))
 }
 

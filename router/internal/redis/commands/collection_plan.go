@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
@@ -23,8 +24,8 @@ func planOp(code collection.Code) planFunc {
 func (p *Planner) op(key []byte, op collection.Op) Reply {
 	req, err := opRequest(p.Database, key, &op)
 	if err != nil {
-		p.Refusal, p.OverLimit = err.Error(), isLimit(err)
-		return Fails(p.Refusal)
+		p.Refusal, p.OverLimit = err, isLimit(err)
+		return Refuses(err)
 	}
 	if checksConsumer(p.Caller, &op) {
 		return p.composeOp(key, op)
@@ -54,17 +55,14 @@ func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err
 	}
 	result, err := collection.Run(op, collection.Stored{})
 	if err != nil || result.Effect != collection.Unchanged {
-		return req, &collection.Refusal{Reason: collection.TooLarge, Text: db.errInvalid(key)}
+		return req, db.errInvalid(key)
 	}
 	req.Known = replyResponse(result.Reply)
 	return req, nil
 }
 
 // isLimit reports whether opRequest has refused an op for exceeding one of Miruvor's limits.
-func isLimit(err error) bool {
-	refusal, ok := errors.AsType[*collection.Refusal](err)
-	return ok && refusal.Reason.IsLimit()
-}
+func isLimit(err error) bool { return redislimit.Of(err) != "" || errors.Is(err, errReservedKey) }
 
 // replyResponse builds a kvpb.Response for an op that the router has answered without asking a store. The response
 // looks as if a store had run the op and changed nothing.

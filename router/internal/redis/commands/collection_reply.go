@@ -12,7 +12,16 @@ import (
 func replyOp(w *wire.Writer, responses []*kvpb.Response) {
 	r, d := write.ReplyOf(responses[0])
 	if d != nil {
-		w.Fail(TextOf(d))
+		w.Refuse(ErrorOf(d))
+		return
+	}
+	writeReply(w, r)
+}
+
+// writeReply writes the whole result of an op.
+func writeReply(w *wire.Writer, r collection.Reply) {
+	if err := r.Err(); err != nil {
+		w.Refuse(err)
 		return
 	}
 	writeNextValue(w, r)
@@ -24,11 +33,11 @@ func onEncoded(then func(w *wire.Writer, r collection.Reply)) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		r, d := write.ReplyOf(responses[0])
 		if d != nil {
-			w.Fail(TextOf(d))
+			w.Refuse(ErrorOf(d))
 			return
 		}
-		if v, _ := r.Next(); v.Kind == collection.KindError {
-			w.Fail(string(v.Bytes))
+		if err := r.Err(); err != nil {
+			w.Refuse(err)
 			return
 		}
 		then(w, r)

@@ -2,10 +2,11 @@ package commands
 
 import (
 	"bytes"
-	"fmt"
+	"errors"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -25,7 +26,7 @@ type Database struct {
 	hasOthers bool
 }
 
-const errReservedKey = "ERR keys that begin with __db:, __ns: or {__ns: belong to other databases and namespaces: use another name, or SELECT"
+var errReservedKey = errors.New("ERR keys that begin with __db:, __ns: or {__ns: belong to other databases and namespaces: use another name, or SELECT")
 
 // NewDatabase returns the Database of a keyspace. hasOthers says whether the cluster supports multiple databases and
 // namespaces.
@@ -38,24 +39,24 @@ func (d *Database) HasOthers() bool { return d.hasOthers }
 
 // Select returns the database with the given number in d's namespace, or an error reply. Pass nil for "caller" to
 // check a command's permissions without running the command.
-func (d *Database) Select(caller *guard.Caller, action string, number []byte) (_ *Database, errText string) {
+func (d *Database) Select(caller *guard.Caller, action string, number []byte) (*Database, error) {
 	n, ok := wire.ParseInt(number)
 	switch {
 	case !ok:
-		return nil, ErrNotInteger
+		return nil, Plain(ErrNotInteger)
 	case n != int64(int32(n)):
-		return nil, "ERR value is out of range, value must between -2147483648 and 2147483647"
+		return nil, Plain("ERR value is out of range, value must between -2147483648 and 2147483647")
 	case n < 0 || n >= keyspace.Databases:
-		return nil, errDBIndex
+		return nil, Plain(errDBIndex)
 	case int(n) == d.DB:
-		return d, ""
+		return d, nil
 	}
 	if n > 0 && caller != nil {
 		if refusal := caller.AuthorizeDatabases(action); refusal != nil {
-			return nil, RefusalText(refusal)
+			return nil, Denial(refusal)
 		}
 	}
-	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || (n > 0 && caller != nil)), ""
+	return NewDatabase(d.Namespace.Database(int(n)), d.hasOthers || (n > 0 && caller != nil)), nil
 }
 
 // IsDatabase reports whether Redis would accept the argument as a database number. Database.Select may still refuse
@@ -124,13 +125,13 @@ func (d *Database) Invalid(key []byte) bool {
 // InvalidKey reports whether a key is empty or too long, and thus invalid in every database.
 func InvalidKey(key []byte) bool { return len(key) == 0 || len(key) > MaxKeyBytes }
 
-func (d *Database) errInvalid(key []byte) string {
+func (d *Database) errInvalid(key []byte) error {
 	most := MaxKeyBytes - len(d.prefix)
 	switch {
 	case len(key) == 0:
-		return fmt.Sprintf("ERR the key is empty: a key has 1 to %d bytes", most)
+		return redislimit.Key.Errorf("ERR the key is empty: a key has 1 to %d bytes", most)
 	case len(key) > most:
-		return fmt.Sprintf("ERR the key has more than %d bytes, the maximum", most)
+		return redislimit.Key.Errorf("ERR the key has more than %d bytes, the maximum", most)
 	}
 	return errReservedKey
 }

@@ -2,9 +2,9 @@ package commands
 
 import (
 	"errors"
-	"fmt"
 	"math"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -90,7 +90,7 @@ func (k *composer) checkDump(bytes, elements int) error {
 	if err != nil || bytes <= limit {
 		return err
 	}
-	return k.exceed(fmt.Sprintf(errTooLargeToDump, limit))
+	return k.exceed(redislimit.Reply.Errorf(errTooLargeToDump, limit))
 }
 
 // holdAndPace charges memory to the job, checks the time limit, and may let other jobs run. It is for long
@@ -210,7 +210,7 @@ func (k *composer) decode(key, payload []byte, limit uint64) (rdb.Value, error) 
 	case ok && limit < optimistic.MaxLargeBytes:
 		return k.decode(key, payload, optimistic.MaxLargeBytes)
 	}
-	return v, k.exceed(fmt.Sprintf(errTooLargeToRestore, limit))
+	return v, k.exceed(redislimit.Commit.Errorf(errTooLargeToRestore, limit))
 }
 
 func (k *composer) loadCollection(key []byte, v rdb.Value) error {
@@ -221,7 +221,7 @@ func (k *composer) loadCollection(key []byte, v rdb.Value) error {
 	for _, piece := range v.Pieces {
 		switch err := target.add(piece); {
 		case errors.Is(err, errNoPieces):
-			return k.exceed(fmt.Sprintf(errTooLargeToRestore, optimistic.MaxCommitBytes))
+			return k.exceed(redislimit.Commit.Errorf(errTooLargeToRestore, optimistic.MaxCommitBytes))
 		case err != nil:
 			return err
 		}

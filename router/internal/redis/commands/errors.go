@@ -1,9 +1,12 @@
 package commands
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -27,7 +30,7 @@ const (
 )
 
 // errValueTooBig is the error reply for a value above MaxValueBytes, a limit that Redis does not have.
-var errValueTooBig = fmt.Sprintf("ERR the value has more than %d bytes, the maximum", MaxValueBytes)
+var errValueTooBig = redislimit.Value.Errorf("ERR the value has more than %d bytes, the maximum", MaxValueBytes)
 
 func ErrArity(name string) string {
 	return "ERR wrong number of arguments for '" + name + "' command"
@@ -37,8 +40,37 @@ func errExpireTime(name string) string {
 	return "ERR invalid expire time in '" + name + "' command"
 }
 
-// TextOf returns the Redis error reply for a failure.
-func TextOf(d *kvpb.ErrorDetail) string {
+// Plain returns an error reply that names no limit, or nil for "".
+func Plain(text string) error {
+	if text == "" {
+		return nil
+	}
+	return errors.New(text)
+}
+
+// ErrorOf returns the Redis error reply for a failure, with its limit. It returns nil for nil.
+func ErrorOf(d *kvpb.ErrorDetail) error {
+	if d == nil {
+		return nil
+	}
+	return limitOf(d).Wrap(errors.New(textOf(d)))
+}
+
+func limitOf(d *kvpb.ErrorDetail) redislimit.Limit {
+	switch {
+	case d.Kind != kvpb.Kind_KIND_REFUSED:
+		return ""
+	case d.Limit != "":
+		return redislimit.Limit(d.Limit)
+	case d.Reason == kvpb.Reason_REASON_TOO_LARGE:
+		return cmp.Or(redislimit.OfOlder(textOf(d)), redislimit.Other)
+	case d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED:
+		return redislimit.OfOlder(textOf(d))
+	}
+	return ""
+}
+
+func textOf(d *kvpb.ErrorDetail) string {
 	// If the failure is not a refusal, the write may have taken effect. The reply must then begin with UNKNOWN,
 	// because every other error prefix promises that nothing was written.
 	if d.Kind != kvpb.Kind_KIND_REFUSED {
@@ -69,7 +101,7 @@ func Failure(responses []*kvpb.Response) *kvpb.ErrorDetail {
 func onSuccess(r Reply) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		if d := Failure(responses); d != nil {
-			w.Fail(TextOf(d))
+			w.Refuse(ErrorOf(d))
 			return
 		}
 		r(w, responses)
@@ -81,29 +113,35 @@ func onSuccess(r Reply) Reply {
 func onReason(reason kvpb.Reason, text string, r Reply) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		if d := Failure(responses); d != nil && d.Reason == reason {
-			w.Fail(text)
+			w.Refuse(limitOf(d).Wrap(errors.New(text)))
 			return
 		}
 		r(w, responses)
 	}
 }
 
-// TextOfError returns the Redis error reply for any error.
-func TextOfError(err error) string {
+// ReplyError returns the Redis error reply for any error.
+func ReplyError(err error) error {
 	if d := kvpb.DetailOf(err); d != nil {
-		return TextOf(d)
+		return ErrorOf(d)
 	}
-	return "ERR " + err.Error()
+	return fmt.Errorf("ERR %w", err)
 }
 
-func RefusalText(d *kvpb.ErrorDetail) string {
-	switch {
-	case d == nil:
-		return ""
-	case d.Reason == kvpb.Reason_REASON_UNAUTHENTICATED:
-		return ErrNoAuth
+// Denial is like [ErrorOf], for the result of a check of permissions.
+func Denial(d *kvpb.ErrorDetail) error {
+	if d.GetReason() == kvpb.Reason_REASON_UNAUTHENTICATED {
+		return errors.New(ErrNoAuth)
 	}
-	return TextOf(d)
+	return ErrorOf(d)
+}
+
+// RefusalText is like [Denial], for a check that has no limit. It returns "" for nil.
+func RefusalText(d *kvpb.ErrorDetail) string {
+	if d == nil {
+		return ""
+	}
+	return Denial(d).Error()
 }
 
 // Shown shortens a client's argument for an error message, as Redis does. It keeps at most the given number of bytes,

@@ -53,7 +53,7 @@ func planDelete(p *Planner, args [][]byte) Reply {
 
 func replyRemoved(w *wire.Writer, s Summary) {
 	if s.Failed > 0 {
-		w.Fail(s.writeFailure())
+		w.Refuse(s.writeFailure())
 		return
 	}
 	w.Int(int64(s.existed))
@@ -68,7 +68,7 @@ func planExists(p *Planner, args [][]byte) Reply {
 
 func replyExisting(w *wire.Writer, s Summary) {
 	if s.Failed > 0 {
-		w.Fail(TextOf(s.First))
+		w.Refuse(ErrorOf(s.First))
 		return
 	}
 	w.Int(int64(s.existed))

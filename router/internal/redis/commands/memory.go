@@ -45,7 +45,7 @@ func planMemoryUsage(p *Planner, args [][]byte) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		reply, d := write.ReplyOf(responses[0])
 		if d != nil {
-			w.Fail(TextOf(d))
+			w.Refuse(ErrorOf(d))
 		} else if bytes := reply.Decode(); bytes.IsNull() {
 			w.Null()
 		} else {
@@ -67,7 +67,7 @@ func planUsageOfOlderStores(p *Planner, key []byte) Reply {
 		elements, d := write.ReplyOf(responses[1])
 		switch {
 		case responses[0].GetError() != nil:
-			w.Fail(TextOf(responses[0].GetError()))
+			w.Refuse(ErrorOf(responses[0].GetError()))
 		case !head.GetFound():
 			w.Null()
 		case collection.Type(head.Type) == collection.String:
@@ -77,7 +77,7 @@ func planUsageOfOlderStores(p *Planner, key []byte) Reply {
 		case d.WrongType: // the key has become a string between the two reads
 			w.Int(int64(len(key)))
 		default:
-			w.Fail(TextOf(d))
+			w.Refuse(ErrorOf(d))
 		}
 	}
 }

@@ -18,7 +18,7 @@ type Planner struct {
 	Database *Database // the database of the command's keys
 	Requests []KeyRequest
 	// Refusal is the error reply if a request could not be planned, such as an invalid write.
-	Refusal string
+	Refusal error
 	// OverLimit is true if the command was refused for exceeding a limit that Redis does not have (X31).
 	OverLimit bool
 	// NeedsJob is true if the command must run as a job. One example is RENAME, whose writes depend on its reads.
@@ -84,10 +84,15 @@ func Fails(text string) Reply {
 	return func(w *wire.Writer, _ []*kvpb.Response) { w.Fail(text) }
 }
 
+// Refuses is like [Fails], for an error that may name a limit.
+func Refuses(err error) Reply {
+	return func(w *wire.Writer, _ []*kvpb.Response) { w.Refuse(err) }
+}
+
 // exceed records that one of Miruvor's limits refuses the command, and returns the error reply.
-func (p *Planner) exceed(text string) Reply {
-	p.Refusal, p.OverLimit = text, true
-	return Fails(text)
+func (p *Planner) exceed(err error) Reply {
+	p.Refusal, p.OverLimit = err, true
+	return Refuses(err)
 }
 
 // OKUnless returns a Reply that writes errText, or OK if that is empty.
@@ -123,7 +128,7 @@ func (p *Planner) write(w *write.Write) {
 	switch {
 	case invalid && (w.Op == shardcmd.Delete || w.Op == shardcmd.Expire):
 		req.Known = (&write.Result{Op: w.Op}).Response()
-	case p.Refusal != "":
+	case p.Refusal != nil:
 	case invalid:
 		p.exceed(p.Database.errInvalid(w.Key))
 	case len(w.Value) > MaxValueBytes:

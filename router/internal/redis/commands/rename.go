@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -60,9 +61,9 @@ func planCopy(p *Planner, args [][]byte) Reply {
 			replace = true
 		case option == "db" && i+1 < len(args):
 			i++
-			var errText string
-			if target, errText = p.Database.Select(p.Caller, p.Name, args[i]); errText != "" {
-				return p.refuseDatabase(args[i], errText)
+			var err error
+			if target, err = p.Database.Select(p.Caller, p.Name, args[i]); err != nil {
+				return p.refuseDatabase(args[i], err)
 			}
 		default:
 			return Fails(ErrSyntax)
@@ -82,10 +83,10 @@ func planCopy(p *Planner, args [][]byte) Reply {
 }
 
 func planMove(p *Planner, args [][]byte) Reply {
-	target, errText := p.Database.Select(p.Caller, p.Name, args[2])
+	target, err := p.Database.Select(p.Caller, p.Name, args[2])
 	switch {
-	case errText != "":
-		return p.refuseDatabase(args[2], errText)
+	case err != nil:
+		return p.refuseDatabase(args[2], err)
 	case target == p.Database:
 		return Fails(errSameObjects)
 	}
@@ -107,11 +108,11 @@ func planMove(p *Planner, args [][]byte) Reply {
 //
 // If the database number is valid in Redis, the failure counts as exceeding one of Miruvor's own limits. An enclosing
 // script or EXEC then discards all its writes, so that it is not left half done (X31).
-func (p *Planner) refuseDatabase(number []byte, errText string) Reply {
+func (p *Planner) refuseDatabase(number []byte, err error) Reply {
 	if IsDatabase(number) {
-		return p.exceed(errText)
+		return p.exceed(err)
 	}
-	return Fails(errText)
+	return Refuses(err)
 }
 
 func keysReadByCopy(args [][]byte, replace bool) [][]byte {
@@ -209,18 +210,20 @@ func (k *composer) copyCollection(t collection.Type, from []byte, into *composer
 // errTooLargeToCopy returns the error for a collection that does not fit into one commit. The error ends the whole
 // job, and not only this command.
 func (k *composer) errTooLargeToCopy(from, to []byte) error {
-	remedy := "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
+	limit, remedy := redislimit.Commit, "give both keys one {tag}, or use a namespace of one shard, where a collection of any size can move"
 	switch {
 	case k.move == guard.NoMove && partition.Of(from) != partition.Of(to):
 		remedy = "copy its elements in several commands, give both keys one {tag}, or use a namespace of one shard"
 	case k.move == guard.NoMove:
 		remedy = "copy its elements in several commands"
 	case partition.Of(from) == partition.Of(to):
+		limit = redislimit.Level
 		remedy = fmt.Sprintf("it can move without a copy once the cluster has feature level %d and SELECT works: see miructl cluster level", level.Renames)
 	case k.name == "move":
 		remedy = "give the key a {tag}, or use a namespace of one shard, where a collection of any size can move"
 	}
-	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)
+	return kvpb.Error(limit.Mark(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+		"the collection is too large for '%s' to copy; nothing was written: %s", k.name, remedy)))
 }
 
 // noWrite returns a dummy read that adds a key to the transaction. The key must include its database's prefix.

@@ -61,7 +61,7 @@ func onMissing(noStream, noGroup string, r Reply) Reply {
 	return func(w *wire.Writer, responses []*kvpb.Response) {
 		encoded, d := write.ReplyOf(responses[0])
 		if d != nil {
-			w.Fail(TextOf(d))
+			w.Refuse(ErrorOf(d))
 			return
 		}
 		switch v, _ := encoded.Next(); {
@@ -72,7 +72,7 @@ func onMissing(noStream, noGroup string, r Reply) Reply {
 		case string(v.Bytes) == collection.NoGroup:
 			w.Fail(noGroup)
 		default:
-			w.Fail(string(v.Bytes))
+			w.Refuse(encoded.Err())
 		}
 	}
 }

@@ -100,7 +100,7 @@ func planGet(p *Planner, args [][]byte) Reply {
 
 func replyValue(w *wire.Writer, responses []*kvpb.Response) {
 	if d := responses[0].GetError(); d != nil {
-		w.Fail(TextOf(d))
+		w.Refuse(ErrorOf(d))
 		return
 	}
 	writeFound(w, responses[0].GetGet())
@@ -148,7 +148,7 @@ var replyPrevious = onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 func replyApplied(w *wire.Writer, responses []*kvpb.Response) {
 	switch d := responses[0].GetError(); {
 	case d != nil:
-		w.Fail(TextOf(d))
+		w.Refuse(ErrorOf(d))
 	case write.ResultOf(responses[0]).Applied:
 		w.OK()
 	default:
@@ -231,7 +231,7 @@ func planMGet(p *Planner, args [][]byte) Reply {
 func replyEachValue(w *wire.Writer, responses []*kvpb.Response) {
 	for _, a := range responses {
 		if d := a.GetError(); d != nil && !d.WrongType {
-			w.Fail(TextOf(d))
+			w.Refuse(ErrorOf(d))
 			return
 		}
 	}
@@ -243,7 +243,7 @@ func replyEachValue(w *wire.Writer, responses []*kvpb.Response) {
 
 func replyValues(w *wire.Writer, s Summary) {
 	if s.Failed > 0 {
-		w.Fail(TextOf(s.First))
+		w.Refuse(ErrorOf(s.First))
 		return
 	}
 	w.Array(len(s.Values))
@@ -269,7 +269,7 @@ func planMSet(p *Planner, args [][]byte) Reply {
 
 func replyWritten(w *wire.Writer, s Summary) {
 	if s.Failed > 0 {
-		w.Fail(s.writeFailure())
+		w.Refuse(s.writeFailure())
 		return
 	}
 	w.OK()
@@ -333,7 +333,7 @@ func (p *Planner) putAll(pairs [][2][]byte, condition *kvpb.Condition, expiry *k
 	for _, pair := range pairs {
 		p.write(&write.Write{Op: shardcmd.Put, Key: pair[0], Value: pair[1], Condition: condition, Expiry: expiry})
 	}
-	if p.Refusal != "" {
+	if p.Refusal != nil {
 		// One of the puts was refused. Return now, because p.Reset below would clear p.OverLimit, which the caller
 		// still needs.
 		return

@@ -21,11 +21,11 @@ func (p *Planner) stringOp(key []byte, op collection.Op) Reply {
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 		got := responses[0].GetGet()
 		if got.GetIsReply() {
-			writeNextValue(w, got.Value)
+			writeReply(w, got.Value)
 			return
 		}
 		result, _ := collection.Run(&op, collection.Stored{Exists: got.GetFound(), Body: got.GetValue()}) // only reading a node can fail
-		writeNextValue(w, result.Reply)
+		writeReply(w, result.Reply)
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 )
@@ -98,7 +99,7 @@ func commonRuns(k *composer, a, b []byte) (runs []commonRun, err error) {
 // To save memory, the function keeps only one row of the algorithm's usual table of lengths.
 func lcsChoices(k *composer, a, b []byte) (skipsA []byte, err error) {
 	if (len(a)+1)*(len(b)+1) > maxLCSPairs {
-		return nil, commandError("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len")
+		return nil, failCommand(redislimit.Work.Errorf("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len"))
 	}
 	size := len(a)*len(b)/8 + 1
 	if err := k.hold(size + 2*len(b)); err != nil {

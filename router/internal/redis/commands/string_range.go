@@ -1,6 +1,7 @@
 package commands
 
 import (
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -50,7 +51,7 @@ func planSetRange(p *Planner, args [][]byte) Reply {
 	case offset > redisValueBytes-int64(len(args[3])):
 		return Fails(errStringTooBig)
 	case offset > MaxValueBytes-int64(len(args[3])):
-		return p.exceed(errStringTooBig)
+		return p.exceed(redislimit.Value.Errorf(errStringTooBig))
 	}
 	p.write(&write.Write{Op: shardcmd.SetRange, Key: args[1], Number: offset, Value: args[3]})
 	return replyNewLength

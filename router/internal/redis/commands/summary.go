@@ -71,12 +71,12 @@ func (s *Summary) addValue(got *kvpb.GetResponse) {
 
 // writeFailure returns the error reply for a write in which some keys failed. A refusal promises that nothing was
 // written, so a partly applied command must not be reported as refused.
-func (s *Summary) writeFailure() string {
+func (s *Summary) writeFailure() error {
 	together := s.keys > 1 && !s.mixed
 	if s.Failed == s.keys && (s.unknown == nil || together) {
-		return TextOf(s.First)
+		return ErrorOf(s.First)
 	}
-	return fmt.Sprintf("UNKNOWN %d of %d keys were written, for the others: %s", s.keys-s.Failed, s.keys, TextOf(cmp.Or(s.unknown, s.First)))
+	return fmt.Errorf("UNKNOWN %d of %d keys were written, for the others: %w", s.keys-s.Failed, s.keys, ErrorOf(cmp.Or(s.unknown, s.First)))
 }
 
 // Lookups counts the keyspace hits and misses that INFO reports.

@@ -19,7 +19,7 @@ type Activity struct {
 	Lookups commands.Lookups
 	// Refusal is the first error that was passed to Job.NoteLimit. RefusedCall is the script's command that got it, if
 	// any.
-	Refusal     string
+	Refusal     error
 	RefusedCall *Command
 
 	// Lines holds the job's commands, formatted for MONITOR. It is empty unless a client is running MONITOR.
@@ -95,5 +95,5 @@ func (a *Activity) reset(buffers *budget.Budget) {
 	a.Calls, a.Lines = a.Calls[:0], nil
 	a.lineBytes, a.SkippedLines = 0, 0
 	a.Lookups = commands.Lookups{}
-	a.Refusal, a.RefusedCall = "", nil
+	a.Refusal, a.RefusedCall = nil, nil
 }

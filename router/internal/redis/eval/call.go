@@ -10,7 +10,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-const errNoScript = "NOSCRIPT No matching script. Please use EVAL."
+const errNoScript script.Error = "NOSCRIPT No matching script. Please use EVAL."
 
 // Request is an EVAL, an EVALSHA or one of their read-only forms, as the client has sent it.
 type Request struct {
@@ -70,13 +70,13 @@ type Call struct {
 
 // ParseCall finds or compiles the script of a request, which may mean waiting for other routers. It returns
 // either the call or the error reply.
-func (s *Session) ParseCall(r Request) (call *Call, errText string) {
+func (s *Session) ParseCall(r Request) (*Call, error) {
 	if r.BySHA && len(r.Args[1]) != shaLength {
 		return nil, errNoScript
 	}
 	keys, errText := commands.ParseCountedKeys(r.Args)
 	if errText != "" {
-		return nil, errText
+		return nil, script.Error(errText)
 	}
 	var found *Script
 	var err error
@@ -87,16 +87,16 @@ func (s *Session) ParseCall(r Request) (call *Call, errText string) {
 	}
 	switch {
 	case err != nil:
-		return nil, err.Error()
+		return nil, err
 	case found == nil:
 		return nil, errNoScript
 	case r.ReadOnly && found.Shebang && !found.NoWrites:
-		return nil, "ERR Can not execute a script with write flag using *_ro command."
+		return nil, script.Error("ERR Can not execute a script with write flag using *_ro command.")
 	}
 	return &Call{
 		session: s, script: found, keys: keys, args: r.Args[3+len(keys):], fullKeys: r.Database.Keys(keys),
 		database: r.Database, proto: r.Proto, readOnly: r.ReadOnly || found.NoWrites,
-	}, ""
+	}, nil
 }
 
 // Script returns the script that is called.
@@ -173,8 +173,8 @@ func (c *Call) run(j *Job) (err error) {
 // allowed implements redis.acl_check_cmd. It reports whether the user may run a command, and whether the command
 // exists.
 func (c *Call) allowed(j *Job, args [][]byte) (allowed, known bool) {
-	cmd, errText := c.session.conn.Find(args)
-	return errText == "" && c.session.conn.Permit(Invocation{cmd, args}, &j.quotaWait) == "", errText == ""
+	cmd, err := c.session.conn.Find(args)
+	return err == nil && c.session.conn.Permit(Invocation{cmd, args}, &j.quotaWait) == nil, err == nil
 }
 
 // reply publishes the script's messages and writes its return value. It runs after the commit, on the
@@ -189,7 +189,5 @@ func (c *Call) reply(w *wire.Writer, _ []*kvpb.Response) {
 	if c.tracker != nil {
 		c.tracker.Commit()
 	}
-	w.FromScript = true
 	w.Raw(c.output)
-	w.FromScript = false
 }

@@ -1,6 +1,7 @@
 package eval
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/write"
@@ -18,26 +20,26 @@ import (
 // scratch.writer, from where the script reads it. A returned error ends the whole run.
 func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 	w := &scratch.writer
-	withinLimits := j.limits.refusal == ""
-	cmd, errText := c.find(args)
+	withinLimits := j.limits.refusal == nil
+	cmd, rejection := c.find(args)
 	in, db := Invocation{cmd, args}, c.selected
-	if errText == "" {
-		errText = c.permit(j, in)
-		j.noteDenial(errText)
+	if rejection == nil {
+		rejection = c.permit(j, in)
+		j.noteDenial(rejection)
 	}
 	var err error
-	if errText == "" {
-		errText, err = c.execute(j, scratch, in)
+	if rejection == nil {
+		rejection, err = c.execute(j, scratch, in)
 	}
-	if errText != "" {
-		w.Fail(errText)
+	if rejection != nil {
+		w.Refuse(rejection)
 	}
-	if withinLimits && j.limits.refusal != "" {
+	if withinLimits && j.limits.refusal != nil {
 		j.activity.RefusedCall = cmd
 	}
 	switch {
 	case cmd == nil:
-	case errText != "":
+	case rejection != nil:
 		j.activity.countRejected(cmd)
 	default:
 		j.activity.countCall(cmd, w.Buf)
@@ -53,42 +55,45 @@ func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
 }
 
 // find returns the command if this script may call it, and otherwise the error reply.
-func (c *Call) find(args [][]byte) (cmd *Command, errText string) {
-	cmd, errText = c.session.conn.Find(args)
-	switch {
-	case strings.HasPrefix(errText, "ERR unknown subcommand"):
-		return nil, errUnknownInScript(commands.Shown(args[0], 64) + " " + commands.Shown(args[1], 64))
-	case strings.HasPrefix(errText, "ERR unknown"):
-		return nil, errUnknownInScript(commands.Shown(args[0], 64))
-	case errText != "":
-		return nil, "ERR Wrong number of args calling Redis command from script"
-	case cmd.Kind == Forbidden:
-		return nil, "ERR This Redis command is not allowed from script"
-	case c.readOnly && (cmd.HasFlag("write") || cmd.Kind == Publishing):
-		return nil, "ERR Write commands are not allowed from read-only scripts."
+func (c *Call) find(args [][]byte) (*Command, error) {
+	cmd, err := c.session.conn.Find(args)
+	if unknown, ok := errors.AsType[UnknownCommand](err); ok {
+		return nil, errUnknownInScript(args[:unknown.Words])
 	}
-	return cmd, ""
+	switch {
+	case err != nil:
+		return nil, script.Error("ERR Wrong number of args calling Redis command from script")
+	case cmd.Kind == Forbidden:
+		return nil, script.Error("ERR This Redis command is not allowed from script")
+	case c.readOnly && (cmd.HasFlag("write") || cmd.Kind == Publishing):
+		return nil, script.Error("ERR Write commands are not allowed from read-only scripts.")
+	}
+	return cmd, nil
 }
 
 // errUnknownInScript returns Redis's error for an unknown command, with the command's name added. The script may come
 // from a library, whose users cannot otherwise tell which command it called.
-func errUnknownInScript(name string) string {
-	return "ERR Unknown Redis command called from script: " + strconv.Quote(name)
+func errUnknownInScript(words [][]byte) error {
+	var name []string
+	for _, word := range words {
+		name = append(name, commands.Shown(word, 64))
+	}
+	return script.Error("ERR Unknown Redis command called from script: " + strconv.Quote(strings.Join(name, " ")))
 }
 
-// permit checks the user's permissions for a command, and returns the error reply or "". For a data command such as
+// permit checks the user's permissions for a command, and returns the error reply or nil. For a data command such as
 // GET, it checks only the command itself. executePlanned checks the keys later, once it has built the command's
 // requests.
-func (c *Call) permit(j *Job, in Invocation) string {
+func (c *Call) permit(j *Job, in Invocation) error {
 	if in.Command.Kind == Planned {
-		return c.session.conn.PermitCommand(in.Command)
+		return commands.Plain(c.session.conn.PermitCommand(in.Command))
 	}
 	return c.session.conn.Permit(in, &j.quotaWait)
 }
 
 // execute runs a command and writes its reply. If the user may not use the command's keys, it writes
 // nothing and returns the error reply.
-func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (refusal string, err error) {
+func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (rejection, err error) {
 	w := &scratch.writer
 	switch in.Command.Kind {
 	case Planned:
@@ -96,39 +101,40 @@ func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (refusal str
 	case Selecting:
 		c.selectDatabase(j, w, in.Args[1])
 	case Listing:
-		return "", c.list(j, w, in)
+		return nil, c.list(j, w, in)
 	case Publishing:
-		return "", c.publishAfterCommit(j, w, in)
+		return nil, c.publishAfterCommit(j, w, in)
 	default:
+		w.OnLimit = j.NoteLimit // The command has no access to the job.
 		c.session.conn.Run(w, in)
-		j.noteLocalReply(w.Buf)
+		w.OnLimit = nil
 	}
-	return "", nil
+	return nil, nil
 }
 
 // executePlanned runs a data command in the job's transaction.
-func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (refusal string, err error) {
+func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (rejection, err error) {
 	step := scratch.plan(j.Caller(), c.selected, in)
 	if errText := j.permit(in.Command.Name, step.Requests); errText != "" {
-		return errText, nil
+		return script.Error(errText), nil
 	}
 	size, err := j.execute(step)
 	if err == nil && c.tracker != nil {
 		err = c.tracker.Record(j, c.selected, in)
 	}
 	if err != nil {
-		return "", err
+		return nil, err
 	}
 	if in.Command.ReadsTTL {
 		j.tx.SawTTL(step.Requests[0].Key)
 	}
 	c.recordUsedKeys(j, step.Requests)
 	if err := j.chargeReply(size); err != nil {
-		return "", err
+		return nil, err
 	}
 	scratch.writer.Buf = slices.Grow(scratch.writer.Buf, size+size/16) // growing by appends would copy a large reply five times
 	step.Reply(&scratch.writer, step.Responses)
-	return "", nil
+	return nil, nil
 }
 
 // recordUsedKeys adds the keys of the requests to c.usedKeys, so that they count towards the user's rate quota. It
@@ -172,14 +178,14 @@ func (j *Job) chargeReply(size int) error {
 
 // selectDatabase runs SELECT for a script. The database stays selected until this run of the script ends.
 func (c *Call) selectDatabase(j *Job, w *wire.Writer, number []byte) {
-	db, errText := c.selected.Select(j.Caller(), "select", number)
-	if errText != "" {
+	db, err := c.selected.Select(j.Caller(), "select", number)
+	if err != nil {
 		// Miruvor may refuse a database number that Redis accepts. A script does not expect that error, and could be
 		// left half done. So in that case, call NoteLimit to discard all of the script's writes.
 		if commands.IsDatabase(number) {
-			j.NoteLimit(errText)
+			j.NoteLimit(err)
 		}
-		w.Fail(errText)
+		w.Refuse(err)
 		return
 	}
 	c.selected = db
@@ -201,7 +207,7 @@ func (c *Call) list(j *Job, w *wire.Writer, in Invocation) error {
 	if err != nil {
 		return err
 	}
-	j.noteDenial(refusal)
+	j.noteDenial(commands.Plain(refusal))
 	return j.chargeReply(len(w.Buf))
 }
 

@@ -18,10 +18,11 @@ type Conn interface {
 // CommandTable finds, authorizes and runs the commands that a job contains. A string result is an error
 // reply, or "" after success.
 type CommandTable interface {
-	// Find looks up a command, and checks the number of its arguments.
-	Find(args [][]byte) (cmd *Command, errText string)
+	// Find looks up a command, and checks the number of its arguments. The error for a name that it lacks is an
+	// [UnknownCommand].
+	Find(args [][]byte) (*Command, error)
 	// Permit checks that the user may run a command with these keys and channels.
-	Permit(in Invocation, wait *guard.Wait) (errText string)
+	Permit(in Invocation, wait *guard.Wait) error
 	// PermitCommand checks that the user may run a command. Unlike Permit, it does not check keys or channels.
 	PermitCommand(cmd *Command) (errText string)
 	// Run runs a command that needs no store, such as TIME or PUBLISH. For a command that publishes, Run is called
@@ -33,6 +34,15 @@ type CommandTable interface {
 	// not allowed, the error reply is both written to w and returned as "refusal". A non-nil err ends the job's run.
 	List(j *Job, db *commands.Database, w *wire.Writer, in Invocation) (refusal string, err error)
 }
+
+// UnknownCommand is the error reply for a command or subcommand that does not exist.
+type UnknownCommand struct {
+	Text string
+	// Words is how many arguments name the command: 2 for a subcommand, and otherwise 1.
+	Words int
+}
+
+func (e UnknownCommand) Error() string { return e.Text }
 
 // Pipeline protects the order of a client's pipelined commands, which may run concurrently if they use different
 // partition hashes. A job asks the Pipeline before it uses a hash that it has not declared, and must not use that

@@ -40,12 +40,6 @@ type Config struct {
 	RequestTimeout func() time.Duration
 	// Sample records one of a job's requests in the router's load statistics.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
-	// LimitErrors lists the error replies with which local commands report an exceeded limit. A local command is one
-	// that the router answers without a store.
-	//
-	// If a script gets one of these errors, its writes and Pub/Sub messages are discarded. Otherwise it could be left
-	// half done, because a script written for Redis does not expect such limits.
-	LimitErrors []string
 	// Log receives what scripts write with redis.log.
 	Log *slog.Logger
 }

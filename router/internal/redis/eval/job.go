@@ -205,9 +205,9 @@ func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
 	case j.err == nil:
 		committed(w, nil)
 	case errors.As(j.err, new(script.Error)):
-		w.Fail(j.err.Error())
+		w.Refuse(j.err)
 	default:
-		w.Fail(commands.TextOfError(j.err))
+		w.Refuse(commands.ReplyError(j.err))
 	}
 }
 

@@ -1,10 +1,10 @@
 package eval
 
 import (
-	"bytes"
 	"cmp"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
@@ -25,9 +25,9 @@ import (
 // Other limits do not need this type. Running out of time or memory aborts the job directly. If disk space is low or
 // the read-only mode is on, the whole commit is refused.
 type runLimits struct {
-	// refusal is the error reply of the first command that exceeded one of Miruvor's limits. It is "" if no command
+	// refusal is the error reply of the first command that exceeded one of Miruvor's limits. It is nil if no command
 	// did.
-	refusal string
+	refusal error
 	// publishes is true if the job will publish a Pub/Sub message after its commit. Like a job that writes, such a
 	// job must not be left half done. So Job.checkLimits aborts it if one of its commands exceeds a limit.
 	publishes bool
@@ -40,32 +40,24 @@ type runLimits struct {
 }
 
 // NoteLimit records the error reply of a command that has exceeded a limit which Redis does not have. The job will
-// then commit nothing. An empty errText is ignored.
-func (j *Job) NoteLimit(errText string) { j.limits.refusal = cmp.Or(j.limits.refusal, errText) }
+// then commit nothing. A nil error is ignored.
+func (j *Job) NoteLimit(refusal error) { j.limits.refusal = cmp.Or(j.limits.refusal, refusal) }
 
-// noteLocalReply inspects the reply of a command that the router has answered without a store. If the reply says that
-// a limit was exceeded, it calls NoteLimit, so that the job's writes are discarded. The command cannot make that
-// call, because it has no access to the job.
-func (j *Job) noteLocalReply(reply []byte) {
-	for _, refusal := range j.config().LimitErrors {
-		if bytes.HasPrefix(reply, []byte("-"+refusal)) {
-			j.NoteLimit(refusal)
-		}
-	}
-}
-
-// noteDenial handles the result of a command's permission and quota checks. errText is the error reply, or "" if the
+// noteDenial handles the result of a command's permission and quota checks. The argument is the error reply, or nil if the
 // command is allowed.
 //
 // Most errors make the job discard all its writes. As in Redis, the job can continue after these two:
 //   - A permission is missing.
 //   - The quota is full at a script's first write.
-func (j *Job) noteDenial(errText string) {
-	switch code, _, _ := strings.Cut(errText, " "); {
+func (j *Job) noteDenial(denial error) {
+	if denial == nil {
+		return
+	}
+	switch code, _, _ := strings.Cut(denial.Error(), " "); {
 	case code == "NOPERM":
 	case code == "OOM" && !j.isExec && !j.limits.mayExceedQuota && !j.hasEffects():
 	default:
-		j.NoteLimit(errText)
+		j.NoteLimit(denial)
 	}
 }
 
@@ -73,10 +65,10 @@ func (j *Job) noteDenial(errText string) {
 func (j *Job) noteResponse(req *commands.KeyRequest, response *kvpb.Response) {
 	switch d := response.GetError(); {
 	case d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
-		j.NoteLimit(commands.TextOf(d))
+		j.NoteLimit(commands.ErrorOf(d))
 	case d == nil && req.Ops && j.tx.OpRefusal().IsLimit():
 		reply, _ := write.ReplyOf(response) // ReplyOf fails only for an error response, which this is not.
-		j.NoteLimit(string(reply.Decode().Bytes))
+		j.NoteLimit(reply.Err())
 	}
 }
 
@@ -85,7 +77,7 @@ func (j *Job) hasEffects() bool { return j.limits.publishes || j.tx.Wrote() }
 // checkLimits keeps a job from being left half done. It returns an error, which aborts the job, if one command has
 // exceeded one of Miruvor's limits and the job also writes or publishes.
 func (j *Job) checkLimits() error {
-	if j.limits.refusal == "" || !j.hasEffects() {
+	if j.limits.refusal == nil || !j.hasEffects() {
 		return nil
 	}
 	return j.errDiscarded(j.limits.refusal)
@@ -93,11 +85,11 @@ func (j *Job) checkLimits() error {
 
 // errDiscarded builds the client's error for a script or EXEC that was aborted and had no effect. "refusal" is the
 // error reply of the command that caused the abort.
-func (j *Job) errDiscarded(refusal string) error {
+func (j *Job) errDiscarded(refusal error) error {
 	if j.isExec {
-		return script.Error(AbortedBecause + strings.TrimPrefix(refusal, "ERR "))
+		return Aborted(refusal)
 	}
-	return script.Error(refusal + " (the script had no effect)")
+	return script.Exceeded(redislimit.Of(refusal), "%v (the script had no effect)", refusal)
 }
 
 // checkQuotaAtStart refuses to start a "#!lua" script if the user's storage quota is full. Redis does the same if its
@@ -106,7 +98,7 @@ func (j *Job) errDiscarded(refusal string) error {
 func (c *Call) checkQuotaAtStart(j *Job) error {
 	if c.script.Shebang && !c.script.AllowOOM && !c.readOnly {
 		if d := j.Caller().AuthorizeGrowth(j.submission.Name, &j.quotaWait); d != nil {
-			return j.errDiscarded(commands.TextOf(d))
+			return j.errDiscarded(commands.ErrorOf(d))
 		}
 	}
 	j.limits.mayExceedQuota = c.script.Shebang
@@ -139,7 +131,7 @@ func (s *storageCharge) reserve(caller *guard.Caller, wait *guard.Wait) error {
 	var d *kvpb.ErrorDetail
 	s.reservation, d = caller.Reserve("commit", &s.growth, wait)
 	if d != nil {
-		return script.Error(commands.TextOf(d))
+		return script.Error(commands.ErrorOf(d).Error())
 	}
 	return nil
 }

@@ -2,9 +2,9 @@ package eval
 
 import (
 	"context"
-	"fmt"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
@@ -84,8 +84,8 @@ func (j *Job) checkReplies(bytes, limit int) error {
 	if bytes <= limit {
 		return nil
 	}
-	return script.Error(fmt.Sprintf("ERR '%s' reads or returns more than %d bytes; nothing was written: ask for less at once",
-		j.submission.Name, limit))
+	return script.Exceeded(redislimit.Reply, "ERR '%s' reads or returns more than %d bytes; nothing was written: ask for less at once",
+		j.submission.Name, limit)
 }
 
 // prefetch reads the keys of a multi-key command in one round trip. It leaves out the keys that the command only
@@ -147,7 +147,7 @@ func (j *Job) Permit(name string, req commands.KeyRequest) string {
 // permit checks the permissions and quotas for all requests of the named command. It returns the error reply or "".
 func (j *Job) permit(name string, requests []commands.KeyRequest) string {
 	errText := commands.Authorize(j.Caller(), name, requests, j.limits.mayExceedQuota, &j.quotaWait)
-	j.noteDenial(errText)
+	j.noteDenial(commands.Plain(errText))
 	return errText
 }
 
@@ -180,7 +180,7 @@ func (j *Job) CheckTime(name string, began time.Time) error {
 		limit *= optimistic.WideTimes
 	}
 	if time.Since(began) > limit {
-		return script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit))
+		return script.Exceeded(redislimit.Time, "ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit)
 	}
 	return context.Cause(j.ctx)
 }

@@ -2,7 +2,9 @@ package eval
 
 import (
 	"slices"
+	"strings"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
@@ -12,6 +14,11 @@ import (
 
 // AbortedBecause begins the error reply of an EXEC that has had no effect. The cause follows.
 const AbortedBecause = "EXECABORT Transaction discarded because of: "
+
+// Aborted returns the error reply of an EXEC that another error reply has aborted. It names the same limit.
+func Aborted(cause error) error {
+	return script.Exceeded(redislimit.Of(cause), "%s%s", AbortedBecause, strings.TrimPrefix(cause.Error(), "ERR "))
+}
 
 // Transaction holds the commands between MULTI and EXEC, after they have been turned into requests. Usually the
 // connection sends these requests straight to the stores. Some transactions, such as those with a script, run as a
@@ -136,8 +143,8 @@ type Step struct {
 	// Reply writes the command's reply, given the responses to its requests.
 	Reply commands.Reply
 	// OverLimit is set if the command was refused before running, for exceeding a limit that Redis does not have. An
-	// example is Miruvor's maximum value size. The string is the error reply.
-	OverLimit string
+	// example is Miruvor's maximum value size. It is the error reply.
+	OverLimit error
 	// Publishes is true if Step.Reply publishes a Pub/Sub message. The message counts as an effect of the
 	// transaction, like a write. It is discarded if another command exceeds a quota or size limit.
 	Publishes bool
@@ -145,9 +152,9 @@ type Step struct {
 
 // PlanStep turns a data command into a Step with its requests. The planner must not have any requests yet.
 func PlanStep(p *commands.Planner, in Invocation) Step {
-	p.Name, p.Refusal = in.Command.Name, ""
+	p.Name, p.Refusal = in.Command.Name, nil
 	reply := in.Command.Plan(p, in.Args)
-	if p.Refusal != "" {
+	if p.Refusal != nil {
 		return RefusedStep(p.Refusal, p.OverLimit)
 	}
 	return Step{Requests: p.Requests, Reply: reply}
@@ -155,10 +162,10 @@ func PlanStep(p *commands.Planner, in Invocation) Step {
 
 // RefusedStep returns a Step that only replies with the given error. Set overLimit if the command has exceeded a
 // limit that Redis does not have. The enclosing script or EXEC then commits nothing.
-func RefusedStep(errText string, overLimit bool) Step {
-	s := Step{Reply: commands.Fails(errText)}
+func RefusedStep(err error, overLimit bool) Step {
+	s := Step{Reply: commands.Refuses(err)}
 	if overLimit {
-		s.OverLimit = errText
+		s.OverLimit = err
 	}
 	return s
 }
@@ -178,7 +185,7 @@ func (s *Step) hasEffects() bool {
 }
 
 func (s *Step) mayExceedLimits() bool {
-	return s.OverLimit != "" || slices.ContainsFunc(s.Requests, func(req commands.KeyRequest) bool { return req.MayExceed })
+	return s.OverLimit != nil || slices.ContainsFunc(s.Requests, func(req commands.KeyRequest) bool { return req.MayExceed })
 }
 
 // queuedListing is a command on a whole database, such as SCAN, that was queued by MULTI.

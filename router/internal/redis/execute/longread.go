@@ -3,6 +3,7 @@ package execute
 import (
 	"time"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -14,7 +15,7 @@ import (
 // These refusals lead to a job.
 var (
 	listChanged = kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "the list changed during the search; nothing was written: try again"))
-	manyMatches = kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "the value has too many matches; nothing was written: give a count"))
+	manyMatches = kvpb.ErrorResponse(redislimit.Work.Detail("the value has too many matches; nothing was written: give a count"))
 )
 
 var noMemory = kvpb.Detail(kvpb.Reason_REASON_BUSY, "other commands and replies fill the router's memory: try again, or raise its --memory")
@@ -68,7 +69,7 @@ func (x *execution) runEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Resp
 		}
 		size := answer.SizeVT()
 		if limit := min(memory.Largest(), collection.MaxLargeReply); held+size > limit {
-			return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the transaction would return more than %d bytes: read less at once", limit)
+			return nil, kvpb.Error(redislimit.Reply.Detail("the transaction would return more than %d bytes: read less at once", limit))
 		}
 		if !memory.TryAcquire(size) {
 			return nil, tx.NoMemory(held + size)
@@ -91,7 +92,7 @@ func (x *execution) locate() {
 	}
 	list, matches := response.GetGet(), reply.Decode()
 	if matches.Kind == collection.KindError || len(matches.Bytes) == 0 {
-		x.finish(unchanged(op.Code, list, matches))
+		x.finish(unchanged(op.Code, list, reply))
 		return
 	}
 	if len(matches.Bytes) > maxLocatedBytes {
@@ -110,17 +111,17 @@ func (x *execution) locate() {
 
 // unchanged returns the response to a search that has failed or found nothing. Such a command takes effect at the
 // moment of its read.
-func unchanged(code collection.Code, list *kvpb.GetResponse, matches collection.Value) *kvpb.Response {
+func unchanged(code collection.Code, list *kvpb.GetResponse, reply collection.Reply) *kvpb.Response {
 	var b collection.Builder
-	failed := matches.Kind == collection.KindError
-	switch {
-	case failed:
-		b.Value(matches)
-	case code == collection.LInsert && list.Found:
+	if code == collection.LInsert && list.Found {
 		b.Int(-1)
-	default:
+	} else {
 		b.Int(0)
 	}
-	result := write.Result{Op: command.Collection, Applied: !failed, Existed: list.Found, Version: list.Version, ExpiryMs: list.ExpiryMs, Text: string(b.Reply())}
+	failed := reply.Err() != nil
+	if !failed {
+		reply = b.Reply()
+	}
+	result := write.Result{Op: command.Collection, Applied: !failed, Existed: list.Found, Version: list.Version, ExpiryMs: list.ExpiryMs, Text: string(reply)}
 	return result.Response()
 }

@@ -3,6 +3,7 @@ package execute
 import (
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -12,7 +13,7 @@ import (
 // This file recognizes the errors that merged commands might not get alone (X43).
 
 // errCannotShare is the refusal of merged commands that must run one by one. No client sees it.
-var errCannotShare = kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the commands of the pipeline cannot share a request")
+var errCannotShare = kvpb.Error(redislimit.Request.Detail("the commands of the pipeline cannot share a request"))
 
 // RunsPerCommand reports whether pipelined commands that were merged into one request must be retried one by one. The
 // argument is the response to that request. If the result is true, the request was refused and had no effect.

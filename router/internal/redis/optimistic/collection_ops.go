@@ -3,6 +3,7 @@ package optimistic
 import (
 	"errors"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -124,8 +125,8 @@ func (c *commit) maxWork() int {
 }
 
 func errTooMuchWork(limit int64) error {
-	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit)
+	return kvpb.Error(redislimit.Work.Detail(
+		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit))
 }
 
 // refusesOps reports whether a commit may have been refused because of one job's ops on collections. The round's

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
@@ -50,8 +51,9 @@ func (tx *Tx) checkConfined(key []byte, hash partition.Hash) error {
 	if hash == partition.Of(tx.first) {
 		return nil
 	}
-	return kvpb.Errorf(kvpb.Reason_REASON_CROSS_SHARD,
-		"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}, or raise the cluster's feature level", tx.first, key)
+	return kvpb.Error(redislimit.Level.Mark(kvpb.Detail(kvpb.Reason_REASON_CROSS_SHARD,
+		"the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}, or raise the cluster's feature level",
+		tx.first, key)))
 }
 
 // CanRename reports whether a job may use the op collection.Rename. It returns false for a while after a shard has

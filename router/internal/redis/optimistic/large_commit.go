@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math/rand/v2"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
@@ -31,7 +32,7 @@ func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
 	case comparisons+keys+s.writes > command.MaxWideOps:
 		return tx.tooManyOps()
 	case s.commitBytes > MaxLargeBytes:
-		return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once", MaxLargeBytes)}
+		return tooLarge{tx.exceeds(redislimit.Commit, "writes more than %d bytes; nothing was written: write less at once", MaxLargeBytes)}
 	}
 	return nil
 }

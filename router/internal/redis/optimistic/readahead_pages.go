@@ -2,6 +2,7 @@ package optimistic
 
 import (
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/shard/command"
@@ -126,7 +127,8 @@ func (p *pageReader) nextLimit(tx *Tx) int {
 func (p *pageReader) fetch(tx *Tx, key []byte) error {
 	limit := p.nextLimit(tx)
 	if limit == 0 {
-		return tooLarge{tx.exceeds("uses keys that lie among more than %d others; nothing was written: use fewer at once", command.MaxRangeRecords)}
+		return tooLarge{tx.exceeds(redislimit.Commit, "uses keys that lie among more than %d others; nothing was written: use fewer at once",
+			command.MaxRangeRecords)}
 	}
 	scans := p.loaded.Requests(readahead.TagPrefix(key), key, limit)
 	responses := make([]chan *kvpb.Response, len(scans))

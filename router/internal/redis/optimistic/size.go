@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -88,7 +89,7 @@ func (tx *Tx) check(keys int, s size) error {
 	case keys > tx.limit.keys, 2*keys+s.acceptedKeys > tx.limit.ops:
 		return tx.TooManyKeys(tx.limit.keys)
 	case 2*keys+writes > command.MaxTxnOps:
-		return tooLarge{tx.exceeds("changes collections more than %d times; nothing was written: split it", command.MaxTxnOps-2*keys)}
+		return tooLarge{tx.exceeds(redislimit.Commit, "changes collections more than %d times; nothing was written: split it", command.MaxTxnOps-2*keys)}
 	case s.commitBytes > maxBytes:
 		return tx.tooManyBytes(maxBytes)
 	}
@@ -97,19 +98,19 @@ func (tx *Tx) check(keys int, s size) error {
 
 // TooManyKeys returns the error for a job that would use more keys than the given limit.
 func (tx *Tx) TooManyKeys(limit int) error {
-	return tooLarge{tx.exceeds("uses more than %d keys; nothing was written: use fewer at once", limit)}
+	return tooLarge{tx.exceeds(redislimit.Commit, "uses more than %d keys; nothing was written: use fewer at once", limit)}
 }
 
 func (tx *Tx) tooManyBytes(limit int) error {
-	remedy := "use a namespace of one shard, or keys with one {tag}"
+	kind, remedy := redislimit.Commit, "use a namespace of one shard, or keys with one {tag}"
 	if tx.large.unsupported || tx.confined {
-		remedy = "raise the cluster's feature level"
+		kind, remedy = redislimit.Level, "raise the cluster's feature level (miructl cluster level raise)"
 	}
-	return tooLarge{tx.exceeds("writes more than %d bytes; nothing was written: write less at once, or "+remedy, limit)}
+	return tooLarge{tx.exceeds(kind, "writes more than %d bytes; nothing was written: write less at once, or "+remedy, limit)}
 }
 
 func (tx *Tx) tooManyOps() error {
-	return tooLarge{tx.exceeds("has more than %d keys and changes of collections; nothing was written: split it", command.MaxWideOps)}
+	return tooLarge{tx.exceeds(redislimit.Commit, "has more than %d keys and changes of collections; nothing was written: split it", command.MaxWideOps)}
 }
 
 var errNoMemory = busy("this router's memory limit for commands and replies is reached; nothing was written: try again")
@@ -127,17 +128,17 @@ func (tx *Tx) NoMemory(more int) error {
 	if !all.Exceeds(own) {
 		return errNoMemory
 	}
-	return neverFits{tx.exceeds("needs more than the %d bytes of memory that this router has for commands; nothing was written: "+
+	return neverFits{tx.exceeds(redislimit.Memory, "needs more than the %d bytes of memory that this router has for commands; nothing was written: "+
 		"use less data at once, or raise --redis-max-held-bytes or --memory", all.Max)}
 }
 
 // exceeds returns a TOO_LARGE error whose message begins with the name of the current job's command.
-func (tx *Tx) exceeds(format string, limit any) error {
+func (tx *Tx) exceeds(limit redislimit.Limit, format string, most any) error {
 	subject := "the transaction"
 	if tx.job != nil && tx.job.Name != "" {
 		subject = "'" + tx.job.Name + "'"
 	}
-	return kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "%s %s", subject, fmt.Sprintf(format, limit))
+	return kvpb.Error(limit.Detail("%s %s", subject, fmt.Sprintf(format, most)))
 }
 
 // tooLarge is the error of a job that exceeds a limit on keys, ops or bytes. The earlier jobs of its round count toward

@@ -1,6 +1,7 @@
 package optimistic
 
 import (
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
@@ -82,8 +83,8 @@ func (tx *Tx) wideComparison() commit {
 func (r *Runner) sendWide(c commit, o transact.Options) (*kvpb.Response, error) {
 	txn := c.asLarge()
 	if txn.SizeVT() > command.MaxBatchBytes {
-		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE,
-			"the keys and writes of the command take more than %d bytes; nothing was written: use fewer keys at once", command.MaxBatchBytes)
+		return nil, kvpb.Error(redislimit.Commit.Detail(
+			"the keys and writes of the command take more than %d bytes; nothing was written: use fewer keys at once", command.MaxBatchBytes))
 	}
 	response := r.callLarge(&kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: txn}}, o)
 	return response, c.errorOfTxn(response)

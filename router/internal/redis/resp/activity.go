@@ -146,13 +146,13 @@ func (m *meter) addTime(cmd *command, took time.Duration) {
 }
 
 // rejection counts the command that is being dispatched as rejected, and returns its error reply.
-func (m *meter) rejection(errText string) commands.Reply {
+func (m *meter) rejection(why error) commands.Reply {
 	if m.replying != nil {
 		m.commands[m.replying.index].rejected.Add(1)
 	}
 	return func(w *wire.Writer, _ []*kvpb.Response) {
 		m.replying = nil
-		w.Fail(errText)
+		w.Refuse(why)
 	}
 }
 

@@ -322,7 +322,7 @@ func runClientList(c *conn, w *wire.Writer, args [][]byte) {
 		}
 		line := other.describe() + "\n"
 		if !c.server.budget.TryGrow(b.Len(), b.Len()+len(line)) {
-			w.Fail(wire.ErrTooMuchHeld)
+			w.Refuse(wire.ErrTooMuchHeld)
 			return
 		}
 		b.WriteString(line)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/glob"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
@@ -82,7 +83,7 @@ func runCommandInfo(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-var errTooManyCommandNames = "ERR a script can ask about at most " + itoa(maxCommandNames) + " commands at once: name fewer"
+var errTooManyCommandNames = redislimit.Other.Errorf("ERR a script can ask about at most %d commands at once: name fewer", maxCommandNames)
 
 // refusesNames limits how many names a script may pass to COMMAND INFO or COMMAND DOCS. If there are too many, it
 // writes an error and returns true. Only scripts need the limit, because their replies are held in memory instead of
@@ -91,7 +92,7 @@ func (c *conn) refusesNames(w *wire.Writer, names [][]byte) bool {
 	if w == &c.writer || len(names) <= maxCommandNames {
 		return false
 	}
-	w.Fail(errTooManyCommandNames)
+	w.Refuse(errTooManyCommandNames)
 	return true
 }
 
@@ -215,11 +216,11 @@ func runCommandList(c *conn, w *wire.Writer, args [][]byte) {
 }
 
 func runCommandGetKeys(c *conn, w *wire.Writer, args [][]byte) {
-	cmd, errText := c.server.table.find(args[2:])
+	cmd, err := c.server.table.find(args[2:])
 	switch {
 	case cmd == nil && c.server.table.lookup(args[2]) == nil:
 		w.Fail("ERR Invalid command specified")
-	case errText != "":
+	case err != nil:
 		w.Fail("ERR Invalid number of arguments specified for command")
 	case cmd.Keys == commands.NoKeys || cmd.Group == "pubsub":
 		w.Fail("ERR The command has no key arguments")

@@ -98,10 +98,15 @@ func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
 
 func runConfigSet(c *conn, w *wire.Writer, args [][]byte) {
 	classes, errText := c.server.parseConfigSet(args[2:])
-	if errText == "" {
-		errText = c.setEvents(classes)
+	err := commands.Plain(errText)
+	if err == nil {
+		err = c.setEvents(classes)
 	}
-	commands.OKUnless(errText)(w, nil)
+	if err != nil {
+		w.Refuse(err)
+		return
+	}
+	w.OK()
 }
 
 func (s *Server) parseConfigSet(pairs [][]byte) (classes eventClasses, errText string) {
@@ -130,31 +135,31 @@ func errConfigSet(name []byte, why string) string {
 	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
-// setEvents changes notify-keyspace-events, and returns the error reply or "".
+// setEvents changes notify-keyspace-events, and returns the error reply or nil.
 //
 // Client libraries set this option whenever they start, even if their user lacks the permission. Such a user still
 // gets OK if all the requested event classes are already enabled. The setting then stays unchanged.
-func (c *conn) setEvents(classes eventClasses) (errText string) {
+func (c *conn) setEvents(classes eventClasses) error {
 	s := c.server
 	s.syncEventsOf(c.namespace.Name)
 	if classes != 0 && classes&^s.eventClassesOf(c.namespace.Name) == 0 && !c.caller.NarrowsKeyspaceEvents() {
-		return ""
+		return nil
 	}
 	if d := c.caller.AuthorizeKeyspaceEvents("config|set"); d != nil {
-		return commands.RefusalText(d)
+		return commands.Denial(d)
 	}
 	if s.config.Guard.StoresKeyspaceEvents() {
-		return s.eventStore.set(c, classes)
+		return commands.Plain(s.eventStore.set(c, classes))
 	}
 	if classes.enabled() {
 		s.follower.acquire()
 		defer s.follower.release()
 		if unsupported(s.follower.await(c.clientCtx, false)) {
-			return fmt.Sprintf(errNeedsWatchLevel, eventsSetting)
+			return errNeedsWatchLevel(eventsSetting)
 		}
 	}
 	s.events.set(classes)
 	s.syncEvents()
 	c.caller.AuditAlways("config|set", fmt.Sprintf("%s %q", eventsSetting, classes))
-	return ""
+	return nil
 }

@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"fmt"
+
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -44,7 +46,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 	}
 	if l.job != nil {
 		if err := l.deleteInJob(spans); err != nil {
-			w.Fail(commands.TextOfError(err))
+			w.Refuse(commands.ReplyError(err))
 			return
 		}
 		w.OK()
@@ -55,7 +57,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		// running. A request of the failed deletion may still reach a shard, and would delete what those commands
 		// write.
 		l.conn.batch.order.inDoubt = l.conn.batch.order.on
-		w.Fail("UNKNOWN some keys may have been deleted, for the others: " + commands.TextOfError(err))
+		w.Refuse(fmt.Errorf("UNKNOWN some keys may have been deleted, for the others: %w", commands.ReplyError(err)))
 		return
 	}
 	w.OK()

@@ -69,7 +69,7 @@ func runRandomKey(l *listing, w *wire.Writer, _ [][]byte) {
 	key, err := l.randomKey()
 	switch {
 	case err != nil:
-		w.Fail(commands.TextOfError(err))
+		w.Refuse(commands.ReplyError(err))
 	case key == nil:
 		w.Null()
 	default:

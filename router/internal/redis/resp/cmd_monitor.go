@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
@@ -60,7 +61,7 @@ func runMonitor(c *conn, w *wire.Writer, _ [][]byte) {
 	if c.monitor == nil {
 		m := &monitor{activity: c.meter.activity, namespace: c.namespace.ID, buffers: &c.server.buffers, ready: make(chan struct{}, 1)}
 		if !m.start() {
-			w.Fail(fmt.Sprintf("ERR %d connections run MONITOR here, the maximum: end one", maxMonitors))
+			w.Refuse(redislimit.Other.Errorf("ERR %d connections run MONITOR here, the maximum: end one", maxMonitors))
 			return
 		}
 		c.monitor = m

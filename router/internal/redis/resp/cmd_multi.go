@@ -3,11 +3,11 @@ package resp
 import (
 	"bytes"
 	"cmp"
-	"fmt"
+	"errors"
 	"slices"
-	"strings"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
@@ -121,9 +121,9 @@ func runWatch(c *conn, q wire.Command) {
 		c.planner.Head(key)
 	}
 	r := func(w *wire.Writer, responses []*kvpb.Response) {
-		if errText := c.watch(keys, responses); errText != "" {
+		if err := c.watch(keys, responses); err != nil {
 			c.tx.watchLost = true
-			w.Fail(errText)
+			w.Refuse(err)
 			return
 		}
 		w.OK()
@@ -133,9 +133,9 @@ func runWatch(c *conn, q wire.Command) {
 	c.executeBatch()
 }
 
-func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string) {
+func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) error {
 	if d := commands.Failure(responses); d != nil {
-		return commands.TextOf(d)
+		return commands.ErrorOf(d)
 	}
 	if c.tx.watched == nil {
 		c.tx.watched = map[string]*kvpb.Compare{}
@@ -145,15 +145,15 @@ func (c *conn) watch(keys [][]byte, responses []*kvpb.Response) (errText string)
 		if invalid || c.tx.watched[string(key)] != nil {
 			continue
 		}
-		if errText := c.growTransaction(2*len(key) + entryOverhead); errText != "" {
-			return errText
+		if err := c.growTransaction(2*len(key) + entryOverhead); err != nil {
+			return err
 		}
 		c.tx.watched[string(key)] = optimistic.Unchanged(bytes.Clone(key), responses[i].GetGet())
 		if !responses[i].GetGet().GetFound() {
 			c.batch.observe = c.noticeResponse
 		}
 	}
-	return ""
+	return nil
 }
 
 // noticeKey is called whenever a reply shows the client that a key exists. If the client watches that key, and the
@@ -210,12 +210,12 @@ func (c *conn) enqueue(cmd *command, q wire.Command) {
 	c.server.budget.Release(budget.Cost(q.Bytes))
 	q.Bytes = 0
 	if cmd.notInMulti {
-		c.reject(q, errNotInMulti)
+		c.reject(q, commands.Plain(errNotInMulti))
 		return
 	}
 	if !c.tx.aborted {
-		if errText := c.growTransaction(commands.QueuedBytes(q.Args)); errText != "" {
-			c.reject(q, errText)
+		if err := c.growTransaction(commands.QueuedBytes(q.Args)); err != nil {
+			c.reject(q, err)
 			return
 		}
 		c.tx.queue = append(c.tx.queue, invocation{cmd, q.Args})
@@ -223,27 +223,27 @@ func (c *conn) enqueue(cmd *command, q wire.Command) {
 	c.addReply(replyQueued, 0)
 }
 
-func (c *conn) growTransaction(n int) (errText string) {
+func (c *conn) growTransaction(n int) error {
 	limit := wire.MaxCommandBytes
 	if c.database.Namespace.OneShard() {
 		limit = wire.MaxLargeBytes(c.server.budget.Max)
 	}
 	if c.tx.bytes+n > limit {
-		return fmt.Sprintf("ERR the transaction has more than %d bytes, the maximum: split it", limit)
+		return redislimit.Request.Errorf("ERR the transaction has more than %d bytes, the maximum: split it", limit)
 	}
 	if c.tx.lasting == 0 {
 		c.tx.owner = c.caller.Owner()
 	}
 	cost := budget.Cost(c.tx.bytes+n) - budget.Cost(c.tx.bytes)
 	if c.server.lasting.Exceeds(c.tx.owner, c.tx.lasting+cost) {
-		return "ERR " + neverFits(c.server.table.byName["multi"], "commands and replies", c.server.lasting.Max)
+		return commands.ErrorOf(neverFits(c.server.table.byName["multi"], "commands and replies", c.server.lasting.Max))
 	}
 	if !c.server.acquireLasting(c.tx.owner, cost) {
 		return withShare(wire.ErrTooMuchHeld, &c.server.lasting, c.tx.owner)
 	}
 	c.tx.bytes += n
 	c.tx.lasting += cost
-	return ""
+	return nil
 }
 
 // endTransaction drops the queued commands and the watched keys.
@@ -265,16 +265,16 @@ func replyQueued(w *wire.Writer, _ []*kvpb.Response) { w.Simple("QUEUED") }
 
 // reject answers a command that can be neither run nor queued. As in Redis, a rejected EXEC ends the transaction. Any
 // other command that is rejected inside MULTI makes the later EXEC fail.
-func (c *conn) reject(q wire.Command, why string) {
+func (c *conn) reject(q wire.Command, why error) {
 	is := func(name string) bool { return len(q.Args) > 0 && bytes.EqualFold(q.Args[0], []byte(name)) }
 	switch {
 	case is("exec"):
 		c.endTransaction()
-		why = eval.AbortedBecause + strings.TrimPrefix(why, "ERR ")
+		why = eval.Aborted(why)
 	case c.tx.open:
 		c.endTransaction()
 		c.tx.open, c.tx.aborted = true, true
-	case is("watch") && why != commands.ErrArity("watch"):
+	case is("watch") && !errors.As(why, new(wrongArity)):
 		c.tx.watchLost = true
 	}
 	c.countRejection(why)

@@ -58,7 +58,7 @@ func (x *execution) tryAppends(c *conn) (done bool) {
 //   - The user lacks the right to read one of the keys, so the caller must not look up its length.
 func (x *execution) appends(c *conn) (keys [][]byte, addedBytes int) {
 	for _, s := range x.Steps {
-		if s.OverLimit != "" {
+		if s.OverLimit != nil {
 			return nil, 0
 		}
 		for _, req := range s.Requests {

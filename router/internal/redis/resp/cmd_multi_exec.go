@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
@@ -72,8 +72,8 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 	monitored := c.meter.monitors.Load() != nil
 	for _, in := range queue {
 		// Check the permissions again, because they may have changed since the command was queued.
-		if errText := c.permit(c.database, in.cmd, in.args, c.batchWait()); errText != "" {
-			return commandPlan{reply: commands.Fails(eval.AbortedBecause + errText)}
+		if err := c.permit(c.database, in.cmd, in.args, c.batchWait()); err != nil {
+			return commandPlan{reply: commands.Refuses(fmt.Errorf("%s%w", eval.AbortedBecause, err))}
 		}
 		if monitored {
 			x.Monitored = append(x.Monitored, eval.MonitoredStep{Invocation: in.inJob(), Database: x.database})
@@ -115,9 +115,9 @@ func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 	case in.cmd.configure != nil:
 		s.Reply = commands.OKUnless(in.cmd.configure(c, in.args))
 	case in.cmd.runsScript:
-		call, errText := c.parseEval(in, x.database)
-		if errText != "" {
-			return eval.RefusedStep(errText, strings.HasPrefix(errText, script.NotCompiled))
+		call, err := c.parseEval(in, x.database)
+		if err != nil {
+			return eval.RefusedStep(err, script.IsCompileError(err))
 		}
 		s = eval.ScriptStep(call)
 		x.needJob = true
@@ -147,13 +147,13 @@ func (in invocation) run(c *conn, w *wire.Writer) {
 
 // errCrossSlot returns the error reply for a transaction over several hashes, in a cluster whose feature level is
 // below level.Transactions.
-func errCrossSlot(keys [][]byte, maySplit bool) string {
+func errCrossSlot(keys [][]byte, maySplit bool) error {
 	other := slices.IndexFunc(keys, func(key []byte) bool { return partition.Of(key) != partition.Of(keys[0]) })
 	text := fmt.Sprintf("CROSSSLOT the keys %.64q and %.64q cannot be in one transaction; nothing was written: give them one {tag}", keys[0], keys[other])
 	if maySplit {
 		text += ", use a pipeline without MULTI, or start the router with --redis-split-multi"
 	}
-	return text + "; a higher feature level of the cluster allows any keys"
+	return redislimit.Level.Errorf("%s; a higher feature level of the cluster allows any keys", text)
 }
 
 // asTxns converts the EXEC into Txn requests. If anyKeys is true, a single Txn holds all keys. Otherwise each
@@ -200,7 +200,7 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	r := func(w *wire.Writer, results []*kvpb.Response) {
 		d := commands.Failure(results)
 		if reason := d.GetReason(); anyKeys && (reason == kvpb.Reason_REASON_CROSS_SHARD || (reason == kvpb.Reason_REASON_UNIMPLEMENTED && !txns[0].Ops)) {
-			w.Fail(errCrossSlot(x.Keys, len(x.Watched) == 0))
+			w.Refuse(errCrossSlot(x.Keys, len(x.Watched) == 0))
 			return
 		}
 		if len(results) == 0 || slices.ContainsFunc(results, mayHaveRun) {
@@ -209,7 +209,7 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 			}
 		}
 		if d != nil && len(results) == 1 {
-			w.Fail(commands.TextOf(d))
+			w.Refuse(commands.ErrorOf(d))
 			return
 		}
 		unchanged := len(x.Watched) == 0 || results[0].GetTxn().GetSucceeded()

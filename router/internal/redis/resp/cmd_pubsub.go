@@ -3,18 +3,18 @@ package resp
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 
 	"github.com/miruvor/miruvor/internal/glob"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 )
 
 var (
-	errChannelTooLong  = fmt.Sprintf("ERR the channel or pattern has more than %d bytes, the maximum: shorten it", pubsub.MaxNameBytes)
-	errMessageTooLarge = fmt.Sprintf("ERR the message has more than %d bytes, the maximum: split it", pubsub.MaxPayloadBytes)
+	errChannelTooLong  = redislimit.Member.Errorf("ERR the channel or pattern has more than %d bytes, the maximum: shorten it", pubsub.MaxNameBytes)
+	errMessageTooLarge = redislimit.Value.Errorf("ERR the message has more than %d bytes, the maximum: split it", pubsub.MaxPayloadBytes)
 )
 
 // NewHub returns the Pub/Sub hub for a server. The argument is the server's Config.MaxHeldBytes.
@@ -98,46 +98,46 @@ func channelCommands() []command {
 	return rows
 }
 
-func (f family) permitSubscribe(c *conn, names [][]byte) string {
+func (f family) permitSubscribe(c *conn, names [][]byte) error {
 	for _, name := range names {
-		if errText := c.checkChannel(name); errText != "" {
-			return errText
+		if err := c.checkChannel(name); err != nil {
+			return err
 		}
-		if errText := f.permitSubscription(c, c.namespace.fullChannel(name)); errText != "" {
-			return errText
+		if err := f.permitSubscription(c, c.namespace.fullChannel(name)); err != nil {
+			return err
 		}
 	}
-	return ""
+	return nil
 }
 
 // permitSubscription checks the right to subscribe to a channel or pattern, whose name includes the namespace's
 // prefix.
-func (f family) permitSubscription(c *conn, full []byte) string {
+func (f family) permitSubscription(c *conn, full []byte) error {
 	literal := full
 	if f.kind == pubsub.Pattern {
 		literal = glob.Pattern(full).Prefix()
 	}
-	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(full)))
+	return commands.Denial(c.caller.AuthorizeChannel(f.prefix+"subscribe", access.Read, literal, len(literal) < len(full)))
 }
 
-func (f family) permitPublish(c *conn, operands [][]byte) string {
+func (f family) permitPublish(c *conn, operands [][]byte) error {
 	channel, payload := operands[0], operands[1]
-	if errText := c.checkChannel(channel); errText != "" {
-		return errText
+	if err := c.checkChannel(channel); err != nil {
+		return err
 	}
 	if len(payload) > pubsub.MaxPayloadBytes {
 		return errMessageTooLarge
 	}
-	return commands.RefusalText(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, c.namespace.fullChannel(channel), false))
+	return commands.Denial(c.caller.AuthorizeChannel(f.prefix+"publish", access.Write, c.namespace.fullChannel(channel), false))
 }
 
-// checkChannel returns the error reply for a channel or pattern that no client can use, or "".
-func (c *conn) checkChannel(name []byte) string {
+// checkChannel returns the error reply for a channel or pattern that no client can use, or nil.
+func (c *conn) checkChannel(name []byte) error {
 	switch {
 	case len(name) > pubsub.MaxNameBytes:
 		return errChannelTooLong
 	case !c.namespace.owns(c.namespace.fullChannel(name)):
 		return errReservedName
 	}
-	return ""
+	return nil
 }

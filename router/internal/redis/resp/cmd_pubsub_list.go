@@ -2,16 +2,17 @@ package resp
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-var errTooManyNames = fmt.Sprintf("ERR a router has more than %d bytes of such names: give a narrower pattern, or see INFO stats", pubsub.MaxListBytes)
+var errTooManyNames = redislimit.Other.Errorf(
+	"ERR a router has more than %d bytes of such names: give a narrower pattern, or see INFO stats", pubsub.MaxListBytes)
 
 // pubsubCommand returns the definition of PUBSUB. This command reports the subscriptions on all routers. It shows
 // only the channels to which the user may subscribe.
@@ -52,9 +53,9 @@ func (f family) listChannels(c *conn, w *wire.Writer, args [][]byte) {
 		w.Fail("ERR unknown subcommand or wrong number of arguments for '" + commands.Shown(args[1], 128) + "'. Try PUBSUB HELP.")
 		return
 	}
-	names, errText := c.listNames(f.kind, args[2:])
-	if errText != "" {
-		w.Fail(errText)
+	names, err := c.listNames(f.kind, args[2:])
+	if err != nil {
+		w.Refuse(err)
 		return
 	}
 	w.Array(len(names))
@@ -64,9 +65,9 @@ func (f family) listChannels(c *conn, w *wire.Writer, args [][]byte) {
 }
 
 func runNumPat(c *conn, w *wire.Writer, _ [][]byte) {
-	names, errText := c.listNames(pubsub.Pattern, nil)
-	if errText != "" {
-		w.Fail(errText)
+	names, err := c.listNames(pubsub.Pattern, nil)
+	if err != nil {
+		w.Refuse(err)
 		return
 	}
 	w.Int(int64(len(names)))
@@ -74,7 +75,7 @@ func runNumPat(c *conn, w *wire.Writer, _ [][]byte) {
 
 // listNames returns the channels or patterns that have subscribers in the connection's namespace. The last argument
 // holds at most one pattern, which filters the result.
-func (c *conn) listNames(kind pubsub.Kind, patterns [][]byte) (names [][]byte, errText string) {
+func (c *conn) listNames(kind pubsub.Kind, patterns [][]byte) (names [][]byte, err error) {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_LIST_MATCHING, Kind: kind}
 	switch {
 	case len(patterns) > 0 && len(patterns[0]) > pubsub.MaxNameBytes:
@@ -96,7 +97,7 @@ func (c *conn) listNames(kind pubsub.Kind, patterns [][]byte) (names [][]byte, e
 		}
 	}
 	slices.SortFunc(names, bytes.Compare)
-	return slices.CompactFunc(names, bytes.Equal), ""
+	return slices.CompactFunc(names, bytes.Equal), nil
 }
 
 func (f family) countSubscribers(c *conn, w *wire.Writer, args [][]byte) {
@@ -104,7 +105,7 @@ func (f family) countSubscribers(c *conn, w *wire.Writer, args [][]byte) {
 	for names := range slices.Chunk(args[2:], window) {
 		calls := make([]*pubsub.Call, len(names))
 		for i, name := range names {
-			if full := c.namespace.fullChannel(name); c.checkChannel(name) == "" && c.caller.MayReceive(full) {
+			if full := c.namespace.fullChannel(name); c.checkChannel(name) == nil && c.caller.MayReceive(full) {
 				calls[i] = c.server.config.Mesh.Start(&relaypb.Op{Verb: relaypb.Verb_VERB_COUNT_SUBSCRIBERS, Kind: f.kind, Name: full})
 			}
 		}

@@ -3,12 +3,13 @@ package resp
 import (
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-const errTooManySubscriptions = "ERR no memory for more subscriptions: unsubscribe, use a pattern, or raise --redis-max-held-bytes"
+var errTooManySubscriptions = redislimit.Memory.Errorf("ERR no memory for more subscriptions: unsubscribe, use a pattern, or raise --redis-max-held-bytes")
 
 // subscriber is the state of a connection with subscriptions.
 type subscriber struct {
@@ -32,15 +33,15 @@ func (f family) subscribe(c *conn, w *wire.Writer, args [][]byte) {
 	}
 	defer c.endListeningIfUnused()
 	if slices.ContainsFunc(args[1:], f.getsEvents) {
-		if errText := c.beginListening(); errText != "" {
-			w.Fail(errText)
+		if err := c.beginListening(); err != nil {
+			w.Refuse(err)
 			return
 		}
 	}
 	count := f.count(c)
 	added, ok := c.subscriber.Subscribe(f.kind, c.namespace.fullChannels(args[1:]))
 	if !ok {
-		w.Fail(withShare(errTooManySubscriptions, c.server.config.Mesh.Hub().SubscriptionRoom(), c.subscriber.Owner()))
+		w.Refuse(withShare(errTooManySubscriptions, c.server.config.Mesh.Hub().SubscriptionRoom(), c.subscriber.Owner()))
 		return
 	}
 	c.recordSubscriptions()

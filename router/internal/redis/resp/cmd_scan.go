@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/glob"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -30,14 +31,14 @@ func runScan(l *listing, w *wire.Writer, args [][]byte) {
 		after, err := l.findCursor(o.Cursor)
 		if err != nil {
 			c.server.stats.cursorsLost.Add(1)
-			l.exceed(w, fmt.Sprintf("ERR unknown cursor %d: %v; restart with SCAN 0", o.Cursor, err))
+			l.exceed(w, fmt.Errorf("ERR unknown cursor %d: %w; restart with SCAN 0", o.Cursor, err))
 			return
 		}
 		r.start = resumeKey(after, r.start)
 	}
 	page, err := l.walk(r, o)
 	if err != nil {
-		w.Fail(commands.TextOfError(err))
+		w.Refuse(commands.ReplyError(err))
 		return
 	}
 	next := uint64(0)
@@ -132,9 +133,9 @@ func runKeys(l *listing, w *wire.Writer, args [][]byte) {
 	})
 	switch {
 	case err != nil:
-		w.Fail(commands.TextOfError(err))
+		w.Refuse(commands.ReplyError(err))
 	case tooMuch:
-		l.exceed(w, fmt.Sprintf("ERR KEYS exceeds the reply size limit (%s): use SCAN", humanize.IBytes(maxKeysBytes)))
+		l.exceed(w, redislimit.Reply.Errorf("ERR KEYS exceeds the reply size limit (%s): use SCAN", humanize.IBytes(maxKeysBytes)))
 	default:
 		writeKeys(w, l.confirm(keys))
 	}
@@ -143,7 +144,7 @@ func runKeys(l *listing, w *wire.Writer, args [][]byte) {
 func runDBSize(l *listing, w *wire.Writer, _ [][]byte) {
 	n, err := l.count()
 	if err != nil {
-		w.Fail(commands.TextOfError(err))
+		w.Refuse(commands.ReplyError(err))
 		return
 	}
 	w.Int(n)

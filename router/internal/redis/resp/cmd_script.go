@@ -30,9 +30,9 @@ func evalCommands() []command {
 }
 
 func runEval(c *conn, cmd *command, q wire.Command) {
-	call, errText := c.parseEval(invocation{cmd, q.Args}, c.database)
-	if errText != "" {
-		c.addReply(commands.Fails(errText), q.Bytes)
+	call, err := c.parseEval(invocation{cmd, q.Args}, c.database)
+	if err != nil {
+		c.addReply(commands.Refuses(err), q.Bytes)
 		return
 	}
 	if c.batch.tags.unclassified == call.Script() {
@@ -46,14 +46,14 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 
 // parseEval parses an EVAL or EVALSHA, whose script starts in the given database. It returns the call or the error
 // reply.
-func (c *conn) parseEval(in invocation, db *commands.Database) (call *eval.Call, errText string) {
-	call, errText = c.jobs.ParseCall(eval.Request{
+func (c *conn) parseEval(in invocation, db *commands.Database) (call *eval.Call, err error) {
+	call, err = c.jobs.ParseCall(eval.Request{
 		Args: in.args, BySHA: in.cmd.bySHA, ReadOnly: in.cmd.HasFlag("readonly"), Database: db, Proto: c.writer.Proto,
 	})
-	if errText == "" && c.tracker != nil {
+	if err == nil && c.tracker != nil {
 		call.SetTracker(c.newScriptTracking())
 	}
-	return call, errText
+	return call, err
 }
 
 func scriptCommand() command {
@@ -151,7 +151,7 @@ func functionCommand() command {
 func runScriptLoad(c *conn, w *wire.Writer, args [][]byte) {
 	sha, err := c.server.evaluator.Load(c.caller.Owner(), args[2])
 	if err != nil {
-		w.Fail(err.Error())
+		w.Refuse(err)
 		return
 	}
 	w.Text(sha)

@@ -33,9 +33,9 @@ func databaseCommands() []command {
 // runSelect serves SELECT. It need not wait for earlier commands, because their requests already include the prefix
 // of their database.
 func runSelect(c *conn, q wire.Command) {
-	db, errText := c.database.Select(c.selectingCaller(), "select", q.Args[1])
-	if errText != "" {
-		c.addReply(commands.Fails(errText), q.Bytes)
+	db, err := c.database.Select(c.selectingCaller(), "select", q.Args[1])
+	if err != nil {
+		c.addReply(commands.Refuses(err), q.Bytes)
 		return
 	}
 	c.planIn(db)
@@ -74,9 +74,9 @@ func (c *conn) selectingCaller() *guard.Caller {
 // planSelect plans a SELECT inside MULTI. The later steps are planned in the new database. The connection itself
 // switches only if the transaction runs.
 func (x *execution) planSelect(c *conn, in invocation) eval.Step {
-	db, errText := x.database.Select(c.caller, in.cmd.Name, in.args[1])
-	if errText != "" {
-		return eval.RefusedStep(errText, commands.IsDatabase(in.args[1]))
+	db, err := x.database.Select(c.caller, in.cmd.Name, in.args[1])
+	if err != nil {
+		return eval.RefusedStep(err, commands.IsDatabase(in.args[1]))
 	}
 	x.database = db
 	return eval.Step{Reply: func(w *wire.Writer, _ []*kvpb.Response) {

@@ -4,21 +4,26 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
 const (
 	errNoRedirectTarget = "ERR The client ID you want redirect to does not exist"
-	errNeedsWatchLevel  = "ERR %s needs feature level 5: `miructl cluster level` shows what blocks the raise"
-	errPrefixMemory     = "ERR no memory for more prefixes: use fewer, or raise --redis-max-held-bytes"
 	beforeSwitching     = " before disabling tracking for this client, and then re-enabling it with a different mode."
 )
 
 var (
-	errTooManyPrefixes = fmt.Sprintf("ERR a connection can track at most %d prefixes: use shorter ones", maxPrefixes)
-	errPrefixTooLong   = fmt.Sprintf("ERR the prefix has more than %d bytes, the maximum of a key", commands.MaxKeyBytes)
+	errPrefixMemory    = redislimit.Memory.Errorf("ERR no memory for more prefixes: use fewer, or raise --redis-max-held-bytes")
+	errTooManyPrefixes = redislimit.Other.Errorf("ERR a connection can track at most %d prefixes: use shorter ones", maxPrefixes)
+	errPrefixTooLong   = redislimit.Key.Errorf("ERR the prefix has more than %d bytes, the maximum of a key", commands.MaxKeyBytes)
 )
+
+func errNeedsWatchLevel(what string) error {
+	return redislimit.Level.Errorf("ERR %s needs feature level %d: %s", what, level.Watch, level.Remedy)
+}
 
 func trackingCommands() []command {
 	rows := []command{
@@ -49,25 +54,25 @@ type trackingMode struct {
 }
 
 func runClientTracking(c *conn, w *wire.Writer, args [][]byte) {
-	mode, prefixes, errText := c.parseTracking(args[3:])
+	mode, prefixes, err := c.parseTracking(args[3:])
 	switch state := wire.Lower(args[2]); {
-	case errText != "":
+	case err != nil:
 	case state == "on":
-		errText = c.enableTracking(mode, prefixes)
+		err = c.enableTracking(mode, prefixes)
 	case state == "off":
 		c.endTracking()
 	default:
-		errText = commands.ErrSyntax
+		err = commands.Plain(commands.ErrSyntax)
 	}
-	if errText != "" {
-		w.Fail(errText)
+	if err != nil {
+		w.Refuse(err)
 		return
 	}
 	w.OK()
 }
 
-func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []string, errText string) {
-	for i := 0; i < len(args) && errText == ""; i++ {
+func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []string, err error) {
+	for i := 0; i < len(args) && err == nil; i++ {
 		switch option, hasValue := wire.Lower(args[i]), i+1 < len(args); {
 		case option == "bcast":
 			mode.broadcast = true
@@ -78,24 +83,24 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 		case option == "noloop":
 			mode.noLoop = true
 		case option == "redirect" && hasValue && mode.redirect != 0:
-			errText = "ERR A client can only redirect to a single other client"
+			err = commands.Plain("ERR A client can only redirect to a single other client")
 		case option == "redirect" && hasValue:
 			i++
-			mode.redirect, errText = c.parseRedirect(args[i])
+			mode.redirect, err = c.parseRedirect(args[i])
 		case option != "prefix" || !hasValue:
-			errText = commands.ErrSyntax
+			err = commands.Plain(commands.ErrSyntax)
 		case len(prefixes) == maxPrefixes:
-			errText = errTooManyPrefixes
+			err = errTooManyPrefixes
 		case len(args[i+1]) > commands.MaxKeyBytes:
-			errText = errPrefixTooLong
+			err = errPrefixTooLong
 		case c.namespace.reservesName(args[i+1]):
-			errText = errReservedName
+			err = errReservedName
 		default:
 			i++
 			prefixes = append(prefixes, string(args[i]))
 		}
 	}
-	return mode, prefixes, errText
+	return mode, prefixes, err
 }
 
 // parseRedirect parses the connection ID of CLIENT TRACKING ... REDIRECT. It refuses two kinds of target as if they
@@ -103,25 +108,25 @@ func (c *conn) parseTracking(args [][]byte) (mode trackingMode, prefixes []strin
 //   - Another user's connection, whose client does not expect invalidations among its replies.
 //   - A connection that has not sent any command yet. Its client cannot have asked for the ID, so the ID must be a
 //     mistake.
-func (c *conn) parseRedirect(arg []byte) (id int64, errText string) {
+func (c *conn) parseRedirect(arg []byte) (id int64, err error) {
 	id, ok := wire.ParseInt(arg)
 	if !ok {
-		return 0, commands.ErrNotInteger
+		return 0, commands.Plain(commands.ErrNotInteger)
 	}
 	if target := c.server.find(id); target == nil || target.last.Load() == nil || target.caller.Name() != c.caller.Name() || !c.sees(target.getInfo().namespace) {
-		return 0, errNoRedirectTarget
+		return 0, commands.Plain(errNoRedirectTarget)
 	}
-	return id, ""
+	return id, nil
 }
 
-func (c *conn) enableTracking(mode trackingMode, prefixes []string) (errText string) {
-	if errText := c.checkTrackingMode(mode, prefixes); errText != "" {
-		return errText
+func (c *conn) enableTracking(mode trackingMode, prefixes []string) error {
+	if err := c.checkTrackingMode(mode, prefixes); err != nil {
+		return err
 	}
 	isNew := c.tracker == nil
 	if isNew {
-		if errText := c.beginTracking(mode.broadcast); errText != "" {
-			return errText
+		if err := c.beginTracking(mode.broadcast); err != nil {
+			return err
 		}
 	}
 	if mode.broadcast && len(prefixes) == 0 {
@@ -142,10 +147,10 @@ func (c *conn) enableTracking(mode trackingMode, prefixes []string) (errText str
 	c.tracker.trackingMode = mode
 	c.tracker.redirectBroken = false
 	c.recordTracking()
-	return ""
+	return nil
 }
 
-func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) (errText string) {
+func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) error {
 	var existing []string
 	t := c.tracker
 	if t != nil {
@@ -153,27 +158,27 @@ func (c *conn) checkTrackingMode(mode trackingMode, prefixes []string) (errText 
 	}
 	switch {
 	case !mode.broadcast && len(prefixes) > 0:
-		return "ERR PREFIX option requires BCAST mode to be enabled"
+		return commands.Plain("ERR PREFIX option requires BCAST mode to be enabled")
 	case t != nil && t.broadcast != mode.broadcast:
-		return "ERR You can't switch BCAST mode on/off" + beforeSwitching
+		return commands.Plain("ERR You can't switch BCAST mode on/off" + beforeSwitching)
 	case mode.broadcast && (mode.optIn || mode.optOut):
-		return "ERR OPTIN and OPTOUT are not compatible with BCAST"
+		return commands.Plain("ERR OPTIN and OPTOUT are not compatible with BCAST")
 	case mode.optIn && mode.optOut:
-		return "ERR You can't specify both OPTIN mode and OPTOUT mode"
+		return commands.Plain("ERR You can't specify both OPTIN mode and OPTOUT mode")
 	case t != nil && ((mode.optIn && t.optOut) || (mode.optOut && t.optIn)):
-		return "ERR You can't switch OPTIN/OPTOUT mode" + beforeSwitching
+		return commands.Plain("ERR You can't switch OPTIN/OPTOUT mode" + beforeSwitching)
 	case len(existing)+len(prefixes) > maxPrefixes:
 		return errTooManyPrefixes
 	}
 	for i, prefix := range prefixes {
 		if errText := checkOverlap(prefix, existing, "an existing"); errText != "" {
-			return errText
+			return commands.Plain(errText)
 		}
 		if errText := checkOverlap(prefix, prefixes[i+1:], "another provided"); errText != "" {
-			return errText
+			return commands.Plain(errText)
 		}
 	}
-	return ""
+	return nil
 }
 
 // trackedPrefixes returns the PREFIX arguments of CLIENT TRACKING as the client has sent them, without the

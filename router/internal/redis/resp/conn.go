@@ -148,7 +148,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 		c.stalled <- struct{}{}
 	})
 	c.stall.Stop()
-	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers, OnFail: c.countError}
+	c.writer = wire.Writer{Proto: 2, Flush: c.flush, Buffers: &s.buffers, OnFail: c.meter.fail, OnLimit: c.countLimitReply}
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordTime)
@@ -186,7 +186,7 @@ func (c *conn) runOnce() bool {
 	c.executeBatch()
 	c.hold.Release()
 	if protocolErr != nil {
-		c.writer.Fail(protocolErr.Error())
+		c.writer.Refuse(protocolErr)
 	}
 	if c.tracker != nil {
 		c.writeInvalidations() // Send the invalidations for the connection's own writes together with the replies.
@@ -285,38 +285,38 @@ func (c *conn) drain() error {
 
 // dispatch plans a command and puts it into the batch.
 func (c *conn) dispatch(q wire.Command) {
-	if q.Refusal != "" {
+	if q.Refusal != nil {
 		c.reject(q, q.Refusal)
 		return
 	}
-	cmd, errText := c.server.table.find(q.Args)
+	cmd, err := c.server.table.find(q.Args)
 	switch {
-	case errText == "":
+	case err == nil:
 	case isHTTP(q.Args[0]):
 		c.server.warnHTTP(c.net.RemoteAddr())
 		c.server.budget.Release(budget.Cost(q.Bytes))
 		c.quit = true
 		return
 	default:
-		c.reject(q, errText)
+		c.reject(q, err)
 		return
 	}
 	c.recordCommand(cmd)
 	c.planner.Name, c.planner.Caller = cmd.Name, c.caller
-	c.planner.Refusal = ""
+	c.planner.Refusal = nil
 	// Reserve memory for the command's store requests first, because the permission check below may already build
 	// those requests.
-	if errText := c.chargePlan(cmd, &q); errText != "" {
-		c.reject(q, errText)
+	if err := c.chargePlan(cmd, &q); err != nil {
+		c.reject(q, err)
 		return
 	}
 	switch denied := c.admit(cmd, q.Args); {
-	case denied != "":
+	case denied != nil:
 		c.reject(q, denied)
 	case !c.server.config.Store.Ready() && !cmd.HasFlag("loading"):
 		c.reject(q, errLoading)
 	case c.subscribeOnly() && !cmd.whileSubscribed:
-		c.reject(q, errSubscribeOnly(cmd))
+		c.reject(q, commands.Plain(errSubscribeOnly(cmd)))
 	default:
 		c.meter.accept(c, cmd, q.Args)
 		c.start(cmd, q)
@@ -351,7 +351,7 @@ func (c *conn) start(cmd *command, q wire.Command) {
 func (c *conn) runAlone(in invocation) {
 	c.executeBatch()
 	if c.batch.order.inDoubt {
-		c.writer.Fail(commands.TextOf(notRun.GetError()))
+		c.writer.Refuse(commands.ErrorOf(notRun.GetError()))
 		return
 	}
 	began := time.Now()
@@ -382,18 +382,17 @@ func (c *conn) plan(cmd *command, q wire.Command, group *keyGroup) {
 	if c.server.refusesReturningWrite(c.planner.Requests) {
 		c.planner.Refusal = wire.ErrTooMuchHeld
 	}
-	if c.planner.Refusal == "" {
-		c.planner.Refusal = c.permitRequests(cmd.Name, c.planner.Requests)
+	if c.planner.Refusal == nil {
+		c.planner.Refusal = commands.Plain(c.permitRequests(cmd.Name, c.planner.Requests))
 	}
-	if c.planner.Refusal != "" {
-		c.countDisguisedRefusal(cmd)
-		r = commands.Fails(c.planner.Refusal)
+	if c.planner.Refusal != nil {
+		r = commands.Refuses(c.planner.Refusal)
 		c.planner.Requests = nil
 	} else if c.tracker != nil {
 		r = c.track(cmd, c.planner.Requests, r)
 	}
 	p := commandPlan{requests: c.planner.Requests, group: group, reply: r}
-	if c.planner.NeedsJob && c.planner.Refusal == "" {
+	if c.planner.NeedsJob && c.planner.Refusal == nil {
 		step := eval.Step{Requests: c.planner.Requests, Reply: r}
 		p = c.planJob(c.jobs.CommandJob(c.database.Keys(cmd.keysOf(q.Args)), step))
 		// The job keeps the slice of requests, so the planner must not reuse the slice for the next command.

@@ -76,16 +76,16 @@ func (c *conn) limitCommands() {
 		c.reader.OverLimit = errLoading
 	case errors.Is(err, access.ErrNoCredentials):
 		c.reader.Limit = budget.FreeBytes
-		c.reader.OverLimit = commands.ErrNoAuth
+		c.reader.OverLimit = errNoAuth
 	}
 }
 
 // admit checks the permissions for a command that the client has sent, and charges it to the user's rate quotas. It
-// returns the error reply or "".
-func (c *conn) admit(cmd *command, args [][]byte) string {
+// returns the error reply or nil.
+func (c *conn) admit(cmd *command, args [][]byte) error {
 	if errText := c.permitCommand(cmd); errText != "" {
 		c.quit = c.mustReconnect()
-		return errText
+		return commands.Plain(errText)
 	}
 	// Count the connection against its namespace's connection limit. Skip that for commands that need no login, such
 	// as AUTH, because a login may still change the namespace.
@@ -94,32 +94,32 @@ func (c *conn) admit(cmd *command, args [][]byte) string {
 			// Close the connection. If the refused command was MULTI, the commands after it could otherwise run
 			// outside any transaction.
 			c.quit = true
-			return errText
+			return commands.Plain(errText)
 		}
 	}
-	if errText := c.followNamespace(cmd); errText != "" {
-		return errText
+	if err := c.followNamespace(cmd); err != nil {
+		return err
 	}
 	if errText := c.checkRole(invocation{cmd, args}); errText != "" {
-		return errText
+		return commands.Plain(errText)
 	}
 	// Check the rights to a script's declared keys before it runs. Otherwise a script that declares a forbidden key
 	// could still write its other keys, or delay the scripts of users who do have a right to that key.
 	if cmd.runsScript {
 		if d := c.caller.AuthorizeDeclared(cmd.Name, c.database.Keys(cmd.keysOf(args))); d != nil {
-			return commands.RefusalText(d)
+			return commands.Denial(d)
 		}
 	}
 	// Inside MULTI, check the command before it is queued, because a refusal must fail the whole transaction.
 	if c.tx.open || cmd.permitChannels != nil {
-		if errText := c.permit(c.database, cmd, args, c.batchWait()); errText != "" {
-			return errText
+		if err := c.permit(c.database, cmd, args, c.batchWait()); err != nil {
+			return err
 		}
 	}
 	if !cmd.needs.metered || !c.caller.Metered() {
-		return ""
+		return nil
 	}
-	return c.charge(cmd, args)
+	return commands.Plain(c.charge(cmd, args))
 }
 
 // mustReconnect reports whether the connection must close after a command has failed authentication. It must close in
@@ -156,23 +156,23 @@ func (t *transaction) admitted() bool {
 	return false
 }
 
-// permit checks all permissions for a command before its store requests are built. It returns the error reply or "".
+// permit checks all permissions for a command before its store requests are built. It returns the error reply or nil.
 //
 // The argument "wait" limits how long the check of the storage quota may block. Any goroutine may call permit, but
 // each must pass its own guard.Wait.
-func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte, wait *guard.Wait) string {
+func (c *conn) permit(db *commands.Database, cmd *command, args [][]byte, wait *guard.Wait) error {
 	if errText := c.permitCommand(cmd); errText != "" {
-		return errText
+		return commands.Plain(errText)
 	}
 	if cmd.permitChannels != nil {
 		return cmd.permitChannels(c, args[1:])
 	}
 	if cmd.Plan == nil {
-		return ""
+		return nil
 	}
 	p := commands.Planner{Name: cmd.Name, Database: db}
 	cmd.Plan(&p, args)
-	return commands.Authorize(c.caller, cmd.Name, p.Requests, false, wait)
+	return commands.Plain(commands.Authorize(c.caller, cmd.Name, p.Requests, false, wait))
 }
 
 // permitCommand checks that the user may run a command, whatever its keys and channels are. It returns the error

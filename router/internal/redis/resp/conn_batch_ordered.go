@@ -343,7 +343,7 @@ func (o *totalOrder) beginReply(c *call, refs []ref) {
 		return
 	}
 	if o.inDoubt && c.publishes && len(refs) == 0 {
-		c.reply = commands.Fails(commands.TextOf(notRun.GetError()))
+		c.reply = commands.Refuses(commands.ErrorOf(notRun.GetError()))
 	}
 	o.inDoubt = o.inDoubt || slices.ContainsFunc(refs, func(r ref) bool { return r.slot.inDoubt() })
 }

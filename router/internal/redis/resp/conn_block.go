@@ -2,6 +2,7 @@ package resp
 
 import (
 	"bytes"
+	"errors"
 	"slices"
 	"time"
 
@@ -12,8 +13,8 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-const errTooManyBlocked = "TRYAGAIN this router's memory limit for blocked clients is reached: " +
-	"block on fewer keys, use more routers, or raise --redis-max-held-bytes"
+var errTooManyBlocked = errors.New("TRYAGAIN this router's memory limit for blocked clients is reached: " +
+	"block on fewer keys, use more routers, or raise --redis-max-held-bytes")
 
 // blockedCall is one call of a blocking command, such as BLPOP, outside MULTI and scripts (C19, C20).
 //
@@ -67,7 +68,7 @@ func (c *conn) block(cmd *command, q wire.Command) {
 	if c.err != nil {
 		return
 	}
-	b := &blockedCall{Blocking: how, conn: c, cmd: cmd, args: q.Args, output: &wire.Writer{Proto: c.writer.Proto}}
+	b := &blockedCall{Blocking: how, conn: c, cmd: cmd, args: q.Args, output: &wire.Writer{Proto: c.writer.Proto, OnLimit: c.countLimitReply}}
 	b.awaited = storableKeys(c.database, how.Keys)
 	b.waiter.caller = c.caller
 	b.waiter.woken = make(chan struct{}, 1)
@@ -125,10 +126,10 @@ func (b *blockedCall) run(commandBytes int) {
 	if b.FirstAlone != nil && b.refuse(c.permit(c.database, b.cmd, b.args, c.batchWait())) {
 		return
 	}
-	release, errText := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.awaited, commandBytes)
-	if errText != "" {
+	release, err := c.server.reserveWaiter(b.cmd, c.caller.Owner(), b.awaited, commandBytes)
+	if err != nil {
 		if !b.try(true) {
-			b.refuse(errText)
+			b.refuse(err)
 		}
 		return
 	}
@@ -154,10 +155,10 @@ func (b *blockedCall) run(commandBytes int) {
 //
 // commandBytes is the size of the command itself. It is added only to s.waits.bytes, because the overall limit
 // already includes it.
-func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), errText string) {
+func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, commandBytes int) (release func(), err error) {
 	places := len(keys)*placeBytes + 2*commands.ArgBytes(keys)
 	if s.waits.bytes.Exceeds(owner, places+commandBytes) {
-		return nil, "ERR " + neverFits(cmd, "blocked clients", s.waits.bytes.Max)
+		return nil, commands.ErrorOf(neverFits(cmd, "blocked clients", s.waits.bytes.Max))
 	}
 	if !s.waits.bytes.TryAcquire(owner, places+commandBytes) {
 		return nil, withShare(errTooManyBlocked, &s.waits.bytes, owner)
@@ -170,16 +171,16 @@ func (s *Server) reserveWaiter(cmd *command, owner string, keys [][]byte, comman
 		s.budget.Release(places)
 		s.lasting.Release(owner, places)
 		s.waits.bytes.Release(owner, places+commandBytes)
-	}, ""
+	}, nil
 }
 
-// refuse replaces the command's reply with errText, unless errText is empty.
-func (b *blockedCall) refuse(errText string) (refused bool) {
-	if errText != "" {
+// refuse replaces the command's reply with err, unless that is nil.
+func (b *blockedCall) refuse(err error) (refused bool) {
+	if err != nil {
 		b.output.Reset()
-		b.output.Fail(errText)
+		b.output.Refuse(err)
 	}
-	return errText != ""
+	return err != nil
 }
 
 // try attempts the command without blocking. It returns true if the command has a result or an error, and false if it
@@ -224,7 +225,7 @@ func (b *blockedCall) execute(args [][]byte, plan func(*commands.Planner, [][]by
 	row.Plan = plan
 	b.output.Reset()
 	b.versions = nil
-	c.planner.Refusal = ""
+	c.planner.Refusal = nil
 	c.plan(&row, wire.Command{Args: args}, nil)
 	c.yieldToScripts()
 	c.batch.execute(b.output)

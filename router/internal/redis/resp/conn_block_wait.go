@@ -67,7 +67,7 @@ func (b *blockedCall) await() (goesOn bool) {
 		b.output.NullArray()
 	case errText := <-b.unblock:
 		b.unblocked = true
-		if !b.refuse(errText) {
+		if !b.refuse(commands.Plain(errText)) {
 			b.output.NullArray()
 		}
 	case <-c.clientCtx.Done():

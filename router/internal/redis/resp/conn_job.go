@@ -90,17 +90,17 @@ type jobConn struct {
 	database *commands.Database
 }
 
-func (jc jobConn) Find(args [][]byte) (*eval.Command, string) {
-	cmd, errText := jc.conn.server.table.find(args)
-	if errText != "" {
-		return nil, errText
+func (jc jobConn) Find(args [][]byte) (*eval.Command, error) {
+	cmd, err := jc.conn.server.table.find(args)
+	if err != nil {
+		return nil, err
 	}
-	return &cmd.inJob, ""
+	return &cmd.inJob, nil
 }
 
 func (jc jobConn) row(cmd *eval.Command) *command { return jc.conn.server.table.rows[cmd.Index] }
 
-func (jc jobConn) Permit(in eval.Invocation, wait *guard.Wait) string {
+func (jc jobConn) Permit(in eval.Invocation, wait *guard.Wait) error {
 	return jc.conn.permit(jc.database, jc.row(in.Command), in.Args, wait)
 }
 

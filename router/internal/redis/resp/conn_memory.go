@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
@@ -12,22 +13,22 @@ import (
 // This file counts a command's store requests and their responses against the server's memory limits. The bytes of
 // the command itself are counted by wire.Reader. Writing a reply needs no memory beyond the writer's buffer.
 
-const (
-	errTooManyKeys     = "ERR so many keys need more memory than this router has for commands: send fewer at once, or raise --redis-max-held-bytes"
-	errIdleTransaction = "ERR it was idle for %v while other clients needed its memory: send it without pauses"
-)
+var errTooManyKeys = redislimit.Memory.Errorf(
+	"ERR so many keys need more memory than this router has for commands: send fewer at once, or raise --redis-max-held-bytes")
+
+const errIdleTransaction = "ERR it was idle for %v while other clients needed its memory: send it without pauses"
 
 // fullKeyBytes is the maximum memory overhead of each key in a script's KEYS, in addition to the key's own bytes. The
 // overhead arises because the keys are copied in order to add the database prefix.
 const fullKeyBytes = 128
 
 // chargePlan reserves memory for a command's store requests before they are built. It estimates their number from the
-// command's keys, and returns the error reply or "".
-func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
+// command's keys, and returns the error reply or nil.
+func (c *conn) chargePlan(cmd *command, q *wire.Command) error {
 	held, keys := &q.Bytes, cmd.countKeys(q.Args)
 	switch {
 	case cmd.runsQueue && c.tx.expired:
-		return fmt.Sprintf(errIdleTransaction, c.server.config.CommandTimeout)
+		return fmt.Errorf(errIdleTransaction, c.server.config.CommandTimeout)
 	case cmd.runsQueue:
 		held = &c.tx.bytes
 		for _, in := range c.tx.queue {
@@ -38,19 +39,19 @@ func (c *conn) chargePlan(cmd *command, q *wire.Command) string {
 	case cmd.Summarize != nil && !c.tx.open:
 		// Reserve nothing here for a command such as MGET. planMultiKey will reserve the memory for its requests, or
 		// run the command in small parts.
-		return ""
+		return nil
 	}
 	// Reserve no memory in two cases. A command with few keys needs no reservation. And if authentication has failed,
 	// the command will be refused before any requests are built.
 	if keys <= ownRequests || c.caller.Err() != nil {
-		return ""
+		return nil
 	}
 	return c.chargeKeys(held, keys)
 }
 
-// chargeKeys reserves memory for one store request per key, and returns the error reply or "". On success it adds
+// chargeKeys reserves memory for one store request per key, and returns the error reply or nil. On success it adds
 // those bytes to *held, the memory that the command holds.
-func (c *conn) chargeKeys(held *int, keys int) string {
+func (c *conn) chargeKeys(held *int, keys int) error {
 	total := *held + keys*requestBytes
 	switch {
 	case int64(total) > c.server.budget.Max:
@@ -59,7 +60,7 @@ func (c *conn) chargeKeys(held *int, keys int) string {
 		return wire.ErrTooMuchHeld
 	}
 	*held = total
-	return ""
+	return nil
 }
 
 // takesWhole reports whether a command with this many keys fits into the batch without being split. If so, it

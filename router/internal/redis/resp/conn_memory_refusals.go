@@ -1,10 +1,10 @@
 package resp
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -16,20 +16,21 @@ import (
 // noMemory is the error that replaces a response for which there is no memory.
 var noMemory = commands.Refused(kvpb.Reason_REASON_BUSY, wire.TooMuchHeld)
 
-// neverFits returns the error text for a command that needs more memory than the given limit allows in total.
-func neverFits(cmd *command, what string, limit int64) string {
+// neverFits returns the refusal of a command that needs more memory than the given limit allows in total.
+func neverFits(cmd *command, what string, limit int64) *kvpb.ErrorDetail {
 	subject := "the command"
 	if cmd != nil {
 		subject = "'" + cmd.Name + "'"
 	}
-	return fmt.Sprintf("%s needs more memory than this router has for %s (%d bytes): use less at once, or raise --redis-max-held-bytes", subject, what, limit)
+	return redislimit.Memory.Detail("%s needs more memory than this router has for %s (%d bytes): use less at once, or raise --redis-max-held-bytes",
+		subject, what, limit)
 }
 
 // errNoRoom returns the error reply for a command that needs the given number of bytes and could not reserve them.
 // The reply advises a retry, unless the command needs more than the server's whole memory budget.
-func (s *Server) errNoRoom(cmd *command, bytes int) string {
+func (s *Server) errNoRoom(cmd *command, bytes int) error {
 	if s.budget.Exceeds(bytes) {
-		return "ERR " + neverFits(cmd, "commands and replies", s.budget.Max)
+		return commands.ErrorOf(neverFits(cmd, "commands and replies", s.budget.Max))
 	}
 	return wire.ErrTooMuchHeld
 }
@@ -51,6 +52,6 @@ func (b *batch) explainRefusals(c *call, refs []ref, responses []*kvpb.Response)
 	}
 	b.lastWanted = bytes
 	if b.budget.Exceeds(bytes) {
-		responses[first] = commands.Refused(kvpb.Reason_REASON_TOO_LARGE, neverFits(c.cmd, "commands and replies", b.budget.Max))
+		responses[first] = kvpb.ErrorResponse(neverFits(c.cmd, "commands and replies", b.budget.Max))
 	}
 }

@@ -16,8 +16,8 @@ import (
 // the memory of a short key.
 func (c *conn) runInChunks(cmd *command, q wire.Command) {
 	c.executeBatch()
-	if errText := c.checkChunks(cmd, q.Args); errText != "" {
-		c.addReply(commands.Fails(errText), q.Bytes)
+	if err := c.checkChunks(cmd, q.Args); err != nil {
+		c.addReply(commands.Refuses(err), q.Bytes)
 		return
 	}
 	began, firstKey := time.Now(), q.Args[1]
@@ -42,12 +42,12 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 		if !c.server.budget.TryGrow(held, q.Bytes+s.ValueBytes) {
 			// It is safe to refuse the command halfway. Only reads such as MGET collect values, so a command that
 			// gets here has written nothing.
-			c.addReply(commands.Fails(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held)
+			c.addReply(commands.Refuses(c.server.errNoRoom(cmd, q.Bytes+s.ValueBytes)), held)
 			return
 		}
 		held = q.Bytes + s.ValueBytes
 		if s.First == noMemory.GetError() && c.server.budget.Exceeds(held+c.batch.lastWanted) {
-			c.addReply(commands.Fails(c.server.errNoRoom(cmd, held+c.batch.lastWanted)), held)
+			c.addReply(commands.Refuses(c.server.errNoRoom(cmd, held+c.batch.lastWanted)), held)
 			return
 		}
 		if s.Failed > 0 && !writes {
@@ -63,19 +63,19 @@ func (c *conn) runInChunks(cmd *command, q wire.Command) {
 
 // checkChunks checks the arguments and permissions of a large command that will run in parts. It checks all keys in
 // advance, so that the command does not fail these checks after some keys were written.
-func (c *conn) checkChunks(cmd *command, args [][]byte) (errText string) {
+func (c *conn) checkChunks(cmd *command, args [][]byte) error {
 	if len(args[1:])%cmd.Keys.Step != 0 {
-		return commands.ErrArity(cmd.Name)
+		return wrongArity(cmd.Name)
 	}
 	for requests := range c.planChunks(cmd, args, func() int { return ownRequests }) {
-		if c.planner.Refusal != "" {
+		if c.planner.Refusal != nil {
 			return c.planner.Refusal
 		}
 		if errText := c.permitRequests(cmd.Name, requests); errText != "" {
-			return errText
+			return commands.Plain(errText)
 		}
 	}
-	return ""
+	return nil
 }
 
 // planChunks splits the keys of a large command into chunks of chunkKeys() keys. It yields the store requests for one

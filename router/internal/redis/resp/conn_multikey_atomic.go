@@ -35,8 +35,8 @@ func (c *conn) planMultiKey(cmd *command, q wire.Command) {
 		c.runInChunks(cmd, q)
 		return
 	}
-	if errText := c.chargeKeys(&q.Bytes, keys); errText != "" {
-		c.reject(q, errText)
+	if err := c.chargeKeys(&q.Bytes, keys); err != nil {
+		c.reject(q, err)
 		return
 	}
 	c.plan(cmd, q, group)

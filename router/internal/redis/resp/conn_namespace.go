@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"errors"
+
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -8,14 +10,14 @@ import (
 // A connection works in the namespace of its user. A login or a new access policy can change that namespace. This
 // file then updates c.namespace, and also c.database, which adds the namespace's prefix to keys.
 
-const (
-	errReservedName     = "ERR names that begin with __ns: or {__ns: belong to namespaces: use another, or log in as a user of that namespace"
-	errNamespaceChanged = "ERR the connection's namespace has changed while it was in use: connect again"
+var (
+	errReservedName     = errors.New("ERR names that begin with __ns: or {__ns: belong to namespaces: use another, or log in as a user of that namespace")
+	errNamespaceChanged = errors.New("ERR the connection's namespace has changed while it was in use: connect again")
 )
 
-// followNamespace moves the connection to its user's current namespace, and returns the error reply or "". It is
+// followNamespace moves the connection to its user's current namespace, and returns the error reply or nil. It is
 // called before each command, because a login or a new policy can change the namespace.
-func (c *conn) followNamespace(cmd *command) string {
+func (c *conn) followNamespace(cmd *command) error {
 	c.awaitSwitch()
 	n, known := c.caller.Namespace()
 	if known && c.changesLayout(n) && !c.followLayout(n) {
@@ -31,7 +33,7 @@ func (c *conn) followNamespace(cmd *command) string {
 	//   - The user's namespace has changed, but the connection is tied to the old one, for example by a subscription.
 	//     Only commands such as AUTH and RESET then run, so that the client can recover.
 	case !known, mustNotMove && cmd.needs.public:
-		return ""
+		return nil
 	case mustNotMove:
 		c.quit = true
 		return errNamespaceChanged
@@ -51,9 +53,9 @@ func (c *conn) followNamespace(cmd *command) string {
 	// Refuse data commands if the selected database does not exist. SELECT may have accepted it before this router
 	// knew that the cluster has only database 0.
 	if c.database.DB > 0 && !c.database.HasOthers() && cmd.needs.metered {
-		return commands.RefusalText(c.caller.AuthorizeDatabases(cmd.Name))
+		return commands.Denial(c.caller.AuthorizeDatabases(cmd.Name))
 	}
-	return ""
+	return nil
 }
 
 // holdNamespace keeps the connection's namespace from being removed while the current commands run. The hold lasts

@@ -124,7 +124,7 @@ func (c *conn) checkSubscriptions() {
 // c.err, which closes the connection. The names include the namespace's prefix.
 func (c *conn) requireSubscribe(f family, names [][]byte) {
 	c.awaitIdentity()
-	forbidden := func(full []byte) bool { return !c.namespace.owns(full) || f.permitSubscription(c, full) != "" }
+	forbidden := func(full []byte) bool { return !c.namespace.owns(full) || f.permitSubscription(c, full) != nil }
 	if c.err == nil && slices.ContainsFunc(names, forbidden) {
 		c.err = errRevoked
 	}

@@ -9,6 +9,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -64,7 +66,11 @@ func TestARefusalAtEachLimitIsCountedOnce(t *testing.T) {
 		}},
 		{"eval: script", "eval MOST 0", nil},
 		{"eval: script", "eval local~function~f()f()end~f() 0", nil},
-		{"client|tracking: other", "client tracking on bcast prefix LONG", nil},
+		{"client|tracking: key", "client tracking on bcast prefix LONG", nil},
+		{"client|tracking: level", "client tracking on", nil},
+		{"publish: member", "publish MOST m", nil},
+		{"blmove: key", "rpush l 1; blmove l LONG left left 1", nil},
+		{"command|info in a script: other", "eval local~n={}for~i=1,300~do~n[i]='get'end~redis.call('command','info',unpack(n)) 0", nil},
 	} {
 		t.Run(c.want, func(t *testing.T) {
 			if got, reply := refusalsAfter(t, c.pipeline, c.change); !slices.Equal(got, []string{": 1 " + c.want}) {
@@ -93,6 +99,25 @@ func TestRefusalsInScriptsAndTransactionsAreCountedInTheirNamespace(t *testing.T
 	} {
 		if got, reply := refusalsAfter(t, pipeline, resptest.InShop); !slices.Equal(got, []string{"shop: " + want}) {
 			t.Errorf("%s: counted %q after %.300q", pipeline, got, reply)
+		}
+	}
+}
+
+// L15: the words of a store's refusal decide only if it names no limit, as in an older release.
+func TestARefusalOfAStoreIsCountedAtTheLimitThatItNames(t *testing.T) {
+	older := kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "the request needs feature level 12, and shard 1 is at level 10")
+	for limit, d := range map[string]*kvpb.ErrorDetail{
+		"level": older, "memory": redislimit.Memory.Detail("the value has 1 bytes"), "other": redislimit.Limit("later").Detail("new words"),
+	} {
+		store := resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response { return kvpb.ErrorResponse(d) })
+		s, addr := resptest.Serve(t, store, nil)
+		c := redistest.Dial(t, addr)
+		for _, command := range [][]string{{"zadd", "z", "1", "m"}, {"set", "k", "v"}, {"eval", "return redis.call('get', 'k')", "0"}} {
+			c.Do(command...)
+		}
+		got := s.LimitRefusals()
+		if len(got) != 3 || slices.ContainsFunc(got, func(r *pdpb.LimitRefusals) bool { return r.Limit != limit || r.Count != 1 }) {
+			t.Errorf("%s: counted %v", limit, got)
 		}
 	}
 }

@@ -1,9 +1,11 @@
 package resp
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 )
 
@@ -52,6 +54,6 @@ func (s *Server) acquireLasting(owner string, n int) bool {
 
 // withShare extends an error reply with a note that says how much of a memory limit the user may take. The reply must
 // have the form "cause: remedy", and the note goes after the cause.
-func withShare(errText string, room *budget.Shared, owner string) string {
-	return strings.Replace(errText, ": ", room.Explain(owner, "bytes")+": ", 1)
+func withShare(err error, room *budget.Shared, owner string) error {
+	return redislimit.Of(err).Wrap(errors.New(strings.Replace(err.Error(), ": ", room.Explain(owner, "bytes")+": ", 1)))
 }

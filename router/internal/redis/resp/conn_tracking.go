@@ -2,7 +2,6 @@ package resp
 
 import (
 	"bytes"
-	"fmt"
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -38,16 +37,16 @@ type tracker struct {
 // beginTracking turns CLIENT TRACKING on. It succeeds even while a shard is unavailable, because client libraries
 // treat an error as a failure to connect. During such an outage the router could miss changes, so it invalidates each
 // key as soon as the client has read it.
-func (c *conn) beginTracking(broadcast bool) (errText string) {
+func (c *conn) beginTracking(broadcast bool) error {
 	f := &c.server.follower
 	f.acquire()
 	if unsupported(f.await(c.clientCtx, false)) {
 		f.release()
-		return fmt.Sprintf(errNeedsWatchLevel, "CLIENT TRACKING")
+		return errNeedsWatchLevel("CLIENT TRACKING")
 	}
 	c.tracker = &tracker{Client: c.server.tracking.NewClient(c.caller.Owner(), broadcast)}
 	c.tracker.policy, c.tracker.readable = c.readableKeys()
-	return ""
+	return nil
 }
 
 func (c *conn) endTracking() (mayCache bool) {

@@ -171,18 +171,18 @@ func (f family) getsEvents(name []byte) bool {
 }
 
 // beginListening registers the connection for keyspace events, before it subscribes to them. It returns the
-// error reply or "".
-func (c *conn) beginListening() string {
+// error reply or nil.
+func (c *conn) beginListening() error {
 	if c.subscriber.listening {
-		return ""
+		return nil
 	}
 	c.server.syncEventsOf(c.namespace.Name)
 	if err := c.server.follower.addListener(c); err != nil {
-		return commands.TextOfError(err)
+		return commands.ReplyError(err)
 	}
 	c.subscriber.listening = true
 	c.subscriber.readable, _ = c.caller.ReadableSpans() // after an error, no keys count as readable
-	return ""
+	return nil
 }
 
 // endListeningIfUnused unregisters the connection from keyspace events if it has no subscription to them left.

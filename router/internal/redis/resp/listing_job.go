@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
@@ -26,11 +26,11 @@ import (
 
 // exceed writes the error reply of a command that has exceeded a limit. If the command runs in a job, the job will
 // commit nothing.
-func (l *listing) exceed(w *wire.Writer, errText string) {
+func (l *listing) exceed(w *wire.Writer, err error) {
 	if l.job != nil {
-		l.job.NoteLimit(errText)
+		l.job.NoteLimit(err)
 	}
-	w.Fail(errText)
+	w.Refuse(err)
 }
 
 // scanInJob visits the keys in the given sorted spans, as the job's transaction sees them. The keys include their
@@ -87,7 +87,8 @@ func (l *listing) scanStores(spans []guard.Span, r keyRange, visit visitFunc) (e
 	case j.Context().Err() != nil:
 		l.err = context.Cause(j.Context())
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		l.err = script.Error(fmt.Sprintf("ERR '%s' exceeded the time limit of %v; nothing was written: send it outside MULTI and scripts", l.name, limit))
+		l.err = script.Exceeded(redislimit.Time, "ERR '%s' exceeded the time limit of %v; nothing was written: send it outside MULTI and scripts",
+			l.name, limit)
 	default:
 		l.err = err
 	}

@@ -113,7 +113,7 @@ func New(c Config) (*Server, error) {
 	s.evaluator = eval.New(eval.Config{
 		Mesh: c.Mesh, Runner: s.runner, Budget: &s.budget, Buffers: &s.buffers, MaxMonitorBytes: maxMonitorBytes,
 		RunTime: c.RunTime, RetryTime: c.RetryTime, RequestTimeout: c.Store.Timeout, Sample: s.sampleInJob,
-		LimitErrors: []string{errTooManyNames, errTooManyCommandNames}, CacheBytes: caches.Scripts, Account: c.Memory.Scripts, Log: c.Log,
+		CacheBytes: caches.Scripts, Account: c.Memory.Scripts, Log: c.Log,
 	})
 	s.tracking = tracking.NewTable(caches.Tracking)
 	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // Config.validate has checked the value

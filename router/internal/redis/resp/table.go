@@ -65,9 +65,9 @@ type command struct {
 	// command cannot be undone, so it really runs only after the script has committed. Any goroutine may call
 	// preview.
 	preview func(c *conn, w *wire.Writer, args [][]byte)
-	// permitChannels checks the user's rights to the command's channels, and returns the error reply or "". It gets
+	// permitChannels checks the user's rights to the command's channels, and returns the error reply or nil. It gets
 	// the arguments after the command's name.
-	permitChannels func(c *conn, operands [][]byte) string
+	permitChannels func(c *conn, operands [][]byte) error
 }
 
 // table finds commands by name. It is immutable.
@@ -118,23 +118,29 @@ func dataCommands(rows []commands.Row) (cmds []command) {
 }
 
 // find looks up a command and checks its arity. The second result is the error reply, or "".
-func (t table) find(args [][]byte) (cmd *command, errText string) {
-	cmd = t.lookup(args[0])
+func (t table) find(args [][]byte) (*command, error) {
+	cmd := t.lookup(args[0])
 	if cmd == nil {
-		return nil, unknownCommand(args)
+		return nil, eval.UnknownCommand{Text: unknownCommand(args), Words: 1}
 	}
 	if len(cmd.subs) > 0 && len(args) > 1 {
 		sub := cmd.sub(args[1])
 		if sub == nil {
-			return nil, "ERR unknown subcommand '" + commands.Shown(args[1], 128) + "'. Try " + strings.ToUpper(cmd.Name) + " HELP."
+			text := "ERR unknown subcommand '" + commands.Shown(args[1], 128) + "'. Try " + strings.ToUpper(cmd.Name) + " HELP."
+			return nil, eval.UnknownCommand{Text: text, Words: 2}
 		}
 		cmd = sub
 	}
 	if !cmd.accepts(len(args)) {
-		return nil, commands.ErrArity(cmd.Name)
+		return nil, wrongArity(cmd.Name)
 	}
-	return cmd, ""
+	return cmd, nil
 }
+
+// wrongArity is the error for the named command with a wrong number of arguments.
+type wrongArity string
+
+func (name wrongArity) Error() string { return commands.ErrArity(string(name)) }
 
 func (c *command) accepts(args int) bool {
 	return (c.Arity > 0 && args == c.Arity) || (c.Arity < 0 && args >= -c.Arity)

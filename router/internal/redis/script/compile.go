@@ -12,14 +12,20 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 	"github.com/yuin/gopher-lua/parse"
+
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // chunkName is the name under which a script appears in Lua error messages.
 const chunkName = "user_script"
 
-// NotCompiled is the prefix of the error reply for a script that does not compile. The script is either malformed or
-// exceeds a limit.
-const NotCompiled = "ERR Error compiling script (new function): "
+// notCompiled is the error of a script that is malformed or exceeds a limit.
+type notCompiled struct{ error }
+
+func (e notCompiled) Unwrap() error { return e.error }
+
+// IsCompileError reports whether the body of a script has failed to compile.
+func IsCompileError(err error) bool { return errors.As(err, new(notCompiled)) }
 
 // largeCompilation is held while a script larger than smallSourceBytes is compiled, so that only one such compilation
 // runs at a time.
@@ -41,7 +47,7 @@ func SHA(source []byte) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Compile compiles a script. Its errors are of type Error.
+// Compile compiles a script. Its errors wrap an [Error].
 func Compile(source []byte) (*Script, error) {
 	s := &Script{SHA: SHA(source)}
 	body, err := s.readShebang(string(source))
@@ -54,7 +60,7 @@ func Compile(source []byte) (*Script, error) {
 	}
 	s.proto, err = compile(body, chunkName)
 	if err != nil {
-		return nil, Error(NotCompiled + err.Error())
+		return nil, notCompiled{redislimit.Of(err).Wrap(Error("ERR Error compiling script (new function): " + err.Error()))}
 	}
 	m := marker{seen: map[any]bool{}}
 	m.scanCode(s.proto)
@@ -102,17 +108,21 @@ func (s *Script) readShebang(source string) (string, error) {
 
 func compile(source, name string) (proto *lua.FunctionProto, err error) {
 	defer func() {
-		if failure := recover(); failure != nil {
+		switch failure := recover().(type) {
+		case nil:
+		case error:
+			err = fmt.Errorf("%s:%w", name, failure)
+		default:
 			err = fmt.Errorf("%s:%v", name, failure)
 		}
 	}()
 	const tooLarge = "script has more than %d bytes or %d tokens: pass data as arguments"
 	if len(source) > MaxSourceBytes {
-		refuse(1, tooLarge, MaxSourceBytes, maxTokens)
+		refuseAtLimit(1, tooLarge, MaxSourceBytes, maxTokens)
 	}
 	source = normalize(source)
 	if tooManyTokens(source) {
-		refuse(1, tooLarge, MaxSourceBytes, maxTokens)
+		refuseAtLimit(1, tooLarge, MaxSourceBytes, maxTokens)
 	}
 	chunk, err := parse.Parse(strings.NewReader(source), name)
 	if syntax, ok := errors.AsType[*parse.Error](err); ok {
@@ -140,6 +150,11 @@ func refuse(line int, format string, args ...any) {
 	panic(fmt.Sprintf("%d: %s", line, fmt.Sprintf(format, args...)))
 }
 
+// refuseAtLimit is like refuse, for a script that Redis would compile.
+func refuseAtLimit(line int, format string, args ...any) {
+	panic(redislimit.Script.Errorf("%d: %s", line, fmt.Sprintf(format, args...)))
+}
+
 func tooManyTokens(source string) bool {
 	if len(source) <= maxTokens {
 		return false
@@ -158,7 +173,7 @@ func tooManyTokens(source string) bool {
 // placeholder with its Go function. It also drops the data that is not needed at run time.
 func link(p *lua.FunctionProto) {
 	if len(p.DbgUpvalues) > math.MaxUint8 {
-		refuse(p.LineDefined, "function has more than %d upvalues", math.MaxUint8)
+		refuseAtLimit(p.LineDefined, "function has more than %d upvalues", math.MaxUint8)
 	}
 	for i, k := range p.Constants {
 		if name, ok := strings.CutPrefix(k.String(), operatorPrefix); ok {

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // MaxBytesWithin derives the memory limit of one script (Config.MaxBytes) from the memory for all scripts. Only
@@ -27,6 +28,11 @@ func MaxBytesWithin(budgetBytes int64) int64 {
 type Error string
 
 func (e Error) Error() string { return string(e) }
+
+// Exceeded returns an [Error] that names a limit.
+func Exceeded(limit redislimit.Limit, format string, args ...any) error {
+	return limit.Wrap(Error(fmt.Sprintf(format, args...)))
+}
 
 // ErrKilled is the error of a run that Kill has aborted.
 const ErrKilled Error = "ERR Script killed by user with SCRIPT KILL..."
@@ -58,7 +64,7 @@ type Request struct {
 	Large func() bool
 	// OnLimit, if set, is called whenever the script exceeds a limit on nesting depth, even if the script catches the
 	// resulting Lua error. Redis has higher limits, so the same script might succeed there.
-	OnLimit func(errText string)
+	OnLimit func(refusal error)
 	// Pacer shares the CPU between this run and other runs. It may be nil.
 	Pacer Pacer
 	// Owner is the user who runs the script, or "" if the cluster has no users.
@@ -87,9 +93,9 @@ func NewEngine(cfg Config) *Engine {
 	const exceeded = "ERR Script exceeded the %s limit of %s and had no effect: split the work into smaller scripts"
 	e := &Engine{
 		cfg:            cfg,
-		errTimeout:     Error(fmt.Sprintf(exceeded, "time", cfg.Timeout)),
-		errWideTimeout: Error(fmt.Sprintf(exceeded, "time", wideTimeouts*cfg.Timeout)),
-		errMemory:      Error(fmt.Sprintf(exceeded, "memory", humanize.IBytes(uint64(cfg.MaxBytes)))),
+		errTimeout:     Exceeded(redislimit.Time, exceeded, "time", cfg.Timeout),
+		errWideTimeout: Exceeded(redislimit.Time, exceeded, "time", wideTimeouts*cfg.Timeout),
+		errMemory:      Exceeded(redislimit.Memory, exceeded, "memory", humanize.IBytes(uint64(cfg.MaxBytes))),
 		globals:        baseLibrary(),
 		running:        map[*state]time.Time{},
 		logRate:        rate.NewLimiter(logLinesPerSecond, logLinesPerSecond),

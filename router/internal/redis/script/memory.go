@@ -1,13 +1,14 @@
 package script
 
 import (
-	"fmt"
 	"reflect"
 	"strings"
 	"unsafe"
 
 	"github.com/dustin/go-humanize"
 	lua "github.com/yuin/gopher-lua"
+
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // These constants are the sizes of gopher-lua's values on the Go heap, rounded up.
@@ -88,8 +89,8 @@ func (s *state) raiseLimit() int64 {
 	}
 	limit := raisedMemoryFactor * s.engine.cfg.MaxBytes
 	if s.used > limit {
-		s.abort(Error(fmt.Sprintf("ERR Script exceeded the memory limit of %s and had no effect: split the work into smaller scripts, "+
-			"or give the router 2 GiB of --memory", humanize.IBytes(uint64(limit)))))
+		s.abort(Exceeded(redislimit.Memory, "ERR Script exceeded the memory limit of %s and had no effect: split the work into smaller scripts, "+
+			"or give the router 2 GiB of --memory", humanize.IBytes(uint64(limit))))
 	}
 	more := int(limit-s.engine.cfg.MaxBytes) - s.raised
 	if !s.engine.memory.TryAcquire(more) {

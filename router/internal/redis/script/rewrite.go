@@ -35,7 +35,7 @@ func (r *rewriter) descend(line int) {
 func (r *rewriter) constant(line int, text string) {
 	r.constants[text] = true
 	if len(r.constants) > maxConstants {
-		refuse(line, "script has more than %d different names and constants: pass data as arguments", maxConstants)
+		refuseAtLimit(line, "script has more than %d different names and constants: pass data as arguments", maxConstants)
 	}
 }
 
@@ -317,7 +317,7 @@ func (r *rewriter) function(e *ast.FunctionExpr) ast.Expr {
 func (r *rewriter) countFunction(line int) {
 	r.functions++
 	if r.functions > maxFunctions {
-		refuse(line, "script has more than %d functions", maxFunctions)
+		refuseAtLimit(line, "script has more than %d functions", maxFunctions)
 	}
 }
 

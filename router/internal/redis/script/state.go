@@ -9,6 +9,8 @@ import (
 	"time"
 
 	lua "github.com/yuin/gopher-lua"
+
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // state is a Lua interpreter. Creating one allocates call frames and copies the globals, so the Engine reuses states
@@ -219,7 +221,7 @@ func (s *state) onError(thread *lua.LState) {
 
 func (s *state) reportLimit(message string) {
 	if s.req.OnLimit != nil {
-		s.req.OnLimit("ERR " + message)
+		s.req.OnLimit(Exceeded(redislimit.Script, "ERR %s", message))
 	}
 }
 

@@ -72,8 +72,8 @@ func newCommands() map[string]command {
 }
 
 func (c *conn) run(q wire.Command) {
-	if q.Refusal != "" {
-		c.writer.Fail(q.Refusal)
+	if q.Refusal != nil {
+		c.writer.Refuse(q.Refusal)
 		return
 	}
 	name := wire.Lower(q.Args[0])

@@ -3,7 +3,6 @@ package sentinel
 import (
 	"crypto/tls"
 	"errors"
-	"fmt"
 	"net"
 	"os"
 	"sync/atomic"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -46,7 +46,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 		reader: wire.NewReader(nc, none), done: make(chan struct{}),
 	}
 	c.reader.Limit = maxCommandBytes
-	c.reader.OverLimit = fmt.Sprintf("ERR the command has more than %d bytes, the maximum of the Sentinel port", maxCommandBytes)
+	c.reader.OverLimit = redislimit.Request.Errorf("ERR the command has more than %d bytes, the maximum of the Sentinel port", maxCommandBytes)
 	c.writer = &wire.Writer{Proto: 2, Buffers: none, Flush: c.flush}
 	c.caller.SetDefaultNamespace(s.config.Self.Namespace)
 	load.AttachCaller(nc.LocalAddr(), c.caller)
@@ -103,7 +103,7 @@ func (c *conn) runBuffered() {
 	for !c.quit {
 		q, complete, err := c.reader.Next()
 		if err != nil {
-			c.writer.Fail(err.Error())
+			c.writer.Refuse(err)
 			c.quit = true
 		}
 		if !complete {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/glob"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
@@ -34,7 +35,7 @@ func runSubscribe(c *conn, args [][]byte) {
 		channel := string(arg)
 		if !slices.Contains(*list, channel) {
 			if c.subscriptions() == maxSubscriptions || len(channel) > maxChannelBytes {
-				c.writer.Fail(fmt.Sprintf("ERR a Sentinel connection has at most %d subscriptions of %d bytes: use a pattern", maxSubscriptions, maxChannelBytes))
+				c.writer.Refuse(redislimit.Other.Errorf("ERR a Sentinel connection has at most %d subscriptions of %d bytes: use a pattern", maxSubscriptions, maxChannelBytes))
 				return
 			}
 			*list = append(*list, channel)

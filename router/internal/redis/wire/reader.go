@@ -2,23 +2,24 @@ package wire
 
 import (
 	"bytes"
-	"fmt"
+	"errors"
 	"io"
 	"math"
 	"strconv"
 	"strings"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 // The replies to commands that the reader skips.
-const (
-	TooMuchHeld    = "this router's memory limit for commands and replies is reached: send or ask for less at once"
-	ErrTooMuchHeld = "TRYAGAIN " + TooMuchHeld
-)
+const TooMuchHeld = "this router's memory limit for commands and replies is reached: send or ask for less at once"
+
+// ErrTooMuchHeld is the reply to a command for which there is no memory now.
+var ErrTooMuchHeld = errors.New("TRYAGAIN " + TooMuchHeld)
 
 // ErrCommandTooLarge is the reply to a command beyond MaxCommandBytes.
-var ErrCommandTooLarge = fmt.Sprintf("ERR the command has more than %d bytes, the maximum: send less at once", MaxCommandBytes)
+var ErrCommandTooLarge = redislimit.Request.Errorf("ERR the command has more than %d bytes, the maximum: send less at once", MaxCommandBytes)
 
 // protocolError is malformed input. Parsing cannot continue, so the connection is closed.
 type protocolError string
@@ -31,8 +32,8 @@ type Reader struct {
 	from      io.Reader
 	Socket    *input // the socket that underlies r.from; may be nil
 	budget    *budget.Budget
-	Limit     int    // the largest size of one command, in bytes
-	OverLimit string // the error reply to a command that exceeds Limit
+	Limit     int   // the largest size of one command, in bytes
+	OverLimit error // the error reply to a command that exceeds Limit
 
 	buf        []byte
 	start, end int // buf[start:end] has been read but not parsed yet
@@ -50,7 +51,7 @@ type Reader struct {
 	args    [][]byte // complete arguments
 	arg     []byte   // the bytes of the current argument that have arrived so far
 	size    int      // bytes held for the command
-	refusal string   // why the command is being skipped
+	refusal error    // why the command is being skipped
 	// Announced lets the caller wait for free memory before a large argument is read. The reader stops after the
 	// argument's header, and stores the expected length here. It resets the field to zero when it continues. This
 	// happens only for a command's first large argument.
@@ -65,7 +66,7 @@ type Reader struct {
 type Command struct {
 	Args [][]byte
 	// Refusal is the error reply if the command was skipped as too large. The field Args is incomplete in that case.
-	Refusal string
+	Refusal error
 	Bytes   int // the memory that the command holds
 }
 
@@ -89,11 +90,11 @@ func (r *Reader) Next() (q Command, ok bool, err error) {
 		}
 		q := Command{r.args, r.refusal, r.size}
 		r.args = nil
-		r.refusal = ""
+		r.refusal = nil
 		r.size = 0
 		r.taken = 0
 		r.Milestones++
-		if len(q.Args) > 0 || q.Refusal != "" {
+		if len(q.Args) > 0 || q.Refusal != nil {
 			return q, true, nil
 		}
 	}
@@ -217,7 +218,7 @@ func (r *Reader) gather() (bool, error) {
 			if err != nil || !ok {
 				return false, err
 			}
-			if r.bulk > max(budget.FreeBytes, r.end-r.start) && r.refusal == "" && budget.Cost(r.size) == 0 {
+			if r.bulk > max(budget.FreeBytes, r.end-r.start) && r.refusal == nil && budget.Cost(r.size) == 0 {
 				r.Announced = r.bulk
 				return false, nil
 			}
@@ -248,34 +249,34 @@ func (r *Reader) header() (bool, error) {
 	}
 	r.bulk = n + len("\r\n")
 	r.admit(ArgOverhead)
-	if why := r.checkSize(n); why != "" {
+	if why := r.checkSize(n); why != nil {
 		r.SkipCommand(why)
 	}
 	return true, nil
 }
 
-// checkSize returns the error reply if the command may not grow by n bytes, and otherwise "".
-func (r *Reader) checkSize(n int) string {
+// checkSize returns the error reply if the command may not grow by n bytes, and otherwise nil.
+func (r *Reader) checkSize(n int) error {
 	if r.size+n <= r.Limit {
-		return ""
+		return nil
 	}
 	if r.Limit != MaxCommandBytes || len(r.args) == 0 || !strings.HasPrefix(Lower(r.args[0]), "restore") {
 		return r.OverLimit
 	}
 	if limit := MaxLargeBytes(r.budget.Max); r.size+n > limit {
-		return fmt.Sprintf("ERR the command has more than %d bytes, the maximum with this router's --memory: use miructl import redis", limit)
+		return redislimit.Request.Errorf("ERR the command has more than %d bytes, the maximum with this router's --memory: use miructl import redis", limit)
 	}
-	return ""
+	return nil
 }
 
 // admit charges n received bytes to the reader's memory budget. If they exceed that budget or r.Limit, the reader
 // starts to skip the command.
 func (r *Reader) admit(n int) {
-	if r.refusal != "" {
+	if r.refusal != nil {
 		return
 	}
 	switch why := r.checkSize(n); {
-	case why != "":
+	case why != nil:
 		r.SkipCommand(why)
 	case !r.budget.TryGrow(r.size, r.size+n):
 		r.SkipCommand(ErrTooMuchHeld)
@@ -284,7 +285,7 @@ func (r *Reader) admit(n int) {
 	}
 }
 
-func (r *Reader) SkipCommand(why string) {
+func (r *Reader) SkipCommand(why error) {
 	r.refusal, r.arg = why, nil
 	if len(r.args) > 1 {
 		r.args = [][]byte{r.args[0]} // keep the command's name for the statistics
@@ -302,7 +303,7 @@ func (r *Reader) Abandon() {
 // trailing CRLF.
 func (r *Reader) body() bool {
 	have := r.end - r.start
-	if r.bulk <= have && r.arg == nil && r.refusal == "" { // the common case: the whole argument is buffered
+	if r.bulk <= have && r.arg == nil && r.refusal == nil { // the common case: the whole argument is buffered
 		r.admit(r.bulk)
 		r.copyArg(r.buf[r.start : r.start+r.bulk-2])
 		r.start += r.bulk
@@ -310,7 +311,7 @@ func (r *Reader) body() bool {
 	}
 	take := min(have, r.bulk)
 	r.admit(take)
-	if r.refusal == "" {
+	if r.refusal == nil {
 		// Grow the slice explicitly. Go's append would grow it by only a quarter at a time, and so copy a large value
 		// five times over.
 		if len(r.arg)+take > cap(r.arg) {
@@ -323,7 +324,7 @@ func (r *Reader) body() bool {
 	if r.bulk > 0 {
 		return false
 	}
-	if r.refusal == "" {
+	if r.refusal == nil {
 		r.args = append(r.args, r.arg[:len(r.arg)-2:len(r.arg)-2])
 	}
 	r.arg = nil
@@ -331,7 +332,7 @@ func (r *Reader) body() bool {
 }
 
 func (r *Reader) copyArg(b []byte) {
-	if r.refusal != "" {
+	if r.refusal != nil {
 		return
 	}
 	if len(b) > arenaBytes/4 {

@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -78,7 +79,7 @@ func FuzzReader(f *testing.F) {
 			t.Fatalf("whole: %+v (%v), in parts: %+v (%v)", whole, end1, parted, end2)
 		}
 		for _, q := range whole {
-			if len(q.Args) == 0 && q.Refusal == "" {
+			if len(q.Args) == 0 && q.Refusal == nil {
 				t.Fatal("a command without a name")
 			}
 		}
@@ -86,7 +87,7 @@ func FuzzReader(f *testing.F) {
 }
 
 func sameRequest(a, b Command) bool {
-	return slices.EqualFunc(a.Args, b.Args, bytes.Equal) && a.Refusal == b.Refusal && a.Bytes == b.Bytes
+	return slices.EqualFunc(a.Args, b.Args, bytes.Equal) && fmt.Sprint(a.Refusal) == fmt.Sprint(b.Refusal) && a.Bytes == b.Bytes
 }
 
 // The skipped bytes may end anywhere in the read buffer.
@@ -94,7 +95,7 @@ func TestACommandIsSkippedAcrossReads(t *testing.T) {
 	stream := []byte("*2\r\n$3\r\nGET\r\n$190\r\n" + strings.Repeat("k", 190) + "\r\nPING\r\n")
 	for n := 1; n < 50; n++ {
 		got, err := readAll(t, stream, n)
-		if !errors.Is(err, io.EOF) || len(got) != 2 || got[0].Refusal != ErrCommandTooLarge || string(got[1].Args[0]) != "PING" {
+		if !errors.Is(err, io.EOF) || len(got) != 2 || !errors.Is(got[0].Refusal, ErrCommandTooLarge) || string(got[1].Args[0]) != "PING" {
 			t.Fatalf("in parts of %d: %+v, %v", n, got, err)
 		}
 	}

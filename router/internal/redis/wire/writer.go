@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
 var replyBuffers = sync.Pool{New: func() any { return new([maxReplyBytes]byte) }}
@@ -23,8 +24,8 @@ type Writer struct {
 	Failed int64
 	OnFail func(text string) // if set, it is called with the beginning of each error
 	Flush  func()            // sends the buffered replies, and calls Reset
-	// FromScript is true while a script's result is written. The script may have made up the text of an error.
-	FromScript bool
+	// OnLimit, if set, is called with each error that names a limit.
+	OnLimit func(refusal error)
 
 	// Buffers is the memory budget that is charged when the writer borrows a larger buffer. It is nil if the writer
 	// only collects replies in memory.
@@ -94,6 +95,15 @@ func (w *Writer) Fail(text string) {
 	}
 	w.countFailure(text)
 	w.line('-', text)
+}
+
+// Refuse writes an error whose text is a whole error reply, and which may name a limit.
+func (w *Writer) Refuse(err error) {
+	if w.OnLimit != nil && redislimit.Of(err) != "" {
+		w.OnLimit(err)
+	}
+	text := err.Error()
+	w.Fail(text)
 }
 
 func (w *Writer) countFailure(text string) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -291,7 +292,8 @@ func (f *flight) handleUnsent(cause error) {
 		f.fail(d)
 	case errors.Is(cause, callstream.ErrTooLarge):
 		// A validated request can be this large only if it has protobuf fields that this router does not know.
-		f.fail(f.detail(kvpb.Reason_REASON_TOO_LARGE, "the request has more than %d MiB, the message size limit", callstream.MaxMessageBytes>>20))
+		f.fail(redislimit.Request.Mark(
+			f.detail(kvpb.Reason_REASON_TOO_LARGE, "the request has more than %d MiB, the message size limit", callstream.MaxMessageBytes>>20)))
 	case errors.Is(cause, callstream.ErrBusy):
 		f.retryUnsent(f.detail(kvpb.Reason_REASON_BUSY, "too many requests are in flight to store %d", f.attempts.Store))
 	default:

@@ -1,6 +1,7 @@
 package scan
 
 import (
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -13,7 +14,7 @@ func checkRange(prefix, start, end []byte) *kvpb.ErrorDetail {
 	}
 	for _, bound := range [][]byte{prefix, start[:max(1, len(start))-1], end} {
 		if len(bound) > command.MaxKey {
-			return kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE,
+			return redislimit.Key.Detail(
 				"a bound of the range has %d bytes, keys have at most %d", len(bound), command.MaxKey)
 		}
 	}

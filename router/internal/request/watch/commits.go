@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -132,8 +133,8 @@ func (r *commitReader) read(from *page) (whole bool, d *kvpb.ErrorDetail) {
 const startOver = "watch again without the token, with the state first"
 
 func belowWholeCommits() error {
-	return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED,
-		"whole commits need feature level %d, and a watched shard is below it: upgrade all processes, and run `miructl cluster level raise`", level.WholeCommits)
+	return kvpb.Error(redislimit.Level.Detail(
+		"whole commits need feature level %d, and a watched shard is below it: %s", level.WholeCommits, level.Remedy))
 }
 
 func unmarkedChange() *kvpb.ErrorDetail {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
@@ -48,7 +49,7 @@ func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kv
 	case ways > 1:
 		return selection{}, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "a watch is of a key, of a prefix, or from a start to an end: give only one of these")
 	case longest > command.MaxKey:
-		return selection{}, kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "a key or bound of the watch has %d bytes, keys have at most %d", longest, command.MaxKey)
+		return selection{}, redislimit.Key.Detail("a key or bound of the watch has %d bytes, keys have at most %d", longest, command.MaxKey)
 	case len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0:
 		return selection{}, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the watch could never see a change: give a start that is below its end")
 	}
