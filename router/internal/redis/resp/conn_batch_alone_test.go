@@ -101,6 +101,27 @@ func TestRepliesThatOnlyTogetherExceedTheMemoryLimitArrive(t *testing.T) {
 	}
 }
 
+func TestARepeatedReadIsFollowedByNoOlderOneInAnOrderedPipeline(t *testing.T) {
+	store := resptest.NewStore()
+	store.Data.Put("a", strings.Repeat("v", 1<<20))
+	store.Data.Put("b", strings.Repeat("v", 1<<20))
+	store.Data.Put("small", "old")
+	s, addr := resptest.Serve(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+		if string(r.GetGet().GetKey()) == "b" {
+			store.Data.Put("small", "new")
+		}
+		return nil
+	}), func(c *resp.Config) { c.Pipelines = resp.PipelinesOrdered })
+	defer s.LeaveMemory(3 << 19)()
+	c := redistest.Dial(t, addr)
+	c.Send(resptest.Commands("get a; get b; get small"))
+	c.Answer()
+	c.Answer()
+	if got := resptest.Brief(c.Answer()); got != "new" {
+		t.Fatalf("safety violation: the last read shows %q", got)
+	}
+}
+
 func TestAScriptThatOnlyReadsSurvivesTheRefusedWriteOfItsRound(t *testing.T) {
 	store := resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if r.GetPut() != nil || slices.ContainsFunc(resptest.TxnOf(r).GetThenOps(), func(op *kvpb.TxnOp) bool { return op.GetWrite() != nil }) {
