@@ -47,7 +47,7 @@ func (r *Router) reportNamespaces(state *pdpb.RouterState, policy *access.Policy
 			usage.Counted, usage.CountedMsAgo = true, uint64(time.Since(size.CountedAt).Milliseconds())
 			usage.Keys, usage.StorageBytes = total.Keys, total.Bytes
 		}
-		usage.SpreadRuns, usage.FullKeyClients = r.guard.SpreadReport(n.Id)
+		r.guard.AddSpreadReport(usage)
 		evictions := r.evictor.Status(n.Id)
 		usage.EvictedKeys, usage.EvictionExhausted = evictions.Evicted, evictions.Exhausted
 		state.Namespaces = append(state.Namespaces, usage)

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -96,9 +95,9 @@ func (v *View) Namespaces(now time.Time) []*pdpb.NamespaceStatus {
 // namespaceUsage returns the usage of each namespace, by ID. Traffic is summed over all routers. The amount of stored
 // data comes from the router that counted it last.
 func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
-	all := map[uint64]*pdpb.NamespaceUsage{}
+	all, spreading := map[uint64]*pdpb.NamespaceUsage{}, map[uint64]*pdpb.Spreading{}
 	for _, n := range v.namespaces.records {
-		all[n.Id] = &pdpb.NamespaceUsage{Id: n.Id}
+		all[n.Id], spreading[n.Id] = &pdpb.NamespaceUsage{Id: n.Id}, n.Spreading
 	}
 	for _, r := range v.roster {
 		for _, u := range r.state.GetNamespaces() {
@@ -106,7 +105,8 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 			if sum == nil {
 				continue
 			}
-			ago := u.CountedMsAgo + uint64(max(0, now.Sub(r.lastReport).Milliseconds()))
+			sinceReport := uint64(max(0, now.Sub(r.lastReport).Milliseconds()))
+			ago := u.CountedMsAgo + sinceReport
 			if u.Counted && (!sum.Counted || ago < sum.CountedMsAgo) {
 				sum.Counted, sum.CountedMsAgo = true, ago
 				sum.Keys, sum.StorageBytes = u.Keys, u.StorageBytes
@@ -116,8 +116,7 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 				sum.WritesPerSecond += u.WritesPerSecond
 				sum.BytesPerSecond += u.BytesPerSecond
 				sum.Throttled = sum.Throttled || u.Throttled
-				sum.SpreadRuns = sum.SpreadRuns || u.SpreadRuns
-				sum.FullKeyClients = withClients(sum.FullKeyClients, u.FullKeyClients)
+				addSpreadReport(sum, u, spreading[u.Id], sinceReport)
 				// Take the maximum and not the sum, because each router's count already covers the evictions of the
 				// whole cluster.
 				sum.EvictedKeys = max(sum.EvictedKeys, u.EvictedKeys)
@@ -139,13 +138,4 @@ func (v *View) shardWith(hash uint32) uint64 {
 		}
 	}
 	return 0
-}
-
-// withClients merges two lists of clients, and keeps as many as a message can name.
-func withClients(known, more []string) []string {
-	const most = 8
-	all := append(known, more...)
-	slices.Sort(all)
-	all = slices.Compact(all)
-	return all[:min(len(all), most)]
 }

@@ -147,7 +147,7 @@ func Open(ctx context.Context, routers string, o Options) (*Client, error) {
 		c.session = session.New(rand.Uint64())
 	}
 	for _, addr := range addrs {
-		e, err := newEndpoint(addr, dial.FromContext(ctx), o, tokens, selection)
+		e, err := newEndpoint(ctx, addr, o, tokens, selection)
 		if err != nil {
 			c.Close()
 			return nil, fmt.Errorf("client: router %s: %w", addr, err)

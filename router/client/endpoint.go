@@ -13,6 +13,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/hedge"
@@ -39,13 +40,16 @@ type endpoint struct {
 // would use the first router of that name.
 const shuffleAddresses = `{"loadBalancingConfig": [{"pick_first": {"shuffleAddressList": true}}]}`
 
-func newEndpoint(addr string, network dial.Func, o Options, tokens *tokens, selection *selection) (*endpoint, error) {
+func newEndpoint(ctx context.Context, addr string, o Options, tokens *tokens, selection *selection) (*endpoint, error) {
 	authorization := dial.Authorization(o.User, o.Password, o.Token)
 	if o.TokenSource != nil {
 		authorization = grpc.WithPerRPCCredentials(tokens)
 	}
-	options := append(callstream.DialOptions(o.Credentials), authorization, network.Option(), grpc.WithDefaultServiceConfig(shuffleAddresses))
+	options := append(callstream.DialOptions(o.Credentials), authorization, dial.FromContext(ctx).Option(), grpc.WithDefaultServiceConfig(shuffleAddresses))
 	options = append(options, selection.dialOptions()...)
+	if plainkeys.HasDerivedKeys(ctx) {
+		options = append(options, grpc.WithUserAgent(plainkeys.DerivedAgent))
+	}
 	newConn := func() (*hedge.Conn, error) { return hedge.New("dns:///"+addr, options...) }
 	conn, err := newConn()
 	if err != nil {

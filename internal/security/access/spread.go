@@ -3,6 +3,7 @@ package access
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -64,12 +65,13 @@ func validateSpreading(next, stored *pdpb.AccessPolicy) error {
 
 // StageName returns the word for a stage in messages.
 func StageName(stage pdpb.SpreadStage) string {
-	return map[pdpb.SpreadStage]string{Copying: "copying", Switching: "switching", Cleaning: "cleaning"}[stage]
+	return map[pdpb.SpreadStage]string{Copying: "copying", Switching: "switching", Cleaning: "cleaning up"}[stage]
 }
 
 func describeSpreading(n *pdpb.Namespace) string {
 	if n.Spreading == nil {
 		return ""
 	}
-	return fmt.Sprintf(" spreading=%s attempt=%x", StageName(n.Spreading.Stage), n.Spreading.Attempt)
+	stage, _, _ := strings.Cut(StageName(n.Spreading.Stage), " ")
+	return fmt.Sprintf(" spreading=%s attempt=%x", stage, n.Spreading.Attempt)
 }

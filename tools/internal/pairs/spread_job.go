@@ -28,7 +28,7 @@ func (t *trial) startSpreadJob(holdAt string) *spreadJob {
 	ctx, kill := context.WithCancel(t.ctx)
 	j := &spreadJob{trial: t, holdAt: holdAt, kill: kill}
 	j.resumed, j.resume = context.WithCancel(ctx)
-	args := t.withLogin([]string{"namespace", "spread", tenantName, "--yes"}, t.drivers)
+	args := t.withLogin([]string{"namespace", "spread", tenantName, "--yes", "--verbose"}, t.drivers)
 	t.background.Go(func() {
 		defer kill()
 		j.succeeded.Store(t.site.Miructl(ctx, args, strings.NewReader(""), j) == nil)

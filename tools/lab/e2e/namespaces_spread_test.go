@@ -53,7 +53,7 @@ func TestEndToEndANamespaceIsSpreadAndItsClientsGoOn(t *testing.T) {
 
 	// A run dies while the clients wait. The copy that it leaves must not bring a key back.
 	stopWriting := c.keepIncrementing(kv, "count")
-	c.killAtFirstLine("closed:", "namespace", "spread", "shop", "--yes")
+	c.killAtFirstLine("closed:", "namespace", "spread", "shop", "--yes", "--verbose")
 	say(app, "del gone", ":1")
 	c.run("backup create @during", "backup restore @during --namespace shop --to-namespace restored")
 	c.expect("namespace show restored", 0, "4 keys")

@@ -234,7 +234,7 @@ func (s *shopScene) startJobs() (stop func()) {
 func (s *shopScene) spread() (reached map[string]time.Time, cleaning time.Time) {
 	ctx, cancel := context.WithTimeout(s.t.Context(), s.patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, built(s.t, "miructl"), "namespace", "spread", "shop", "--timeout=1m", "--endpoints", s.router.addr)
+	cmd := exec.CommandContext(ctx, built(s.t, "miructl"), "namespace", "spread", "shop", "--verbose", "--timeout=1m", "--endpoints", s.router.addr)
 	out, err := cmd.StdoutPipe()
 	cmd.Stderr = cmd.Stdout
 	if err := cmp.Or(err, cmd.Start()); err != nil {

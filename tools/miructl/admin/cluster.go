@@ -36,6 +36,8 @@ type Cluster struct {
 	// Selection is the namespace and database for commands such as `miructl kv get`. If it is nil, keys are used as
 	// given, including any namespace prefix.
 	Selection *plainkeys.Selection
+	// KeysFromUser says that the user names the keys. Other commands derive full keys from the namespace's layout.
+	KeysFromUser bool
 	// Warnings, if set, receives the log of the client that talks to the routers. The log tells the user when the
 	// client is waiting for an outage to end.
 	Warnings io.Writer
@@ -155,6 +157,9 @@ func (c *Cluster) OpenKV(ctx context.Context, routers ...string) (*client.Client
 	}
 	if c.Warnings != nil {
 		options.Log = slog.New(slog.NewTextHandler(c.Warnings, nil))
+	}
+	if !c.KeysFromUser {
+		ctx = plainkeys.WithDerivedKeys(ctx)
 	}
 	kv, err := client.Open(dial.NewContext(ctx, c.Dial), strings.Join(routers, ","), options)
 	if errors.Is(err, client.ErrRefused) && !errors.Is(err, client.ErrTemporary) {

@@ -45,11 +45,12 @@ func (e *env) editAccess(cmd *cobra.Command, result string, edit func(*pdpb.Acce
 // newly generated password or token. That secret is printed even if the outcome of the change is unknown.
 func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pdpb.AccessPolicy) error) error {
 	return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-		var staysOpen, changesCache bool
+		var changesCache bool
+		var openNote string
 		changed, err := e.ChangeAccess(ctx, pd, func(p *pdpb.AccessPolicy) error {
 			before := proto.CloneOf(p)
 			err := edit(p)
-			staysOpen, changesCache = awaitsEnabling(before, p), changesQuotaOfCache(before, p)
+			openNote, changesCache = noteWhileOpen(before, p), changesQuotaOfCache(before, p)
 			return err
 		})
 		if err != nil {
@@ -58,8 +59,8 @@ func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pd
 		if changesCache && len(changed.Unconfirmed) > 0 {
 			defer warnf(cmd, "such a router may go on deleting keys by the former quota, in stores that cannot reach the placement driver either")
 		}
-		if staysOpen {
-			defer cmd.PrintErrln("Users and roles have no effect until `miructl auth enable`.")
+		if openNote != "" {
+			defer cmd.PrintErrln(openNote)
 		}
 		return e.showChanged(cmd, view, changed.Unconfirmed)
 	})
@@ -76,8 +77,23 @@ func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err er
 	return errors.Join(err, e.showChanged(cmd, view, nil))
 }
 
-// awaitsEnabling reports whether an edit changes users or roles while authentication is off. Such an edit has no
-// effect yet. A change of the cluster's quota does not count, because a quota applies even without authentication.
+// noteWhileOpen says what an edit of users or roles does while authentication is off, or else nothing.
+func noteWhileOpen(before, after *pdpb.AccessPolicy) string {
+	if !awaitsEnabling(before, after) {
+		return ""
+	}
+	for _, u := range after.Users {
+		inNamespace := u.Namespace != "" || slices.ContainsFunc(u.Tokens, func(t *pdpb.Secret) bool { return t.Namespace != "" })
+		if inNamespace && !proto.Equal(u, access.Find(before.Users, u.Name)) {
+			return "The credentials of a namespace select it already. " +
+				"Until `miructl auth enable`, roles are not checked, and a client without credentials reaches every key."
+		}
+	}
+	return "Users and roles have no effect until `miructl auth enable`."
+}
+
+// awaitsEnabling reports whether an edit changes users or roles while authentication is off. A change of the
+// cluster's quota does not count, because a quota applies even without authentication.
 func awaitsEnabling(before, after *pdpb.AccessPolicy) bool {
 	sameUsers := proto.Equal(&pdpb.AccessPolicy{Users: before.Users, Roles: before.Roles}, &pdpb.AccessPolicy{Users: after.Users, Roles: after.Roles})
 	return !before.Enabled && !after.Enabled && len(after.Users) > 0 && !sameUsers

@@ -4,11 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/tools/miructl/bundle"
@@ -73,7 +71,7 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 	}
 	task := fmt.Sprintf("The machines trust both CAs. Give %s to all clients now, and issue new certificates to those that have one.", c.dir.CA())
 	task += fmt.Sprintf("\nThe rotation ends the trust in %q.", o.Rotation.FormerNames())
-	if c.atTerminal() && confirmRisk(c.cmd, task+"\nPress Enter to finish later.", "ready") == nil {
+	if readsTerminal(c.cmd) && confirmRisk(c.cmd, task+"\nPress Enter to finish later.", "ready") == nil {
 		return c.finishRotation()
 	}
 	if err := c.cmd.Context().Err(); err != nil {
@@ -87,11 +85,6 @@ func (c *planChange) continueRotation(o rollout.Outcome) error {
 		finish += fmt.Sprintf(" --dir %q", *c.dir)
 	}
 	return c.show(o, nextUpdateClients, task+"\nThen finish the rotation: "+finish)
-}
-
-func (c *planChange) atTerminal() bool {
-	in, ok := c.cmd.InOrStdin().(*os.File)
-	return ok && term.IsTerminal(int(in.Fd()))
 }
 
 func (c *planChange) finishRotation() error {
@@ -118,7 +111,7 @@ A standby needs the new key first. At a terminal, --ssh waits for that.`,
 	c := newPlanChange(e, cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		o, err := c.rollout().RotateBackupKey(cmd.Context(), func() error {
-			if _, visible := terminalOf(cmd.ErrOrStderr()); !c.ssh || !visible || !c.atTerminal() {
+			if _, visible := terminalOf(cmd.ErrOrStderr()); !c.ssh || !visible || !readsTerminal(c.cmd) {
 				return nil
 			}
 			return awaitKeyCopies(cmd, 10*time.Minute)

@@ -37,6 +37,9 @@ type namespaceView struct {
 	// the value from its command line.
 	Events *string `json:"keyspace_events,omitempty"`
 
+	// Spreading is set while miructl namespace spread has not finished.
+	Spreading *spreadingView `json:"spreading,omitempty"`
+
 	// Size is missing until a router has counted the keys.
 	Size      *namespaceSizeView `json:"size,omitempty"`
 	Reads     float64            `json:"reads_per_second"`
@@ -77,6 +80,11 @@ func newNamespaceLs(e *env) *cobra.Command {
 			return e.show(cmd, map[string]any{"namespaces": views}, func(out io.Writer) {
 				header := table.Row{"namespace", "state", "shard", "users", "keys", "size", "reads/s", "writes/s"}
 				grid(out, header, viewEach(views, namespaceView.row), "users", "keys", "size", "reads/s", "writes/s")
+				for _, v := range views {
+					if v.Spreading != nil {
+						fmt.Fprintf(out, "\nnamespace %s is being spread: %s\n", v.Name, v.Spreading)
+					}
+				}
 			})
 		},
 	}
@@ -135,10 +143,11 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 		v.RedisMode = redisCluster
 	}
 	if n.Spreading != nil {
-		v.State = "spreading"
+		v.State, v.Spreading = "spreading", viewSpreading(n.Spreading.Stage, u.GetSpreadProgress())
+		v.Spreading.Running = u.GetSpreadRuns()
 	}
 	if n.Removing {
-		v.State = "removing"
+		v.State, v.Spreading = "removing", nil
 	}
 	if n.Spread && !n.OrderedPipelines {
 		v.Pipelines = pipelinesConcurrent
@@ -184,6 +193,9 @@ func (v namespaceView) show(out io.Writer) {
 	}
 	if v.Isolated {
 		layout += ", isolated"
+	}
+	if v.Spreading != nil {
+		layout += "; being spread: " + v.Spreading.String()
 	}
 	size := "not counted yet"
 	if v.Size != nil {

@@ -86,6 +86,7 @@ address of one router is enough for every command, also through a tunnel.`,
 				found, err := findLogin()
 				return found.Current(), err
 			}
+			e.KeysFromUser = cmd.HasParent() && cmd.Parent().Name() == "kv"
 			*began = true
 			return nil
 		},

@@ -53,7 +53,6 @@ func (a *attempt) enter(ctx context.Context, stage pdpb.SpreadStage, failedSwitc
 	return err
 }
 
-// readGate may be called by any goroutine.
 func (a *attempt) readGate(ctx context.Context, prefix []byte) (*kvpb.SetGateResponse, error) {
 	return a.Send(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: prefix, NamespaceId: a.namespaceID}})
 }

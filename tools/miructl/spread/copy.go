@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -35,11 +34,14 @@ type copier struct {
 	*attempt
 	roundTime func() time.Duration
 	pace      *bulk.Pacer
+	meter     *meter
 
 	// first is the answer to the gate before the first write.
 	first    *kvpb.SetGateResponse
 	position []*kvpb.CutPosition
 	next     []byte
+	// copied is what the meter showed for the keys below "next".
+	copied size
 	// complete says that "next" is above all keys, present and future.
 	complete bool
 	failed   bool
@@ -52,7 +54,6 @@ type copier struct {
 	// slowKey is the collection that has held that round up, for slowFor.
 	slowKey string
 	slowFor time.Duration
-	keys    atomic.Int64
 }
 
 // reset deletes what earlier runs have copied.
@@ -96,10 +97,11 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 			return err
 		}
 	}
-	w := newWriter(ctx, gatedShards{c.kv().StandbyWriter(r.Gate.Epoch), c.kv(), cut}, c.pace, &c.slow)
+	w := newWriter(ctx, gatedShards{c.kv().StandbyWriter(r.Gate.Epoch), c.kv(), cut}, c.pace, &c.slow, c.meter)
+	c.meter.set(c.copied)
 	w.clientsWait = urgent
 	c.failed = true
-	next, keys, err := c.read(w, cut)
+	next, err := c.read(w, cut)
 	if err = w.finish(err); errors.Is(err, client.ErrHistoryGone) {
 		return c.explainOverflow(err)
 	}
@@ -110,7 +112,7 @@ func (c *copier) round(ctx context.Context, urgent bool) error {
 	clear(c.touched)
 	c.took = time.Since(w.began)
 	c.slowKey, c.slowFor = w.slowNow.slowest()
-	c.keys.Add(keys)
+	c.copied = c.meter.done()
 	return nil
 }
 
@@ -124,25 +126,26 @@ func (c *copier) explainOverflow(err error) error {
 }
 
 // read passes the changes and further keys to the writer. The two never share a key, so their writes need no order. The
-// result is the new value of c.next, or nil at the end, and the number of further keys.
-func (c *copier) read(w *writer, cut client.Cut) (next []byte, keys int64, err error) {
+// result is the new value of c.next, or nil at the end.
+func (c *copier) read(w *writer, cut client.Cut) (next []byte, err error) {
 	if err := c.readChanges(w, cut); err != nil || c.complete {
-		return nil, 0, err
+		return nil, err
 	}
 	w.endChanges()
 	until := time.Now().Add(c.roundTime())
 	rest := client.Range{Start: c.next, End: kvpb.PrefixEnd(c.oldPrefix), Cut: cut.Token, WithTypes: true, WithPieces: true}
+	hasOne := false
 	for record, err := range c.kv().Scan(w.ctx, rest) {
 		if err = cmp.Or(err, w.ctx.Err()); err != nil {
-			return nil, 0, err
+			return nil, err
 		}
-		if keys > 0 && !time.Now().Before(until) {
-			return bytes.Clone(record.Key), keys, nil
+		if hasOne && !time.Now().Before(until) {
+			return bytes.Clone(record.Key), nil
 		}
 		w.add(record)
-		keys++
+		hasOne = true
 	}
-	return nil, keys, nil
+	return nil, nil
 }
 
 func (c *copier) readChanges(w *writer, cut client.Cut) error {

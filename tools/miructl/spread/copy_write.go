@@ -53,6 +53,7 @@ type writer struct {
 	running *errgroup.Group
 	to      shards
 	pace    *bulk.Pacer
+	meter   *meter
 	began   time.Time
 	// slow is the job's, and slowNow only this round's.
 	slow, slowNow *slowKeys
@@ -70,8 +71,8 @@ type writer struct {
 	bytes int
 }
 
-func newWriter(ctx context.Context, to shards, pace *bulk.Pacer, slow *slowKeys) *writer {
-	w := &writer{to: to, pace: pace, began: time.Now(), slow: slow, slowNow: new(slowKeys), ended: make(chan struct{}, writesInFlight)}
+func newWriter(ctx context.Context, to shards, pace *bulk.Pacer, slow *slowKeys, m *meter) *writer {
+	w := &writer{to: to, pace: pace, meter: m, began: time.Now(), slow: slow, slowNow: new(slowKeys), ended: make(chan struct{}, writesInFlight)}
 	w.running, w.ctx = errgroup.WithContext(ctx)
 	return w
 }
@@ -153,6 +154,10 @@ func (w *writer) add(r client.Record) {
 		w.grow(len(key) + sizeOf(r.Piece))
 	default:
 		w.start(func(further bool) error { return w.copyCollection(r.Key, further) })
+		return
+	}
+	if w.further {
+		w.meter.add(1, len(r.Key)+len(r.Value)+wordBytes(r.Piece))
 	}
 }
 
@@ -163,9 +168,15 @@ func expiring(at time.Time) []client.WriteOption {
 	return []client.WriteOption{client.ExpireAt(at)}
 }
 
-func sizeOf(p *client.Piece) (bytes int) {
+// sizeOf returns the memory of a piece.
+func sizeOf(p *client.Piece) int { return len(p.Elements)*elementBytes + wordBytes(p) }
+
+// wordBytes returns the data of a piece, which may be nil.
+func wordBytes(p *client.Piece) (bytes int) {
+	if p == nil {
+		return 0
+	}
 	for _, element := range p.Elements {
-		bytes += elementBytes
 		for _, word := range element {
 			bytes += len(word)
 		}
@@ -239,7 +250,11 @@ func (w *writer) copyCollection(key []byte, further bool) error {
 		}
 		if further {
 			yielded += delay
+			w.meter.add(0, wordBytes(&piece))
 		}
+	}
+	if further {
+		w.meter.add(1, len(key))
 	}
 	return nil
 }

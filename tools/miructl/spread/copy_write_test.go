@@ -58,11 +58,11 @@ func (s *busyStore) Probe(context.Context) error {
 }
 
 // copyBeside runs one round, and returns its time and the sorted latencies of a neighbour's reads.
-func (s *busyStore) copyBeside(t *testing.T, collections int, further bool, slow *slowKeys) (took time.Duration, latencies []time.Duration) {
+func (s *busyStore) copyBeside(t *testing.T, collections int, further bool) (took time.Duration, latencies []time.Duration) {
 	s.turn = make(chan struct{}, 1)
 	pace := bulk.NewPacer(writesInFlight)
 	defer pace.YieldTo(t.Context(), func() bulk.Clients { return s }, nil)()
-	w, ended := newWriter(t.Context(), s, pace, slow), make(chan error, 1)
+	w, ended := newWriter(t.Context(), s, pace, new(slowKeys), new(meter)), make(chan error, 1)
 	if further {
 		w.endChanges()
 	}
@@ -87,7 +87,7 @@ func (s *busyStore) copyBeside(t *testing.T, collections int, further bool, slow
 
 func TestANeighbourWaitsForOnePieceBesideLargeCollections(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		_, latencies := (&busyStore{pieces: 10}).copyBeside(t, 16, true, new(slowKeys))
+		_, latencies := (&busyStore{pieces: 10}).copyBeside(t, 16, true)
 		if p99 := latencies[len(latencies)*99/100]; p99 > pieceTime+2*readTime {
 			t.Errorf("a read takes %v", p99)
 		}
@@ -96,7 +96,7 @@ func TestANeighbourWaitsForOnePieceBesideLargeCollections(t *testing.T) {
 
 func TestChangedCollectionsAreCopiedAtFullSpeed(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		if took, _ := (&busyStore{pieces: 10}).copyBeside(t, 16, false, new(slowKeys)); took > 180*pieceTime {
+		if took, _ := (&busyStore{pieces: 10}).copyBeside(t, 16, false); took > 180*pieceTime {
 			t.Errorf("160 pieces take %v", took)
 		}
 	})
@@ -105,7 +105,7 @@ func TestChangedCollectionsAreCopiedAtFullSpeed(t *testing.T) {
 func TestYieldingProlongsARoundOnlyUntilItIsOverdue(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		const pieces = 5000
-		if took, _ := (&busyStore{pieces: pieces}).copyBeside(t, 1, true, new(slowKeys)); took > pieces*(pieceTime+2*readTime)+overdueRound {
+		if took, _ := (&busyStore{pieces: pieces}).copyBeside(t, 1, true); took > pieces*(pieceTime+2*readTime)+overdueRound {
 			t.Errorf("the round takes %v", took)
 		}
 	})

@@ -9,6 +9,7 @@
 //	the pause and the commit                    switch.go
 //	the stages                                  attempt.go
 //	what a round reads; how it writes           copy.go; copy_write.go
+//	the counts and the time left                progress.go
 //	which routers it uses                       routers.go
 //	what --dry-run names                        plan.go
 //	a size, a time or a number of tries         limits.go

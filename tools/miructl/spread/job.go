@@ -1,17 +1,18 @@
 package spread
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
@@ -52,6 +53,7 @@ type Job struct {
 
 	*attempt
 	result Result
+	meter  meter
 }
 
 // Result says what a job has done.
@@ -79,7 +81,7 @@ func (j *Job) Run(ctx context.Context) (Result, error) {
 	err := j.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		j.attempt = newAttempt(j.Cluster, kv, n)
 		defer j.disconnect()
-		defer j.stayAlive(ctx)()
+		defer j.keepReporting(ctx)()
 		return j.explain(j.run(ctx))
 	})
 	return j.result, err
@@ -89,13 +91,26 @@ func tooLateToCancel(name string) error {
 	return exit.Negative(fmt.Errorf("namespace %s is spread already, and only a restore takes it back to one shard: run the command without --cancel", name))
 }
 
-// stayAlive lets the routers hear from the job, so that health does not report it as stopped.
-func (j *Job) stayAlive(ctx context.Context) (stop func()) {
+// Progress returns the stage, and how far the job is in it. It may be called by any goroutine.
+func (j *Job) Progress() (pdpb.SpreadStage, *metapb.SpreadProgress) { return j.meter.read() }
+
+// announce tells the user of a new stage.
+func (j *Job) announce(stage pdpb.SpreadStage, meaning string) {
+	if j.meter.enter(stage) {
+		j.Terminal.Notef("%s: %s", access.StageName(stage), meaning)
+	}
+}
+
+// keepReporting lets the routers hear from the job, so that others see its progress, and health does not report it as
+// stopped (G13). Its calls only read a gate.
+func (j *Job) keepReporting(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
-		for wait(ctx, aliveEvery) {
-			_, _ = j.readGate(ctx, j.oldPrefix)
+		for began := time.Now(); wait(ctx, reportEvery); {
+			_, p := j.Progress()
+			p.Attempt, p.ElapsedMs = j.id, uint64(time.Since(began).Milliseconds())
+			_, _ = j.Send(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: j.oldPrefix, NamespaceId: j.namespaceID}, Progress: p})
 		}
 	})
 	return func() {
@@ -180,7 +195,7 @@ func (j *Job) move(ctx context.Context) error {
 	pace := bulk.NewPacer(writesInFlight)
 	defer j.yieldToClients(ctx, pace)()
 	for starts := 1; ; starts++ {
-		err := j.copyAndSwitch(ctx, &copier{attempt: j.attempt, roundTime: j.RoundTime, pace: pace})
+		err := j.copyAndSwitch(ctx, &copier{attempt: j.attempt, roundTime: j.RoundTime, pace: pace, meter: &j.meter})
 		if !errors.Is(err, errStartOver) || starts == maxStarts {
 			return err
 		}
@@ -196,6 +211,8 @@ func (j *Job) yieldToClients(ctx context.Context, pace *bulk.Pacer) (stop func()
 }
 
 func (j *Job) copyAndSwitch(ctx context.Context, c *copier) error {
+	j.announceCopying()
+	j.meter.restart(size{j.Namespace.Usage.GetKeys(), j.Namespace.Usage.GetStorageBytes()})
 	if err := j.retry(ctx, c.reset); err != nil {
 		return err
 	}
@@ -220,18 +237,23 @@ func (j *Job) copyAndSwitch(ctx context.Context, c *copier) error {
 			return cause
 		}
 		j.Terminal.Warnf("the namespace serves from its one shard until the next switch: %v", cause)
+		j.announceCopying()
 	}
+}
+
+func (j *Job) announceCopying() {
+	j.announce(access.Copying, "the keys go to all shards, and the namespace keeps serving")
 }
 
 // catchUp runs rounds until all keys are copied, and a round is short (G4).
 func (j *Job) catchUp(ctx context.Context, c *copier) error {
-	defer j.Terminal.ShowKeys("copying", j.expectedKeys(), c.keys.Load)()
 	round := func(ctx context.Context) error { return c.round(ctx, false) }
 	for !c.complete {
 		if err := j.retry(ctx, round); err != nil {
 			return err
 		}
 	}
+	j.meter.finish()
 	for n := range maxCatchUps {
 		if err := j.retry(ctx, round); err != nil || c.took <= shortRound+time.Duration(n)*catchUpAllowance {
 			return err
@@ -241,16 +263,10 @@ func (j *Job) catchUp(ctx context.Context, c *copier) error {
 		"above all to large hashes whose fields expire", c.took.Round(time.Second))
 }
 
-func (j *Job) expectedKeys() int64 {
-	if keys := j.Namespace.Usage.GetKeys(); keys > 0 {
-		return int64(keys)
-	}
-	return -1
-}
-
 // clean deletes the keys of the prefix that does not serve (G10).
 func (j *Job) clean(ctx context.Context) error {
 	j.result.Spread = j.Record.Spread
+	j.announceCleaning()
 	if j.Record.Spread {
 		if err := j.retry(ctx, j.markMoved); err != nil {
 			return err
@@ -277,6 +293,15 @@ func (j *Job) clean(ctx context.Context) error {
 	}
 	j.Reached(Done)
 	return nil
+}
+
+func (j *Job) announceCleaning() {
+	if !j.Record.Spread {
+		j.announce(access.Cleaning, "the copy is being deleted")
+		return
+	}
+	j.meter.restart(size{keys: cmp.Or(j.meter.done().keys, j.Namespace.Usage.GetKeys())})
+	j.announce(access.Cleaning, "clients use all shards, and the old keys are being deleted")
 }
 
 func (j *Job) markMoved(ctx context.Context) error {
@@ -316,9 +341,7 @@ func (j *Job) deleteUnused(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var keys atomic.Int64
-	defer j.Terminal.ShowKeys("deleting", j.expectedKeys(), keys.Load)()
-	deleted, err := j.kv().DeleteGated(ctx, r.Gate, nil, func(n uint64) { keys.Store(int64(n)) })
+	deleted, err := j.kv().DeleteGated(ctx, r.Gate, nil, func(n uint64) { j.meter.keys.Store(uint64(j.result.Deleted) + n) })
 	j.result.Deleted += int64(deleted)
 	if err != nil {
 		return err

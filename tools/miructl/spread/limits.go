@@ -26,8 +26,10 @@ const (
 	retryPause = 500 * time.Millisecond
 	// releaseTimeout is how long the release of a cut can delay the end of the command.
 	releaseTimeout = 5 * time.Second
-	// aliveEvery is a quarter of the time after which health takes the job for dead.
-	aliveEvery = 15 * time.Second
+	// reportEvery is how often a router hears of the job's progress. After a minute without, health takes it for dead.
+	reportEvery = 2 * time.Second
+	// estimateAfter is how long the job counts before it estimates the time left.
+	estimateAfter = 2 * time.Second
 	// maxConfirmations is how often the job asks whether all routers know of the commit.
 	maxConfirmations = 5
 

@@ -2,6 +2,7 @@ package spread
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -28,6 +29,28 @@ type Plan struct {
 	// FullKeyGrants and FullKeyClients use the old prefix, and so stop working.
 	FullKeyGrants  []string `json:"full_key_grants"`
 	FullKeyClients []string `json:"full_key_clients"`
+	// Excesses are the commands of the last day that a limit would refuse. They are complete only with KnowsExcesses.
+	Excesses      []Excess `json:"excesses"`
+	KnowsExcesses bool     `json:"knows_excesses"`
+	// RangeUses are the calls of the last day that would involve every shard.
+	RangeUses []RangeUse `json:"range_uses"`
+}
+
+// Excess is a [pdpb.LimitExcess].
+type Excess struct {
+	Command   string `json:"command"`
+	Limit     string `json:"limit"`
+	Allowed   uint64 `json:"allowed"`
+	Largest   uint64 `json:"largest"`
+	Count     uint64 `json:"count"`
+	LastMsAgo uint64 `json:"last_ms_ago"`
+}
+
+// RangeUse is a [pdpb.RangeUse].
+type RangeUse struct {
+	Kind      string `json:"kind"`
+	Count     uint64 `json:"count"`
+	LastMsAgo uint64 `json:"last_ms_ago"`
 }
 
 // MakePlan changes nothing. It fails if the namespace cannot be spread now.
@@ -55,7 +78,8 @@ func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatu
 	case other >= 0:
 		return Plan{}, exit.Refusal(fmt.Errorf("one namespace is spread at a time: first finish miructl namespace spread %s", policy.Namespaces[other].Name))
 	}
-	return planOf(status, policy), nil
+	lacksRanges, err := c.LacksLevel(ctx, level.Ranges)
+	return planOf(status, policy, lacksRanges), err
 }
 
 // CheckRoom fails if the copy may not fit on the disks. It checks only before the first run, because the copy that an
@@ -67,7 +91,7 @@ func (p Plan) CheckRoom(ctx context.Context, c *admin.Cluster, status *pdpb.Name
 	return c.CheckRoom(ctx, admin.Growth{Layout: keyspace.Namespace{Name: p.Namespace, Spread: true}, Bytes: int64(p.Bytes)})
 }
 
-func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy) Plan {
+func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy, lacksRanges bool) Plan {
 	old := keyspace.Namespace{Name: status.Namespace.Name}
 	p := Plan{
 		Namespace: old.Name, Keys: status.Usage.GetKeys(), Bytes: status.Usage.GetStorageBytes(),
@@ -78,15 +102,23 @@ func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy) Plan {
 			"a lock that is released by its version stays until its TTL, and older Go clients lose their registrations for a moment",
 			"if the switch is interrupted, requests wait for 6 s or more, which can end locks and elections",
 			"Redis connections with subscriptions or tracking are closed, and watches start again with the state",
+			"open snapshots end, and a running import or export of the namespace fails",
 		},
 		Afterwards: []string{
-			"scripts, MULTI and commands with several keys are slower unless the keys share a {tag}; BullMQ loses up to half its speed",
-			"such a call takes 16,384 keys instead of 131,072, and writes 7.75 MiB instead of 64 MiB",
-			"RENAME to a name with another {tag} moves at most 7.75 MiB",
+			"a short scan no longer shows one state: read from a snapshot, or compare the range in a transaction",
+			"a watch keeps the order of changes, and whole transactions, only within a {tag}",
+			"scripts, MULTI and commands with several keys are slower, unless the keys share a {tag}",
+			"such a call writes at most 8 MiB to one shard, which also bounds the RENAME of a collection",
 			"pipelines keep their order, which makes those over many keys slower; SCAN and KEYS ask every shard",
 		},
 		FullKeyGrants: []string{}, FullKeyClients: append([]string{}, status.Usage.GetFullKeyClients()...),
+		Excesses: []Excess{}, KnowsExcesses: !lacksRanges, RangeUses: []RangeUse{},
 	}
+	if lacksRanges {
+		p.Afterwards = append(p.Afterwards, fmt.Sprintf("until feature level %d, a call without a common {tag} takes 16,384 keys instead of 131,072, "+
+			"and writes 7.75 MiB in all; transactions over ranges and snapshots need that level too", level.Ranges))
+	}
+	p.addRecentCalls(status.Usage)
 	if status.IsolatedIn != nil {
 		p.Afterwards = append(p.Afterwards, "the namespace shares all shards with others, and its own shard stays")
 	}
@@ -97,6 +129,17 @@ func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy) Plan {
 		p.addGrants("role "+r.Name, r.Grants)
 	}
 	return p
+}
+
+func (p *Plan) addRecentCalls(usage *pdpb.NamespaceUsage) {
+	for _, e := range usage.GetSpreadExcesses() {
+		p.Excesses = append(p.Excesses, Excess{e.Command, e.Limit, e.Allowed, e.Largest, e.Count, e.LastMsAgo})
+	}
+	for _, use := range usage.GetSpreadRangeUses() {
+		p.RangeUses = append(p.RangeUses, RangeUse{use.Kind, use.Count, use.LastMsAgo})
+	}
+	slices.SortFunc(p.Excesses, func(a, b Excess) int { return cmp.Or(cmp.Compare(a.Command, b.Command), cmp.Compare(a.Limit, b.Limit)) })
+	slices.SortFunc(p.RangeUses, func(a, b RangeUse) int { return cmp.Compare(a.Kind, b.Kind) })
 }
 
 func (p *Plan) addGrants(owner string, grants []*pdpb.Grant) {

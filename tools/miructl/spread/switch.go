@@ -14,6 +14,7 @@ var errAborted = errors.New("the placement driver has ended the switch, because 
 
 // trySwitch stops the clients, completes the copy and commits (G5 to G7). After an error, the stage is unknown.
 func (j *Job) trySwitch(ctx context.Context, c *copier, failed uint32) error {
+	j.announce(access.Switching, "clients wait for the last changes")
 	began := time.Now()
 	if err := j.enter(ctx, access.Switching, failed); err != nil {
 		return err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"golang.org/x/sync/singleflight"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -41,11 +42,23 @@ func (c *Console) namespaces(call *call) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "the size of namespaces is unknown while no leading placement driver responds")
 	}
 	for _, n := range listed.all {
-		if viewer.SeesCluster() || viewer.SeesKey(access.NamespaceOf(n.Namespace).Prefix(), true) {
+		switch {
+		case viewer.SeesCluster():
 			visible.Namespaces = append(visible.Namespaces, n)
+		case viewer.SeesKey(access.NamespaceOf(n.Namespace).Prefix(), true):
+			visible.Namespaces = append(visible.Namespaces, withoutClients(n))
 		}
 	}
 	return call.replyMessage(visible, nil)
+}
+
+// withoutClients hides the names and addresses of other users.
+func withoutClients(n *pdpb.NamespaceStatus) *pdpb.NamespaceStatus {
+	if len(n.Usage.GetFullKeyClients()) > 0 {
+		n = proto.CloneOf(n)
+		n.Usage.FullKeyClients = nil
+	}
+	return n
 }
 
 func (c *Console) fetchNamespaces() *listedNamespaces {

@@ -158,6 +158,7 @@ func (s *service) identify(ctx context.Context, p *peer.Peer, call *tap.Info) co
 	caller := s.config.Guard.NewCaller("grpc", p.Addr)
 	load.AttachCaller(p.LocalAddr, caller)
 	caller.Present(connection, strings.Join(call.Header["authorization"], ","))
+	caller.PresentAgent(call.Header["user-agent"])
 	selectKeyspace(caller, call)
 	return guard.With(ctx, caller)
 }

@@ -77,6 +77,8 @@ func (s *service) admitSnapshot(ctx context.Context, r *kvpb.CreateSnapshotReque
 	if d := calls.ChargeMany(ctx, "create_snapshot", len(table.Overlapping(snapshot.Hashes)), r.SizeVT()); d != nil {
 		return nil, kvpb.Error(d)
 	}
+	start, end := snapshot.Bounds()
+	guard.From(ctx).NoteRange(guard.Snapshots, guard.Span{Start: start, End: end})
 	return snapshot, nil
 }
 

@@ -31,7 +31,8 @@ func (s *service) SetGate(ctx context.Context, r *kvpb.SetGateRequest) (_ *kvpb.
 	if g := r.Gate; g.Epoch != 0 && g.Kind != kvpb.GateKind_GATE_KIND_LOADING {
 		defer func() { caller.Audit("set_gate", g.Kind.String()+" "+string(g.Prefix), err) }()
 	}
-	s.config.Guard.NoteSpreadJob(r.Gate.NamespaceId)
+	s.config.Guard.NoteSpreadJob(r.Gate.NamespaceId, r.Progress)
+	r.Progress = nil
 	for deadline := s.calls.Deadline(ctx); ; {
 		if set, err := s.setGateOnce(ctx, r, deadline); set != nil || err != nil {
 			return set, err

@@ -245,7 +245,7 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
-	f.caller.NoteFullKeys(f.req)
+	f.caller.NoteRequest(f.req)
 	if mustWait {
 		f.beginQuotaWait()
 		return

@@ -132,6 +132,9 @@ func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream 
 	if d := w.admit(r); d != nil {
 		return nil, d
 	}
+	if r.WholeCommits && len(r.Key) == 0 {
+		w.caller.NoteRange(guard.WholeCommitWatches, selected.span)
+	}
 	w.ignoreContext = context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })
 	return w, nil
 }

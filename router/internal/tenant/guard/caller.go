@@ -40,7 +40,9 @@ type Caller struct {
 	writerEpoch      uint64 // the epoch that was passed to ForWriter
 
 	selection *selection   // the namespace and database that were passed to Select; may be nil
-	fullKeyAt atomic.Int64 // the Unix time at which NoteFullKeys last recorded the caller
+	fullKeyAt atomic.Int64 // the Unix time at which noteFullKeys last recorded the caller
+	// derivesKeys says that the client has presented plainkeys.DerivedAgent.
+	derivesKeys bool
 	// own is the same client with database 0 of its namespace selected. SelectOwn creates it.
 	own atomic.Pointer[Caller]
 

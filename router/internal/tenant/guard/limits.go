@@ -163,4 +163,7 @@ const (
 	spreadJobMemory   = time.Minute
 	fullKeyMemory     = time.Hour
 	maxFullKeyClients = 4
+	// spreadRiskMemory covers the jobs that run once a day.
+	spreadRiskMemory = 24 * time.Hour
+	maxSpreadRisks   = 16
 )
