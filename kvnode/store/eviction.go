@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/kvnode/lru"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -155,7 +156,7 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 		return m.VisitCache(ask.Prefix, from, to, func(k *fsm.CachedKey) bool {
 			return visit(lru.Row{
 				Key: k.Key, Version: k.Record.Version, Bytes: k.Bytes, ReadBytes: len(k.Key) + len(k.Record.Value),
-				Evictable: !k.Locked && (k.Record.Expiry != 0 || !ask.OnlyExpiring),
+				Evictable: !k.Locked && (k.Record.Expiry != 0 || !ask.OnlyExpiring) && !functionkey.Is(k.Key),
 			})
 		})
 	}, lru.Goal{Need: need, NowMs: s.nowMs, MinIdleMs: ask.Target.MinIdleMs})

@@ -112,6 +112,15 @@ func TestEvictionStaysInItsNamespaceAndIsNotDoneTwice(t *testing.T) {
 	x.wantRefusal(x.send(whole), kvpb.Reason_REASON_INVALID_ARGUMENT, "not the prefix of a namespace")
 }
 
+func TestLibrariesOfFunctionsAreNotEvicted(t *testing.T) {
+	x := newCacheRig(t, "a")
+	const libraries = "{__ns:cache__}__functions__"
+	x.must(putCall(libraries, "value"))
+	x.must(evictCall(0))
+	x.must(evictCall(0))
+	x.wantKeys(libraries)
+}
+
 func TestOnlyKeysWithATTLAreEvictedIfThePolicySaysSo(t *testing.T) {
 	x := newCacheRig(t, "lasting")
 	x.later(putFor(inCache("expiring"), "value", 100))

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 )
@@ -56,6 +57,8 @@ func (s Selection) rename(full []byte) (renamed []byte, selected bool) {
 		key = full
 	case n.Name != s.From:
 		return nil, false
+	case functionkey.Is(full):
+		return functionkey.Of(s.To), len(s.Prefix)+len(s.ToPrefix) == 0
 	case hasDatabase:
 		before, key = s.To.Database(db).Prefix(), inDatabase
 	// In the root namespace, a prefix such as "__db:3__:" selects a Redis database. If a key starts with "__db:" but

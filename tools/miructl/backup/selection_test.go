@@ -38,6 +38,18 @@ func TestASelectionRenamesKeys(t *testing.T) {
 	}
 }
 
+func TestLibrariesAreRestoredAsThoseOfTheNewNamespace(t *testing.T) {
+	wiki := keyspace.Namespace{Name: "wiki", Spread: true}
+	for from, key := range map[string]string{"": "__db:__functions__", "shop": "{__ns:shop__}__functions__"} {
+		if renamed, selected := (Selection{From: from, To: wiki}).rename([]byte(key)); !selected || string(renamed) != "__ns:wiki__:__functions__" {
+			t.Errorf("%s becomes %q", key, renamed)
+		}
+		if _, selected := (Selection{From: from, To: wiki, Prefix: []byte("_")}).rename([]byte(key)); selected {
+			t.Errorf("a prefix selects %s", key)
+		}
+	}
+}
+
 func TestAPartIsRestoredBesideOtherKeys(t *testing.T) {
 	c := filled(t)
 	b, want := c.backUp(Options{}), c.contents()

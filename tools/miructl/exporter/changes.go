@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
@@ -104,11 +105,14 @@ func (s *Snapshot) fieldsDiffer(ctx context.Context, e entry) (bool, error) {
 
 func (c *Changes) add(in keyspace.Namespace, key []byte) {
 	database, name, ok := in.Split(key)
-	if !ok {
+	described := describeKey(database, name)
+	if functionkey.Is(key) {
+		described = "the libraries of functions"
+	} else if !ok {
 		return
 	}
 	c.Count++
 	if len(c.Examples) < maxExamples {
-		c.Examples = append(c.Examples, describeKey(database, name))
+		c.Examples = append(c.Examples, described)
 	}
 }

@@ -17,5 +17,6 @@
 //	the temporary files                            snapshot.go
 //	batches, existing keys, interruptions          writer.go
 //	the commands that build a collection           commands.go
+//	libraries of functions                         libraries.go
 //	how keys that changed meanwhile are found      changes.go
 package exporter

@@ -87,7 +87,7 @@ func (r *Export) run(ctx context.Context, kv *client.Client, source Source, conn
 	if err := r.checkEmpty(ctx, target, snapshot); err != nil {
 		return nothingExported(ctx, err)
 	}
-	if snapshot.Keys == 0 && len(snapshot.Omitted) == 0 {
+	if snapshot.Keys == 0 && len(snapshot.Omitted)+len(snapshot.libraries) == 0 {
 		r.Terminal.Warnf("there is nothing to copy: is --namespace given, and right?")
 	}
 	r.result.Summary, r.result.DryRun = snapshot.Summary, r.DryRun
@@ -147,6 +147,9 @@ func (r *Export) copy(ctx context.Context, snapshot *Snapshot, target *Target) (
 		return fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err), r.ResumeText(err))
 	}
 	r.result.Exported = true
+	if kept := r.result.KeptLibraries; kept > 0 {
+		r.Terminal.Warnf("the target keeps its own version of %d of the libraries of functions: --overwrite replaces them", kept)
+	}
 	finish = r.Terminal.BeginStep("looking for keys that have changed meanwhile", snapshot.Keys, checked.Load)
 	r.result.Changed, err = snapshot.Changes(ctx, &checked)
 	finish()

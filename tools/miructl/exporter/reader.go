@@ -11,12 +11,15 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 	"github.com/miruvor/miruvor/tools/miructl/importer"
 )
+
+const outsideDatabases = "key outside the databases"
 
 // Source is the namespace that an export reads.
 type Source struct {
@@ -195,8 +198,10 @@ func (r *reader) scanOne(ctx context.Context, key []byte) (_ client.Record, foun
 func (r *reader) add(e entry) error {
 	database, name, ok := r.Namespace.Split(e.Key)
 	switch {
+	case functionkey.Is(e.Key):
+		e.Omitted, name = r.addLibraries(e.Value), e.Key
 	case !ok:
-		e.Omitted, name = "key outside the databases", e.Key
+		e.Omitted, name = outsideDatabases, e.Key
 	case database >= r.target.databases:
 		e.Omitted = "key beyond the target's setting `databases`"
 	case e.FieldExpiryMs != 0 && !r.target.hasFieldExpiry:
@@ -205,6 +210,7 @@ func (r *reader) add(e entry) error {
 		e.Omitted = "temporary key of an export"
 	}
 	switch {
+	case e.Omitted == "" && !ok: // The libraries do not count as a key.
 	case e.Omitted == "":
 		r.count(e, database, name)
 	case database == 0:

@@ -24,6 +24,8 @@ type Snapshot struct {
 	// index is a temporary file with an entry for each key, in key order. "pieces" is a second file, with the
 	// elements of the collections.
 	index, pieces *bulk.Spool
+	// libraries holds the sources of the namespace's libraries of functions.
+	libraries [][]byte
 }
 
 // entry describes one key as the export has read it from the cluster. The entries are kept in a temporary file.

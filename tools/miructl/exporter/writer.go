@@ -21,6 +21,9 @@ type Outcome struct {
 	Written      int64 `json:"written"`
 	Kept         int64 `json:"kept"`
 	ExpiredSince int64 `json:"expired_since"`
+	// Libraries and KeptLibraries are like Written and Kept, for libraries of functions.
+	Libraries     int64 `json:"libraries,omitempty"`
+	KeptLibraries int64 `json:"kept_libraries,omitempty"`
 }
 
 // writer sends a snapshot to the target Redis in batches. Each key appears there whole or not at all. A batch has
@@ -92,10 +95,10 @@ func (w *writer) writeAll(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		if e.Omitted != "" {
+		database, name, inDatabase := w.from.source.Namespace.Split(e.Key)
+		if e.Omitted != "" || !inDatabase {
 			continue
 		}
-		database, name, _ := w.from.source.Namespace.Split(e.Key)
 		if err := w.acquire(ctx, database); err != nil {
 			return err
 		}
@@ -104,7 +107,10 @@ func (w *writer) writeAll(ctx context.Context) (err error) {
 		}
 		w.done.Add(1)
 	}
-	return w.flush(ctx)
+	if err := w.flush(ctx); err != nil {
+		return err
+	}
+	return w.writeLibraries(ctx)
 }
 
 // acquire selects a database of the target Redis, and marks it as in use by setting ownerKey. If an earlier export

@@ -21,6 +21,8 @@ type scriptCache struct {
 	// The list "loaded" has the scripts from SCRIPT LOAD, and "others" has the rest. Each list is in eviction order.
 	// With a single list, a flood of one-off EVAL scripts could evict the scripts from SCRIPT LOAD.
 	loaded, others fairlru.List[cachedScript]
+	// lent is the memory that the libraries of functions take from the list "others".
+	lent int
 	// flushes counts how often the cache has been emptied.
 	flushes uint64
 	// flushingUntil lies in the future while a SCRIPT FLUSH is under way. Other routers may then still have the
@@ -80,10 +82,26 @@ func (c *scriptCache) put(s cachedScript) {
 		}
 	}
 	l := c.listOf(&s)
-	for l.Weight() > 0 && l.Weight()+s.bytes() > c.maxBytes {
+	c.evictFor(l, s.bytes())
+	c.bySHA[s.sha] = l.Push(s.owner, s, s.bytes())
+}
+
+// lend sets c.lent. The scripts that make way are those that a client sends again with each EVAL.
+func (c *scriptCache) lend(bytes int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.lent = bytes
+	c.evictFor(&c.others, 0)
+}
+
+// The caller holds c.mu.
+func (c *scriptCache) evictFor(l *fairlru.List[cachedScript], bytes int) {
+	if l == &c.others {
+		bytes += c.lent
+	}
+	for l.Weight() > 0 && l.Weight()+bytes > c.maxBytes {
 		c.remove(l.Victim())
 	}
-	c.bySHA[s.sha] = l.Push(s.owner, s, s.bytes())
 }
 
 func (c *scriptCache) listOf(s *cachedScript) *fairlru.List[cachedScript] {

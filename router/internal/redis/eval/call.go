@@ -10,7 +10,10 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
-const errNoScript script.Error = "NOSCRIPT No matching script. Please use EVAL."
+const (
+	errNoScript         script.Error = "NOSCRIPT No matching script. Please use EVAL."
+	errWritesInReadOnly script.Error = "ERR Can not execute a script with write flag using *_ro command."
+)
 
 // Request is an EVAL, an EVALSHA or one of their read-only forms, as the client has sent it.
 type Request struct {
@@ -26,8 +29,8 @@ type Request struct {
 	Proto int
 }
 
-// Call is one EVAL or EVALSHA: a script with its keys and arguments. Normally it has a job of its own. Between MULTI
-// and EXEC, it is one step of the EXEC's job.
+// Call is one EVAL, EVALSHA or FCALL: a script with its keys and arguments. Normally it has a job of its own. Between
+// MULTI and EXEC, it is one step of the EXEC's job.
 //
 // The script's commands go to the job's transaction (call_command.go). After a conflict, the script runs again from
 // its start. So the Call holds back the script's return value and Pub/Sub messages. After the commit, Call.reply
@@ -37,6 +40,9 @@ type Request struct {
 type Call struct {
 	session *Session
 	script  *Script
+	// function is the name in an FCALL, and mustNotWrite is set for FCALL_RO. Call.Bind finds the script.
+	function     []byte
+	mustNotWrite bool
 	// keys and args are what the script sees as KEYS and ARGV.
 	keys, args [][]byte
 	// fullKeys are the keys with the prefix of their namespace and database, as the stores know them.
@@ -50,8 +56,8 @@ type Call struct {
 	readOnly bool
 	// tracker is nil unless the client has turned on CLIENT TRACKING.
 	tracker Tracker
-	// killed is set once SCRIPT KILL has aborted a run. A conflict must not start the script again after that.
-	killed bool
+	// killed is set once SCRIPT KILL or FUNCTION KILL has aborted a run. A conflict must not start the script again.
+	killed error
 
 	// selected is the database that the running script uses now. SELECT changes it until the run ends.
 	selected *commands.Database
@@ -91,7 +97,7 @@ func (s *Session) ParseCall(r Request) (*Call, error) {
 	case found == nil:
 		return nil, errNoScript
 	case r.ReadOnly && found.Shebang && !found.NoWrites:
-		return nil, script.Error("ERR Can not execute a script with write flag using *_ro command.")
+		return nil, errWritesInReadOnly
 	}
 	return &Call{
 		session: s, script: found, keys: keys, args: r.Args[3+len(keys):], fullKeys: r.Database.Keys(keys),
@@ -122,8 +128,8 @@ func (c *Call) MayRead(key []byte) bool {
 
 // run runs the script once in the job's transaction, and keeps its results.
 func (c *Call) run(j *Job) (err error) {
-	if c.killed {
-		return script.ErrKilled
+	if c.killed != nil {
+		return c.killed
 	}
 	if j.Caller().Metered() {
 		c.usedKeys = map[string]bool{}
@@ -154,7 +160,9 @@ func (c *Call) run(j *Job) (err error) {
 	j.ChargeRequests(max(0, len(c.usedKeys)+len(c.afterCommit)-chargedAtAdmission))
 	j.bufferedBytes = 0
 	c.usedKeys = nil
-	c.killed = errors.Is(err, script.ErrKilled)
+	if errors.Is(err, script.ErrKilled) || errors.Is(err, script.ErrFunctionKilled) {
+		c.killed = err
+	}
 	j.limits.mayExceedQuota = false
 	if err == nil {
 		err = j.checkLimits()

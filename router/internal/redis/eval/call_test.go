@@ -165,7 +165,7 @@ func TestScriptsOfASmallRouterGetLessMemory(t *testing.T) {
 
 func TestAScriptNamesItsUnknownCommand(t *testing.T) {
 	c := resptest.Dial(t, resptest.NewStore(), nil)
-	for args, name := range map[string]string{`'FCALL', 'a', 'b'`: `"FCALL"`, `'config', 'rewrite'`: `"config rewrite"`, `'a\r\n'`: `"a\r\n"`} {
+	for args, name := range map[string]string{`'LOLWUT', 'a', 'b'`: `"LOLWUT"`, `'config', 'rewrite'`: `"config rewrite"`, `'a\r\n'`: `"a\r\n"`} {
 		if got := c.Do("eval", "redis.call("+args+")", "0"); !strings.HasPrefix(got, "-ERR Unknown Redis command called from script: "+name) {
 			t.Errorf("%s: %q", args, got)
 		}

@@ -21,6 +21,8 @@
 //	how EXEC runs as a job                         transaction.go
 //	what INFO and MONITOR show of a job            activity.go
 //	which script is evicted; SCRIPT LOAD, FLUSH    cache.go; cache_shared.go
+//	the subcommands of FUNCTION; their rights      library_commands.go; library_edit.go
+//	which libraries fit together; their cache      library.go; library_cache.go
 //	how a claim is sent to other routers           claims.go
 //	Lua itself, and its limits on time and memory  package script
 //	retries; the limit on the keys of a job        package optimistic

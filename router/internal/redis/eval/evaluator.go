@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -38,6 +39,8 @@ type Config struct {
 	RetryTime time.Duration
 	// RequestTimeout returns the timeout of an ordinary request. A job has at least as much time.
 	RequestTimeout func() time.Duration
+	// Read sends a get under the router's own identity, and waits for the response.
+	Read func(*kvpb.Request) *kvpb.Response
 	// Sample records one of a job's requests in the router's load statistics.
 	Sample func(caller *guard.Caller, key []byte, r *kvpb.Request, response *kvpb.Response)
 	// Log receives what scripts write with redis.log.
@@ -47,18 +50,21 @@ type Config struct {
 // Evaluator holds what all scripts of one router share: the Lua engine and the script cache. It is safe
 // for concurrent use.
 type Evaluator struct {
-	config  Config
-	engine  *script.Engine
-	scripts *sharedScripts
+	config   Config
+	engine   *script.Engine
+	scripts  *sharedScripts
+	catalogs *catalogCache
 }
 
 // New returns an Evaluator with an empty script cache. Routers exchange scripts and claims over c.Mesh. The caller
 // must pass each such incoming message to Evaluator.Serve.
 func New(c Config) *Evaluator {
+	scripts := newSharedScripts(c.Mesh, c.CacheBytes)
 	return &Evaluator{
-		config:  c,
-		engine:  script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.Budget.Max), Account: c.Account}),
-		scripts: newSharedScripts(c.Mesh, c.CacheBytes),
+		config:   c,
+		engine:   script.NewEngine(script.Config{Log: c.Log, Timeout: c.RunTime, MaxBytes: script.MaxBytesWithin(c.Budget.Max), Account: c.Account}),
+		scripts:  scripts,
+		catalogs: &catalogCache{scripts: &scripts.scriptCache, items: map[catalogID]*fairlru.Item[*cachedCatalog]{}},
 	}
 }
 
@@ -93,8 +99,14 @@ func (e *Evaluator) CachedScripts() int64 { return e.scripts.count() }
 // reports whether there were any.
 func (e *Evaluator) KillSlow() bool { return e.engine.Kill(killAfter) }
 
-// KillAll aborts every script that is running on this router.
-func (e *Evaluator) KillAll() { e.engine.Kill(0) }
+// KillSlowFunctions is KillSlow for FUNCTION KILL.
+func (e *Evaluator) KillSlowFunctions() bool { return e.engine.KillFunctions(killAfter) }
+
+// KillAll aborts every script and function that is running on this router.
+func (e *Evaluator) KillAll() {
+	e.engine.Kill(0)
+	e.engine.KillFunctions(0)
+}
 
 // Session creates the jobs of one connection. It is immutable, so the jobs use it from any goroutine.
 type Session struct {

@@ -89,7 +89,8 @@ func (j *Job) classify(steps []Step) {
 
 func (j *Job) classifyStep(s *Step) {
 	if s.script == nil {
-		j.exclusive = j.exclusive || s.listing != nil || slices.ContainsFunc(s.Requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
+		j.exclusive = j.exclusive || s.listing != nil || s.onLibraries != nil ||
+			slices.ContainsFunc(s.Requests, func(req commands.KeyRequest) bool { return req.DerivesKeys })
 		return
 	}
 	j.submission.Enter = j.enterHash

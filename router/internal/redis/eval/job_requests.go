@@ -36,6 +36,9 @@ func (j *Job) runStep(s *Step) error {
 	if s.script != nil {
 		return s.script.run(j)
 	}
+	if s.onLibraries != nil {
+		return s.onLibraries(j)
+	}
 	if s.listing != nil {
 		return s.listing.run(j)
 	}

@@ -42,6 +42,13 @@ const (
 	killAfter = 100 * time.Millisecond
 )
 
+// Limits on the libraries of one namespace. Their sources together are one value.
+const (
+	maxLibraries = 128
+	// maxCatalogBytes bounds the sources and the compiled code. The script cache of a router with 768 MiB holds as much.
+	maxCatalogBytes = 8 << 20
+)
+
 // Sizes and limits of the script cache.
 const (
 	// shaLength is the length of a script's name, which is the SHA-1 of its source in hexadecimal.

@@ -138,6 +138,8 @@ type Step struct {
 	script *Call
 	// listing is set for a command on a whole database.
 	listing *queuedListing
+	// onLibraries is set for a step of a LibraryEdit.
+	onLibraries func(*Job) error
 	// Responses has one response for each request once the step has run.
 	Responses []*kvpb.Response
 	// Reply writes the command's reply, given the responses to its requests.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -15,17 +16,17 @@ const errFlushDisabled = "ERR flushing is disabled: start the router with --redi
 	"or use a namespace or a database other than 0"
 
 func runFlushDB(l *listing, w *wire.Writer, args [][]byte) {
-	l.flush(w, args, l.database.Keyspace)
+	l.flush(w, args, flushed{l.database.Prefix(), l.database.Ranges()})
 }
 
 func runFlushAll(l *listing, w *wire.Writer, args [][]byte) {
-	l.flush(w, args, l.database.Namespace)
+	l.flush(w, args, flushed{l.database.Namespace.Prefix(), functionkey.OtherKeys(l.database.Namespace)})
 }
 
-// flushed is the target of FLUSHDB or FLUSHALL: a database or a namespace.
-type flushed interface {
-	Prefix() []byte
-	Ranges() []keyspace.Range
+// flushed is the target of FLUSHDB or FLUSHALL: a database, or a namespace without its libraries.
+type flushed struct {
+	prefix []byte
+	ranges []keyspace.Range
 }
 
 // flush implements FLUSHDB and FLUSHALL. Outside MULTI and scripts it deletes the keys in several requests, and so is
@@ -52,7 +53,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		w.OK()
 		return
 	}
-	if err := l.deleteSpans(what.Prefix(), spans); err != nil {
+	if err := l.deleteSpans(what.prefix, spans); err != nil {
 		// If the connection guarantees the order of its commands, set inDoubt, which keeps all further commands from
 		// running. A request of the failed deletion may still reach a shard, and would delete what those commands
 		// write.
@@ -66,7 +67,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 // permitFlush returns the key ranges to delete, or the error reply. Database 0 of the root namespace also holds the
 // keys of gRPC and HTTP clients, so flushing it needs Config.AllowFlush and an administrator.
 func (l *listing) permitFlush(what flushed) (spans []guard.Span, errText string) {
-	prefix, need := what.Prefix(), access.Write
+	prefix, need := what.prefix, access.Write
 	if len(prefix) == 0 {
 		if !l.conn.server.config.AllowFlush {
 			return nil, errFlushDisabled
@@ -79,7 +80,7 @@ func (l *listing) permitFlush(what flushed) (spans []guard.Span, errText string)
 	if len(prefix) == 0 && !l.database.HasOthers() {
 		return []guard.Span{{}}, ""
 	}
-	for _, r := range what.Ranges() {
+	for _, r := range what.ranges {
 		spans = append(spans, guard.Span(r))
 	}
 	return spans, ""
@@ -89,7 +90,7 @@ func prefixSpan(prefix []byte) guard.Span {
 	return guard.Span{Start: prefix, End: kvpb.PrefixEnd(prefix)}
 }
 
-// deleteSpans deletes all keys with the prefix. If the prefix is empty, it deletes the keys in the spans.
+// deleteSpans deletes the keys in the spans, which all have the prefix.
 func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) (err error) {
 	c := l.conn
 	defer func() { c.caller.Audit("delete_range", prefixSpan(prefix).String(), err) }()
@@ -97,10 +98,9 @@ func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) (err error) {
 		c.tracker.Flush()
 	}
 	ctx, store := guard.Trusted(c.ctx), c.server.config.Store
-	if len(prefix) > 0 {
-		return store.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Prefix: prefix})
+	if len(prefix) == 0 {
+		c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
 	}
-	c.server.config.Log.Warn("deleting all keys for FLUSHALL or FLUSHDB", "client", c.net.RemoteAddr())
 	for _, s := range spans {
 		if err := store.DeleteRange(ctx, &kvpb.DeleteRangeRequest{Start: s.Start, End: s.End}); err != nil {
 			return err

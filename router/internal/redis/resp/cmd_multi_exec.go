@@ -26,6 +26,8 @@ type execution struct {
 	eval.Transaction
 	database *commands.Database // the database in which the next queued command is planned
 	needJob  bool
+	// libraries is nil until a FUNCTION command has been planned.
+	libraries *eval.LibraryEdit
 	// requestBytes is the size of the planned requests.
 	requestBytes int
 	// local is set if a queued command, such as SELECT, may change the connection's state. The EXEC must then finish
@@ -114,6 +116,8 @@ func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 		x.needJob = true
 	case in.cmd.configure != nil:
 		s.Reply = commands.OKUnless(in.cmd.configure(c, in.args))
+	case in.cmd.callsFunction, in.cmd.changesLibraries != nil, in.cmd.readsLibraries != nil:
+		s = x.planFunctionStep(c, in)
 	case in.cmd.runsScript:
 		call, err := c.parseEval(in, x.database)
 		if err != nil {

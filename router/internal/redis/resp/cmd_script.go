@@ -8,12 +8,16 @@ import (
 
 // This file has the commands about scripts. Package eval runs and caches the scripts.
 
+const errNotBusy = "NOTBUSY No scripts in execution right now."
+
 func evalCommands() []command {
 	rows := []command{
 		{Row: commands.Row{Name: "eval", Since: "2.6.0", Summary: "Run a Lua script"}},
 		{Row: commands.Row{Name: "evalsha", Since: "2.6.0", Summary: "Run a stored script"}, bySHA: true},
 		{Row: commands.Row{Name: "eval_ro", Since: "7.0.0", Flags: "readonly ", Summary: "Run a Lua script that only reads"}},
 		{Row: commands.Row{Name: "evalsha_ro", Since: "7.0.0", Flags: "readonly ", Summary: "Run a stored script that only reads"}, bySHA: true},
+		{Row: commands.Row{Name: "fcall", Since: "7.0.0", Summary: "Call a function"}, callsFunction: true},
+		{Row: commands.Row{Name: "fcall_ro", Since: "7.0.0", Flags: "readonly ", Summary: "Call a function that only reads"}, callsFunction: true},
 	}
 	for i := range rows {
 		row := &rows[i]
@@ -31,6 +35,9 @@ func evalCommands() []command {
 
 func runEval(c *conn, cmd *command, q wire.Command) {
 	call, err := c.parseEval(invocation{cmd, q.Args}, c.database)
+	if err == nil && cmd.callsFunction {
+		_, err = c.bind(call)
+	}
 	if err != nil {
 		c.addReply(commands.Refuses(err), q.Bytes)
 		return
@@ -44,10 +51,14 @@ func runEval(c *conn, cmd *command, q wire.Command) {
 	c.addPlan(c.planJob(c.jobs.ScriptJob(call)), q.Bytes)
 }
 
-// parseEval parses an EVAL or EVALSHA, whose script starts in the given database. It returns the call or the error
-// reply.
+// parseEval parses an EVAL, EVALSHA or FCALL, whose script starts in the given database. It returns the call or the
+// error reply.
 func (c *conn) parseEval(in invocation, db *commands.Database) (call *eval.Call, err error) {
-	call, err = c.jobs.ParseCall(eval.Request{
+	parse := (*eval.Session).ParseCall
+	if in.cmd.callsFunction {
+		parse = (*eval.Session).ParseFunctionCall
+	}
+	call, err = parse(c.jobs, eval.Request{
 		Args: in.args, BySHA: in.cmd.bySHA, ReadOnly: in.cmd.HasFlag("readonly"), Database: db, Proto: c.writer.Proto,
 	})
 	if err == nil && c.tracker != nil {
@@ -110,44 +121,6 @@ func scriptCommand() command {
 	}
 }
 
-// functionCommand returns FUNCTION, which answers like a Redis that has no functions loaded. Test harnesses send
-// FUNCTION FLUSH to reset a server.
-func functionCommand() command {
-	subs := []command{
-		{
-			Row: commands.Row{
-				Name: "flush", Arity: -2, Flags: "write noscript", Tips: "request_policy:all_shards response_policy:all_succeeded",
-				Summary: "Do nothing",
-			},
-			local: func(_ *conn, w *wire.Writer, _ [][]byte) { w.OK() },
-		},
-		{
-			Row: commands.Row{
-				Name: "list", Arity: -2, Flags: "noscript", Tips: "nondeterministic_output_order",
-				Summary: "Get an empty list",
-			},
-			local: func(_ *conn, w *wire.Writer, _ [][]byte) { w.Array(0) },
-		},
-		{
-			Row: commands.Row{Name: "help", Arity: 2, Flags: "loading stale", Summary: "List the subcommands"},
-			local: help("FUNCTION",
-				"FLUSH", "Do nothing.", "LIST", "Get an empty list. Functions are not supported: use SCRIPT LOAD and EVALSHA."),
-		},
-	}
-	for i := range subs {
-		sub := &subs[i]
-		sub.Name = "function|" + sub.Name
-		sub.Group = "scripting"
-		sub.Categories = "scripting"
-		sub.Since = "7.0.0"
-		sub.Complexity = "O(1)"
-	}
-	subs[0].Categories = "write scripting"
-	return command{Row: commands.Row{
-		Name: "function", Arity: -2, Group: "scripting", Since: "7.0.0", Complexity: "O(1)", Summary: "Report that there are no functions",
-	}, subs: subs}
-}
-
 func runScriptLoad(c *conn, w *wire.Writer, args [][]byte) {
 	sha, err := c.server.evaluator.Load(c.caller.Owner(), args[2])
 	if err != nil {
@@ -177,7 +150,7 @@ func runScriptFlush(c *conn, w *wire.Writer, args [][]byte) {
 func runScriptKill(c *conn, w *wire.Writer, _ [][]byte) {
 	killed := c.server.evaluator.KillSlow()
 	if !killed {
-		w.Fail("NOTBUSY No scripts in execution right now.")
+		w.Fail(errNotBusy)
 		return
 	}
 	c.caller.Audit("script|kill", "", nil)

@@ -75,8 +75,10 @@ type conn struct {
 	// so the whole batch can share one measurement.
 	quotaWait  guard.Wait
 	quotaDelay quotaDelay // of the command that is being planned
-	slowPart   *load.SlowPart
-	role       connRole
+	// catalogAfter is a moment at which all commands of the batch had arrived. It is zero until one needs the libraries.
+	catalogAfter time.Time
+	slowPart     *load.SlowPart
+	role         connRole
 
 	// The fields below belong to the connection's goroutine.
 	ctx       context.Context

@@ -37,6 +37,7 @@ var largestForms = map[string]string{
 	"": `quit reset multi exec discard unwatch time role dbsize randomkey readonly readwrite asking command flushall flushdb
 		client|id client|getname client|info client|getredir client|trackinginfo client|help command|count command|help config|help
 		acl|whoami acl|users acl|list acl|save acl|help script|flush script|kill script|help function|flush function|help
+		function|dump function|stats function|kill
 		slowlog|len slowlog|reset slowlog|help latency|latest latency|reset latency|help monitor pubsub|numpat pubsub|help
 		lastsave module|list module|help`,
 	"1":                           "select acl|genpass slowlog|get",
@@ -55,7 +56,7 @@ var largestForms = map[string]string{
 	"KEY ifeq VALUE":              "delex",
 	"KEY 1 VALUE":                 "setex psetex",
 	"KEY 0 VALUE":                 "setrange",
-	"REST":                        "ping echo auth keys cluster client|setname acl|getuser script|load",
+	"REST":                        "ping echo auth keys cluster client|setname acl|getuser script|load function|load function|delete function|restore",
 	"yes":                         "client|caching",
 	"notify-keyspace-events REST": "config|set",
 	"on bcast ... prefix #.":      "client|tracking",
@@ -73,7 +74,7 @@ var largestForms = map[string]string{
 	"id 9 ... addr #":        "client|kill",
 	"ann ... ~#":             "acl|setuser",
 	"return(ARGV) 1 a ... #": "eval eval_ro",
-	"SHA 1 a ... #":          "evalsha evalsha_ro",
+	"SHA 1 a ... #":          "evalsha evalsha_ro fcall fcall_ro",
 }
 
 func TestEveryCommandIsChargedForItsLargestForm(t *testing.T) {

@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"time"
+
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
@@ -54,6 +56,7 @@ func (c *conn) executeBatch() {
 		c.yieldToScripts()
 		c.batch.execute(&c.writer)
 	}
+	c.catalogAfter = time.Time{}
 }
 
 // batchRequest is one store request of a command. The field "job" is set if the command runs as a job. The field

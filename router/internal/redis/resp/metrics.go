@@ -47,6 +47,7 @@ func (s *Server) Register(r prometheus.Registerer) {
 			"Blocking commands that took an element while their client left. BLMOVE and XREADGROUP keep it; after others it is lost.",
 			s.waits.abandoned.Load),
 		gauge("pending_scripts", "Scripts that wait or run.", s.runner.Jobs),
+		gauge("library_bytes", "Memory of the libraries of functions that this router has compiled.", s.evaluator.LibraryBytes),
 		gauge("cached_scripts", "Scripts in this router's cache.", s.evaluator.CachedScripts),
 		gauge("clients", "Redis clients that are connected.", func() int64 { return int64(s.Clients()) }),
 		gauge("buffer_bytes", "Bytes that Redis connections have borrowed for pipelines and replies.", s.buffers.Used),

@@ -112,7 +112,7 @@ func New(c Config) (*Server, error) {
 	})
 	s.evaluator = eval.New(eval.Config{
 		Mesh: c.Mesh, Runner: s.runner, Budget: &s.budget, Buffers: &s.buffers, MaxMonitorBytes: maxMonitorBytes,
-		RunTime: c.RunTime, RetryTime: c.RetryTime, RequestTimeout: c.Store.Timeout, Sample: s.sampleInJob,
+		RunTime: c.RunTime, RetryTime: c.RetryTime, RequestTimeout: c.Store.Timeout, Sample: s.sampleInJob, Read: s.readInternal,
 		CacheBytes: caches.Scripts, Account: c.Memory.Scripts, Log: c.Log,
 	})
 	s.tracking = tracking.NewTable(caches.Tracking)

@@ -58,8 +58,12 @@ type command struct {
 	whileSubscribed bool // the command is allowed even on a RESP2 connection with subscriptions
 	// loadsScript is set for a command such as SCRIPT LOAD, whose last argument is a script. Later commands in the
 	// same MULTI may call that script.
-	loadsScript bool
-	bySHA       bool // the command names its script by the SHA-1 instead of the source
+	loadsScript   bool
+	bySHA         bool // the command names its script by the SHA-1 instead of the source
+	callsFunction bool // the command names a function instead of a script
+	// changesLibraries and readsLibraries implement the subcommands of FUNCTION between MULTI and EXEC.
+	changesLibraries eval.LibraryChange
+	readsLibraries   eval.LibraryQuery
 
 	// preview writes the reply that a script gets for a command such as PUBLISH, without running the command. Such a
 	// command cannot be undone, so it really runs only after the script has committed. Any goroutine may call

@@ -38,6 +38,8 @@ type Script struct {
 	NoWrites bool // the shebang has the flag no-writes
 	AllowOOM bool // the shebang has the flag allow-oom
 	Size     int  // the memory that the compiled script takes, in bytes
+	// Function is set for a function of a [Library]. The field proto is then the library's main chunk, and SHA is empty.
+	Function *Function
 	proto    *lua.FunctionProto
 }
 
@@ -54,18 +56,33 @@ func Compile(source []byte) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := s.compile(body, chunkName); err != nil {
+		return nil, notCompiled{redislimit.Of(err).Wrap(Error("ERR Error compiling script (new function): " + err.Error()))}
+	}
+	return s, nil
+}
+
+func (s *Script) compile(body, name string) (err error) {
 	if len(body) > smallSourceBytes {
 		largeCompilation.Lock()
 		defer largeCompilation.Unlock()
 	}
-	s.proto, err = compile(body, chunkName)
+	s.proto, err = compile(body, name)
 	if err != nil {
-		return nil, notCompiled{redislimit.Of(err).Wrap(Error("ERR Error compiling script (new function): " + err.Error()))}
+		return err
 	}
 	m := marker{seen: map[any]bool{}}
 	m.scanCode(s.proto)
 	s.Size = m.bytes
-	return s, nil
+	return nil
+}
+
+// name identifies the script in errors and in the log. It is empty for a library that is being loaded.
+func (s *Script) name() string {
+	if s.Function != nil {
+		return s.Function.Name
+	}
+	return s.SHA
 }
 
 // readShebang parses an optional first line such as "#!lua flags=no-writes", and stores its flags in s. It returns

@@ -20,6 +20,7 @@
 //	what a value costs; how large runs wait      memory.go; large.go
 //	how a run offers to give way                 pace.go
 //	the checks of source code; shebang flags     compile.go
+//	how a library loads; register_function       library.go; library_register.go
 //	redis.call and the other redis functions     lib_redis.go
 //	a function of another library                lib_*.go; its arguments: call.go
 //	conversion between Lua values and RESP       replies.go

@@ -69,6 +69,8 @@ type Request struct {
 	Pacer Pacer
 	// Owner is the user who runs the script, or "" if the cluster has no users.
 	Owner string
+	// registry is set by LoadLibrary.
+	registry *registry
 }
 
 // Engine runs scripts. It is safe for concurrent use.
@@ -76,10 +78,12 @@ type Engine struct {
 	cfg                                   Config
 	errTimeout, errWideTimeout, errMemory error
 	globals, stringMeta                   *lua.LTable
-	states                                sync.Pool
-	largeRuns                             largeRuns
-	memory                                budget.Budget // counts the memory of all running scripts
-	logRate                               *rate.Limiter
+	// loadScope gives a library's main chunk its global variables, and loadAPI is their table "redis".
+	loadScope, loadAPI *lua.LTable
+	states             sync.Pool
+	largeRuns          largeRuns
+	memory             budget.Budget // counts the memory of all running scripts
+	logRate            *rate.Limiter
 
 	mu      sync.Mutex
 	running map[*state]time.Time // when each running script began
@@ -103,6 +107,8 @@ func NewEngine(cfg Config) *Engine {
 	e.memory.Max = maxSmallRuns*smallRunBytes + maxLargeRuns*cfg.MaxBytes
 	e.largeRuns.memory, e.largeRuns.runBytes = e.memory.Join(cfg.Account), int(cfg.MaxBytes)
 	e.stringMeta = stringMetatable(e.globals.RawGetString("string"))
+	globals, api := loadGlobals(e.globals.RawGetString("redis").(*lua.LTable))
+	e.loadScope, e.loadAPI = scopeOf(globals), api
 	e.states.New = func() any { return newState(e) }
 	return e
 }
@@ -196,13 +202,15 @@ func (e *Engine) end(s *state) {
 }
 
 // Kill aborts every script that has been running for at least the given time, and reports whether there was any.
-// Those scripts fail with ErrKilled.
-func (e *Engine) Kill(age time.Duration) (killed bool) {
+// Those scripts fail with ErrKilled. It spares functions.
+func (e *Engine) Kill(age time.Duration) (killed bool) { return e.kill(age, false, ErrKilled) }
+
+func (e *Engine) kill(age time.Duration, ofFunctions bool, cause error) (killed bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for s, began := range e.running {
-		if time.Since(began) >= age {
-			s.stop(ErrKilled)
+		if time.Since(began) >= age && ofFunctions == (s.script.Function != nil) {
+			s.stop(cause)
 			killed = true
 		}
 	}
@@ -211,6 +219,9 @@ func (e *Engine) Kill(age time.Duration) (killed bool) {
 
 // runMain calls the script and encodes its result. Both steps count against the run's limits on time and memory.
 func runMain(c call) int {
+	if c.script.Function != nil || c.req.registry != nil {
+		return runLibrary(c)
+	}
 	c.globals.RawSetString("KEYS", c.stringList(c.req.Keys))
 	c.globals.RawSetString("ARGV", c.stringList(c.req.Args))
 	c.scratch = 0
@@ -236,5 +247,8 @@ func (s *state) describe(thrown lua.LValue) string {
 	} else if message, ok := toString(t.RawGetString("err")); ok {
 		text = message
 	}
-	return fmt.Sprintf("%s script: %s, on @%s.", cString(text), s.script.SHA, cmp.Or(s.thrownAt, chunkName+":1"))
+	if s.req.registry != nil {
+		return cString(text)
+	}
+	return fmt.Sprintf("%s script: %s, on @%s.", cString(text), s.script.name(), cmp.Or(s.thrownAt, s.script.proto.SourceName+":1"))
 }

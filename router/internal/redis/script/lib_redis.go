@@ -131,7 +131,9 @@ func redisLog(c call) int {
 	c.insist(ok, "First argument must be a number (log level).")
 	c.insist(n >= 0 && n < float64(len(levels)), "Invalid debug level.")
 	logger, level := c.engine.cfg.Log, levels[int(n)]
-	if !logger.Enabled(c.ctx, level) || !c.engine.logRate.Allow() {
+	// A library's main chunk runs again for each call, and would repeat its lines.
+	repeated := c.callbacks != nil && c.script.Function != nil
+	if repeated || !logger.Enabled(c.ctx, level) || !c.engine.logRate.Allow() {
 		return 0
 	}
 	var line []byte
@@ -140,7 +142,7 @@ func redisLog(c call) int {
 			line = append(append(line, word[:min(len(word), maxLogLineBytes-len(line))]...), ' ')
 		}
 	}
-	logger.Log(c.ctx, level, "message from a script", "sha", c.script.SHA, "text", strings.TrimSuffix(string(line), " "))
+	logger.Log(c.ctx, level, "message from a script", "sha", c.script.name(), "text", strings.TrimSuffix(string(line), " "))
 	return 0
 }
 

@@ -57,6 +57,13 @@ const (
 	smallSourceBytes = 8 << 10
 )
 
+// These limits apply to the main chunk of a library.
+const (
+	maxLoadSteps     = 1 << 20 // about a tenth of a second
+	maxRegistryBytes = 1 << 20
+	registeredBytes  = 256 // the memory of a registered function, without its name and description
+)
+
 // These limits apply to the Lua stacks of a running script.
 const (
 	maxCallDepth   = 1024 // nested calls in one Lua thread; all frames are allocated at once

@@ -20,6 +20,7 @@ func (s *state) step(steps int) {
 }
 
 func (s *state) pace() {
+	s.limitLoad()
 	s.steps = 0
 	if s.req.Pacer == nil {
 		return

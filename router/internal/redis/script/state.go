@@ -32,6 +32,7 @@ import (
 type state struct {
 	engine      *Engine
 	globals     *lua.LTable
+	callScope   *lua.LTable // gives the functions of a library the global variables of scripts
 	enter, main *lua.LFunction
 	// threads[n] is the Lua thread that runs code nested in n pcalls. Each level has its own thread because of how
 	// gopher-lua handles an error: it detaches all closures of the thread from their captured variables (upvalues).
@@ -55,6 +56,9 @@ type run struct {
 	req    Request
 	reply  []byte
 	memory
+
+	// callbacks receives the closures that a library registers. It is nil unless its main chunk is running.
+	callbacks *lua.LTable
 
 	proto  int // the RESP version that redis.setresp has set
 	json   jsonOptions
@@ -115,6 +119,7 @@ func newState(e *Engine) *state {
 	}
 	s.globals.RawSetString("_G", s.globals)
 	s.globals.Metatable = library(functions{"__index": missingGlobal})
+	s.callScope = scopeOf(s.globals)
 	onError := s.onError
 	s.enter = native("pcall", func(c call) int {
 		c.Panic = onError // Install this package's error handler again, because gopher-lua's PCall has just replaced it.

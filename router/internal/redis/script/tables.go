@@ -50,7 +50,9 @@ func element(t *lua.LTable, i int) lua.LValue {
 	return rawGet(t, lua.LNumber(i))
 }
 
-func (c call) writable(t *lua.LTable) bool { return t.Metatable != readOnly && t != c.globals }
+func (c call) writable(t *lua.LTable) bool {
+	return t.Metatable != readOnly && t != c.globals && t != c.engine.loadAPI
+}
 
 const readOnlyMessage = "Attempt to modify a readonly table"
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -149,7 +150,7 @@ func (t *Table) stripeOf(key []byte) *Moment { return &t.recent[maphash.Bytes(t.
 // addForPrefixes creates an Entry for a changed key in each client that tracks a prefix of the key. As in Redis, a
 // prefix applies to every database, so the key is matched as if it were in database 0.
 func (t *Table) addForPrefixes(key []byte) {
-	if len(t.lengths) == 0 {
+	if len(t.lengths) == 0 || functionkey.Is(key) {
 		return
 	}
 	name := keyspace.InDatabase0(key)

@@ -90,6 +90,15 @@ func TestPrefixesTakeAtMostHalfOfTheTable(t *testing.T) {
 	}
 }
 
+func TestNoPrefixMatchesTheLibrariesOfFunctions(t *testing.T) {
+	table := newTable(1 << 20)
+	c := table.NewClient("", true)
+	c.AddPrefixes([]string{""})
+	change(table, []byte("__db:__functions__"))
+	change(table, []byte("a"))
+	expect(t, c, "a")
+}
+
 func TestPrefixesAreFlushedAgainWhileChangesAreMissing(t *testing.T) {
 	table := newTable(1 << 20)
 	plain, broadcast := table.NewClient("", false), table.NewClient("", true)

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/parts"
 	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // DeleteRange deletes keys shard by shard, in steps. It reports its progress with a token, with which
@@ -38,7 +39,12 @@ func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, r
 	if d != nil {
 		return kvpb.Error(d)
 	}
-	sweep := &deletion{scanner: s, ctx: ctx, report: report, request: r, end: end, progress: parts.NewDeletion(parts.HashesOf(r.Prefix), start)}
+	hashes := parts.HashesOf(r.Prefix)
+	// Bounds within one hash tag need only one shard. A token or session may come from a router that visits them all.
+	if len(r.Prefix) == 0 && checkpoint == nil && r.Session == nil {
+		hashes = partition.OfKeys(start, end)
+	}
+	sweep := &deletion{scanner: s, ctx: ctx, report: report, request: r, end: end, progress: parts.NewDeletion(hashes, start)}
 	if checkpoint != nil {
 		sweep.progress.Resume(*checkpoint)
 	}
