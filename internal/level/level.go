@@ -77,6 +77,10 @@ const (
 	TimeJumps Level = 14
 	// Ranges lets a client's transaction compare a range of keys, which a prepared part then locks against writes.
 	Ranges Level = 14
+	// Functions lets a namespace keep libraries of Redis functions.
+	Functions Level = 14
+	// ElementSizes lets the approximate trim of a stream, and the scan of a small collection, heed the size of elements.
+	ElementSizes Level = 14
 	// WholeCommits lets a shard's history say where each commit ends, and keep the values that a watch needs.
 	WholeCommits Level = 14
 	// Bitmaps lets edits extend a string to 512 MiB, without storing its gaps.

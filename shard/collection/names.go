@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -18,6 +19,8 @@ const (
 	// oneStepElements is the collection size, in elements, up to which a scan ignores COUNT, as Redis does. The scan
 	// then returns the whole collection in one call, unless that exceeds maxStepBytes.
 	oneStepElements = 128
+	// oneStepBytes is the longest name or value in such a collection, from level.ElementSizes on (C43).
+	oneStepBytes = 64
 	// One call of HSCAN, SSCAN or ZSCAN stops after this many bytes or entries, whatever COUNT the client has given.
 	maxStepBytes   = 1 << 20
 	maxStepEntries = 1 << 14
@@ -62,7 +65,7 @@ func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(
 	if cursor >= 1<<nameHashBits {
 		return 0
 	}
-	if total <= oneStepElements {
+	if count < total && total <= oneStepElements && !c.hasLongElement(0, total, len(prefix)+nameHashBytes) {
 		count = total
 	}
 	count = min(max(count, 1), maxStepEntries)
@@ -82,4 +85,23 @@ func (c *call) scanNames(prefix string, total, cursor, count uint64, visit func(
 		last = hash
 	}
 	return 0
+}
+
+// hasLongElement reports whether a name or a value at the ranks [from, to) exceeds oneStepBytes. The names start at
+// nameOffset in their keys.
+func (c *call) hasLongElement(from, to uint64, nameOffset int) bool {
+	if c.level < level.ElementSizes {
+		return false
+	}
+	for e := range c.tree.Ascend(from, to) {
+		valueBytes := 0
+		if c.typ == Hash {
+			_, numberBytes := insertionOf(e)
+			valueBytes = e.Size() - numberBytes
+		}
+		if max(e.KeySize()-nameOffset, valueBytes) > oneStepBytes {
+			return true
+		}
+	}
+	return false
 }

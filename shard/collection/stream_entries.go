@@ -3,13 +3,15 @@ package collection
 import (
 	"math"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
 const (
-	// trimStep applies to approximate trimming ("~"), which removes entries only in multiples of this number. That
-	// imitates Redis, which removes whole blocks of this many entries.
-	trimStep = 100
+	// Approximate trimming ("~") imitates Redis, which removes only whole blocks of entries. A block is full at either
+	// of these limits.
+	blockEntries = 100
+	blockBytes   = 4 << 10
 
 	// One XRead or XReadGroup returns at most this many entries and bytes, but at least one entry. Truncating is
 	// harmless, because the client reads again anyway. If a large reply were refused instead, the client would never
@@ -78,14 +80,24 @@ func (s stream) trim(op *Op) (removed uint64) {
 	if limit := uint64(op.Int(2)); limit > 0 {
 		removed = min(removed, limit)
 	}
-	if op.Has(XRoughly) && removed < s.length() {
-		removed -= removed % trimStep
+	if op.Has(XRoughly) && removed > 0 && removed < s.length() {
+		removed -= removed % s.trimStep()
 	}
 	if removed > 0 {
 		s.tree.Remove(0, removed)
 		s.counters[streamLength] -= removed
 	}
 	return removed
+}
+
+// trimStep returns how many entries make a block (C43). It judges by the newest entry, whose leaf XAdd has at hand.
+// Measuring the oldest entries would cost further reads, also in the many ops that remove nothing.
+func (s stream) trimStep() uint64 {
+	if s.level < level.ElementSizes {
+		return blockEntries
+	}
+	size := s.tree.At(s.length() - 1).Size()
+	return uint64(min(max(blockBytes/max(size, 1), 1), blockEntries))
 }
 
 func streamDelete(c *call, op *Op) error {

@@ -25,7 +25,7 @@ func (s stream) groups() ranks { return s.under([]byte{groupTag}) }
 // replyCounters writes a stream's counters for XINFO STREAM. The fields that describe Redis's radix tree are
 // estimated from the stream's length, because no reply may depend on the shape of our B+tree (C5).
 func (s stream) replyCounters() {
-	nodes := (s.length() + trimStep - 1) / trimStep
+	nodes := (s.length() + blockEntries - 1) / blockEntries
 	s.field("length").Count(s.length())
 	s.field("radix-tree-keys").Count(nodes)
 	s.field("radix-tree-nodes").Count(nodes + 1)

@@ -170,7 +170,7 @@ func zsetRandom(c *call, op *Op) error {
 func zsetScan(c *call, op *Op) error {
 	z := c.zset()
 	var entries []tree.Entry
-	if z.len() <= oneStepElements && op.Int(0) == 0 {
+	if z.len() <= oneStepElements && op.Int(0) == 0 && !c.hasLongElement(z.names(), z.tree.Len(), len(byScore)+scoreBytes) {
 		entries = slices.Collect(z.tree.Ascend(z.names(), z.tree.Len()))
 	}
 	var keys [][]byte
