@@ -245,3 +245,10 @@ func TestAWriteThatReturnsAValueIsAHitOrAMiss(t *testing.T) {
 		}
 	}
 }
+
+func TestInfoShowsMemoryAsAShareOfItsPeak(t *testing.T) {
+	got := serveTenants(t, true).dial("root").Do("info", "memory")
+	if !strings.Contains(got, "used_memory_peak_perc:100.00%\r") {
+		t.Errorf("the first sample is not the peak: %s", got)
+	}
+}

@@ -34,7 +34,9 @@ func (c *conn) infoMemory(named bool) []string {
 	}
 	size("used_memory", used)
 	size("used_memory_rss", resident)
-	size("used_memory_peak", c.meter.notePeak(used))
+	peak := c.meter.notePeak(used)
+	size("used_memory_peak", peak)
+	rows = append(rows, "used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(peak, 1))))
 	size("maxmemory", quota.GetStorageBytes())
 	return append(rows, "maxmemory_policy", access.EvictionName(quota.GetEviction()),
 		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.evaluator.CachedScripts()))
