@@ -9,8 +9,9 @@ import (
 // decoder reads a value, and passes its elements to "out".
 type decoder struct {
 	reader
-	format format
-	out    elementSink
+	format    format
+	out       elementSink
+	templates templates
 }
 
 // elementSink takes decoded elements. [pieceWriter] documents its methods.
@@ -55,29 +56,31 @@ var layouts = map[format]struct {
 	typ  collection.Type
 	read func(*decoder)
 }{
-	plainList:        {collection.List, (*decoder).strings},
-	listZiplist:      {collection.List, func(d *decoder) { d.items(d.ziplist()) }},
-	listOfZiplists:   {collection.List, (*decoder).ziplistNodes},
-	listOfListpacks:  {collection.List, (*decoder).listpackNodes},
-	plainSet:         {collection.Set, (*decoder).strings},
-	setIntset:        {collection.Set, func(d *decoder) { d.items(d.intset()) }},
-	setListpack:      {collection.Set, func(d *decoder) { d.items(d.listpack()) }},
-	zsetOfTexts:      {collection.SortedSet, (*decoder).scoredMembers},
-	zsetOfDoubles:    {collection.SortedSet, (*decoder).scoredMembers},
-	zsetZiplist:      {collection.SortedSet, func(d *decoder) { d.pairs(d.ziplist()) }},
-	zsetListpack:     {collection.SortedSet, func(d *decoder) { d.pairs(d.listpack()) }},
-	plainHash:        {collection.Hash, (*decoder).fields},
-	hashZipmap:       {collection.Hash, func(d *decoder) { d.pairs(d.zipmap()) }},
-	hashZiplist:      {collection.Hash, func(d *decoder) { d.pairs(d.ziplist()) }},
-	hashListpack:     {collection.Hash, func(d *decoder) { d.pairs(d.listpack()) }},
-	hashExpiry:       {collection.Hash, (*decoder).expiringFields},
-	hashExpiryPacked: {collection.Hash, (*decoder).packedExpiringFields},
-	valkeyHashExpiry: {collection.Hash, (*decoder).valkeyExpiringFields},
-	plainStream:      {collection.Stream, (*decoder).stream},
-	streamCounters:   {collection.Stream, (*decoder).stream},
-	streamActivity:   {collection.Stream, (*decoder).stream},
-	streamProducers:  {collection.Stream, (*decoder).stream},
-	streamReleased:   {collection.Stream, (*decoder).stream},
+	plainList:            {collection.List, (*decoder).strings},
+	listZiplist:          {collection.List, func(d *decoder) { d.items(d.ziplist()) }},
+	listOfZiplists:       {collection.List, (*decoder).ziplistNodes},
+	listOfListpacks:      {collection.List, (*decoder).listpackNodes},
+	plainSet:             {collection.Set, (*decoder).strings},
+	setIntset:            {collection.Set, func(d *decoder) { d.items(d.intset()) }},
+	setListpack:          {collection.Set, func(d *decoder) { d.items(d.listpack()) }},
+	zsetOfTexts:          {collection.SortedSet, (*decoder).scoredMembers},
+	zsetOfDoubles:        {collection.SortedSet, (*decoder).scoredMembers},
+	zsetZiplist:          {collection.SortedSet, func(d *decoder) { d.pairs(d.ziplist()) }},
+	zsetListpack:         {collection.SortedSet, func(d *decoder) { d.pairs(d.listpack()) }},
+	plainHash:            {collection.Hash, (*decoder).fields},
+	hashZipmap:           {collection.Hash, func(d *decoder) { d.pairs(d.zipmap()) }},
+	hashZiplist:          {collection.Hash, func(d *decoder) { d.pairs(d.ziplist()) }},
+	hashListpack:         {collection.Hash, func(d *decoder) { d.pairs(d.listpack()) }},
+	hashExpiry:           {collection.Hash, (*decoder).expiringFields},
+	hashExpiryPacked:     {collection.Hash, (*decoder).packedExpiringFields},
+	valkeyHashExpiry:     {collection.Hash, (*decoder).valkeyExpiringFields},
+	templateValues:       {collection.Hash, (*decoder).templateValues},
+	templateValuesPacked: {collection.Hash, (*decoder).packedTemplateValues},
+	plainStream:          {collection.Stream, (*decoder).stream},
+	streamCounters:       {collection.Stream, (*decoder).stream},
+	streamActivity:       {collection.Stream, (*decoder).stream},
+	streamProducers:      {collection.Stream, (*decoder).stream},
+	streamReleased:       {collection.Stream, (*decoder).stream},
 }
 
 func (d *decoder) strings() {

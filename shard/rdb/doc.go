@@ -19,6 +19,7 @@
 //	which format is written, and how         encode.go, encode_stream.go
 //	lengths and strings; their compression   reader.go; lzf.go
 //	the records of a file; its start and end file.go; file_frame.go
+//	the hash templates of a file             file_templates.go
 //	how a file is buffered and skipped       reader_file.go
 //	listpacks; ziplists and intsets          packed_listpack.go; packed.go
 //	how elements become pieces; their order  value.go; order.go

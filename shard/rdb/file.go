@@ -14,8 +14,10 @@ import (
 // File reads an RDB file: a signature, records, and a checksum. A record starts with an opcode, or with the format of a
 // key's value. It does not state its size, so a record of an unknown kind makes the rest of the file unreadable.
 //
-// File holds one string at a time, and the consumers and pending entries of one consumer group. The checksum comes
-// last, so nothing that was read can be trusted until [File.Entries] has ended without an error.
+// Servers give each new layout a new number, so a file of a newer version is read for as long as its records are known.
+//
+// File holds one string at a time, the hash templates, and the consumers and pending entries of one consumer group. The
+// checksum comes last, so nothing that was read can be trusted until [File.Entries] has ended without an error.
 //
 // The text of an error about the file continues a sentence that starts with the file's name.
 type File struct {
@@ -23,8 +25,13 @@ type File struct {
 	RedisRelease, ValkeyRelease string
 	// Verified is set at the end if the file has a checksum.
 	Verified bool
+	// NewerVersion is the file's signature, such as REDIS0016, if that is newer than this package.
+	NewerVersion string
+	// HasKeyMetadata says that data which modules have attached to ordinary keys was skipped.
+	HasKeyMetadata bool
 
-	d        decoder
+	d decoder
+	// version is below valkey9 for every file of Redis, and for none of Valkey.
 	version  uint16
 	database int
 	// unread is set while the decoder stands before a key's value.
@@ -53,6 +60,7 @@ type Entry struct {
 	Kind EntryKind
 	// Name is that of a key or a library, and Module that of a module's type.
 	Name, Module string
+	Source       []byte // of a library
 	Database     int
 	Type         collection.Type
 	// ExpiryMs counts from 1970, and is zero for never.
@@ -61,7 +69,11 @@ type Entry struct {
 
 // These are the opcodes of records.
 const (
-	opSlotImport    = 243 // in Valkey; Redis uses the number for a module's metadata on a key
+	opMemoryAge     = 107 // in Redis Enterprise
+	opSlotNumber    = 121 // in Redis Enterprise
+	opTemplate      = 242 // in Redis
+	opKeyMetadata   = 243 // in Redis
+	opSlotImport    = 243 // in Valkey
 	opSlotSizes     = 244
 	opLibrary       = 245
 	opModuleData    = 247
@@ -108,6 +120,9 @@ func (f *File) explain() error {
 	if err := f.d.err; !errors.Is(err, errMalformed) && !errors.Is(err, ErrTooLarge) {
 		return err
 	}
+	if f.NewerVersion != "" {
+		return undecodable("is damaged before byte %d, or its newer version (%s) has changed a record", f.d.offset(), f.NewerVersion)
+	}
 	return undecodable("is damaged before byte %d: copy it again", f.d.offset())
 }
 
@@ -138,18 +153,41 @@ func (f *File) next() (e Entry, found bool) {
 		case opModuleData:
 			return Entry{Kind: ModuleData, Module: d.skipModuleValue()}, true
 		case opLibrary:
-			if match := libraryName.FindSubmatch(d.string()); match != nil {
+			e = Entry{Kind: Library, Source: d.string()}
+			if match := libraryName.FindSubmatch(e.Source); match != nil {
 				e.Name = string(match[1])
 			}
-			return Entry{Kind: Library, Name: e.Name}, true
+			return e, true
 		case opEnd:
 			f.readFooter()
 			return Entry{}, false
 		default:
-			return f.readKey(format(op), e.ExpiryMs), true
+			if f.version >= valkey9 || !f.readRecordOfRedis(op) {
+				return f.readKey(format(op), e.ExpiryMs), true
+			}
 		}
 	}
 	return Entry{}, false
+}
+
+// readRecordOfRedis reads a record whose opcode Valkey lacks, or uses otherwise. It reports whether it knows the opcode.
+func (f *File) readRecordOfRedis(op uint64) bool {
+	const classBytes = 4
+	switch d := &f.d; op {
+	case opMemoryAge, opSlotNumber:
+		d.skipLengths(1)
+	case opTemplate:
+		d.defineTemplate()
+	case opKeyMetadata:
+		for range d.counted {
+			d.skip(classBytes)
+			d.skipModuleItems()
+			f.HasKeyMetadata = true
+		}
+	default:
+		return false
+	}
+	return true
 }
 
 func (f *File) noteField(name string, value []byte) {
@@ -178,7 +216,7 @@ func (f *File) readKey(of format, expiryMs int64) Entry {
 		e.Kind, e.Name, e.Module = ModuleKey, string(d.string()), d.skipModuleValue()
 	case of == sparseArray && !of.isAmbiguous(f.version):
 		d.fail(undecodable("has the array %.80q, which cannot be skipped", d.string()))
-	case of == opSlotImport && f.version == valkey9:
+	case of == opSlotImport:
 		d.fail(errors.New("was saved while slots moved to its node, and has only some of their keys: save it again after the move"))
 	default:
 		d.fail(undecodable("has a record of the unknown type %d at byte %d, so it is damaged or of a newer server", of, d.offset()-1))
@@ -232,15 +270,21 @@ func (p *elementPasser) add(words ...[]byte) {
 
 func (*elementPasser) reserveWords(int) {}
 
-// skipModuleValue returns the name of the value's type. A module writes a series of tagged numbers and strings, after
-// an ID that holds the name as nine letters of six bits.
+// skipModuleValue returns the name of the value's type. The value begins with an ID that holds the name as nine
+// letters of six bits.
 func (r *reader) skipModuleValue() string {
 	const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
-	const end, signed, unsigned, float, double, text = 0, 1, 2, 3, 4, 5
 	id, name := r.length(), make([]byte, 9)
 	for i := range name {
 		name[i] = letters[id<<(6*i)>>58]
 	}
+	r.skipModuleItems()
+	return string(name)
+}
+
+// skipModuleItems skips the series of tagged numbers and strings that a module has written.
+func (r *reader) skipModuleItems() {
+	const end, signed, unsigned, float, double, text = 0, 1, 2, 3, 4, 5
 	for tag := r.length(); tag != end; tag = r.length() {
 		switch tag {
 		case signed, unsigned:
@@ -255,5 +299,4 @@ func (r *reader) skipModuleValue() string {
 			r.fail(errMalformed)
 		}
 	}
-	return string(name)
 }

@@ -21,10 +21,11 @@ func undecodable(format string, args ...any) error {
 
 var (
 	errTruncated  = errors.New("is truncated, or has a damaged length: copy it again")
-	errAppendOnly = errors.New("is an append-only file, not an RDB file: start a server on it, and import from that server")
+	errAppendOnly = errors.New("is an append-only file, not an RDB file: import from its server, or start one on a copy with --appendonly yes")
 )
 
-const signatureBytes = 9
+// SignatureBytes is the length of the text with which a file begins.
+const SignatureBytes = 9
 
 var signature = regexp.MustCompile(`^(REDIS|VALKEY)(\d+)$`)
 
@@ -36,44 +37,47 @@ var otherFiles = map[string]error{
 	"BZh":              errors.New("is compressed with bzip2: unpack it first"),
 	"\x04\x22\x4d\x18": errors.New("is compressed with lz4: unpack it first"),
 	"PK\x03\x04":       errors.New("is a zip archive: unpack it first"),
+	"VCS":              UndecodableError("is compressed by Valkey: save it again after CONFIG SET rdbcompression yes"),
 	"*":                errAppendOnly,
 	"#TS:":             errAppendOnly,
 	"file ":            errAppendOnly, // its manifest
 }
 
-func (f *File) readSignature() {
-	d := &f.d
-	start := d.bytes(min(signatureBytes, d.remaining()))
+// CheckSignature returns the error that a [File] would return for the first SignatureBytes of a file, or for all bytes
+// of a shorter one.
+func CheckSignature(start []byte) error {
 	for prefix, err := range otherFiles {
 		if bytes.HasPrefix(start, []byte(prefix)) {
-			d.fail(err)
+			return err
 		}
 	}
-	match := signature.FindSubmatch(start)
-	if match == nil {
-		d.fail(errors.New("is not an RDB file: redis-cli --rdb FILE makes one"))
-		return
+	switch {
+	case len(start) == 0:
+		return errors.New("is empty: check the command that has written it")
+	case !signature.Match(start):
+		return errors.New("is not an RDB file: redis-cli --rdb FILE makes one")
+	case len(start) < SignatureBytes:
+		return errTruncated
 	}
-	version, _ := strconv.Atoi(string(match[2])) // it has at most four digits
-	f.version = uint16(version)
-	switch ofValkey := string(match[1]) == "VALKEY"; {
-	case len(start) < signatureBytes:
-		d.fail(errTruncated)
-	case ofValkey && version != valkey9, !ofValkey && version > redis88:
-		if hasAppendOnlyField(d.bytes(min(firstFieldsBytes, d.remaining()))) {
-			d.fail(errAppendOnly)
-		}
-		d.fail(undecodable("is of a newer version (%s) than those of Redis 8.8 and Valkey 9.1", start))
-	}
+	return nil
 }
 
-// firstFieldsBytes covers the fields with which a server begins a file.
-const firstFieldsBytes = 512
-
-// hasAppendOnlyField recognizes the base of an append-only file without decoding it. A server would load it, and miss the
-// writes that follow.
-func hasAppendOnlyField(start []byte) bool {
-	return bytes.Contains(start, []byte("\x0caof-preamble\xc0\x01")) || bytes.Contains(start, []byte("\x08aof-base\xc0\x01"))
+func (f *File) readSignature() {
+	start := f.d.bytes(min(SignatureBytes, f.d.remaining()))
+	if err := CheckSignature(start); err != nil {
+		f.d.fail(err)
+		return
+	}
+	match := signature.FindSubmatch(start)
+	version, _ := strconv.Atoi(string(match[2])) // it has at most four digits
+	newest := redis810
+	f.version = uint16(min(version, newest))
+	if string(match[1]) == "VALKEY" {
+		newest, f.version = valkey9, valkey9
+	}
+	if version > newest {
+		f.NewerVersion = string(start)
+	}
 }
 
 // extendSum adds what the decoder has passed to the checksum. It reads these bytes again, because the decoder jumps.

@@ -61,7 +61,7 @@ func TestAFileWithAMissingOrChangedByteIsRefused(t *testing.T) {
 			t.Fatalf("%q: %v", file, err)
 		}
 		for i := range file {
-			if err := readFile(file[:i], ignore); err == nil || (i >= signatureBytes && !errors.Is(err, errTruncated)) {
+			if err := readFile(file[:i], ignore); err == nil || (i >= SignatureBytes && !errors.Is(err, errTruncated)) {
 				t.Fatalf("%d bytes of %q: %v", i, file, err)
 			}
 			changed := bytes.Clone(file)
@@ -119,6 +119,74 @@ func TestAHugeKeyOfAFileIsNotHeldInMemory(t *testing.T) {
 		})
 		if err != nil || seen <= elements || grown > 8*windowBytes {
 			t.Errorf("%d elements took %d KiB: %v", seen, grown>>10, err)
+		}
+	}
+}
+
+// sealed ends a file with its checksum.
+func sealed(records string) []byte {
+	b := []byte(records + "\xff")
+	return binary.LittleEndian.AppendUint64(b, checksum(b))
+}
+
+const (
+	template7 = "\xf2\x07\x02\x01a\x02bb"
+	// These hashes have the values x and y for that template.
+	packedOfTemplate7 = "\x1e\x01p" + "\x0f\x0f\x00\x00\x00\x03\x00" + "\x07\x01\x81x\x02\x81y\x02\xff"
+	plainOfTemplate7  = "\x20\x01q" + "\x07\x01x\x01y"
+	stringKey         = "\x00\x01k\x01v"
+)
+
+func TestAFileIsReadForAsLongAsItsRecordsAreKnown(t *testing.T) {
+	const metadata = "\xf3\x02" + "abcd\x02\x09\x05\x02hi\x00" + "efgh\x00"
+	for records, want := range map[string]string{
+		"REDIS0015" + template7 + packedOfTemplate7 + plainOfTemplate7: "[a x][bb y][a x][bb y]",
+		"REDIS0015" + packedOfTemplate7:                                "is damaged",
+		"REDIS0015" + plainOfTemplate7:                                 "is damaged",
+		"REDIS0015" + template7 + template7:                            "is damaged",
+		"REDIS0015\xf2\x07\x00":                                        "is damaged",
+		"REDIS0015\xf2\x07\x01\x01a" + packedOfTemplate7:               "[a x]is damaged",
+		"REDIS0015\xf2\x07\x03\x01a\x01b\x01c" + packedOfTemplate7:     "[a x][b y]is damaged",
+		"REDIS0012\x6b\x40\x43\x79\x05" + stringKey:                    "[v]",
+		"REDIS0013" + metadata + stringKey:                             "[v]",
+		"REDIS0016" + stringKey:                                        "[v]",
+		"REDIS0016" + stringKey + "\x21":                               "[v]has a record of the unknown type 33",
+		"REDIS0080\x16":                                                "has a record of the unknown type 22",
+		"REDIS0016\xfa\x08aof-base\xc0\x01":                            "is an append-only file",
+		"VALKEY081" + stringKey:                                        "[v]",
+		"VALKEY081" + template7:                                        "has a record of the unknown type 242",
+		"VALKEY081\x18":                                                "has a record of the unknown type 24",
+		"VALKEY081" + metadata:                                         "was saved while slots moved",
+		"VCS\x01\x01\x00\x01\x04\x22\x4d\x18":                          "is compressed by Valkey",
+	} {
+		var got strings.Builder
+		err := readFile(sealed(records), func(e collection.Element) error {
+			fmt.Fprintf(&got, "%s", e)
+			return nil
+		})
+		if err != nil {
+			got.WriteString(err.Error())
+		}
+		if !strings.HasPrefix(got.String(), want) || (strings.HasSuffix(want, "]") && got.String() != want) {
+			t.Errorf("%q gives %s, want %s", records, &got, want)
+		}
+	}
+}
+
+func TestHashesWithTemplatesCanBeSkippedAndAreCoveredByTheChecksum(t *testing.T) {
+	file := sealed("REDIS0016" + template7 + packedOfTemplate7 + plainOfTemplate7 + stringKey)
+	f, names := NewFile(bytes.NewReader(file), int64(len(file))), ""
+	for e, err := range f.Entries() {
+		names += fmt.Sprint(e.Name, err)
+	}
+	if names != "p<nil>q<nil>k<nil>" || !f.Verified || f.NewerVersion != "REDIS0016" {
+		t.Errorf("%q, %+v", names, f)
+	}
+	for i := range file {
+		changed := bytes.Clone(file)
+		changed[i] ^= 1 << (i % 8)
+		if readFile(changed, ignore) == nil || readFile(file[:i], ignore) == nil {
+			t.Errorf("the file is accepted with a change of byte %d, or with an end there", i)
 		}
 	}
 }

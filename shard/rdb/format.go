@@ -41,6 +41,9 @@ const (
 	// streamReleased extends the format streamProducers with pending entries that have no consumer. Redis's XNACK
 	// command creates such entries.
 	streamReleased format = 27
+	// Only a file has the next two formats, because they refer to its templates.
+	templateValuesPacked format = 30
+	templateValues       format = 32
 )
 
 // Decode refuses these formats by name.
@@ -53,13 +56,14 @@ const (
 
 // These are the RDB versions in the footer of a payload. Each is named after the first release that reads it.
 const (
-	redis26 = 6 // the first release with RESTORE
-	redis50 = 9
-	redis70 = 10
-	redis72 = 11
-	redis74 = 12
-	redis88 = 14
-	valkey9 = 80
+	redis26  = 6 // the first release with RESTORE
+	redis50  = 9
+	redis70  = 10
+	redis72  = 11
+	redis74  = 12
+	redis88  = 14
+	redis810 = 15
+	valkey9  = 80
 )
 
 // In the format zsetOfTexts, these values of the length byte stand for special scores, and no text follows.

@@ -31,6 +31,8 @@ const (
 const (
 	// MaxFileString bounds a string that a File reads, which may be a packed node with several elements.
 	MaxFileString = 32 << 20
+	// maxTemplateBytes bounds the memory of a file's hash templates. That suffices for 500,000 with ten names each.
+	maxTemplateBytes = 256 << 20
 	// windowBytes is how much a File reads at once.
 	windowBytes = 256 << 10
 )
