@@ -259,6 +259,7 @@ lint-reference: build $(BUF)
 
 reference: build $(BUF) ## Generate the pages on flags, settings, metrics, health and gRPC in docs/reference.
 	MIRUVOR_BIN="$(CURDIR)/bin" BUF="$(BUF)" E2E_UPDATE=1 $(GO) test -count=1 -run '^TestReference' ./tools/lab/e2e
+	E2E_UPDATE=1 $(GO) test -count=1 -run '^TestTheImporterListsTheServedCommands$$' ./router/internal/redis/resp
 
 interfaces: build ## Add new verbs, flags, settings, routes, Redis commands and metrics to the list that lint protects.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_UPDATE=1 $(GO) test -count=1 -run ListedInterfaces ./tools/lab/e2e

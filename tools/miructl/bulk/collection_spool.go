@@ -65,6 +65,9 @@ func (s *Spool) Close() {
 // ReadAt implements io.ReaderAt.
 func (s *Spool) ReadAt(b []byte, at int64) (int, error) { return s.file.ReadAt(b, at) }
 
+// File returns the file, which still belongs to the Spool.
+func (s *Spool) File() *os.File { return s.file }
+
 const lengthBytes = 4
 
 // AddPiece appends a chunk of a collection's elements to the file, with a length prefix.

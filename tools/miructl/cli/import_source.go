@@ -19,15 +19,18 @@ func newImportRedis(e *env) *cobra.Command {
 		Use:   "redis {HOST:PORT | --rdb FILE}",
 		Short: "Copy the keys of a Redis server or an RDB file",
 		Long: `Copy all databases of Redis into the root or a namespace: strings, hashes, sets, sorted
-sets, lists, and streams with their consumer groups, all with their expiries. Of a Redis Cluster
-only the named master is read. miructl decodes the RDB files of Redis up to 8.8 and Valkey up to
-9.1. A newer file, or one with arrays, needs --redis-server, and memory for all its data.` + importHelp,
+sets, lists, and streams with their consumer groups, all with their expiries, and the libraries of
+functions. Of a Redis Cluster only the named master is read. --dry-run also names the commands
+that the server's clients have called, and that Miruvor lacks.
+
+An RDB file may be gzipped, or come from a pipe. A file with a record that miructl does not know,
+such as an array, needs --redis-server, and memory for all its data.` + importHelp,
 		Args: cobra.MaximumNArgs(1),
 	}
 	run, source := newImportRun(e, cmd), addServerFlags(cmd, "source")
 	var path, server string
 	var database importer.Database
-	cmd.Flags().StringVar(&path, "rdb", "", "read this RDB `file` instead of a server")
+	cmd.Flags().StringVar(&path, "rdb", "", "read this RDB `file` instead of a server; - is standard input")
 	cmd.Flags().StringVar(&server, "redis-server", "redis-server", "the `program` that loads --rdb if miructl cannot decode it")
 	cmd.Flags().IntVar(&database.Number, "db", 0, "copy only the database of this `number` (default all, each under its own number)")
 	cmd.Flags().IntVar(&run.Into.DB, "to-db", 0, "copy --db into the database of this `number`")
@@ -54,7 +57,7 @@ only the named master is read. miructl decodes the RDB files of Redis up to 8.8 
 			return err
 		}
 		if path != "" {
-			file, err := importer.OpenRDB(path, database)
+			file, err := importer.OpenRDB(cmd.Context(), path, cmd.InOrStdin(), database)
 			if err != nil {
 				return fmt.Errorf("nothing was imported: %w", err)
 			}

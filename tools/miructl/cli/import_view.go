@@ -68,6 +68,9 @@ func showRead(out io.Writer, v importer.Summary) {
 	if v.Collections > 0 {
 		fmt.Fprintf(out, ", %s with %s", plural.Of(v.Collections, "collection"), plural.Of(v.Elements, "element"))
 	}
+	if v.Libraries > 0 {
+		fmt.Fprintf(out, ", 1 with %s of functions", plural.Choose(v.Libraries, "library", "libraries"))
+	}
 	if v.Revision > 0 {
 		fmt.Fprintf(out, ", at revision %d", v.Revision)
 	}
@@ -85,11 +88,22 @@ func showRead(out io.Writer, v importer.Summary) {
 			plural.Choose(v.Expiring, "key has", "keys have"))
 	}
 	showLarge(out, v.Large)
+	showAbsentCommands(out, v.AbsentCommands)
 	if len(v.Omitted) > 0 {
 		grid(out, table.Row{"cannot be carried", "count", "examples"}, viewEach(v.Omitted, func(o importer.Omission) table.Row {
 			return table.Row{o.Kind, o.Count, strings.Join(o.Examples, ", ")}
 		}), "count")
 	}
+}
+
+func showAbsentCommands(out io.Writer, absent []importer.AbsentCommand) {
+	if len(absent) == 0 {
+		return
+	}
+	fmt.Fprintf(out, "! the source's clients have called %s that Miruvor lacks. Check that the application does without:\n", plural.Of(len(absent), "command"))
+	grid(out, table.Row{"absent command", "calls"}, viewEach(absent, func(c importer.AbsentCommand) table.Row {
+		return table.Row{c.Name, c.Calls}
+	}), "calls")
 }
 
 func showLarge(out io.Writer, large bulk.Biggest) {

@@ -15,6 +15,8 @@
 //	to change                                    edit
 //	the steps of an import; what it refuses      import.go, copy_options.go
 //	what is read from Redis; from a file; etcd   redis.go; rdb.go; etcd.go, etcd_pages.go
+//	pipes, gzip and append-only files            rdb_input.go
+//	libraries of functions; absent commands      redis_libraries.go; redis_commands.go
 //	a file that only a server can read           rdb_server.go
 //	how collections are read from Redis          redis_collections.go, redis_streams.go
 //	their limits; their writing and comparison   collection_snapshot.go; collection_target.go

@@ -90,6 +90,7 @@ func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 		return err == nil
 	})
 	database.LacksLargeMembers = sync.OnceValue(func() bool { return r.isBelow(ctx, level.Large) })
+	database.HasFunctions = sync.OnceValue(func() bool { return !r.isBelow(ctx, level.Functions) && database.HasDatabases() })
 	if r.Into != (keyspace.Keyspace{}) {
 		if err := checkDatabases(); err != nil {
 			return err
@@ -127,6 +128,9 @@ func (r *Import) run(ctx context.Context, kv *client.Client, source Source) erro
 	}
 	defer snapshot.Close()
 	if err := r.checkTarget(ctx, target, snapshot); err != nil {
+		return err
+	}
+	if err := r.checkLibraries(ctx, target, snapshot); err != nil {
 		return err
 	}
 	r.warnIfEmpty(snapshot)
@@ -202,6 +206,9 @@ func (r *Import) read(ctx context.Context, source Source) (*Snapshot, error) {
 
 func (r *Import) take(ctx context.Context, source Source) (snapshot *Snapshot, err error) {
 	err = r.WithOmissionsFile(func(list io.Writer) error {
+		if err := r.stage(ctx, source); err != nil {
+			return err
+		}
 		var seen atomic.Int64
 		finish := r.beginReading(source, &seen)
 		defer finish()
@@ -209,6 +216,18 @@ func (r *Import) take(ctx context.Context, source Source) (snapshot *Snapshot, e
 		return err
 	})
 	return snapshot, err
+}
+
+// stage shows the progress while a pipe or a gzipped file is copied to a plain file.
+func (r *Import) stage(ctx context.Context, source Source) error {
+	file, ok := source.(*RDB)
+	if !ok || file.isStaged() {
+		return nil
+	}
+	r.Terminal.Notef("copying %s to a temporary file", file.name)
+	finish := r.Terminal.ShowBytes(file.size, file.reached.Load)
+	defer finish()
+	return file.stage(ctx)
 }
 
 // beginReading shows the progress of reading. Only a file has a known size.

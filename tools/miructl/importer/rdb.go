@@ -4,9 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/miruvor/miruvor/shard/collection"
@@ -19,39 +18,28 @@ type RDB struct {
 	// Server is the program that loads the file if package rdb cannot decode it: redis-server, or a compatible one.
 	Server string
 
-	file     *os.File
-	size     int64
+	rdbInput
 	database Database
-	// reached is how far the file has been read, for the progress bar.
-	reached atomic.Int64
 }
 
-// OpenRDB opens an RDB file, and reads nothing yet.
-func OpenRDB(path string, database Database) (*RDB, error) {
-	// Opening a pipe would wait for its writer.
-	if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
-		return nil, fmt.Errorf("%s is not a regular file: name the RDB file itself, such as dump.rdb", path)
-	}
-	file, err := os.Open(path)
-	if err != nil {
+// OpenRDB opens an RDB file or a pipe, or takes standard input for the path "-". Each may be gzipped.
+func OpenRDB(ctx context.Context, path string, stdin io.Reader, database Database) (*RDB, error) {
+	r := &RDB{database: database}
+	if err := r.open(ctx, path, stdin); err != nil {
+		r.Close()
 		return nil, err
 	}
-	info, err := file.Stat()
-	if err != nil {
-		file.Close()
-		return nil, err
-	}
-	return &RDB{file: file, size: info.Size(), database: database}, nil
+	return r, nil
 }
 
 // Changed always reports false, because Redis replaces its file and never edits it.
 func (*RDB) Changed(context.Context) (bool, error) { return false, nil }
 
-// Close implements Source.
-func (r *RDB) Close() { r.file.Close() }
-
 // Read implements Source.
 func (r *RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
+	if err := r.stage(ctx); err != nil {
+		return err
+	}
 	reading := &rdbReading{source: r, ctx: ctx, to: to, database: -1}
 	file := rdb.NewFile(reading, r.size)
 	for e, err := range file.Entries() {
@@ -59,7 +47,7 @@ func (r *RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
 		case err != nil:
 			return r.named(err)
 		case e.Kind == rdb.Library:
-			to.omitted.Add(omittedLibrary, e.Name)
+			to.addLibrary(r.database, e.Name, e.Source)
 		case e.Kind == rdb.ModuleData:
 			to.warn("the file has data that modules keep outside keys, such as search indexes: it is not copied")
 		case strings.HasPrefix(e.Name, prefix):
@@ -69,14 +57,22 @@ func (r *RDB) Read(ctx context.Context, prefix string, to *Snapshot) error {
 		}
 	}
 	to.leaveDatabase()
+	warnAbout(file, to)
+	return to.finishLibraries(r.database.Into.Namespace)
+}
+
+func warnAbout(file *rdb.File, to *Snapshot) {
 	to.warn(versionWarning(map[string]string{"redis_version": file.RedisRelease, "valkey_version": file.ValkeyRelease}))
+	if file.NewerVersion != "" {
+		to.warn("the file's version, " + file.NewerVersion + ", is newer than this miructl; it was read because all its records are of known kinds")
+	}
+	if file.HasKeyMetadata {
+		to.warn("the file has data that modules attach to ordinary keys: the keys are copied without it")
+	}
 	if !file.Verified {
 		to.warn("the file has no checksum, so damage may go unnoticed")
 	}
-	return nil
 }
-
-func (r *RDB) named(err error) error { return fmt.Errorf("%s %w", r.file.Name(), err) }
 
 // rdbReading is one call of RDB.Read.
 type rdbReading struct {

@@ -60,16 +60,16 @@ var loadFailures = []struct{ logged, verdict string }{
 
 // serve starts a redis-server, and waits until that server has loaded the RDB file.
 func (f rdbServer) serve(ctx context.Context, dir, socket string) (stop func(), err error) {
-	path, err := filepath.Abs(f.file.Name())
-	if err != nil {
+	// The server inherits the file, because a staged one has no name. On macOS it inherits the position too.
+	if _, err := f.file.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	if err := os.Symlink(path, filepath.Join(dir, "dump.rdb")); err != nil {
+	if err := os.Symlink("/dev/fd/3", filepath.Join(dir, "dump.rdb")); err != nil {
 		return nil, err
 	}
 	server := exec.CommandContext(ctx, f.Server, "--port", "0", "--unixsocket", socket, "--dir", dir, "--dbfilename", "dump.rdb",
 		"--save", "", "--appendonly", "no", "--databases", "1024", "--sanitize-dump-payload", "yes")
-	server.SysProcAttr = endWithParent()
+	server.ExtraFiles, server.SysProcAttr = []*os.File{f.file}, endWithParent()
 	log, err := server.StdoutPipe()
 	if err != nil {
 		return nil, err
@@ -103,12 +103,12 @@ func (f rdbServer) awaitLoad(log io.Reader) error {
 		}
 		for _, failure := range loadFailures {
 			if strings.Contains(line, failure.logged) {
-				return fmt.Errorf("%s %s\n%s says: %s", f.file.Name(), failure.verdict, f.Server, line)
+				return fmt.Errorf("%s %s\n%s says: %s", f.name, failure.verdict, f.Server, line)
 			}
 		}
 		last = append(last[max(0, len(last)-keptLines+1):], line)
 	}
 	return fmt.Errorf("%s ended before it had loaded %s: is the file damaged, larger than the memory, or in need of a newer --redis-server? "+
 		"Its log ends with:\n%s",
-		f.Server, f.file.Name(), strings.Join(last, "\n"))
+		f.Server, f.name, strings.Join(last, "\n"))
 }

@@ -33,9 +33,9 @@ func TestAServerReadsTheFileThatMiructlCannotDecode(t *testing.T) {
 	os.WriteFile(newer, fmt.Appendf(nil, "#!/bin/sh\nexec redis-server \"$@\" --dir %q\n", s.dir), 0o700)
 	records := good[9 : len(good)-9]
 	for cause, content := range map[string][]byte{
-		"is of a newer version": slices.Concat([]byte("REDIS0099"), good[9:]),
-		"has the array":         slices.Concat([]byte("REDIS0014"), records, []byte("\x1c\x01k")),
-		"the unknown type 99":   slices.Concat([]byte("REDIS0014"), records, []byte{99}),
+		"is compressed by Valkey": []byte("VCS\x01\x01\x00\x01\x04\x22\x4d\x18"),
+		"has the array":           slices.Concat([]byte("REDIS0014"), records, []byte("\x1c\x01k")),
+		"the unknown type 99":     slices.Concat([]byte("REDIS0014"), records, []byte{99}),
 	} {
 		got, omitted, err := readWithServer(t, content, newer)
 		if err != nil || got.Keys != 2 || len(got.Databases) != 2 || omitted != "empty key\t\n" {
@@ -65,9 +65,11 @@ func TestAServerReadsTheFileThatMiructlCannotDecode(t *testing.T) {
 func TestThePrivateServerLoadsTheGivenFile(t *testing.T) {
 	s := startRedis(t)
 	s.do("rpush", "list", "a", "b")
-	file := fileOf(t, s.save(), Database{})
-	file.Server = "redis-server"
-	if got, want := take(t, rdbServer{file, time.Minute}, ""), take(t, file, ""); got.describe() != want.describe() || got.Keys != 1 {
-		t.Errorf("the server gives %s, and the decoder %s", got.describe(), want.describe())
+	for _, content := range [][]byte{s.save(), gzipped(s.save())} {
+		file := fileOf(t, content, Database{})
+		file.Server = "redis-server"
+		if want, got := take(t, file, ""), take(t, rdbServer{file, time.Minute}, ""); got.describe() != want.describe() || got.Keys != 1 {
+			t.Errorf("the server gives %s, and the decoder %s", got.describe(), want.describe())
+		}
 	}
 }

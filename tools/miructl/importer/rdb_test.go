@@ -32,7 +32,7 @@ func (s redisServer) save() []byte {
 func fileOf(t *testing.T, content []byte, database Database) *RDB {
 	path := filepath.Join(t.TempDir(), "dump.rdb")
 	os.WriteFile(path, content, 0o600)
-	return check[*RDB](t)(OpenRDB(path, database))
+	return check[*RDB](t)(OpenRDB(t.Context(), path, nil, database))
 }
 
 // describe has a line for each key and each omission.
@@ -74,7 +74,7 @@ func TestTheRDBFilesOfNewerServersAreImported(t *testing.T) {
 		recordFile(t, "testdata/"+*recordRDB)
 	}
 	for _, name := range []string{"redis-8.8", "valkey-9.1"} {
-		got := take(t, check[*RDB](t)(OpenRDB("testdata/"+name+".rdb", Database{})), "")
+		got := take(t, check[*RDB](t)(OpenRDB(t.Context(), "testdata/"+name+".rdb", nil, Database{})), "")
 		if want := check[[]byte](t)(os.ReadFile("testdata/" + name + ".txt")); got.describe() != string(want) || len(got.warnings) > 0 {
 			t.Errorf("%s gives %q and\n%s", name, got.warnings, got.describe())
 		}
@@ -116,7 +116,7 @@ func TestABadRDBFileIsRefusedWithItsCause(t *testing.T) {
 		{good[:len(good)-11], "is truncated"},
 		{good[:len(good)-4], "is truncated"},
 		{bytes.Replace(good, []byte("glob"), []byte("blob"), 1), "has a wrong checksum"},
-		{slices.Concat([]byte("REDIS0099"), good[9:]), "is of a newer version"},
+		{slices.Concat([]byte("REDIS0099"), good[9:]), "has a wrong checksum"},
 		{slices.Concat(good, good), "goes on after its end"},
 		{[]byte("REDIS0012\x63"), "has a record of the unknown type 99 at byte 9"},
 		{[]byte("REDIS0014\x1c\x02a\x1b"), `has the array "a\x1b"`},
@@ -126,13 +126,14 @@ func TestABadRDBFileIsRefusedWithItsCause(t *testing.T) {
 		{aof("1.base.rdb"), "is an append-only file"},
 		{aof("1.incr.aof"), "is an append-only file"},
 		{aof("manifest"), "is an append-only file"},
-		{[]byte("\x1f\x8b\x08"), "is compressed with gzip"},
+		{[]byte("\x1f\x8b\x08"), "is truncated"},
+		{[]byte("BZh9"), "is compressed with bzip2"},
 		{[]byte("key,value\na,1\n"), "is not an RDB file"},
-		{nil, "is not an RDB file"},
+		{nil, "is empty"},
 	} {
 		expectRefusal(t, fileOf(t, bad.content, Database{}), "dump.rdb "+bad.want)
 	}
-	if _, err := OpenRDB(s.dir, Database{}); err == nil || !strings.Contains(err.Error(), "not a regular file") {
+	if _, err := OpenRDB(t.Context(), s.dir, nil, Database{}); err == nil || !strings.Contains(err.Error(), "is a directory") {
 		t.Errorf("a directory: %v", err)
 	}
 }

@@ -60,13 +60,17 @@ func (r *Redis) Read(ctx context.Context, prefix string, to *Snapshot) (err erro
 		return err
 	}
 	to.warn(versionWarning(r.info))
+	r.noteAbsentCommands(ctx, to)
 	if err := r.omitOtherNodes(ctx, to); err != nil {
 		return err
 	}
-	if err := r.omitFunctions(ctx, to); err != nil {
+	if err := r.readLibraries(ctx, to); err != nil {
 		return err
 	}
-	return r.readDatabases(ctx, prefix, to)
+	if err := r.readDatabases(ctx, prefix, to); err != nil {
+		return err
+	}
+	return to.finishLibraries(r.database.Into.Namespace)
 }
 
 // connect reads the INFO of the source server, and checks that the server is fit for an import. It refuses a
@@ -162,19 +166,6 @@ func (r *Redis) omitOtherNodes(ctx context.Context, to *Snapshot) error {
 			node, _, _ := strings.Cut(fields[addr], "@")
 			to.omit("other node of the Redis Cluster", node)
 		}
-	}
-	return err
-}
-
-const omittedLibrary = "library of functions"
-
-func (r *Redis) omitFunctions(ctx context.Context, to *Snapshot) error {
-	if n := r.info["number_of_libraries"]; n == "" || n == "0" {
-		return nil
-	}
-	libraries, err := r.client.FunctionList(ctx, redis.FunctionListQuery{}).Result()
-	for _, library := range libraries {
-		to.omit(omittedLibrary, library.Name)
 	}
 	return err
 }

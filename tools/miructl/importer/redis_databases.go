@@ -26,6 +26,8 @@ type Database struct {
 	HasDatabases func() bool
 	// LacksLargeMembers, if set, reports whether the cluster is known to be below level.Large.
 	LacksLargeMembers func() bool
+	// HasFunctions, if set, reports whether the cluster can hold libraries of functions.
+	HasFunctions func() bool
 }
 
 // fate is what an import does with the keys of one of the source's databases.

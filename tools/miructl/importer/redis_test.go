@@ -107,7 +107,7 @@ func expectFilled(t *testing.T, got taken) {
 		t.Errorf("a distant expiry became %d", far)
 	}
 	got.expectOmitted(t, map[string]int64{
-		"key of database 3": 1, "library of functions": 1,
+		"key of database 3": 1, "library of functions below feature level 14": 1,
 		"empty key": 1, "key over 4 KiB": 1, "value over 4 MiB": 1, "set with a field or member over 4 MiB": 5,
 	})
 }
@@ -127,7 +127,7 @@ func TestRedisIsReadOverTLSByAUserWhoCannotWrite(t *testing.T) {
 		t.Errorf("a prefix that looks like a pattern gives %v", got.keys)
 	}
 	got := take(t, NewRedis(s.secure, Database{Number: 3, Chosen: true}), "")
-	got.expectOmitted(t, map[string]int64{"library of functions": 1})
+	got.expectOmitted(t, map[string]int64{"library of functions below feature level 14": 1})
 	if got.Keys != 1 || string(got.keys["other"].Value) != "3" {
 		t.Errorf("database 3 gives %v", got.keys)
 	}

@@ -37,6 +37,10 @@ type Summary struct {
 	Ignored   []int          `json:"ignored_databases,omitempty"`
 	// Large has the collections that are copied, but that a command or script may be unable to read whole.
 	Large bulk.Biggest `json:"large_collections,omitzero"`
+	// Libraries counts the libraries of functions. One of the keys holds them all.
+	Libraries int `json:"libraries,omitempty"`
+	// AbsentCommands has what the clients of a Redis server have called, and could not call here.
+	AbsentCommands []AbsentCommand `json:"absent_commands,omitempty"`
 }
 
 // maxLargeNamed bounds the keys of Summary.Large.
@@ -71,7 +75,8 @@ type Snapshot struct {
 
 	lacksLargeMembers func() bool // see [Database]
 
-	warnings []string
+	libraries libraries
+	warnings  []string
 }
 
 // entry is one imported string key, as it is stored in the import's temporary file.

@@ -124,8 +124,8 @@ func (e *LibraryEdit) load(sources [][]byte) (loaded []*library, _ error) {
 		return nil, err
 	}
 	// Below that level, an older router's FLUSHALL or an older store's eviction could remove the key.
-	if !caller.ShardsHave(level.Bitmaps) {
-		return nil, e.deny(redislimit.Level.Detail("functions need feature level %d: %s", level.Bitmaps, level.Remedy))
+	if !caller.ShardsHave(level.Functions) {
+		return nil, e.deny(redislimit.Level.Detail("functions need feature level %d: %s", level.Functions, level.Remedy))
 	}
 	if !e.database.HasOthers() {
 		return nil, e.deny(cmp.Or(caller.AuthorizeDatabases(name), kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "the cluster has just enabled functions: try again")))

@@ -47,6 +47,7 @@ type command struct {
 	// inside MULTI and scripts.
 	lists func(l *listing, w *wire.Writer, args [][]byte)
 	ends  bool // the connection closes after the reply
+	fails bool // the command only explains why it is not served
 
 	// runsScript is set for commands such as EVAL. The script may use other keys than those in the command's
 	// arguments.

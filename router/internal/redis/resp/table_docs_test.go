@@ -80,3 +80,25 @@ func TestDocsListEveryAbsentCommand(t *testing.T) {
 		t.Errorf("docs/reference/redis.md does not list these as absent: %v", absent)
 	}
 }
+
+// An import compares this list with the commands that the clients of its source have called.
+func TestTheImporterListsTheServedCommands(t *testing.T) {
+	const path = "../../../../tools/miructl/importer/redis_commands.txt"
+	var lines []string
+	for _, cmd := range newTable().rows {
+		if !cmd.fails {
+			lines = append(lines, cmd.Name+"\n")
+		}
+	}
+	for name := range clusterSubcommands {
+		lines = append(lines, "cluster|"+name+"\n")
+	}
+	slices.Sort(lines)
+	want := strings.Join(lines, "")
+	if os.Getenv("E2E_UPDATE") != "" {
+		os.WriteFile(path, []byte(want), 0o644)
+	}
+	if readText(t, path) != want {
+		t.Errorf("%s differs from the command table: run make reference", path)
+	}
+}
