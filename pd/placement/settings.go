@@ -42,6 +42,9 @@ type Setting struct {
 // fields are negated so that their zero value gives the default, "on".
 type inverted struct{ off *bool }
 
+// orOff is a waiting time that may be "off", which stands for [input.MaxSpan].
+type orOff struct{ *time.Duration }
+
 // Settings lists the rules that can be set.
 func Settings() []Setting {
 	return []Setting{
@@ -60,7 +63,9 @@ func Settings() []Setting {
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
 		{"verify.interval", "time after which the replicas of a shard are read and compared again", func(r *Rules) any { return &r.VerifyInterval }},
-		{"level.raise-after", "time without a process start after which the feature level is raised", func(r *Rules) any { return &r.RaiseAfter }},
+		{"level.raise-after", "time without a process start after which the feature level is raised, or off", func(r *Rules) any {
+			return orOff{&r.RaiseAfter}
+		}},
 		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any {
 			return inverted{&r.TxnSyncOff}
 		}},
@@ -94,6 +99,11 @@ func (s Setting) Value(r Rules) string {
 	case *float64:
 		return strconv.FormatFloat(*v, 'g', -1, 64)
 	case *time.Duration:
+		return v.String()
+	case orOff:
+		if *v.Duration >= input.MaxSpan {
+			return "off"
+		}
 		return v.String()
 	case *[]string:
 		return strings.Join(*v, ",")
@@ -155,18 +165,17 @@ func RulesOf(values map[string]string) (r Rules, ignored map[string]error) {
 func Change(stored map[string]string, name, value string) (map[string]string, error) {
 	next := map[string]string{}
 	maps.Copy(next, stored)
-	if value == "" {
+	removes := value == ""
+	if removes {
 		delete(next, name)
-	} else {
-		next[name] = value
 	}
 	s, known := Lookup(name)
 	switch {
-	case !known && value == "" && stored[name] != "":
+	case !known && removes && stored[name] != "":
 		return next, nil
 	case !known:
 		return nil, fmt.Errorf("there is no setting %q: `miructl config get` lists them", name)
-	case value == "":
+	case removes:
 		value = s.Value(Rules{}.WithDefaults())
 	}
 	rules, _ := RulesOf(stored)
@@ -179,7 +188,25 @@ func Change(stored map[string]string, name, value string) (map[string]string, er
 	if n := rules.Replicas; name == ReplicasSetting && n%2 == 0 {
 		return nil, fmt.Errorf("%s cannot be %q: %s; give %d or %d", name, value, EvenReplicas(n), n-1, n+1)
 	}
+	if !removes {
+		next[name] = s.storedForm(rules, value)
+	}
 	return next, nil
+}
+
+// storedForm returns the text to store for a value that the rules have accepted. A duration is stored in Go's syntax,
+// because an older release ignores any other after a rollback, and would raise the feature level by default (L13).
+func (s Setting) storedForm(r Rules, value string) string {
+	if _, err := time.ParseDuration(value); err == nil {
+		return value
+	}
+	switch v := s.field(&r).(type) {
+	case *time.Duration:
+		return v.String()
+	case orOff:
+		return v.String()
+	}
+	return value
 }
 
 // EvenReplicas explains what is wrong with an even number of replicas.
@@ -222,8 +249,14 @@ func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 		*v, err = strconv.ParseFloat(value, 64)
 		hint = "a number"
 	case *time.Duration:
-		*v, err = time.ParseDuration(value)
+		*v, err = parseDuration(value)
 		hint = "a duration with its unit"
+	case orOff:
+		*v.Duration = input.MaxSpan
+		if value != "off" {
+			*v.Duration, err = parseDuration(value)
+		}
+		hint = "off or a duration with its unit"
 	case *[]string:
 		*v = strings.FieldsFunc(value, func(c rune) bool { return c == ',' || c == ' ' })
 	case *string:
@@ -236,4 +269,12 @@ func (s Setting) apply(r Rules, value string) (_ Rules, err error) {
 		return r, errors.New(replicasHint)
 	}
 	return r, fmt.Errorf("give %s, such as %s", hint, s.Value(Rules{}.WithDefaults()))
+}
+
+// parseDuration accepts Go's syntax, which stored settings have, and that of [input.Span].
+func parseDuration(text string) (time.Duration, error) {
+	if d, err := time.ParseDuration(text); err == nil {
+		return d, nil
+	}
+	return input.Span(text)
 }

@@ -24,6 +24,28 @@ func TestSettingsRoundTrip(t *testing.T) {
 	}
 }
 
+// L13: an older release reads durations with time.ParseDuration, and falls back to the default if that fails.
+func TestDaysAndOffAreStoredSoThatAnOlderReleaseReadsThem(t *testing.T) {
+	for _, c := range []struct {
+		name, value, shown string
+		hours              float64
+	}{
+		{"level.raise-after", "30d", "720h0m0s", 720},
+		{"level.raise-after", "off", "off", 876_000},
+		{"verify.interval", "1 week", "168h0m0s", 168},
+	} {
+		stored, err := Change(nil, c.name, c.value)
+		older, _ := time.ParseDuration(stored[c.name])
+		rules, _ := RulesOf(stored)
+		if s, _ := Lookup(c.name); err != nil || older.Hours() != c.hours || s.Value(rules) != c.shown {
+			t.Errorf("%s=%s is stored as %v, and shown as %s: %v", c.name, c.value, stored, s.Value(rules), err)
+		}
+	}
+	if _, err := Change(nil, "store.down-after", "off"); err == nil {
+		t.Error("store.down-after can be off")
+	}
+}
+
 func TestABadStoredSettingDoesNotAffectTheOthers(t *testing.T) {
 	// The first duration contradicts the default of the second.
 	good := map[string]string{ReplicasSetting: "4", "store.disconnected-after": "10m", "store.down-after": "20m"}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/text/input"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
@@ -21,7 +22,6 @@ var (
 	// are: day and month in either order; an optional year; the time of day with its zone; an optional trailing year.
 	weekday    = regexp.MustCompile(`^(?i)(mon|tue|wed|thu|fri|sat|sun),? `)
 	namedMonth = regexp.MustCompile(`^(?i)(\d\d? [a-z]{3}|[a-z]{3} \d\d?)(?: (\d{4}))? (\d\d?:.*?)(?: (\d{4}))?$`)
-	spanTerm   = regexp.MustCompile(`^(\d+(?:\.\d+)?) *([a-z]+) *`)
 )
 
 // parseMoment parses the point in time to which a backup is restored, such as "10m ago" or "14:05". The default zone
@@ -34,7 +34,7 @@ func parseMoment(text string, now time.Time) (at time.Time, err error) {
 	case span == "latest" || span == "now":
 		return backup.Latest, nil
 	case relative:
-		d, err := parseSpan(span)
+		d, err := input.Span(span)
 		return now.Add(-d), err
 	case strings.HasPrefix(text, "@"):
 		seconds, err := strconv.ParseFloat(text[1:], 64)
@@ -88,7 +88,7 @@ func withNumericDate(text string, now time.Time) string {
 func parseCalendarTime(text string, now time.Time) (time.Time, error) {
 	parts := calendarTime.FindStringSubmatch(text)
 	if parts == nil {
-		if _, err := parseSpan(strings.TrimPrefix(text, "-")); err == nil {
+		if _, err := input.Span(strings.TrimPrefix(text, "-")); err == nil {
 			return time.Time{}, fmt.Errorf("write %q", strings.TrimPrefix(text, "-")+" ago")
 		}
 		return time.Time{}, errors.New("it is ambiguous or no time: write one " + momentExamples)
@@ -118,56 +118,13 @@ func parseCalendarTime(text string, now time.Time) (time.Time, error) {
 	return inZone(wall, zone)
 }
 
-// maxSpan is the longest duration that parseSpan accepts. The limit keeps sums of durations from overflowing.
-const maxSpan = 100 * 365 * 24 * time.Hour
-
-// parseSpan reads a duration such as 90s, 1h30m, 7d or "2 hours".
-func parseSpan(text string) (sum time.Duration, err error) {
-	for rest := strings.TrimSpace(text); ; {
-		term := spanTerm.FindStringSubmatch(rest)
-		if term == nil || unitOf(term[2]) == 0 {
-			return 0, errors.New("write a duration with a unit, such as 90s, 1h30m or 7d")
-		}
-		n, _ := strconv.ParseFloat(term[1], 64)
-		d := n * float64(unitOf(term[2]))
-		if d > float64(maxSpan-sum) {
-			return 0, errors.New("the duration is too long")
-		}
-		sum += time.Duration(d)
-		if rest = rest[len(term[0]):]; rest == "" {
-			return sum, nil
-		}
-	}
-}
-
-func unitOf(name string) time.Duration {
-	if len(name) > len("ms") {
-		name = strings.TrimSuffix(name, "s")
-	}
-	switch name {
-	case "ms":
-		return time.Millisecond
-	case "s", "sec", "second":
-		return time.Second
-	case "m", "min", "minute":
-		return time.Minute
-	case "h", "hr", "hour":
-		return time.Hour
-	case "d", "day":
-		return 24 * time.Hour
-	case "w", "week":
-		return 7 * 24 * time.Hour
-	}
-	return 0
-}
-
 // spanFlag is a positive duration that may be given in days.
 type spanFlag time.Duration
 
 func (f *spanFlag) Type() string { return "duration" }
 
 func (f *spanFlag) Set(text string) error {
-	d, err := parseSpan(text)
+	d, err := input.Span(text)
 	if err == nil && d == 0 {
 		return errors.New("choose a duration above zero")
 	}
