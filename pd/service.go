@@ -257,6 +257,8 @@ func (s *service) statusOf(t *term, err error) error {
 		return s.server.notLeader()
 	case errors.Is(err, cluster.ErrSuperseded):
 		return status.Error(codes.Aborted, err.Error())
+	case client.TakingOver(err):
+		return err
 	}
 	return status.Error(codes.Unavailable, err.Error())
 }

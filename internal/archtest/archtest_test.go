@@ -19,6 +19,7 @@ var rules = map[string]func([]Package) []Violation{
 	"sleeps":     Sleeps,
 	"dials":      Dials,
 	"conditions": Conditions,
+	"wording":    Wording,
 }
 
 var loadModule = sync.OnceValues(func() ([]Package, error) { return Load("../..") })
@@ -110,6 +111,9 @@ func TestEveryRuleFindsAPlantedViolation(t *testing.T) {
 		{"dials", "pd/a.go", `package pd; var connect = grpc.DialContext`, "dial.GRPC"},
 		{"dials", "pd/a_test.go", `package pd; func f() { grpc.NewClient("a") }`, ""},
 		{"dials", "internal/net/dial/a.go", `package dial; func f() { grpc.NewClient("a") }`, ""},
+		{"wording", "pd/a.go", `package pd; var b = strings.Contains(err.Error(), "not yet")`, "wording"},
+		{"wording", "router/a.go", `package router; var b = text.MatchString(strings.ToLower(d.Message))`, "wording"},
+		{"wording", "kvnode/rocks/a.go", `package rocks; var b = strings.Contains(err.Error(), "Corruption")`, ""},
 		{"sleeps", "pd/a.go", `package pd; import "time"; func f() { for { time.Sleep(1) } }`, "sleeps"},
 		{"sleeps", "pd/a_test.go", `package pd; import "time"; func f() { time.Sleep(1) }`, "sleeps"},
 		{"sleeps", "pd/a.go", "package pd; import \"time\"; func f() { time.Sleep(1) } // the gap", ""},

@@ -16,6 +16,7 @@
 //	which addresses a tool uses                    find.go
 //	default timeouts, message size, keepalive      client.go, limits.go
 //	which driver is tried; retries and backoff     leader.go
+//	how an error says why no driver answered       conditions.go
 //	learning of other drivers; the log of outages  learn.go; outage.go
 //	the heartbeat and route streams                streams.go
 //	how often a router reports; a store            limits.go; kvnode/report.go

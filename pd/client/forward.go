@@ -88,7 +88,7 @@ func (c *Client) Forward(ctx context.Context, method string, req, resp proto.Mes
 	case Answered(err):
 		return NotLeader("", "the router finds no leading placement driver ("+err.Error()+")")
 	}
-	return status.Errorf(codes.Unavailable, "the router reaches no placement driver (%v)", err)
+	return NoneReached.Err("the router reaches no placement driver (" + err.Error() + ")")
 }
 
 // NotLeader returns the error for a call that only the leading placement driver can serve. The argument leader is

@@ -43,6 +43,7 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 	queue := c.candidates()
 	var failures, foreign []string
 	responded := false
+	var last error
 	for hints := 0; len(queue) > 0 && ctx.Err() == nil; {
 		at := queue[0]
 		addr := at.addr
@@ -66,6 +67,7 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 			continue
 		}
 		failures = append(failures, addr+": "+dial.Explain(plain(err)))
+		last = err
 		responded = responded || notLeader(err)
 		if errors.As(err, new(broken)) {
 			break
@@ -78,14 +80,15 @@ func (c *Client) round(ctx context.Context, try attempt) error {
 	if err := ctx.Err(); err != nil {
 		failures = append(failures, err.Error())
 	}
-	return roundFailed{errors.New(strings.Join(failures, "; ")), responded, len(foreign) > 0}
+	return roundFailed{errors.New(strings.Join(failures, "; ")), responded, len(foreign) > 0, last}
 }
 
 // roundFailed is the error when one pass over the endpoints has ended without success.
 type roundFailed struct {
 	error
-	responded bool // some drivers answered, but none of them leads
-	foreign   bool // some drivers belong to another cluster
+	responded bool  // some drivers answered, but none of them leads
+	foreign   bool  // some drivers belong to another cluster
+	last      error // the failure at the last endpoint
 }
 
 // Answered reports whether the error means that some placement drivers answered, but none of them was the leader.
@@ -167,7 +170,7 @@ func (c *Client) repeat(ctx context.Context, what string, try attempt) error {
 			return err
 		}
 		if TakingOver(err) {
-			err = errors.New(plain(err))
+			err = takingOver.Err(plain(err))
 		}
 		if ctx.Err() != nil {
 			if last == nil {

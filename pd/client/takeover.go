@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"strings"
@@ -36,17 +35,17 @@ func CallID(ctx context.Context) uint64 {
 	return id
 }
 
-// takeoverText appears in the error that a new leading driver returns while it waits for the stores' reports. Clients
-// recognise the error by this text, because routers of older releases forward only an error's text.
+// takeoverText begins the error of a new leading driver that waits for the stores' reports. It is frozen, because
+// releases up to 1.0.0-rc.2 send, forward and recognize that error only as a text.
 const takeoverText = "this placement driver has only just begun to lead"
 
 // NotYet returns the error with which a new leading driver tells the caller to retry, because the answer depends on
 // store reports that have not arrived yet.
-func NotYet(why string) error { return fmt.Errorf("%s: %s", takeoverText, why) }
+func NotYet(why string) error { return takingOver.Err(takeoverText + ": " + why) }
 
 // TakingOver reports whether a call has failed because a new leading driver is not ready to answer it (see NotYet).
 func TakingOver(err error) bool {
-	return err != nil && !Refused(err) && strings.Contains(err.Error(), takeoverText)
+	return err != nil && !Refused(err) && (takingOver.Holds(err) || strings.Contains(err.Error(), takeoverText))
 }
 
 // SetTimeout sets the timeout of all later calls. Do not call it while another call is running.

@@ -143,6 +143,8 @@ func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*
 }
 
 // changesGone returns a HISTORY_GONE error. The argument completes a sentence that begins with "shard N".
+// Backups store it as the reason for a new chain, in which standbys of all releases look for "lost writes" and
+// "rolled back". These words are thus part of the backup format.
 func (p *Pin) changesGone(why string) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_HISTORY_GONE, "shard %v %s", p.shard, why)
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc/codes"
@@ -9,7 +10,9 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	pdclient "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
@@ -102,4 +105,12 @@ func (c *Cluster) DropIgnoredToken(ctx context.Context) {
 // NoSuch returns the error for a user, role or namespace that does not exist.
 func NoSuch(kind, name string) error {
 	return exit.Negative(fmt.Errorf("%s %q does not exist: see miructl %[1]s ls", kind, name))
+}
+
+// Unauthenticated reports whether a router or a placement driver has found the credentials missing or wrong.
+func Unauthenticated(err error) bool {
+	if failed, ok := errors.AsType[*client.Error](err); ok {
+		return failed.Reason == kvpb.Reason_REASON_UNAUTHENTICATED
+	}
+	return status.Code(err) == codes.Unauthenticated
 }

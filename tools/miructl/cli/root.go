@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os/signal"
-	"strings"
 	"sync"
 	"syscall"
 
@@ -45,7 +44,7 @@ func RunOver(ctx context.Context, network dial.Func, args []string, in io.Reader
 	}
 	if !exit.IsSilent(err) {
 		fmt.Fprintf(errOut, "miructl: %v\n", err)
-		if strings.Contains(err.Error(), access.ErrNoCredentials.Error()) {
+		if admin.Unauthenticated(err) && exit.CodeOf(ctx, err) == exit.CodeRefused {
 			fmt.Fprintln(errOut, "Use --user, --password-file or --token-file.")
 		}
 	}

@@ -44,8 +44,13 @@ var causesByCode = map[codes.Code]cause{
 	codes.PermissionDenied:  "permission denied: a full report needs TLS, and the role admin or a node certificate",
 }
 
+const (
+	errNoneReached  cause = "the router reaches no placement driver"
+	errNeverReached cause = "it has not reached a placement driver since it started"
+)
+
 // causesByText maps a substring of an error's text to an explanation for the report. The first match wins. These
-// errors are recognized by their text because gRPC does not preserve their types.
+// errors are recognized by their text because gRPC does not preserve their types, or an older router gives them none.
 var causesByText = []struct {
 	text string
 	is   cause
@@ -57,8 +62,8 @@ var causesByText = []struct {
 	{"remote error: tls:", "it does not accept the caller's certificate"},
 	{"tls:", "the TLS handshake failed: does it use TLS?"},
 	{"server preface", "it closed the connection: does it need TLS, or a node certificate?"},
-	{"reaches no placement driver", "the router reaches no placement driver"},
-	{"placement driver yet", "it has not reached a placement driver since it started"},
+	{"reaches no placement driver", errNoneReached},
+	{"placement driver yet", errNeverReached},
 	{"connection refused", "connection refused: it does not run, or listens on another address"},
 	{"connection reset", "it closed the connection"},
 	{"broken pipe", "it closed the connection"},
@@ -83,6 +88,10 @@ func causeOf(err error) string {
 		return string(errStopped)
 	case pdclient.Answered(err) && !pdclient.Refused(err):
 		return "the placement drivers have no leader"
+	case pdclient.NoneReached.Holds(err):
+		return string(errNoneReached)
+	case pdclient.NeverReached.Holds(err):
+		return string(errNeverReached)
 	}
 	for _, c := range causesByText {
 		if strings.Contains(err.Error(), c.text) {

@@ -3,9 +3,7 @@ package rpc
 import (
 	"context"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
+	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
@@ -20,7 +18,7 @@ type discovery struct {
 func (d *discovery) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.DiscoverResponse, error) {
 	t := d.cache.Table()
 	if t == nil {
-		return nil, status.Error(codes.Unavailable, "this router has not heard from a placement driver yet: is one running?")
+		return nil, pd.NeverReached.Err("this router has not heard from a placement driver yet: is one running?")
 	}
 	return &pdpb.DiscoverResponse{Cluster: uint64(t.Cluster), Pds: t.PDs, Routers: t.Routers, BackupId: t.BackupID}, nil
 }
