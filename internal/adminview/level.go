@@ -2,8 +2,10 @@ package adminview
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/text/input"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -17,6 +19,33 @@ type Level struct {
 	Blockers     []string    `json:"blockers"`
 	RaiseInS     uint32      `json:"raise_in_seconds"`
 	ShardsBehind uint32      `json:"shards_behind"`
+	// RaiseIsOff says that only an administrator raises the level. It is known only while nothing blocks the raise.
+	RaiseIsOff bool `json:"raise_is_off"`
+	// Waiting lists what the levels above the cluster's add.
+	Waiting []Features `json:"waiting"`
+}
+
+// Features is what one feature level gives to users.
+type Features struct {
+	Level level.Level `json:"level"`
+	Adds  string      `json:"adds"`
+}
+
+// features has each level above the first. docs/internals/levels.md has the details.
+var features = []Features{
+	{2, "SETBIT"},
+	{3, "transactions within one {tag}; users and roles"},
+	{4, "splits of shards"},
+	{5, "watches, keyspace events and client-side caching"},
+	{6, "transactions and scripts over any keys"},
+	{7, "hashes, lists, sets, sorted sets and streams"},
+	{8, "databases and namespaces; continuous backups and standbys; the expiry of hash fields"},
+	{9, "caches that evict; the verification of replicas; changes of the durability"},
+	{10, "the Redis mode cluster; switching read leases; the deletion of leftover data"},
+	{11, "miructl cluster reset-time"},
+	{12, "fields and members above 64 KiB; replies and writes of scripts above 8 MiB; long searches in lists"},
+	{13, "spreading a namespace; restoring one in place"},
+	{14, "ranges in transactions; whole commits in watches; bitmaps above 4 MiB; Redis functions"},
 }
 
 // LevelOf extracts the cluster's feature level, and what prevents raising it, from the placement driver's status
@@ -28,9 +57,12 @@ func LevelOf(status *pdpb.ClusterStatusResponse) Level {
 		Level: level.Of(l.GetLevel()), Newest: max(driver, level.Newest), Blockers: []string{},
 		RaiseInS: uint32(l.GetRaiseInMs() / 1000), ShardsBehind: l.GetShardsBehind(),
 	}
+	// The setting "off" is the longest waiting time that can be given.
+	v.RaiseIsOff = l.GetRaiseInMs() > uint64(input.MaxSpan.Milliseconds()/2)
+	v.Waiting = slices.DeleteFunc(slices.Clone(features), func(f Features) bool { return f.Level <= v.Level })
 	v.CanRollBack = v.Level < v.Newest
 	if v.CanRollBack && driver == v.Level {
-		v.Blockers = append(v.Blockers, OldDriver(status))
+		v.Blockers = append(v.Blockers, oldDriver(status))
 	}
 	for _, b := range l.GetBlockers() {
 		v.Blockers = append(v.Blockers, b.What+": "+b.Todo)
@@ -38,8 +70,7 @@ func LevelOf(status *pdpb.ClusterStatusResponse) Level {
 	return v
 }
 
-// OldDriver returns a message that asks the administrator to upgrade the leading placement driver. Use it if that
-// driver's old release keeps the cluster's feature level from rising.
-func OldDriver(status *pdpb.ClusterStatusResponse) string {
+// oldDriver returns a message that asks the administrator to upgrade the leading placement driver.
+func oldDriver(status *pdpb.ClusterStatusResponse) string {
 	return fmt.Sprintf("placement driver %s supports only level %d: upgrade it", status.PdLeader, level.Of(status.GetLevel().GetNewestLevel()))
 }

@@ -86,6 +86,12 @@ func (in Inspector) linksOf(r rosterEntry) (all []LinkFacts) {
 	return all
 }
 
+// Level returns the cluster's feature level, and the processes that keep it from rising.
+func (in Inspector) Level() (level.Level, []*pdpb.Finding) {
+	_, blockers := in.view.SupportedLevel(in.now)
+	return in.view.Level(), blockers
+}
+
 // CountRouters returns how many routers are attached (connected) to this driver, and how many of them support feature
 // level l.
 func (in Inspector) CountRouters(l level.Level) (attached, supporting int) {

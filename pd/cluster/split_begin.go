@@ -59,8 +59,7 @@ func (v *View) MaySplit(id ident.ShardID, now time.Time) error {
 // reported, and must have only shards that etcd knows.
 func (v *View) checkSplitCluster(now time.Time) error {
 	if v.Level() < level.Split {
-		return fmt.Errorf("splits need feature level %d, and the cluster is at level %d; `miructl cluster level` shows what blocks the raise",
-			level.Split, v.Level())
+		return fmt.Errorf("splits need feature level %d, and the cluster is at level %d: %s", level.Split, v.Level(), level.Remedy)
 	}
 	if why := v.unsettled(now); why != "" {
 		return errors.New(why)

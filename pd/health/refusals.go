@@ -2,10 +2,12 @@ package health
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/phrase"
@@ -22,6 +24,9 @@ func (c *check) noticeRefusals() (all []Issue) {
 			where = "namespace " + phrase.Printable(r.Namespace)
 		}
 		bounds, remedy := redislimit.Limit(r.Limit).Explain()
+		if redislimit.Limit(r.Limit) == redislimit.Level {
+			remedy = c.remedyForLevel(remedy)
+		}
 		all = append(all, issuef("in %s, %s was refused %d times at the limit on %s, last %s ago",
 			where, phrase.Printable(r.Command), r.Count, bounds, phrase.Duration(time.Duration(r.LastMsAgo)*time.Millisecond)).
 			do("%s; the log of a router has the whole error", remedy))
@@ -33,6 +38,21 @@ func (c *check) noticeRefusals() (all []Issue) {
 		all[i].Kind, all[i].Notice = pdpb.NoticeLimitRefusals, true
 	}
 	return all
+}
+
+// remedyForLevel adapts the usual remedy for a refusal that waits for a feature level to the cluster's state (L16).
+func (c *check) remedyForLevel(raise string) string {
+	switch reached, blockers := c.in.Level(); {
+	case reached >= level.Newest:
+		return fmt.Sprintf("the cluster has reached level %d; if the refusals go on, `miructl cluster level` shows what is behind", reached)
+	case len(blockers) == 0:
+		return raise + ", which nothing blocks, and which cannot be undone"
+	case len(blockers) == 1:
+		return fmt.Sprintf("%s: %s; then %s", blockers[0].What, blockers[0].Todo, raise)
+	default:
+		return fmt.Sprintf("%s: %s; `miructl cluster level` lists all %d processes that block the raise; then %s",
+			blockers[0].What, blockers[0].Todo, len(blockers), raise)
+	}
 }
 
 // eachNamespaceFirst moves the first entry of each namespace to the front, so that one cannot crowd out the others.

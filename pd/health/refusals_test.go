@@ -2,8 +2,11 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -22,6 +25,28 @@ func TestRepeatedRefusalsOfAllRoutersAreANoticeWhileTheyAreReported(t *testing.T
 	w.wants(w.status().Notices[0].What, "in namespace shop, set was refused 3 times at the limit on the size of a value, last 4 s ago")
 	w.ApplyRouterState(a, &pdpb.RouterState{Instance: "a:1"}, w.now)
 	w.wants(len(w.status().Notices), 0)
+}
+
+// L16
+func TestARefusalThatWaitsForALevelNamesTheRaiseAndOnlyWhatBlocksIt(t *testing.T) {
+	w := formed(t)
+	for store := 1; store <= 3; store++ {
+		upgraded := identity(store, 1)
+		upgraded.NewestLevel = uint32(level.Newest)
+		w.sessions[store], _ = w.Connect(upgraded)
+		w.report(store, true, running(1, store, 1, 1), running(2, store, 2, 1))
+	}
+	report := func(router cluster.Attachment) string {
+		w.ApplyRouterState(router, &pdpb.RouterState{LimitRefusals: []*pdpb.LimitRefusals{{Command: "zadd", Limit: "level", Count: 7}}}, w.now)
+		notices := w.status().Notices
+		return notices[slices.IndexFunc(notices, func(f *pdpb.Finding) bool { return f.Kind == pdpb.NoticeLimitRefusals })].Todo
+	}
+	router := w.attachAt(level.Newest)
+	w.wantsPart(report(router), "run `miructl cluster level raise`, which nothing blocks")
+	w.attachAt(level.First)
+	w.wantsPart(report(router), "supports only level 1: upgrade it; then run `miructl cluster level raise`")
+	w.SetLevel(level.Newest)
+	w.wantsPart(report(router), "the cluster has reached level")
 }
 
 func TestOnlyTheMostFrequentRefusalsAreNamed(t *testing.T) {

@@ -19,35 +19,62 @@ import (
 
 func newLevel(e *env) *cobra.Command {
 	show := &cobra.Command{
-		Use: "level", Short: "Show the feature level, what blocks its raise, and whether a rollback is possible", Args: cobra.NoArgs,
+		Use: "level", Short: "Show the feature level, which features wait for its raise, and whether a rollback is possible", Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.showLevel(ctx, cmd, pd) })
 		},
 	}
-	show.AddCommand(&cobra.Command{
-		Use: "raise", Short: "Raise the feature level without the waiting time; this cannot be undone", Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.raiseLevel(ctx, cmd, pd) })
-		},
-	})
+	show.AddCommand(newLevelRaise(e))
 	return show
+}
+
+func newLevelRaise(e *env) *cobra.Command {
+	raise := &cobra.Command{Use: "raise", Short: "Raise the feature level without the waiting time; this cannot be undone", Args: cobra.NoArgs}
+	yes := raise.Flags().Bool("yes", false, "do not ask for confirmation at a terminal")
+	raise.RunE = func(cmd *cobra.Command, _ []string) error {
+		if err := e.announceRaise(cmd, !*yes && asksUser(cmd)); err != nil {
+			return err
+		}
+		return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error { return e.raiseLevel(ctx, cmd, pd) })
+	}
+	return raise
+}
+
+// announceRaise says that a raise is final, and may ask for confirmation. The time for an answer has no limit.
+func (e *env) announceRaise(cmd *cobra.Command, asks bool) error {
+	var status *pdpb.ClusterStatusResponse
+	err := e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) (err error) {
+		if status, err = pd.ClusterStatus(ctx); err != nil {
+			return e.Explain(err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	view := viewLevel(status)
+	final := fmt.Sprintf("The raise is final: afterwards, only a restored backup leads back to a release of level %d.", view.Level)
+	switch blocked := len(view.Blockers) > 0; {
+	case status.Level == nil, blocked && asks:
+		return raiseBlocked(strings.Join(view.Blockers, "; "))
+	case blocked, view.Level >= view.Newest:
+	case asks:
+		return confirmRisk(cmd, final, "raise")
+	default:
+		fmt.Fprintln(cmd.ErrOrStderr(), final)
+	}
+	return nil
 }
 
 // raiseLevel raises the cluster's feature level, and fails unless the cluster is at the newest level afterwards. That
 // final check is needed because a placement driver of an older release stops at the highest level that its release
 // knows, and still reports success.
 func (e *env) raiseLevel(ctx context.Context, cmd *cobra.Command, pd *pdclient.Client) error {
-	status, err := pd.ClusterStatus(ctx)
-	if err != nil {
-		return e.Explain(err)
-	}
-	if status.Level == nil {
-		return raiseBlocked(adminview.OldDriver(status))
-	}
 	if err := pd.Placement().RaiseLevel(ctx); err != nil {
 		return e.Explain(err)
 	}
-	if status, err = pd.ClusterStatus(ctx); err != nil {
+	status, err := pd.ClusterStatus(ctx)
+	if err != nil {
 		return e.Explain(err)
 	}
 	view := viewLevel(status)
@@ -76,12 +103,20 @@ func viewLevel(a *pdpb.ClusterStatusResponse) levelView { return levelView(admin
 
 func (v levelView) show(out io.Writer) {
 	fmt.Fprintf(out, "feature level %d (newest: %d)\n", v.Level, v.Newest)
+	if len(v.Waiting) > 0 {
+		fmt.Fprintln(out, "These features wait for the raise:")
+	}
+	for _, f := range v.Waiting {
+		fmt.Fprintf(out, "  level %d: %s\n", f.Level, f.Adds)
+	}
 	switch {
 	case len(v.Blockers) > 0:
 		fmt.Fprintln(out, "The raise is blocked:")
 		for _, b := range v.Blockers {
 			fmt.Fprintln(out, "  "+b)
 		}
+	case v.RaiseIsOff:
+		fmt.Fprintln(out, "level.raise-after is off, so the level is raised only by `miructl cluster level raise`.")
 	case v.Level < v.Newest:
 		fmt.Fprintf(out, "The level is raised in %v unless a process starts, or now by `miructl cluster level raise`.\n", time.Duration(v.RaiseInS)*time.Second)
 	}

@@ -23,6 +23,7 @@ func TestARaiseSucceedsOnlyAtTheNewestLevel(t *testing.T) {
 		{nil, 3, "supports only level 1"},
 		{&pdpb.LevelStatus{Level: 2, NewestLevel: 2}, 3, "supports only level 2"},
 		{&pdpb.LevelStatus{Level: 2, NewestLevel: newest, Blockers: []*pdpb.Finding{{What: "store 2 is old"}}}, 3, "store 2 is old"},
+		{&pdpb.LevelStatus{Level: 2, NewestLevel: newest}, 3, "to a release of level 2.\nmiructl: the feature"},
 		{&pdpb.LevelStatus{Level: newest, NewestLevel: newest}, 0, ""},
 	} {
 		pd := twoShards()

@@ -58,7 +58,7 @@
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go
 //	CLIENT KILL; what miructl top samples here  cmd_client_kill.go; load.go
 //	counts of commands and errors; MONITOR      activity.go, cmd_info_activity.go; cmd_monitor.go
-//	how refusals at limits are reported         conn_refusals.go, refusals.go; their texts: internal/redislimit
+//	how refusals at limits are reported         conn_refusals.go, refusals.go; their names: internal/redislimit
 //	which commands miructl top lists as slow    conn_slow.go
 //	what SLOWLOG records                        cmd_slowlog.go (the router's own log: router/internal/request/dispatch)
 package resp
