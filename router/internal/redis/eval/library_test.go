@@ -123,6 +123,20 @@ func TestLoadingALibraryNeedsItsFeatureLevel(t *testing.T) {
 	resptest.Exchange(t, c, "function flush; function list; fcall f 0", "+OK *0 -ERR")
 }
 
+func TestLibrariesAtAQuotaCanBeDeletedButNotLoaded(t *testing.T) {
+	g, policy := resptest.CountingGuard(t), resptest.NamespacePolicy(false)
+	g.Enforce(policy)
+	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
+	c.Do("function", "load", libraryOf("plain", "return 1"))
+	c.Do("function", "load", "#!lua name=l\nredis.register_function{function_name='exempt', flags={'allow-oom'}, callback=function() return redis.call('incr', 'n') end}")
+	policy = resptest.NamespacePolicy(false)
+	policy.Quota = &pdpb.Quota{Keys: 8}
+	g.Enforce(policy)
+	waittest.Until(t, "the data is counted", func() bool { return g.QuotaUsage()[""].Keys > 0 })
+	replies(t, c, "-OOM", "function", "load", libraryOf("more", ""))
+	resptest.Exchange(t, c, "fcall plain 0; fcall exempt 0; function delete plain; function flush", "-OOM :1 +OK +OK")
+}
+
 func TestAFunctionKeepsNothingBetweenCalls(t *testing.T) {
 	c := routerFor(t, resptest.NewStore(), resptest.NamespacePolicy(true))("shop")
 	c.Do("function", "load", "#!lua name=l\nlocal n = 0 redis.register_function('f', function() n = n + 1 return n end)")
@@ -187,11 +201,12 @@ func TestFunctionsReplyAsInRedis(t *testing.T) {
 		"", "#!lua name=l", "#!lua\n", "#!js name=l\n", "#!lua name=l x\n", "#!lua name=a-b\n", "#!lua name=l\nreturn 1",
 		register + "{function_name='f', description='d', flags={'allow-oom', 'no-writes'}, callback=function(k, a) return {k, a, redis.pcall('del', 'k')} end}",
 		libraryOf("l", ""), libraryOf("f", ""), libraryOf("g", "return redis.call('incr', keys[1], 1)"), libraryOf("h", "return KEYS"),
+		libraryOf("i", "redis.register_function()"),
 	} {
 		both("function", "load", source)
 	}
 	for command := range strings.SplitSeq("fcall f 1 k a; fcall_ro F 0; fcall_ro g 0; fcall none 0; fcall f x; fcall f 2 k; fcall f -1; fcall h 0; "+
-		"function list libraryname L* withcode; function list x; function stats; function delete x; function flush x; function restore x; function kill x", "; ") {
+		"fcall i 0; function list libraryname L* withcode; function list x; function stats; function delete x; function flush x; function restore x; function kill x", "; ") {
 		both(strings.Fields(command)...)
 	}
 	payload := func(c *redistest.Conn) string {

@@ -202,7 +202,7 @@ func link(p *lua.FunctionProto) {
 	p.IsVarArg &^= lua.VarArgNeedsArg
 	p.Code = slices.Clone(p.Code)
 	p.DbgSourcePositions = slices.Clone(p.DbgSourcePositions)
-	p.DbgCalls = nil
+	p.DbgCalls = append([]lua.DbgCall(nil), slices.DeleteFunc(p.DbgCalls, func(c lua.DbgCall) bool { return c.Name != registerName })...)
 	p.DbgLocals = nil
 	p.DbgUpvalues = nil
 	for _, inner := range p.FunctionPrototypes {

@@ -7,6 +7,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
+const registerName = "register_function"
+
 // functionFlags are the flags that a function may declare, in the order in which FUNCTION LIST shows them.
 var functionFlags = []string{"no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"}
 
@@ -20,7 +22,7 @@ type registry struct {
 // loadGlobals returns the only global variables of a library's main chunk, and their table "redis". As in Redis, that
 // table has no function that reaches the data.
 func loadGlobals(redis *lua.LTable) (globals, api *lua.LTable) {
-	api = library(functions{"register_function": registerFunction, "log": redisLog})
+	api = library(functions{registerName: registerFunction, "log": redisLog})
 	for k, v := range entries(redis) {
 		if name := k.String(); strings.HasPrefix(name, "LOG_") || strings.Contains(name, "_VERSION") || name == "SERVER_NAME" {
 			api.RawSet(k, v)
@@ -129,4 +131,15 @@ func (c call) flagsIn(list *lua.LTable) (flags []string) {
 		}
 	}
 	return flags
+}
+
+// callScalar fails a call of nil, a boolean or a number. The name register_function is the only one that link keeps
+// for this message, because the function exists only while a library loads, which a line number does not explain.
+func callScalar(c call) int {
+	if frame, ok := c.GetStack(0); ok {
+		if _, err := c.GetInfo("n", frame, nil); err == nil && frame.Name == registerName {
+			c.fail("attempt to call field '%s' (a %s value)", registerName, c.Get(1).Type())
+		}
+	}
+	return unfit("call")(c)
 }

@@ -72,7 +72,7 @@ func (c call) assign(object, key, v lua.LValue) {
 
 // scalarMetatable is the metatable of nil, booleans and numbers. It makes invalid operations on those values fail
 // with the same messages as in standard Lua.
-var scalarMetatable = library(functions{"__call": unfit("call"), "__unm": unfit("perform arithmetic on")})
+var scalarMetatable = library(functions{"__call": callScalar, "__unm": unfit("perform arithmetic on")})
 
 func unfit(verb string) func(call) int {
 	return func(c call) int { c.fail("attempt to %s a %s value", verb, c.Get(1).Type()); return 0 }
