@@ -128,7 +128,8 @@ func (e *LibraryEdit) load(sources [][]byte) (loaded []*library, _ error) {
 		return nil, e.deny(redislimit.Level.Detail("functions need feature level %d: %s", level.Functions, level.Remedy))
 	}
 	if !e.database.HasOthers() {
-		return nil, e.deny(cmp.Or(caller.AuthorizeDatabases(name), kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "the cluster has just enabled functions: try again")))
+		justEnabled := kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "the cluster has just enabled functions: try again")
+		return nil, e.deny(cmp.Or(caller.AuthorizeDatabases(name), justEnabled))
 	}
 	if d := caller.AuthorizeGrowth(name, &e.job.quotaWait); d != nil {
 		return nil, e.deny(d)

@@ -128,7 +128,8 @@ func TestLibrariesAtAQuotaCanBeDeletedButNotLoaded(t *testing.T) {
 	g.Enforce(policy)
 	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.Guard = g })
 	c.Do("function", "load", libraryOf("plain", "return 1"))
-	c.Do("function", "load", "#!lua name=l\nredis.register_function{function_name='exempt', flags={'allow-oom'}, callback=function() return redis.call('incr', 'n') end}")
+	c.Do("function", "load", "#!lua name=l\n"+
+		"redis.register_function{function_name='exempt', flags={'allow-oom'}, callback=function() return redis.call('incr', 'n') end}")
 	policy = resptest.NamespacePolicy(false)
 	policy.Quota = &pdpb.Quota{Keys: 8}
 	g.Enforce(policy)
@@ -199,7 +200,8 @@ func TestFunctionsReplyAsInRedis(t *testing.T) {
 	const register = "#!lua name=l\nredis.register_function"
 	for _, source := range []string{
 		"", "#!lua name=l", "#!lua\n", "#!js name=l\n", "#!lua name=l x\n", "#!lua name=a-b\n", "#!lua name=l\nreturn 1",
-		register + "{function_name='f', description='d', flags={'allow-oom', 'no-writes'}, callback=function(k, a) return {k, a, redis.pcall('del', 'k')} end}",
+		register + "{function_name='f', description='d', flags={'allow-oom', 'no-writes'}, " +
+			"callback=function(k, a) return {k, a, redis.pcall('del', 'k')} end}",
 		libraryOf("l", ""), libraryOf("f", ""), libraryOf("g", "return redis.call('incr', keys[1], 1)"), libraryOf("h", "return KEYS"),
 		libraryOf("i", "redis.register_function()"),
 	} {
