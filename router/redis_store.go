@@ -8,7 +8,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
-	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -16,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -47,8 +47,12 @@ func (s redisStore) StartUntil(ctx context.Context, r *kvpb.Request, deadline ti
 var internalCtx = guard.Trusted(context.Background())
 
 // StartInternal sends a request under the router's own identity. It works even while the router drains, so that
-// running scripts can commit.
+// running scripts can commit. A ScanPage gets the records of all shards that its range can have.
 func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
+	if page := r.GetScanPage(); page != nil && partition.OfKeys(page.Start, page.End) == partition.Whole {
+		go func() { respond(s.scanner.Page(internalCtx, page, s.until(o))) }()
+		return
+	}
 	// Validate the request. Skip that for FetchNodes, ScanPage and LargeTxn, because request.CheckOwn accepts only
 	// the request types of the public API.
 	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil {
@@ -127,9 +131,9 @@ func (s redisStore) Status() resp.Status {
 }
 
 // StartTxn starts a transaction or an atomic batch, whose keys may lie in different shards. It refuses a request with
-// too many keys or bytes (X16). The limit on keys is higher if the whole namespace is stored in one shard (X30).
+// too many keys or bytes even for a wide transaction (X50).
 func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
-	if d := cmp.Or(checkLarge(r), s.calls.CheckServing()); d != nil {
+	if d := cmp.Or(checkLarge(r, &o), s.calls.CheckServing()); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
 		return
 	}
@@ -139,7 +143,7 @@ func (s redisStore) StartTxn(ctx context.Context, r *kvpb.Request, o transact.Op
 // StartTxnInternal is like StartTxn, but runs under the router's own identity instead of a client's. It works even
 // while the router is shutting down.
 func (s redisStore) StartTxnInternal(r *kvpb.Request, o transact.Options, respond func(transact.Result)) {
-	if d := checkLarge(r); d != nil {
+	if d := checkLarge(r, &o); d != nil {
 		respond(transact.Result{Response: kvpb.ErrorResponse(d)})
 		return
 	}
@@ -153,12 +157,12 @@ func (s redisStore) until(o transact.Options) time.Time {
 	return time.Now().Add(s.calls.DefaultTimeout)
 }
 
-func checkLarge(r *kvpb.Request) *kvpb.ErrorDetail {
+// checkLarge sets o.Wide if the transaction needs that.
+func checkLarge(r *kvpb.Request, o *transact.Options) *kvpb.ErrorDetail {
 	if r.GetBatchWrite().GetAtomic() {
 		return request.CheckOwn(r)
 	}
-	if txn := r.GetTxn(); keyspace.InOneShard(write.TxnKey(txn)) && write.CheckOneHash(txn) == nil {
-		return write.CheckWideTxn(txn)
-	}
-	return write.CheckLargeTxn(&kvpb.LargeTxnRequest{Txn: r.GetTxn()})
+	wide, d := write.CheckRedisTxn(r.GetTxn())
+	o.Wide = o.Wide || wide
+	return d
 }

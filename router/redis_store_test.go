@@ -5,28 +5,31 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-func TestOnlyATransactionWithinANamespaceOfOneShardMayBeWide(t *testing.T) {
+func TestATransactionBeyondTheOrdinaryLimitsIsWide(t *testing.T) {
 	for _, test := range []struct {
-		keys       string
-		valueBytes int
-		want       kvpb.Reason
+		keys, valueBytes int
+		wide             bool
+		want             kvpb.Reason
 	}{
-		{"{__ns:shop__}0:%d", 1, kvpb.Reason_REASON_UNSPECIFIED},
-		{"{__ns:shop__}0:%d", 512, kvpb.Reason_REASON_TOO_LARGE},
-		{"{__ns:shop%d__}0:k", 1, kvpb.Reason_REASON_TOO_LARGE},
-		{"{tag}%d", 1, kvpb.Reason_REASON_TOO_LARGE},
+		{keys: command.MaxTxnKeys},
+		{keys: command.MaxTxnKeys + 1, wide: true},
+		{keys: 3, valueBytes: command.MaxValue, wide: true},
+		{keys: 3, valueBytes: command.MaxValue + 1, wide: true, want: kvpb.Reason_REASON_TOO_LARGE},
+		{keys: 23, valueBytes: command.MaxValue, wide: true, want: kvpb.Reason_REASON_TOO_LARGE},
 	} {
 		txn, value := &kvpb.TxnRequest{}, make([]byte, test.valueBytes)
-		for i := range command.MaxTxnKeys + 1 {
-			put := write.Write{Op: command.Put, Key: fmt.Appendf(nil, test.keys, i), Value: value}
+		for i := range test.keys {
+			put := write.Write{Op: command.Put, Key: fmt.Append(nil, i), Value: value}
 			txn.ThenOps = append(txn.ThenOps, write.ToTxn(put.Request()))
 		}
-		if d := checkLarge(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}); d.GetReason() != test.want {
-			t.Errorf("%+v: %v", test, d)
+		var o transact.Options
+		if d := checkLarge(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, &o); d.GetReason() != test.want || o.Wide != test.wide {
+			t.Errorf("%+v: wide is %t, %v", test, o.Wide, d)
 		}
 	}
 }

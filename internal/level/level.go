@@ -83,6 +83,8 @@ const (
 	ElementSizes Level = 14
 	// WholeCommits lets a shard's history say where each commit ends, and keep the values that a watch needs.
 	WholeCommits Level = 14
+	// WideParts lets a transaction over shards have as many keys as one within a shard.
+	WideParts Level = 14
 	// Bitmaps lets edits extend a string to 512 MiB, without storing its gaps.
 	Bitmaps Level = 14
 	// NamedLimits lets the error reply of an op, which a shard may store, name the limit that it has met.

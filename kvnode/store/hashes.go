@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"cmp"
 	"math"
 
@@ -31,6 +32,9 @@ func (h *replicaHandle) checkHashes(c *command.Command) *kvpb.ErrorDetail {
 func (h *replicaHandle) checkHashesOf(c, op *command.Command) *kvpb.ErrorDetail {
 	if op.Kind != command.CompareCount {
 		return h.checkHash(op.Key)
+	}
+	if len(op.Value) > 0 && bytes.Compare(op.Key, op.Value) >= 0 { // an empty range has no keys anywhere
+		return nil
 	}
 	owned, needed := h.hashes(), partition.OfKeys(op.Key, op.Value)
 	if (c.Step != nil && needed == partition.Whole) || (owned.Contains(needed.First) && owned.Contains(needed.Last)) {

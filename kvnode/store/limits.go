@@ -361,5 +361,5 @@ const (
 )
 
 // A transaction in pieces may take piecedMemoryFactor times Config.MaxInFlightBytes, which is an eighth of --memory.
-// The engine's batch and the memtable hold further copies of what it writes.
+// So may the parts of wide transactions together. The engine's batch and the memtable hold further copies of what it writes.
 const piecedMemoryFactor = 2

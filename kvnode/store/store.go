@@ -85,6 +85,7 @@ type Store struct {
 
 	responseSyncer *responseSyncer
 	partBytes      atomic.Int64 // partBytes is the memory that prepared transactions take, over all replicas.
+	wideBytes      atomic.Int64 // wideBytes is the share of partBytes that wide transactions have.
 	reserved       atomic.Int64 // bytes of the requests that were admitted despite a full queue; see useReserve
 
 	inFlight atomic.Int64   // bytes of requests not answered

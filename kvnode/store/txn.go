@@ -3,6 +3,8 @@ package store
 import (
 	"sync/atomic"
 
+	"github.com/miruvor/miruvor/internal/redislimit"
+	"github.com/miruvor/miruvor/kvnode/store/refusal"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -38,7 +40,8 @@ type replicaTxns struct {
 	// the leader ends the shard by proposing EndShard, and the two new shards take over.
 	ending bool
 	// partBytes is the memory of this replica's prepared transactions, as included in the total Store.partBytes.
-	partBytes int64
+	// wideBytes is the same for Store.wideBytes.
+	partBytes, wideBytes int64
 	// A leader regularly sends a router a batch of long-unfinished transactions to complete. "announced" counts the
 	// transactions sent so far. The next batch starts at this offset in the shard's list of transactions, so that
 	// none is left out.
@@ -80,20 +83,22 @@ func (wt *workerTxns) refuseWaiting(h *replicaHandle, why *kvpb.ErrorDetail) {
 // stops counting the memory of the replica's prepared transactions.
 func (wt *workerTxns) closeReplica(h *replicaHandle, why *kvpb.ErrorDetail) {
 	wt.refuseWaiting(h, why)
-	wt.setPartBytes(h, 0)
+	wt.setPartBytes(h, fsm.TxnCounts{})
 }
 
 // countParts measures the memory of this replica's prepared transactions, and updates the store's total
 // (Store.partBytes).
 func (wt *workerTxns) countParts(h *replicaHandle) {
 	if h.txns.partBytes != 0 || h.locks.Locked() {
-		wt.setPartBytes(h, int64(h.locks.Counts().PartBytes))
+		wt.setPartBytes(h, h.locks.Counts())
 	}
 }
 
-func (wt *workerTxns) setPartBytes(h *replicaHandle, bytes int64) {
-	wt.store.partBytes.Add(bytes - h.txns.partBytes)
-	h.txns.partBytes = bytes
+func (wt *workerTxns) setPartBytes(h *replicaHandle, counts fsm.TxnCounts) {
+	all, wide := int64(counts.PartBytes), int64(counts.WideBytes)
+	wt.store.partBytes.Add(all - h.txns.partBytes)
+	wt.store.wideBytes.Add(wide - h.txns.wideBytes)
+	h.txns.partBytes, h.txns.wideBytes = all, wide
 }
 
 // isStep reports whether a write is a step of a cross-shard transaction: prepare, decide, finish, abort or forget
@@ -145,11 +150,11 @@ func (wt *workerTxns) checkTimeLimit(h *replicaHandle, limitMs uint64) *kvpb.Err
 // released.
 func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs uint64) *kvpb.ErrorDetail {
 	s := wt.store
-	switch limit := s.config.MaxInFlightBytes / 4; {
-	// Refuse if prepared transactions already use too much memory. They keep it until they are finished (X3).
-	case s.partBytes.Load() > limit:
+	if d := s.checkPartMemory(h, c.Step.ID); d != nil {
 		s.metrics.txns.refusedForMemory.Inc()
-		return busy(h.shard, 50, "open transactions take more than %d MiB on store %v, its maximum", limit>>20, s.config.Store)
+		return d
+	}
+	switch {
 	// Refuse if a split or a backup is waiting for a moment at which no transaction is prepared (X11).
 	case wt.worker.drains.draining(h):
 		s.metrics.txns.refusedForDrain.Inc()
@@ -164,6 +169,39 @@ func (wt *workerTxns) checkNewPart(h *replicaHandle, c *command.Command, beganUs
 		return busy(h.shard, 1, "an earlier write waits for a key of the transaction in shard %v", h.shard)
 	}
 	return nil
+}
+
+// checkPartMemory refuses a part if prepared transactions already use too much memory. They keep it until they are
+// finished (X3). Wide ones have a bound of their own, so that they crowd out no others (X52).
+func (s *Store) checkPartMemory(h *replicaHandle, id command.TxnID) *kvpb.ErrorDetail {
+	used, limit := s.partBytes.Load()-s.wideBytes.Load(), s.config.MaxInFlightBytes/4
+	if id.IsWide() {
+		used, limit = s.wideBytes.Load(), piecedMemoryFactor*s.config.MaxInFlightBytes
+	}
+	switch {
+	case used <= limit:
+		return nil
+	case id.IsWide() && s.bytesOfAttempt(id) > limit:
+		return refusal.AtLimit(redislimit.Memory, h.shard,
+			"the commit needs %d bytes of memory or more, and store %v has %d for one; nothing was written: write less at once, or raise the stores' --memory",
+			used, s.config.Store, limit)
+	}
+	return busy(h.shard, 50, "open transactions take more than %d MiB on store %v, its maximum", limit>>20, s.config.Store)
+}
+
+// bytesOfAttempt returns the memory that the parts of one attempt take in all replicas.
+func (s *Store) bytesOfAttempt(id command.TxnID) (bytes int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, l := range s.replicas {
+		if l.running == nil {
+			continue
+		}
+		if part := l.running.locks.Part(id); part != nil {
+			bytes += int64(part.Bytes())
+		}
+	}
+	return bytes
 }
 
 // stepDone sends the response to a step of a transaction. If another transaction's lock has blocked the step, the

@@ -208,13 +208,10 @@ const (
 // are in Command.Writes, and Command.Parts separates them.
 func (k Kind) HasBranches() bool { return k == Txn || kinds[k].operands == stepAndWrites }
 
-// maxWrites returns the largest allowed length of Command.Writes for this kind.
+// maxWrites returns the largest allowed length of Command.Writes for this kind, at the newest level.
 func (k Kind) maxWrites() int {
-	switch {
-	case k == LargeTxn:
-		return MaxWideOps
-	case kinds[k].operands == stepAndWrites:
-		return MaxTxnOps
+	if kinds[k].operands == stepAndWrites {
+		return MaxPartOps
 	}
 	return MaxBatch
 }

@@ -28,7 +28,10 @@ func (c *Command) Level() level.Level {
 	if c.Condition.OmitValue {
 		needed = max(needed, level.Large)
 	}
-	if len(c.Writes) > MaxTxnOps {
+	switch n := len(c.Writes); {
+	case n > MaxWideOps, n > MaxTxnOps && c.Kind != LargeTxn:
+		needed = max(needed, level.WideParts)
+	case n > MaxTxnOps:
 		needed = max(needed, level.WideTxns)
 	}
 	if c.Kind == Collection || c.Kind == CollectionRead {

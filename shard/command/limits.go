@@ -52,16 +52,19 @@ const (
 
 // These limits apply to the transaction commands in txn_steps.go.
 const (
-	// MaxTxnOps bounds the number of comparisons and operations in a LargeTxn, or in one shard's part of a
-	// transaction (X16). Changing any limit in this block needs a new log entry format.
+	// MaxTxnOps bounds the comparisons and operations of a transaction that is not wide (X16). Changing any limit in
+	// this block needs a new log entry format.
 	MaxTxnOps = 65536
 	// MaxTxnKeys bounds the distinct keys of a transaction, and thus also the number of its shards. Routers check it.
 	MaxTxnKeys = 16384
 	// MaxWideOps bounds the operations and the keys of a LargeTxn once the feature level is at least level.WideTxns
 	// (X30). Below that level, MaxTxnOps and MaxTxnKeys apply.
 	MaxWideOps = 160 << 10
-	// MaxWideWork is how many bytes a LargeTxn may process if it contains a CompareRange. Other transactions have the
-	// lower limit MaxOutput. To give a sense of scale, 10,000 changes to a long Redis list fit within MaxWideWork.
+	// MaxPartOps bounds the comparisons and operations of any transaction in one shard, from level.WideParts on (X50).
+	// It has room to compare the key of each of MaxWideOps writes.
+	MaxPartOps = 2 * MaxWideOps
+	// MaxWideWork is how many bytes a transaction may process in a shard in which it compares a range. Other transactions
+	// have the lower limit MaxOutput. To give a sense of scale, 10,000 changes to a long Redis list fit within MaxWideWork.
 	MaxWideWork = 2 * MaxOutput
 	// MaxRangeRecords limits the records that the ranges of one command hold together. For a CompareCount it includes
 	// the expired ones that are still stored (X39).
@@ -85,7 +88,7 @@ const (
 	MaxTxnAhead = 30_000
 )
 
-// These limits apply to a transaction in pieces, which also has at most MaxWideOps operations (txn_pieces.go).
+// These limits apply to a transaction in pieces, which also has at most MaxPartOps operations (txn_pieces.go).
 const (
 	// MaxPiecedBytes bounds its encoding. It holds 64 MiB of values with the keys and framing of their operations.
 	MaxPiecedBytes = 88 << 20

@@ -53,7 +53,7 @@ func ParsePieced(data []byte, hash partition.Hash) (Command, error) {
 	c := Command{Kind: LargeTxn, Quiet: true, Atomic: d.byte() != 0}
 	// Counting first saves the garbage of a growing slice, which can be larger than the data.
 	for counter, part := d, new(Command); len(counter.rest) > 0; c.Number++ {
-		if kind := Kind(counter.rest[0]); (!kind.IsWrite() && !kind.IsComparison()) || c.Number == MaxWideOps {
+		if kind := Kind(counter.rest[0]); (!kind.IsWrite() && !kind.IsComparison()) || c.Number == MaxPartOps {
 			return Command{}, fmt.Errorf("%w: part %d has the kind %d", ErrMalformed, c.Number, kind)
 		}
 		counter.command(part)

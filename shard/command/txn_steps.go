@@ -14,6 +14,19 @@ import (
 // TxnID is drawn at random for each attempt at a transaction over shards. It is never zero.
 type TxnID [16]byte
 
+// wideMark begins the ID of a wide attempt (X51). So every step, lock and report of the attempt says that it is wide.
+// No outcome depends on the mark, and a random ID has it with a chance of 1 in 2^64.
+const wideMark = "wide txn"
+
+// AsWide returns an ID for a wide attempt, which keeps 64 random bits of this one.
+func (id TxnID) AsWide() TxnID {
+	copy(id[:], wideMark)
+	return id
+}
+
+// IsWide reports whether the ID comes from AsWide.
+func (id TxnID) IsWide() bool { return string(id[:len(wideMark)]) == wideMark }
+
 // String returns the ID in hexadecimal.
 func (id TxnID) String() string { return hex.EncodeToString(id[:]) }
 

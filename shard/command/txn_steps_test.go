@@ -75,7 +75,7 @@ func TestInvalidStepsAreRefused(t *testing.T) {
 		"too large results":     {decide, func(c *Command) { c.Step.ElseOthers.Results = make([]byte, MaxOthersBytes+1) }},
 		"nothing to forget":     {forget, func(c *Command) { c.Step.Forget = nil }},
 		"too much to forget":    {forget, func(c *Command) { c.Step.Forget = make([]Attempt, MaxForget+1) }},
-		"too many operations":   {large, func(c *Command) { c.Writes = slices.Repeat([]Command{read}, MaxWideOps+1) }},
+		"too many operations":   {large, func(c *Command) { c.Writes = slices.Repeat([]Command{read}, MaxPartOps+1) }},
 		"a Txn that is too big": {large, func(c *Command) { c.Kind, c.Writes = Txn, slices.Repeat([]Command{read}, MaxBatch+1) }},
 	} {
 		invalid := stepExamples()[c.example]
@@ -87,5 +87,24 @@ func TestInvalidStepsAreRefused(t *testing.T) {
 	most := Command{Kind: LargeTxn, Writes: slices.Repeat([]Command{read}, MaxTxnOps)}
 	if _, _, err := decode(encode(Header{Level: level.Transactions}, []Command{most})); err != nil {
 		t.Errorf("at the limit: %v", err)
+	}
+}
+
+func TestMoreOperationsNeedAHigherLevel(t *testing.T) {
+	reads := slices.Repeat([]Command{{Kind: Read, Key: []byte("k")}}, MaxWideOps+1)
+	for _, c := range []struct {
+		kind Kind
+		ops  int
+		want level.Level
+	}{
+		{TxnPrepare, MaxTxnOps, level.Transactions},
+		{TxnPrepare, MaxTxnOps + 1, level.WideParts},
+		{TxnDecide, MaxTxnOps + 1, level.WideParts},
+		{LargeTxn, MaxWideOps, level.WideTxns},
+		{LargeTxn, MaxWideOps + 1, level.WideParts},
+	} {
+		if got := (&Command{Kind: c.kind, Writes: reads[:c.ops]}).Level(); got != c.want {
+			t.Errorf("%+v: level %d", c, got)
+		}
 	}
 }

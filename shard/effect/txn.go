@@ -24,7 +24,7 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	}
 	e.Store.Savepoint()
 	workBefore := e.Work
-	out, err := e.runBranch(branch, c.Atomic, e.maxWork(compares))
+	out, err := e.runBranch(branch, c.Atomic, e.maxWork(c))
 	if err == nil && !out.Applied { // Roll back a failed branch, so that none of its writes take effect (T3).
 		out, err = e.rollBack(branch, out, workBefore)
 	}
@@ -36,11 +36,11 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 
 // maxWork returns how many bytes one branch of a transaction may process. The limit is higher if the transaction
 // compares a range of keys. Range comparisons always come last, so it is enough to look at the last comparison.
-func (e *Evaluator) maxWork(compares []command.Command) int64 {
+func (e *Evaluator) maxWork(c *command.Command) int64 {
 	if e.Large {
 		return command.MaxPiecedWork
 	}
-	if n := len(compares); n > 0 && compares[n-1].Kind == command.CompareRange {
+	if compares, _, _ := c.Parts(); len(compares) > 0 && compares[len(compares)-1].Kind.IsRange() {
 		return command.MaxWideWork
 	}
 	return command.MaxOutput

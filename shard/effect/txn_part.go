@@ -148,7 +148,7 @@ func (e *Evaluator) runPart(c *command.Command, otherwise bool, others *command.
 	if c.AsBatch {
 		out, err = e.batchPart(c.Branch(otherwise), others)
 	} else {
-		out, err = e.txnPart(c.Branch(otherwise), c.Atomic, others)
+		out, err = e.txnPart(c, c.Branch(otherwise), others)
 	}
 	out.Else, out.Time = otherwise, e.Store.Now()
 	e.silence(c, &out)
@@ -164,10 +164,10 @@ func (e *Evaluator) batchPart(writes []command.Command, others *command.Others) 
 	return e.rollBackBatch(out)
 }
 
-func (e *Evaluator) txnPart(ops []command.Command, atomic bool, others *command.Others) (Outcome, error) {
+func (e *Evaluator) txnPart(c *command.Command, ops []command.Command, others *command.Others) (Outcome, error) {
 	e.Store.Savepoint()
 	workBefore := e.Work
-	out, err := e.runBranch(ops, atomic, command.MaxOutput)
+	out, err := e.runBranch(ops, c.Atomic, e.maxWork(c))
 	switch {
 	case err != nil:
 		return Outcome{}, err

@@ -80,7 +80,7 @@ func TestOnlyATransactionInOneShardOfItsLevelIsWide(t *testing.T) {
 	}
 	for _, parts := range [][]command.Command{{rangeOf("a", "b")}, many} {
 		c, prepare := largeTxnOf(parts...), prepareOf(1, parts...)
-		if c.Validate() != nil || c.Level() != level.WideTxns || prepare.Validate() == nil {
+		if c.Validate() != nil || c.Level() != level.WideTxns || (prepare.Validate() == nil && prepare.Level() < level.WideParts) {
 			t.Errorf("%d parts: %v at level %d; as a part: %v", len(parts), c.Validate(), c.Level(), prepare.Validate())
 		}
 	}

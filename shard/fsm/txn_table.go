@@ -39,6 +39,7 @@ type Txns struct {
 	locks     map[string]*lock        // the oldest lock on each key
 	prepared  map[command.TxnID]*Part // the transactions that still await their TxnFinish
 	partBytes int                     // the total size of the prepared transactions
+	wideBytes int                     // the share of partBytes that wide attempts have
 	commits   map[command.TxnID]*Decision
 	aborts    map[command.TxnID]*Decision
 
@@ -228,14 +229,14 @@ func (t *Txns) commitsAged(minAgeMs, nowMs uint64) (found []*Decision) {
 }
 
 // TxnCounts is the size of a shard's table of open transactions.
-type TxnCounts struct{ Parts, Commits, Aborts, PartBytes int }
+type TxnCounts struct{ Parts, Commits, Aborts, PartBytes, WideBytes int }
 
 // Counts returns how many prepared transactions, commit decisions and abort decisions the shard holds. It takes
 // constant time.
 func (t *Txns) Counts() TxnCounts {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return TxnCounts{Parts: len(t.parts), Commits: len(t.commits), Aborts: len(t.aborts), PartBytes: t.partBytes}
+	return TxnCounts{Parts: len(t.parts), Commits: len(t.commits), Aborts: len(t.aborts), PartBytes: t.partBytes, WideBytes: t.wideBytes}
 }
 
 // List answers a request for the open transactions, with their ages at nowMs.
@@ -307,7 +308,7 @@ func (t *Txns) addPart(p *Part) {
 		t.ranged = append(t.ranged, p)
 	}
 	t.prepared[p.ID] = p
-	t.partBytes += p.Bytes()
+	t.countBytes(p, p.Bytes())
 	t.locked.Store(true)
 }
 
@@ -321,7 +322,14 @@ func (t *Txns) finishPart(p *Part) {
 		t.ranged = slices.DeleteFunc(t.ranged, func(other *Part) bool { return other == p })
 	}
 	delete(t.prepared, p.ID)
-	t.partBytes -= p.Bytes()
+	t.countBytes(p, -p.Bytes())
+}
+
+func (t *Txns) countBytes(p *Part, change int) {
+	t.partBytes += change
+	if p.ID.IsWide() {
+		t.wideBytes += change
+	}
 }
 
 func (t *Txns) release(finished []*Part) {

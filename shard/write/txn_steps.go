@@ -237,12 +237,3 @@ func CheckLargeTxn(r *kvpb.LargeTxnRequest) *kvpb.ErrorDetail {
 	}
 	return nil
 }
-
-// CheckWideTxn checks the size of a wide transaction, and validates its comparisons and operations. A wide
-// transaction may have more operations than CheckLargeTxn allows, but all its keys must share one hash (X30).
-func CheckWideTxn(txn *kvpb.TxnRequest) *kvpb.ErrorDetail {
-	if err := command.CheckTxn(countParts(txn), command.MaxWideOps, txn.SizeVT()); err != nil {
-		return Refusal(err)
-	}
-	return checkParts(txn)
-}

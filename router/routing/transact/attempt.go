@@ -27,8 +27,9 @@ type attempt struct {
 	id       *kvpb.TxnAttempt
 	division *write.Division
 	home     parts.Pin
-	others   []participant
 	stage    stage
+	// others have been sent their TxnPrepare. Only a wide attempt has any that are unsent.
+	others, unsent []participant
 	// thenBytes and elseBytes are the total sizes of the values in the TxnPrepare responses, for the transaction's
 	// "then" and "else" branches.
 	thenBytes, elseBytes int
@@ -57,6 +58,8 @@ type attempt struct {
 type participant struct {
 	*write.Part
 	prepare, finish *Step
+	// bytes is the size of the part if the attempt is wide.
+	bytes int
 }
 
 type stage uint8
@@ -76,19 +79,40 @@ func (t *Txn) beginAttempt() phase {
 			t.unavailable(p.Shard)
 			return nil
 		}
+		part, d := t.forShard(p.Message.Txn)
+		if d != nil {
+			t.fail(d)
+			return nil
+		}
+		p.Message.Txn = part
 	}
 	t.result.Attempts++
 	t.result.LockedRead = !t.writes() && !t.hasRanges
 	home := division.Parts[0]
 	a := &attempt{
-		id: t.coordinator.newAttempt(home.Hash, t.now), division: division,
-		home: parts.PinOf(t.table.Shard(home.Shard)), others: make([]participant, len(division.Parts)-1),
+		id: t.coordinator.newAttempt(home.Hash, t.wideParts, t.now), division: division,
+		home: parts.PinOf(t.table.Shard(home.Shard)), unsent: make([]participant, len(division.Parts)-1),
 	}
 	for i, p := range division.Parts[1:] {
 		prepare := &Step{Request: p.Prepare(a.id), Pin: parts.PinOf(t.table.Shard(p.Shard)), Deadline: t.stepDeadline(), NoWait: true}
-		a.others[i] = participant{Part: p, prepare: t.send(prepare)}
+		a.unsent[i] = participant{Part: p, prepare: prepare}
+		if t.wideParts {
+			a.unsent[i].bytes = p.Message.SizeVT()
+		}
 	}
+	a.others = a.unsent[:0]
+	a.sendPrepares(t, 0)
 	return a
+}
+
+// sendPrepares sends further parts, given the size of the unanswered ones.
+func (a *attempt) sendPrepares(t *Txn, preparingBytes int) {
+	for ; len(a.unsent) > 0 && preparingBytes < maxPreparingBytes; a.unsent = a.unsent[1:] {
+		p := a.unsent[0]
+		t.send(p.prepare)
+		a.others = append(a.others, p)
+		preparingBytes += p.bytes
+	}
 }
 
 func (t *Txn) divide() *write.Division {
@@ -98,7 +122,7 @@ func (t *Txn) divide() *write.Division {
 			everyShard = append(everyShard, route.Range.First)
 		}
 	}
-	division := write.Divide(t.wide(), func(h partition.Hash) ident.ShardID { return t.table.FindHash(h).Shard }, everyShard...)
+	division := write.Divide(t.large(), func(h partition.Hash) ident.ShardID { return t.table.FindHash(h).Shard }, everyShard...)
 	t.beganUs = cmp.Or(t.beganUs, t.coordinator.storesUs(t.now))
 	// Most transactions commit at once, and need no turn (X40).
 	if t.hasRanges || t.result.Attempts > 0 {
@@ -126,7 +150,7 @@ func (a *attempt) advance(t *Txn) bool {
 // If any shard fails to prepare, it aborts the attempt at once, so that the transaction holds no lock while it waits
 // to retry.
 func (a *attempt) awaitPrepares(t *Txn) {
-	prepared := 0
+	prepared, preparingBytes := 0, 0
 	for _, p := range a.others {
 		switch {
 		case p.prepare.succeeded():
@@ -135,8 +159,11 @@ func (a *attempt) awaitPrepares(t *Txn) {
 		case p.prepare.ended:
 			a.abort(t, p.prepare)
 			return
+		default:
+			preparingBytes += p.bytes
 		}
 	}
+	a.sendPrepares(t, preparingBytes)
 	if prepared < len(a.others) {
 		return
 	}
@@ -297,8 +324,8 @@ func (a *attempt) abort(t *Txn, failed *Step) {
 	case failed.moved: // the shard was replaced; the retry uses the new routes
 	case d.Lock != nil:
 		t.conflict(d.Lock)
-	case t.hasRanges && write.LacksRanges(d) != nil:
-		t.fail(write.LacksRanges(d))
+	case t.lacksLevel(d) != nil:
+		t.fail(t.lacksLevel(d))
 	case t.lacksTransactions(d):
 		t.coordinator.markUnavailable(failed.Pin.Shard, t.now)
 		t.unavailable(failed.Pin.Shard)

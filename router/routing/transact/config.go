@@ -44,6 +44,15 @@ const (
 	maxRangePause = 200 * time.Millisecond
 )
 
+// Limits of the wide transactions in wide.go.
+const (
+	// wideTimes multiplies Config.Limit for a wide attempt. The product must stay well below command.MaxTxnAhead.
+	wideTimes = 3
+	// maxPreparingBytes is the size of unanswered parts beyond which a wide attempt sends no further one. All at once
+	// could exceed a store's budget for requests in every attempt.
+	maxPreparingBytes = 4 << 20
+)
+
 // Limits of the read-only transactions in read.go.
 const (
 	// maxReads is how many times a read-only transaction tries to read without locks. After that it takes locks,

@@ -31,17 +31,20 @@ func NewCoordinator(c Config) *Coordinator { return &Coordinator{config: c.withD
 // IsAbandoned reports whether a lock is so old that the router should start a Resolver to release it. It returns
 // false for nil.
 func (c *Coordinator) IsAbandoned(lock *kvpb.TxnLock) bool {
-	return lock.GetAttempt() != nil && lock.AgeMs >= uint64(c.config.ResolveAfter.Milliseconds())
+	return lock.GetAttempt() != nil && lock.AgeMs >= uint64(c.config.ResolveAfter.Milliseconds()) && !c.spares(lock.Attempt, lock.AgeMs)
 }
 
 // newAttempt returns a commit attempt with a random ID. The attempt's time limit is computed from the router's
 // estimate of the stores' time (X1).
-func (c *Coordinator) newAttempt(home partition.Hash, now time.Time) *kvpb.TxnAttempt {
-	id := make([]byte, 16)
-	binary.LittleEndian.PutUint64(id, c.config.Random())
+func (c *Coordinator) newAttempt(home partition.Hash, wide bool, now time.Time) *kvpb.TxnAttempt {
+	var id command.TxnID
+	binary.LittleEndian.PutUint64(id[:], c.config.Random())
 	binary.LittleEndian.PutUint64(id[8:], c.config.Random())
-	limit := now.Add(c.config.Limit).UnixMilli() + c.aheadMs.Load()
-	return &kvpb.TxnAttempt{Id: id, Home: uint32(home), LimitMs: uint64(limit)}
+	if wide {
+		id = id.AsWide()
+	}
+	limit := now.Add(c.limitOf(wide)).UnixMilli() + c.aheadMs.Load()
+	return &kvpb.TxnAttempt{Id: id[:], Home: uint32(home), LimitMs: uint64(limit)}
 }
 
 // syncClock corrects the router's estimate of the stores' clocks, from which the deadlines of attempts are computed.

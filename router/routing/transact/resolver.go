@@ -43,7 +43,12 @@ func (c *Coordinator) Resolve(lock *kvpb.TxnLock) *Resolver {
 //
 // The report may say that the transaction has committed, but that commit may not be on disk yet. So the Resolver
 // always asks the deciding shard for the outcome. That shard syncs its disk before it responds (X22).
+//
+// It returns nil for the part of a wide attempt that may still be under way.
 func (c *Coordinator) Adopt(open *kvpb.OpenTxn) *Resolver {
+	if !open.Committed && c.spares(open.Attempt, open.AgeMs) {
+		return nil
+	}
 	return &Resolver{machine: machine{coordinator: c}, id: open.Attempt, hashes: open.Hashes, all: open.Committed}
 }
 

@@ -92,6 +92,17 @@ func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
 	return d.Reason == kvpb.Reason_REASON_UNIMPLEMENTED && !request.HasOps(t.call.Request)
 }
 
+// lacksLevel returns the refusal for the client if a shard's error shows that it cannot compare ranges or run wide parts.
+func (t *Txn) lacksLevel(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
+	switch {
+	case t.wideParts && write.LacksRanges(d) != nil:
+		return lacksWideParts(d.Shard)
+	case t.hasRanges:
+		return write.LacksRanges(d)
+	}
+	return nil
+}
+
 // unavailable ends a transaction that needs a higher feature level than a shard has (X13).
 func (t *Txn) unavailable(shard ident.ShardID) {
 	if t.hasRanges {

@@ -18,12 +18,18 @@ type single struct{ step *Step }
 func (t *Txn) beginSingle(route *routes.Route, oneHash bool) phase {
 	t.result.Shards = 1
 	r := t.call.Request
-	if txn := r.GetTxn(); txn != nil && (!oneHash || write.NeedsLargeTxn(txn)) {
+	if txn := r.GetTxn(); txn != nil && (!oneHash || t.call.Wide || write.NeedsLargeTxn(txn)) {
 		if t.doubt == nil && t.coordinator.isUnavailable(route.Shard, t.now) {
 			t.unavailable(route.Shard)
 			return nil
 		}
-		r = t.wide()
+		part, d := t.forShard(txn)
+		if d != nil {
+			t.fail(d)
+			return nil
+		}
+		r = t.large()
+		r.GetLargeTxn().Txn = part
 	}
 	r = &kvpb.Request{Call: r.Call, Session: t.session}
 	return single{t.send(&Step{Request: r, Pin: parts.PinOf(route), Deadline: t.call.Deadline, FailFast: t.call.FailFast && t.doubt == nil})}
@@ -53,8 +59,8 @@ func (s single) handleError(t *Txn, d *kvpb.ErrorDetail) {
 		t.answer(s.step.response)
 	case d.Reason == kvpb.Reason_REASON_CLOCK_SKEW, d.Reason == kvpb.Reason_REASON_SESSION_EXPIRED && s.step.FirstTry:
 		t.restamp(d, d.NowMs)
-	case t.hasRanges && write.LacksRanges(d) != nil:
-		t.fail(write.LacksRanges(d))
+	case t.lacksLevel(d) != nil:
+		t.fail(t.lacksLevel(d))
 	case t.lacksTransactions(d) && s.step.Request.GetLargeTxn() != nil:
 		t.coordinator.markUnavailable(s.step.Pin.Shard, t.now)
 		t.unavailable(s.step.Pin.Shard)

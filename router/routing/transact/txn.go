@@ -42,6 +42,8 @@ type Options struct {
 	// Validate, the caller's read counts as the first. A transaction that only compares versions then reads each
 	// shard just once.
 	Validate bool
+	// Wide gives a Txn the limits and the time of a wide transaction (X50). It must have no "else" operations.
+	Wide bool
 	// MaxAborts ends the transaction with BUSY once this many attempts have run into a lock (X18), unless an earlier
 	// attempt may have taken effect. With zero, only the deadline limits the attempts.
 	MaxAborts int
@@ -96,6 +98,8 @@ type Txn struct {
 	session *kvpb.Session // nil for a read-only transaction
 	// silent is the client's TxnRequest.quiet, which call.Request lacks (X42).
 	silent, hasRanges bool
+	// wideParts is set for a wide transaction with several hashes.
+	wideParts bool
 	// beganUs is when the first attempt over shards began, by the stores' time. attemptAt is when the latest phase did.
 	beganUs   uint64
 	attemptAt time.Time
@@ -139,6 +143,10 @@ func (c *Coordinator) Begin(call Call) *Txn {
 	t.call.Request = write.WithoutQuiet(call.Request)
 	t.call.Quiet = call.Quiet || write.QuietAtShards(txn)
 	t.call.NoVersions = call.NoVersions || t.silent
+	if call.Wide {
+		hashes := Hashes(call.Request)
+		t.wideParts = hashes.First != hashes.Last
+	}
 	writes := request.Writes(call.Request)
 	if writes {
 		t.session = call.Request.Session
@@ -234,9 +242,9 @@ func Hashes(r *kvpb.Request) partition.Range {
 	return hashes
 }
 
-// wide converts the client's Txn request to a LargeTxn request, whose keys may have different hashes within one
+// large converts the client's Txn request to a LargeTxn request, whose keys may have different hashes within one
 // shard. The shard's feature level must be at least level.Transactions. A BatchWrite request is returned unchanged.
-func (t *Txn) wide() *kvpb.Request {
+func (t *Txn) large() *kvpb.Request {
 	txn := t.call.Request.GetTxn()
 	if txn == nil {
 		return t.call.Request
@@ -247,6 +255,9 @@ func (t *Txn) wide() *kvpb.Request {
 func (t *Txn) writes() bool { return t.session != nil }
 
 func (t *Txn) isLate() bool { return t.canceled || !t.now.Before(t.call.Deadline) }
+
+// limit is like machine.limit, but knows that a wide transaction has more time.
+func (t *Txn) limit() time.Time { return t.now.Add(t.coordinator.limitOf(t.wideParts)) }
 
 // stepDeadline returns the deadline for one request of a cross-shard commit. The client's deadline applies only until
 // the client has its result.
@@ -275,7 +286,7 @@ func (t *Txn) retry(why *kvpb.ErrorDetail) {
 
 func (t *Txn) nextPause() time.Duration {
 	t.pauses++
-	if t.hasRanges {
+	if t.hasRanges || t.wideParts {
 		return t.coordinator.pauseAfter(t.now.Sub(t.attemptAt), t.pauses-1)
 	}
 	return t.coordinator.pause(t.pauses - 1)

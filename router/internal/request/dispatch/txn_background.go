@@ -63,7 +63,9 @@ func (d *Dispatcher) Adopt(list *kvpb.Response) {
 		if !open.Committed {
 			what.shard = ident.ShardID(open.Shard)
 		}
-		d.startResolver(causeAbandoned, what, d.coordinator.Adopt(open))
+		if resolver := d.coordinator.Adopt(open); resolver != nil {
+			d.startResolver(causeAbandoned, what, resolver)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@
 //	who may scan; what a message holds           scan.go
 //	the order of records; when pages are read    merge.go
 //	a scan of a backup's cut                     cut.go
+//	a page of all shards, for a wide job         page.go
 //	range deletions                              deleterange.go
 //	the counts of quotas; sizes for clients      count.go; sizes.go
 //	page tokens; those of shards that have split token.go; token_split.go

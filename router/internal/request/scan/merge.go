@@ -78,6 +78,7 @@ type span struct {
 	keysOnly   bool
 	anyType    bool // the client accepts collections
 	withPieces bool
+	withHeads  bool // the value of a collection is its head, which only the router may see
 	withSizes  bool
 	stale      *kvpb.Stale
 }
@@ -201,7 +202,7 @@ func (m *merge) pop() (*kvpb.Record, error) {
 	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING && !m.span.anyType {
 		return nil, kvpb.Error(write.ScanMetCollection(record.Key, collection.Type(record.Type)))
 	}
-	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING {
+	if record.Type != kvpb.ValueType_VALUE_TYPE_STRING && !m.span.withHeads {
 		record.Value = calls.PieceInHead(record.Type, record.Value)
 	}
 	c.records = c.records[1:]
@@ -321,7 +322,7 @@ func (c *cursor) requestPage() {
 		// merge.pop, and let the store return all types. The store reads ahead, so it could fail on a key that the
 		// scan would never reach.
 		WithTypes: true,
-		WithHeads: c.remaining.withPieces,
+		WithHeads: c.remaining.withPieces || c.remaining.withHeads,
 		WithSizes: c.remaining.withSizes,
 	}
 	if c.merged {
