@@ -101,6 +101,7 @@ func limitCases() []limitCase {
 	value, longName := strings.Repeat("v", commands.MaxValueBytes), strings.Repeat("n", 64<<10)
 	largeList := withData("; rpush l "+value+"; rpush l "+value, func(c *resp.Config) { c.Store = resptest.NewStoreAt(level.Large - 1) })
 	largeString := "; set large " + value
+	neverWide := withData("", func(c *resp.Config) { c.WideAfterKeys = optimistic.MaxWideKeys })
 	littleMemory := func(c *resp.Config) { c.MaxHeldBytes = wire.MaxCommandBytes }
 	oldLevel := withData("", func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(nil) })
 	readOnly := &kvpb.SetModeRequest{Mode: &kvpb.Mode{Kind: kvpb.ModeKind_MODE_KIND_READ_ONLY, Epoch: 1}}
@@ -137,8 +138,8 @@ func limitCases() []limitCase {
 		{name: "channel", command: "publish " + longName + " m", want: "the channel"},
 		{name: "message", command: "publish c v" + value, want: "the message"},
 		{name: "names of commands", lua: "redis.call('command','info',string.byte(('x'):rep(300),1,300))", want: "name fewer"},
-		{name: "keys", lua: "for i=1," + strconv.Itoa(optimistic.MaxKeys) + " do redis.call('set',i,1) end", want: "keys; nothing"},
-		{name: "commit", lua: "for i=1,3 do redis.call('setrange',i,4e6,'v') end", want: "writes more than"},
+		{name: "keys", lua: "for i=1," + strconv.Itoa(optimistic.MaxKeys) + " do redis.call('set',i,1) end", want: "keys; nothing", scene: neverWide},
+		{name: "commit", lua: "for i=1,3 do redis.call('setrange',i,4e6,'v') end", want: "bytes for one shard"},
 
 		{name: "memory of the router", command: "mget" + strings.Repeat(" large", 5), want: "nothing was written", scene: withData(largeString, littleMemory)},
 		{name: "memory of Lua", lua: "string.rep('x',1e9)", want: "memory limit"},

@@ -1,10 +1,7 @@
 package execute
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -30,10 +27,6 @@ func (e *Executor) startAtomic(c *Client, requests []Request) {
 	}
 	x := e.newExecution(c, Request{Request: &kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}})
 	x.atomic, x.anyKeys = requests, true
-	// Give a Txn with very many keys a longer timeout. A job with that many keys gets the same extension (X30).
-	if len(txn.ThenOps) > optimistic.MaxKeys {
-		x.deadline = time.Now().Add(optimistic.WideTimes * e.config.Store.Timeout())
-	}
 	// For a large MSET, ask the shard to leave the per-key answers out of the Txn's result. They would make the
 	// result too large for the shard to save for retries (T4). They are not needed, because a successful Txn has
 	// applied every put.

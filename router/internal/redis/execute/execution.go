@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/write"
@@ -19,7 +20,7 @@ import (
 //   - Only one strategy is in progress at a time. The execution belongs to the goroutine that has received the latest
 //     result, so it needs no lock.
 //   - A further strategy starts only after a refusal, so the command takes effect at most once (X10).
-//   - All strategies share one deadline, which the first long read extends.
+//   - All strategies share one deadline, which very many keys or a long read extend once.
 //   - Every cycle of strategies contains a job or a long read. Config.RetryTime and maxLongReads bound these.
 type execution struct {
 	executor *Executor
@@ -29,6 +30,7 @@ type execution struct {
 	request  *kvpb.Request
 	respond  func(*kvpb.Response)
 	deadline time.Time
+	extended bool
 
 	// atomic holds the single-key requests of a command such as MSET, which were combined into one Txn. It is nil for
 	// other commands.
@@ -62,9 +64,20 @@ type execution struct {
 }
 
 func (e *Executor) newExecution(c *Client, r Request) *execution {
-	return &execution{
+	x := &execution{
 		executor: e, client: c, user: c.Caller.Name(), request: r.Request, respond: r.Respond,
 		deadline: time.Now().Add(e.config.Store.Timeout()),
+	}
+	if len(r.Request.GetTxn().GetThenOps()) > optimistic.MaxKeys {
+		x.extendDeadline()
+	}
+	return x
+}
+
+// extendDeadline gives the command the time of a wide job (X30), once.
+func (x *execution) extendDeadline() {
+	if !x.extended {
+		x.extended, x.deadline = true, time.Now().Add(optimistic.WideTimes*x.executor.config.Store.Timeout())
 	}
 }
 

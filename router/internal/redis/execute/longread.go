@@ -1,8 +1,6 @@
 package execute
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
@@ -23,9 +21,7 @@ var noMemory = kvpb.Detail(kvpb.Reason_REASON_BUSY, "other commands and replies 
 // readLong runs an op as a long read, and waits for the whole reply (C34).
 func (x *execution) readLong(key, op []byte) *kvpb.Response {
 	config, held := &x.executor.config, 0
-	if x.longReads == 0 {
-		x.deadline = time.Now().Add(optimistic.WideTimes * config.Store.Timeout())
-	}
+	x.extendDeadline()
 	x.longReads++
 	// The connection reserves the memory again when it gets the response.
 	defer func() { config.Budget.Release(held) }()

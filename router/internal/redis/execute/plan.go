@@ -10,17 +10,12 @@ import (
 
 // CanBeAtomic reports whether a command with several keys, such as MSET, can run as one transaction. If so, the
 // caller puts its requests in Command.Atomic. Otherwise the caller starts one Command for each key. "fits" says
-// whether the router's memory can hold all the requests. "oneShard" says whether the command works in a one-shard
-// namespace.
-func (e *Executor) CanBeAtomic(keys int, fits, oneShard bool) bool {
-	maxKeys := optimistic.MaxKeys
-	if oneShard {
-		maxKeys = optimistic.MaxWideKeys
-	}
+// whether the router's memory can hold all the requests.
+func (e *Executor) CanBeAtomic(keys int, fits bool) bool {
 	switch {
 	case keys < 2, e.config.PerKey, e.config.Runner.Confined():
 		return false
-	case keys > maxKeys, !fits:
+	case keys > optimistic.MaxWideKeys, !fits:
 		e.Oversized.Add(1)
 		return false
 	}
@@ -73,7 +68,8 @@ func (e *Executor) FormOfExec(x Exec) ExecForm {
 		return Function
 	case !oneHash && e.config.SplitMulti && !x.Watches:
 		return TxnPerHash
-	case x.MayPartlyFail:
+	// A job may also take an EXEC over several hashes that no ordinary Txn holds.
+	case x.MayPartlyFail, len(x.Keys) > command.MaxTxnOps, x.Bytes > command.MaxBatchBytes:
 		return Function
 	case oneHash:
 		return TxnPerHash

@@ -83,7 +83,7 @@ func (x *execution) enqueue() {
 	var response *kvpb.Response
 	e.submit(x.client, &optimistic.Job{
 		User: x.user, Keys: keys, Overwrites: len(read) == 0, JoinsOnly: x.ops && x.strategy != editing,
-		Deadline: x.deadline, Extended: x.longReads > 0,
+		Deadline: x.deadline, Extended: x.extended,
 		Run: func(_ context.Context, tx *optimistic.Tx) (err error) {
 			runs++
 			if runs > maxQueuedRuns && len(read) > 0 {

@@ -54,20 +54,37 @@ type Claim struct {
 // block writes to another tenant's key.
 type Fingerprint uint64
 
-// fingerprint returns the 64-bit digest by which a claim identifies a key. A claim can also cover a whole one-shard
-// namespace. To get the digest for such a claim, pass the namespace's hash tag as the key.
+// fingerprint returns the 64-bit digest by which a claim identifies a key, or one of the scopes of a key.
 func fingerprint(key []byte) Fingerprint {
 	sum := sha256.Sum256(key)
 	return Fingerprint(binary.LittleEndian.Uint64(sum[:]))
 }
 
-// fingerprintsOver returns the fingerprints under which a key may be claimed. The first is the key's own fingerprint. A
-// key in a one-shard namespace has a second one, which stands for the whole namespace.
+// fingerprintsOver returns the fingerprints under which a key may be claimed: its own, and those of its scopes.
 func fingerprintsOver(key []byte) []Fingerprint {
-	if !keyspace.InOneShard(key) {
-		return []Fingerprint{fingerprint(key)}
+	all := append(make([]Fingerprint, 0, 4), fingerprint(key))
+	for _, scope := range scopesOf(key) {
+		all = append(all, fingerprint(scope))
 	}
-	return []Fingerprint{fingerprint(key), fingerprint(key[:bytes.IndexByte(key, '}')+1])}
+	return all
+}
+
+// scopesOf names the groups of keys that a wide job can claim and that include a key, narrowest first: those of its
+// namespace with its {tag}, those of its database with its first word, and its namespace. A namespace of one shard is
+// only claimed whole, because older routers know no other scope.
+func scopesOf(key []byte) (scopes [][]byte) {
+	namespace, _, _ := keyspace.CutNamespace(key)
+	if keyspace.InOneShard(key) {
+		return [][]byte{namespace}
+	}
+	if tag := partition.Tag(key); len(tag) < len(key) {
+		scopes = append(scopes, slices.Concat(namespace, []byte("{"), tag, []byte("}")))
+	}
+	_, sent, _ := keyspace.Parse(key)
+	if end := bytes.IndexByte(sent, ':'); end >= 0 {
+		scopes = append(scopes, key[:len(key)-len(sent)+end+1])
+	}
+	return append(scopes, namespace)
 }
 
 // Claims holds the current claims of all routers, as far as this router has heard of them. The zero value is empty. It

@@ -1,6 +1,7 @@
 package optimistic
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"time"
@@ -73,12 +74,12 @@ func (c *ownClaim) addKeys(tx *Tx) (wasIncomplete bool) {
 // readsOutside returns what the round must add to its claim: the fingerprints of the keys that it has read but not
 // claimed.
 //
-// A job with very many keys (tx.wide) must claim its whole namespace, because its commit checks whole key ranges. The
-// result is then the namespace's fingerprint, or empty if the namespace is already claimed.
+// A job with very many keys (tx.wide) must claim a whole scope, because its commit checks whole key ranges. The result
+// is then the scope's fingerprint, or empty if the scope is already claimed.
 func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint) {
 	isClaimed := func(f Fingerprint) bool { return claimed[f] }
 	if tx.wide {
-		return slices.DeleteFunc([]Fingerprint{fingerprint(tx.pages.prefix)}, isClaimed)
+		return slices.DeleteFunc([]Fingerprint{fingerprint(tx.scope())}, isClaimed)
 	}
 	for _, e := range tx.entries {
 		if !e.blind && !slices.ContainsFunc(fingerprintsOver(e.key), isClaimed) {
@@ -86,6 +87,23 @@ func (tx *Tx) readsOutside(claimed map[Fingerprint]bool) (missing []Fingerprint)
 		}
 	}
 	return missing
+}
+
+// scope returns the narrowest scope that includes all keys and ranges of the attempt.
+func (tx *Tx) scope() []byte {
+	keys := slices.Collect(tx.pages.loaded.UsedBounds())
+	for _, e := range tx.entries {
+		keys = append(keys, e.key)
+	}
+	for _, scope := range scopesOf(keys[0]) {
+		lacks := func(key []byte) bool {
+			return !slices.ContainsFunc(scopesOf(key), func(other []byte) bool { return bytes.Equal(other, scope) })
+		}
+		if !slices.ContainsFunc(keys, lacks) {
+			return scope
+		}
+	}
+	return nil // the root, although the keys of one job never lie in several namespaces
 }
 
 // renew starts or extends the round's claim after a conflict (X18). The claim covers the jobs' partition hashes, and

@@ -13,6 +13,7 @@ import (
 
 // rename is the part of a commit that moves a collection to another key.
 type rename struct {
+	from, to []byte
 	// writes holds the job's earlier ops on the source key, followed by the rename op.
 	writes []*kvpb.TxnOp
 	// bytes is the size that the rename's writes take in the commit.
@@ -37,7 +38,7 @@ func (s *records) afterRename(e entry, c *effect.Change) (entry, error) {
 	// Otherwise an expiry time that has already passed would delete the source key before it is renamed.
 	e.change = change{expiry: source.expiry}
 
-	r := rename{bytes: source.opBytes + len(source.key) + len(e.key) + len(c.Op.Encoded)}
+	r := rename{from: source.key, to: e.key, bytes: source.opBytes + len(source.key) + len(e.key) + len(c.Op.Encoded)}
 	if len(source.ops) > 0 {
 		condition := conditionAfter(&before, &source.change)
 		source.expiry = nil

@@ -13,7 +13,7 @@ import (
 // read, and applies their writes only if all versions are unchanged. Without writes it only validates the reads.
 //
 // It is sent in one of five forms: a conditional put, an ordinary Txn of one partition hash, a transaction that may
-// span shards, a LargeTxn for a job with very many keys, or pieces for a [large] job.
+// span shards, a LargeTxn for a wide job of one hash, or pieces for a [large] job.
 type commit struct {
 	txn *kvpb.TxnRequest
 	// put, if set, is a conditional put that is sent instead of the Txn. commitAsPut builds it.
@@ -35,12 +35,13 @@ type commit struct {
 	// versionKeys lists the written keys that the router wants to cache. The commit's response includes their new
 	// versions, which the cache needs.
 	versionKeys [][]byte
-	// wide is true if the job has too many keys to check each for changes. The commit then checks whole key ranges
-	// (wide.go).
+	// wide is true for the commit of a wide job (wide.go) with one hash.
 	wide bool
-	// ranges are the key ranges that the commit checks for changes. Only a job with very many keys has any. The
-	// checks of single keys are in commit.txn.
+	// ranges are the key ranges that such a wide commit checks for changes. All other checks are in commit.txn.
 	ranges []*kvpb.RangeCompare
+	// wideParts is true if a commit with several hashes needs the work of a wide transaction (X50). One that is wide by
+	// its size is recognized when it is sent.
+	wideParts bool
 	// storeBytes is set if the commit is sent in pieces. It is the memory that a store needs to apply them.
 	storeBytes int
 }
@@ -61,6 +62,7 @@ func (tx *Tx) commitRequest() commit {
 	}
 	c.ops, c.renames = tx.accepted.ops, tx.accepted.renames
 	c.opWork = tx.accepted.opWork
+	c.wideParts = !c.oneHash && c.opWork > command.MaxOutput && tx.hasWideParts()
 	c.txn.NonAtomic = !c.ops && !tx.accepted.conditional
 	c.small = c.small || (tx.speculative && len(writes) > 0 && c.oneHash)
 	if c.ops || len(c.txn.Compare)+len(c.txn.ThenOps)+len(c.txn.ElseOps) > command.MaxBatch {
@@ -153,6 +155,7 @@ func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 	}
 	request := &kvpb.Request{Call: &kvpb.Request_Txn{Txn: c.txn}}
 	if !c.small {
+		o.Wide = c.wideParts
 		result := r.callOverAnyKeys(request, o)
 		return result.Response, r.fallBackToCopy(c, r.errorOverAnyKeys(request, result, c.hash, c.ops))
 	}

@@ -42,6 +42,7 @@
 //	what a round does after repeated conflicts      claims*.go, backoff.go
 //	deadlines, and shards without a leader          deadline.go, parked.go
 //	jobs with too many keys or bytes                size.go, wide.go, large*.go
+//	what a spreading would make too large           spreading.go
 //	what a job is charged                           charge.go
 //	what happens if the feature level is too low    fallback.go
 package optimistic

@@ -182,7 +182,10 @@ func (j *Job) enter(key []byte, hash partition.Hash) error {
 	if j.entered == nil {
 		j.entered = map[partition.Hash][]byte{}
 	}
-	j.entered[hash] = key
+	// A wide job can use a million absent keys, and its first hashes already lie in all its shards.
+	if len(j.entered) < MaxKeys {
+		j.entered[hash] = key
+	}
 	return nil
 }
 

@@ -13,15 +13,18 @@ import (
 // large is the state of a job that has outgrown the usual limits on bytes or work (X33).
 //
 // Nothing says in advance that a job will be large, so it becomes large where it would otherwise fail. It then has the
-// time of a wide job, commits alone, and its ops may have large replies (large_ops.go). If its keys have one hash, it
-// may also write more than a log entry holds (large_commit.go).
+// time of a wide job, commits alone, and its ops may have large replies (large_ops.go). It may also write more than a
+// log entry holds: in pieces if its keys have one hash (large_commit.go), and otherwise one entry for each shard (X50).
 type large struct {
 	on bool
-	// unsupported is set once the feature level has proved too low.
-	unsupported bool
-	// inPieces is set once only a commit in pieces can hold the job's writes. All its keys must then have the hash.
+	// level is the feature level of one of the job's shards, or zero until the job has reached a limit.
+	level level.Level
+	// oversized is set once no ordinary commit can hold the job's writes.
+	oversized bool
+	// inPieces is set once only a commit in pieces can hold them. All the job's keys must then have the hash.
 	inPieces bool
-	hash     partition.Hash
+	// hash is that of one of the job's keys, if the job is wide or inPieces.
+	hash partition.Hash
 	// bytesBefore is what the Tx had read when the job began.
 	bytesBefore int
 	// opBytes is the most memory that one enlarged write has needed for its decoded nodes and its reply.
@@ -29,6 +32,9 @@ type large struct {
 	// comparedAtCheck is Tx.compared at the previous call of validateNewReads.
 	comparedAtCheck int
 }
+
+// unsupported reports whether the feature level has proved too low for a large job.
+func (l *large) unsupported() bool { return l.level != 0 && l.level < level.Large }
 
 // errNotFirst postpones a job to the next round. No client sees it.
 var errNotFirst = tooLarge{errors.New("only the first job of a round can be large")}
@@ -49,17 +55,16 @@ func (tx *Tx) Enlarge() (bool, error) {
 
 func (tx *Tx) enlargeAt(key []byte) (bool, error) {
 	switch {
-	case tx.large.on, tx.large.unsupported, tx.confined:
+	case tx.large.on, tx.large.unsupported(), tx.confined:
 		return tx.large.on, nil
 	case tx.limit != largeTx:
 		return false, errNotFirst
 	}
-	at, err := tx.levelAt(key)
-	if err != nil {
+	if err := tx.learnLevel(key); err != nil {
 		return false, err
 	}
 	tx.mu.Lock()
-	tx.large.on, tx.large.unsupported = at >= level.Large, at < level.Large
+	tx.large.on = !tx.large.unsupported()
 	tx.mu.Unlock()
 	if tx.large.on {
 		tx.extendDeadline()
@@ -67,17 +72,22 @@ func (tx *Tx) enlargeAt(key []byte) (bool, error) {
 	return tx.large.on, nil
 }
 
-// levelAt returns the feature level of a key's shard. Cached and scanned records do not tell it.
-func (tx *Tx) levelAt(key []byte) (level.Level, error) {
-	if known := tx.reads[string(key)].GetLevel(); known != 0 {
-		return level.Of(known), nil
+// learnLevel sets large.level from a key's shard. Cached and scanned records do not tell the level.
+func (tx *Tx) learnLevel(key []byte) error {
+	if tx.large.level != 0 {
+		return nil
 	}
-	response := tx.askShard(key)
-	if d := response.GetError(); d != nil {
-		tx.readFailed = true
-		return 0, asRefusal(kvpb.Error(d))
+	known := tx.reads[string(key)].GetLevel()
+	if known == 0 {
+		response := tx.askShard(key)
+		if d := response.GetError(); d != nil {
+			tx.readFailed = true
+			return asRefusal(kvpb.Error(d))
+		}
+		known = response.GetGet().GetLevel()
 	}
-	return level.Of(response.GetGet().GetLevel()), nil
+	tx.large.level = level.Of(known)
+	return nil
 }
 
 // enlargeIfDue follows each command of a job.
@@ -85,7 +95,7 @@ func (tx *Tx) enlargeIfDue() (err error) {
 	switch work := tx.commitCost.work; {
 	case int64(work) > command.MaxPiecedWork:
 		return tooLarge{errTooMuchWork(command.MaxPiecedWork)}
-	case tx.large.on, tx.large.unsupported:
+	case tx.large.on, tx.large.unsupported():
 	case work > command.MaxOutput-command.MaxBatchBytes,
 		tx.readBytes+tx.nodes.bytes-tx.large.bytesBefore > MaxCommitBytes,
 		tx.limit == largeTx && tx.commitBytes+(len(tx.entries)+tx.writes)*framingBytes > piecedBytes.Get():

@@ -11,30 +11,39 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// checkOrUsePieces is like Tx.check, but changes to a commit in pieces where that lifts the limit (X34).
+// checkOrUsePieces is like Tx.check, but changes to a commit in pieces (X34) or in wide parts (X50) where that lifts
+// the limit.
 func (tx *Tx) checkOrUsePieces(key []byte, keys int, s size) error {
 	if keys > MaxWideKeys || (keys > tx.limit.keys && !tx.wide) {
 		return tx.check(keys, s)
 	}
-	if !tx.large.inPieces {
+	if !tx.large.inPieces && !tx.large.oversized {
 		if tx.check(keys, s) == nil {
 			return nil
 		}
-		if ok, err := tx.UsePieces(key); !ok {
+		if ok, err := tx.outgrow(key); !ok {
 			return cmp.Or(err, tx.check(keys, s)) // only now does the check know which remedy applies
 		}
 	}
-	comparisons := keys
-	if tx.wide {
-		comparisons = tx.wideComparisons()
-	}
 	switch {
-	case comparisons+keys+s.writes > command.MaxWideOps:
+	case tx.countedComparisons(keys)+keys+s.writes > command.MaxWideOps:
 		return tx.tooManyOps()
 	case s.commitBytes > MaxLargeBytes:
 		return tooLarge{tx.exceeds(redislimit.Commit, "writes more than %d bytes; nothing was written: write less at once", MaxLargeBytes)}
 	}
 	return nil
+}
+
+// outgrow lets the current job exceed an ordinary commit, and reports whether that is possible.
+func (tx *Tx) outgrow(key []byte) (bool, error) {
+	if ok, err := tx.enlargeAt(key); !ok {
+		return false, err
+	}
+	if !tx.hasWideParts() {
+		return tx.UsePieces(key)
+	}
+	tx.large.oversized = true
+	return true, nil
 }
 
 // needsPieces reports whether a commit must be sent in pieces.
@@ -45,7 +54,7 @@ func (tx *Tx) needsPieces(c *commit) bool {
 	if len(c.txn.ThenOps) == 0 {
 		return c.asLarge().SizeVT() > MaxCommitBytes
 	}
-	return tx.large.inPieces || tx.commitCost.work > c.maxWork() || c.asLarge().SizeVT() > piecedBytes.Get()
+	return tx.large.inPieces || tx.large.oversized || tx.commitCost.work > c.maxWork() || c.asLarge().SizeVT() > piecedBytes.Get()
 }
 
 // validation is like Tx.comparison, for a commit that is sent without writes. Long keys alone can need pieces.

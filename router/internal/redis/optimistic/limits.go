@@ -20,8 +20,7 @@ const (
 // maxLeadingKeys keys when it prefetches, and when it chooses the job's queue.
 const maxLeadingKeys = 64
 
-// MaxKeys is the maximum number of keys in a job or any other Redis transaction (X16). As an exception, a job in a
-// one-shard namespace may have more. Such a job is called wide (wide.go).
+// MaxKeys is the maximum number of keys in an ordinary job (X16). A job with more is called wide (wide.go).
 const MaxKeys = command.MaxTxnKeys
 
 // These limits bound the size of a commit (size.go).
@@ -50,8 +49,8 @@ var (
 // (readahead_pages.go). Beyond MaxKeys keys, the job is called wide, and its commit checks key ranges for changes
 // instead of single keys (wide.go).
 const (
-	// MaxWideKeys is the maximum number of keys for a job in a one-shard namespace. Elsewhere the lower limit MaxKeys
-	// applies. Reading an absent key does not count towards MaxWideKeys.
+	// MaxWideKeys is the maximum number of keys in a wide job or any other Redis transaction. An absent key that a wide
+	// job reads from a range scan does not count.
 	MaxWideKeys = 128 << 10
 	// WideTimes multiplies the timeout of a wide job. The factor gives a job enough time to use MaxWideKeys keys.
 	WideTimes = 6
@@ -62,11 +61,14 @@ const (
 	// The results of a job's range scans (pages) may take 1/pagesShare of the memory that Config.Budget allows. A job
 	// with more than MaxKeys keys is exempt from this limit.
 	pagesShare = 8
+	// maxTagPages ends the scans within a {tag}. Keys that end in their tag would get a page each. All records that a
+	// job may scan fit into far fewer full pages.
+	maxTagPages = 2048
 )
 
 // These limits apply to [large] jobs.
 const (
-	// MaxLargeBytes takes the place of MaxCommitBytes for a commit in pieces. It holds 64 MiB of values with their
+	// MaxLargeBytes takes the place of MaxCommitBytes for a commit in pieces or in wide parts. It holds 64 MiB of values with their
 	// keys, and leaves room for the framing of command.MaxWideOps operations.
 	MaxLargeBytes = command.MaxPiecedBytes - 8<<20
 	// maxCopyBytes holds 64 MiB of elements with their lengths and scores.
@@ -78,6 +80,14 @@ const (
 	subtreeBytes = 1 << 20
 	// storeOpBytes is roughly what a store holds for each operation of a transaction: its command, outcome and write.
 	storeOpBytes = 640
+)
+
+// These limits decide which renames would fail after a spreading (spreading.go).
+const (
+	// minMeasuredElements keeps the cost of measuring a collection away from most renames.
+	minMeasuredElements = 1000
+	// maxCopiedMembers is about how many members of a sorted set a commit copies within command.MaxOutput.
+	maxCopiedMembers = 60_000
 )
 
 // piecedBytes is the size of a request above which a commit is sent in pieces, if it can be.

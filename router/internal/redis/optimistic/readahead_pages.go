@@ -1,6 +1,10 @@
 package optimistic
 
 import (
+	"slices"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -12,18 +16,21 @@ import (
 // pageReader saves round trips for a job that uses many keys with one {tag} (X30). Instead of reading one
 // key, it scans the range around that key. The result of one scan is called a page.
 //
-// The pageReader decides when to scan, sends the scans, and reserves memory for the pages. It serves only one
-// partition hash per attempt.
+// The pageReader decides when to scan, sends the scans, and reserves memory for the pages. An attempt scans
+// within only one partition hash. For any other key, only a wide job scans, and it asks all shards (X53).
 type pageReader struct {
-	// prefix is the [readahead.TagPrefix] of the first key for which a job has wanted a range scan, or nil.
-	prefix []byte
-	// hash is the partition hash that all scanned keys share.
+	// opened is true once a job has wanted a range scan for a key with a {tag}.
+	opened bool
+	// hash is the partition hash of that key.
 	hash partition.Hash
 	// usable is true if the shard's feature level lets jobs read by range scans, and no scan has failed.
 	usable bool
 	// used is true if the attempt relies on a range scan: a job has taken a key's record, or its absence, from a
 	// scan's result.
 	used bool
+
+	// shardMs holds the time of each shard from which a scan of all shards has supplied a key with an expiry.
+	shardMs map[ident.ShardID]uint64
 
 	// loaded holds the results of the scans so far.
 	loaded readahead.Pages
@@ -43,14 +50,13 @@ type pageReader struct {
 // The first call for such a key sends a get to learn the shard's level. It also records the shard's time for
 // computing TTLs, because scans do not return that time.
 func (p *pageReader) open(tx *Tx, key []byte) bool {
-	prefix := readahead.TagPrefix(key)
-	if prefix == nil || tx.confined {
+	if readahead.TagPrefix(key) == nil || tx.confined {
 		return false
 	}
-	if p.prefix != nil {
+	if p.opened {
 		return p.usable && partition.Of(key) == p.hash
 	}
-	p.prefix, p.hash = prefix, partition.Of(key)
+	p.opened, p.hash = true, partition.Of(key)
 	response := tx.askShard(key)
 	p.usable = level.Of(response.GetGet().GetLevel()) >= level.WideTxns
 	if p.usable && tx.clock.shardMs(p.hash) == 0 {
@@ -64,7 +70,28 @@ func (p *pageReader) open(tx *Tx, key []byte) bool {
 // keys.
 func (p *pageReader) shouldUse(tx *Tx, key []byte) bool {
 	many := tx.wide || len(tx.undo) >= min(pagesAfterKeys, tx.runner.config.WideAfterKeys/2)
-	return many && p.open(tx, key)
+	switch {
+	case !many:
+		return false
+	case p.open(tx, key):
+		return p.loaded.Len() < maxTagPages || p.loaded.Covers(key)
+	}
+	return tx.wide && tx.hasWideParts() && (p.loaded.Len() < command.MaxRanges-2 || p.loaded.Covers(key))
+}
+
+// rangeOf returns the keys that a scan around a key may read. They have its tag if possible, and else its database.
+func (p *pageReader) rangeOf(tx *Tx, key []byte) keyspace.Range {
+	if p.open(tx, key) {
+		prefix := readahead.TagPrefix(key)
+		return keyspace.Range{Start: prefix, End: kvpb.PrefixEnd(prefix)}
+	}
+	database, _, _ := keyspace.Parse(key)
+	for _, r := range database.Ranges() {
+		if r.Contains(key) {
+			return r
+		}
+	}
+	return keyspace.Range{Start: key, End: append(slices.Clip(key), 0)} // its reserved prefix is malformed
 }
 
 // replacePrefetch reports whether to read a command's keys by range scans instead of prefetching them. A prefetch
@@ -84,7 +111,8 @@ func (p *pageReader) replacePrefetch(tx *Tx, keys [][]byte) bool {
 //   - A failed scan is returned as an error.
 //   - For an absent key, noEntry is true. The caller must then not add the key to tx.entries.
 func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
-	if !p.shouldUse(tx, key) || tx.reads[string(key)].GetResponse != nil {
+	// A wide job reads an absent key again, because only a page saves its entry.
+	if known := tx.reads[string(key)].GetResponse; !p.shouldUse(tx, key) || known.GetFound() || (known != nil && !tx.wide) {
 		return false, nil
 	}
 	if !p.loaded.Covers(key) {
@@ -100,6 +128,11 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	if tx.wide && !record.Found {
 		return true, nil
 	}
+	if record.ExpiryMs != 0 {
+		if err := p.learnTime(tx, key); err != nil {
+			return false, err
+		}
+	}
 	p.reads++
 	p.readKeyBytes += len(key)
 	// Stop counting the value in p.bytes, because addRead below counts it in tx.readBytes.
@@ -108,6 +141,28 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 		tx.job.chargeWork(readWork)
 	}
 	return false, tx.addRead(key, read{GetResponse: record, paged: true})
+}
+
+// learnTime gives tx.clock the time of a key's shard, which a scan does not return. It asks each shard once.
+func (p *pageReader) learnTime(tx *Tx, key []byte) error {
+	hash := partition.Of(key)
+	if tx.clock.shardMs(hash) != 0 {
+		return nil
+	}
+	shard := tx.runner.config.ShardOf(key)
+	if p.shardMs[shard] == 0 {
+		response := tx.askShard(key)
+		if d := response.GetError(); d != nil {
+			tx.readFailed = true
+			return asRefusal(kvpb.Error(d))
+		}
+		if p.shardMs == nil {
+			p.shardMs = map[ident.ShardID]uint64{}
+		}
+		p.shardMs[shard] = response.GetGet().NowMs
+	}
+	tx.clock.set(hash, p.shardMs[shard])
+	return nil
 }
 
 // nextLimit returns the maximum number of records per scan for the job's next read-ahead. A read-ahead consists of
@@ -130,7 +185,7 @@ func (p *pageReader) fetch(tx *Tx, key []byte) error {
 		return tooLarge{tx.exceeds(redislimit.Commit, "uses keys that lie among more than %d others; nothing was written: use fewer at once",
 			command.MaxRangeRecords)}
 	}
-	scans := p.loaded.Requests(readahead.TagPrefix(key), key, limit)
+	scans := p.loaded.Requests(p.rangeOf(tx, key), key, limit)
 	responses := make([]chan *kvpb.Response, len(scans))
 	for i, scan := range scans {
 		responses[i] = make(chan *kvpb.Response, 1)

@@ -87,7 +87,7 @@ func (tx *Tx) check(keys int, s size) error {
 	writes := s.writes + s.acceptedKeys
 	switch maxBytes := min(MaxCommitBytes, command.MaxBatchBytes-(keys+writes)*framingBytes); {
 	case keys > tx.limit.keys, 2*keys+s.acceptedKeys > tx.limit.ops:
-		return tx.TooManyKeys(tx.limit.keys)
+		return tx.cannotBeWide()
 	case 2*keys+writes > command.MaxTxnOps:
 		return tooLarge{tx.exceeds(redislimit.Commit, "changes collections more than %d times; nothing was written: split it", command.MaxTxnOps-2*keys)}
 	case s.commitBytes > maxBytes:
@@ -101,10 +101,23 @@ func (tx *Tx) TooManyKeys(limit int) error {
 	return tooLarge{tx.exceeds(redislimit.Commit, "uses more than %d keys; nothing was written: use fewer at once", limit)}
 }
 
+const raiseLevel = "raise the cluster's feature level (miructl cluster level raise)"
+
+// cannotBeWide returns the error for a job that has reached tx.limit.keys, or has left the one hash of a wide job.
+func (tx *Tx) cannotBeWide() error {
+	if tx.limit != largeTx || tx.hasWideParts() {
+		return tx.TooManyKeys(tx.limit.keys)
+	}
+	return tooLarge{tx.exceeds(redislimit.Level, "uses more than %d keys; nothing was written: use fewer at once, or "+raiseLevel, MaxKeys)}
+}
+
 func (tx *Tx) tooManyBytes(limit int) error {
-	kind, remedy := redislimit.Commit, "use a namespace of one shard, or keys with one {tag}"
-	if tx.large.unsupported || tx.confined {
-		kind, remedy = redislimit.Level, "raise the cluster's feature level (miructl cluster level raise)"
+	kind, remedy := redislimit.Commit, "give all keys one {tag}"
+	switch {
+	case tx.large.unsupported() || tx.confined:
+		kind, remedy = redislimit.Level, raiseLevel
+	case !tx.hasWideParts():
+		remedy += ", or " + raiseLevel
 	}
 	return tooLarge{tx.exceeds(kind, "writes more than %d bytes; nothing was written: write less at once, or "+remedy, limit)}
 }

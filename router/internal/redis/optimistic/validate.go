@@ -97,10 +97,11 @@ func (tx *Tx) runIsLate(ctx context.Context) bool {
 }
 
 // runExceedsClaim reports whether the round has claimed keys, and the current run has read a key outside that claim.
+// It cannot tell for a wide job, whose pages tx.mu does not guard, and lets that run on.
 func (tx *Tx) runExceedsClaim(ctx context.Context) bool {
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	return ctx.Err() == nil && tx.claimed != nil && len(tx.readsOutside(tx.claimed)) > 0
+	return ctx.Err() == nil && tx.claimed != nil && (tx.wide || len(tx.readsOutside(tx.claimed)) > 0)
 }
 
 // validateNewReads asks the shards whether the keys that the attempt has read are still unchanged. It skips the

@@ -1,6 +1,7 @@
 package optimistic
 
 import (
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -8,38 +9,39 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// A job with many keys reads them by range scans. If it has at most MaxKeys keys, its commit still checks each key
-// individually. So writes to other keys in a scanned range cause no conflict.
+// A job may use more than MaxKeys keys, and is then called wide (X30). Below level.WideParts they must have one hash.
 //
-// A job may use more than MaxKeys keys if they all lie in the same one-shard namespace. Such a job is called wide
-// (X30):
-//
-//   - The job commits alone, as one request to that shard.
-//   - The commit checks the scanned key ranges for changes, instead of each key in them.
-//   - Reading an absent key adds nothing to Tx.entries, and counts against no limit. The range check detects if that
-//     key is created.
+//   - The job commits alone.
+//   - It reads by range scans, and its commit checks the scanned ranges for changes. With fewer keys, a commit checks
+//     each key individually, so that writes to other keys in a scanned range cause no conflict.
+//   - Reading an absent key from a scan adds nothing to Tx.entries, and counts against no limit. The range check detects
+//     if that key is created.
 //   - The job gets more time. Later jobs in its queue wait for it, even beyond their own deadlines.
 
-// widen is called for each new key of the attempt. It decides whether the job becomes "wide", which means that its
-// commit checks whole key ranges instead of single keys. A job becomes wide when it exceeds Config.WideAfterKeys
-// keys, all in the same one-shard namespace. From then on, widen returns an error for any key with another partition
-// hash.
+// widen is called for each new key of the attempt. It makes the job wide at the first key beyond Config.WideAfterKeys,
+// if the feature level allows that.
 func (tx *Tx) widen(e *entry) error {
-	if tx.wide && e.hash != tx.pages.hash {
-		return tx.TooManyKeys(MaxKeys)
+	if tx.wide && !tx.hasWideParts() && e.hash != tx.large.hash {
+		return tx.cannotBeWide()
 	}
-	if tx.wide || len(tx.entries) != tx.runner.config.WideAfterKeys || tx.limit != largeTx || !tx.pages.open(tx, e.key) {
+	if tx.wide || len(tx.entries) != tx.runner.config.WideAfterKeys || tx.limit != largeTx || tx.confined {
 		return nil
 	}
-	if !tx.hasOnlyHash(e.hash) {
+	if err := tx.learnLevel(e.key); err != nil {
+		return err
+	}
+	if tx.large.level < level.WideTxns || (!tx.hasWideParts() && !tx.hasOnlyHash(e.hash)) {
 		return nil
 	}
 	tx.extendDeadline()
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
-	tx.wide = true
+	tx.wide, tx.large.hash = true, e.hash
 	return nil
 }
+
+// hasWideParts reports whether the current job is known to have the limits of one hash with any keys (X50).
+func (tx *Tx) hasWideParts() bool { return tx.large.level >= level.WideParts }
 
 func (tx *Tx) hasOnlyHash(hash partition.Hash) bool {
 	for _, e := range tx.entries {
@@ -50,7 +52,16 @@ func (tx *Tx) hasOnlyHash(hash partition.Hash) bool {
 	return true
 }
 
-func (tx *Tx) wideComparisons() int { return len(tx.reads) - tx.pages.reads + tx.pages.loaded.Len() }
+// countedComparisons returns how many comparisons count towards command.MaxWideOps, beside the writes.
+func (tx *Tx) countedComparisons(keys int) int {
+	switch {
+	case tx.hasWideParts(): // command.MaxPartOps has room for them
+		return 0
+	case tx.wide:
+		return len(tx.reads) - tx.pages.reads + tx.pages.loaded.Len()
+	}
+	return keys
+}
 
 // checkWide returns an error if a wide job exceeds a size limit. It ignores the encoding overhead of the commit
 // request. sendWide checks the encoded size later.
@@ -58,7 +69,7 @@ func (tx *Tx) checkWide(keys int, s size) error {
 	switch {
 	case keys > MaxWideKeys:
 		return tx.TooManyKeys(MaxWideKeys)
-	case tx.wideComparisons()+keys+s.writes > command.MaxWideOps:
+	case tx.countedComparisons(keys)+keys+s.writes > command.MaxWideOps:
 		return tx.tooManyOps()
 	case s.commitBytes-tx.pages.readKeyBytes > MaxCommitBytes:
 		return tx.tooManyBytes(MaxCommitBytes)
@@ -69,7 +80,12 @@ func (tx *Tx) checkWide(keys int, s size) error {
 // wideComparison returns a commit that only validates the reads of a wide job. Keys that came from range scans are
 // checked a whole range at a time. Each key that was read individually gets a version check.
 func (tx *Tx) wideComparison() commit {
-	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.pages.hash, oneHash: true, wide: true, ranges: tx.pages.loaded.Comparisons()}
+	c := commit{txn: &kvpb.TxnRequest{NonAtomic: true}, hash: tx.large.hash}
+	if tx.hasOnlyHash(c.hash) && tx.pages.loaded.UsedOnly(c.hash) {
+		c.oneHash, c.wide, c.ranges = true, true, tx.pages.loaded.Comparisons()
+	} else {
+		c.txn.Compare = tx.pages.loaded.Conditions()
+	}
 	for key, e := range tx.entries {
 		if r := tx.reads[key]; !e.blind && !r.paged {
 			c.txn.Compare = append(c.txn.Compare, Unchanged(e.key, r.GetResponse))
@@ -78,8 +94,8 @@ func (tx *Tx) wideComparison() commit {
 	return c
 }
 
-// sendWide sends the commit of a wide job as one LargeTxn. The commit needs no cross-shard transaction, because all its
-// keys have one partition hash, and so stay in one shard through any split.
+// sendWide sends the commit of a wide job with one partition hash as one LargeTxn. Its keys stay in one shard through
+// any split.
 func (r *Runner) sendWide(c commit, o transact.Options) (*kvpb.Response, error) {
 	txn := c.asLarge()
 	if txn.SizeVT() > command.MaxBatchBytes {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -125,6 +126,92 @@ func TestWritesToOtherKeysDisturbNoJobThatReadsPages(t *testing.T) {
 	}
 }
 
+// spread is the prefix of a spread namespace.
+const spread = "__ns:big__:0:"
+
+// deletes counts the keys that existed.
+func deletes(prefix string, numbers []int, deleted *int) func(*Tx) error {
+	return func(tx *Tx) error {
+		*deleted = 0
+		for _, n := range numbers {
+			for _, suffix := range []string{"", ":logs"} {
+				response, err := tx.Do(writeOn(fmt.Sprint(prefix, n, suffix), write.Write{Op: command.Delete}))
+				if err != nil {
+					return err
+				}
+				if response.GetDelete().Existed {
+					*deleted++
+				}
+			}
+		}
+		return nil
+	}
+}
+
+func TestAWideJobWithSeveralHashesRunsAgainOnlyIfItsRangesHaveChanged(t *testing.T) {
+	const jobs = 10
+	for _, prefix := range []string{spread + "job:", "job:", "~job:", "Job:"} { // The root has several ranges.
+		for changed, wantRuns := range map[string]int{"0": 2, "0:logs": 2, "9": 2, "9:logs": 2, "5": 2, "7:logs": 2, "": 1, "x": 1} {
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				c, deleted, runs := withJobs(t, 3, 4), 0, 0
+				for n := range jobs {
+					c.data.Put(fmt.Sprint(prefix, n), "data")
+				}
+				drain := deletes(prefix, []int{5, 4, 3, 9, 8, 7, 6, 1, 0, 2}, &deleted)
+				err := <-c.start(prefix+"5", duringFirstRun(drain, &runs, func() { c.data.Put(prefix+changed, "new") }))
+				if err != nil || runs != wantRuns || c.data.Len() != 3+(2-wantRuns) || len(c.reads) > 7*runs {
+					t.Errorf("%s%s: %v after %d runs and %d gets, and %d keys are left", prefix, changed, err, runs, len(c.reads), c.data.Len())
+				}
+			})
+		}
+	}
+}
+
+func TestAWideJobKnowsTheTimeOfEachKeysShard(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, deleted := withJobs(t, 0, 2), 0
+		c.data.Do(writeOn("k9", write.Write{Op: command.Put, Expiry: &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 5000}}}))
+		var got *kvpb.Response
+		err := <-c.start("k0", func(tx *Tx) (err error) {
+			if err := deletes("k", []int{0, 1}, &deleted)(tx); err != nil {
+				return err
+			}
+			got, err = tx.Do(headRequest([]byte("k9")))
+			return err
+		})
+		if err != nil || got.GetGet().GetTtlMs() != 5000 {
+			t.Errorf("%v, %v", got, err)
+		}
+	})
+}
+
+func TestAWideJobClaimsTheNarrowestScopeOfItsKeys(t *testing.T) {
+	for keys, want := range map[string]string{
+		shop + "a:1 " + shop + "a:2":         "{__ns:shop__}",
+		spread + "a:{t} " + spread + "b:{t}": "__ns:big__:{t}",
+		spread + "a:1 " + spread + "a:{t}":   spread + "a:",
+		spread + "a:1 " + spread + "b:1":     "__ns:big__:",
+		"a:1 a:2":                            "a:",
+		"a b":                                "",
+	} {
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			var claimed []Fingerprint
+			err := <-withJobs(t, 0, 1).start(keys, func(tx *Tx) error {
+				defer func() { claimed = tx.readsOutside(nil) }()
+				return writes(command.Increment, keys)(tx)
+			})
+			if err != nil || !slices.Equal(claimed, []Fingerprint{fingerprint([]byte(want))}) {
+				t.Fatalf("%s: %v, and it does not claim %q", keys, err, want)
+			}
+			for key := range strings.FieldsSeq(keys) {
+				if !slices.Contains(fingerprintsOver([]byte(key)), claimed[0]) {
+					t.Errorf("a write of %s passes the claim", key)
+				}
+			}
+		})
+	}
+}
+
 func TestAJobThatCannotBeWideIsRefusedAndChangesNothing(t *testing.T) {
 	var deleted int
 	drain := drains(shuffled(MaxKeys/6+1), &deleted)
@@ -148,8 +235,8 @@ func TestAJobThatCannotBeWideIsRefusedAndChangesNothing(t *testing.T) {
 		limit int
 	}{
 		"below the level":    {level.Collections, drain, MaxKeys},
-		"another hash first": {level.WideTxns, then(writes(command.Put, "a"), drain), MaxKeys},
-		"another hash last":  {level.WideTxns, then(drain, writes(command.Put, "a")), MaxKeys},
+		"another hash first": {level.WideParts - 1, then(writes(command.Put, "a"), drain), MaxKeys},
+		"another hash last":  {level.WideParts - 1, then(drain, writes(command.Put, "a")), MaxKeys},
 		"too many keys":      {level.WideTxns, setsMany, MaxWideKeys},
 	} {
 		waittest.InVirtualTime(t, func(t *testing.T) {
@@ -184,6 +271,8 @@ func TestAFailedPageFailsOnlyAWideJob(t *testing.T) {
 }
 
 func TestWideJobsDoWhatTheShardWould(t *testing.T) {
+	anyKeys := []string{"a", "b", "{t}c", "{t}d", "{u}e"}
+	compareRoundsWithShard(t, anyKeys, 6, randomRequest, func(c *cluster) { c.config.WideAfterKeys = 1 })
 	keys := []string{shop + "a", shop + "b", shop + "c", shop + "d", shop + "e"}
 	compareRoundsWithShard(t, keys, 6, func(r *rand.Rand, keys []string) *kvpb.Request {
 		if order := r.Perm(len(keys)); r.IntN(8) == 0 {

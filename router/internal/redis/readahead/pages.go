@@ -2,8 +2,10 @@ package readahead
 
 import (
 	"bytes"
+	"iter"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -19,7 +21,7 @@ import (
 //  1. If Covers is false for a key, the caller sends the scans that Requests returns, and passes each response to
 //     Add.
 //  2. Use returns the record of the key.
-//  3. If the job has too many keys to check individually, Comparisons returns range checks for its commit.
+//  3. If the job has too many keys to check individually, Comparisons or Conditions returns range checks for its commit.
 //
 // Without pages, draining 1,000 BullMQ jobs in one shard takes three times the CPU (medians of five pairs of runs).
 //
@@ -36,8 +38,10 @@ type Pages struct {
 
 // page is the result of one range scan. It holds all records that existed in its key range at the time of the scan.
 type page struct {
-	// start and end delimit the page's half-open key range [start, end).
+	// start and end delimit the page's half-open key range [start, end). An empty end means no limit.
 	start, end []byte
+	// hashes is partition.Whole if the scan has asked all shards. The records are then not of one moment.
+	hashes partition.Range
 	// records are sorted by key.
 	records []*kvpb.Record
 	// firstUsed and lastUsed are the lowest and the highest key that Pages.Use has looked up in this scan result.
@@ -69,11 +73,13 @@ func (p *Pages) Covers(key []byte) bool {
 // a page would be inserted.
 func (p *Pages) find(key []byte) (at int, covered bool) {
 	at, covered = slices.BinarySearchFunc(p.sorted, key, func(g page, key []byte) int { return bytes.Compare(g.start, key) })
-	if !covered && at > 0 && bytes.Compare(key, p.sorted[at-1].end) < 0 {
+	if !covered && at > 0 && precedes(key, p.sorted[at-1].end) {
 		return at - 1, true
 	}
 	return at, covered
 }
+
+func precedes(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
 
 // MaxLimit returns the most records that the next scan may read, or zero if no further scan is possible. All scans
 // together may read command.MaxRangeRecords, which is the most that a commit can check for changes. A scan gets at
@@ -92,17 +98,17 @@ func (p *Pages) LimitAfter(usedKeys int) int {
 }
 
 // Requests returns one or two scan requests for the neighbours of a key. The first scan reads forwards from the key,
-// and the second reads backwards. A scan stays within the prefix, and stops before any range that was already
+// and the second reads backwards. A scan stays within the given range, and stops before any range that was already
 // scanned.
 //
-// The key must lie outside all earlier scans. The prefix must be its [TagPrefix].
-func (p *Pages) Requests(prefix, key []byte, limit int) []*kvpb.ScanPageRequest {
-	start, end := prefix, append(bytes.Clone(prefix[:len(prefix)-1]), '}'+1)
+// The key must lie outside all earlier scans. It must lie within the range.
+func (p *Pages) Requests(within keyspace.Range, key []byte, limit int) []*kvpb.ScanPageRequest {
+	start, end := within.Start, within.End
 	at, _ := p.find(key)
 	if at > 0 && bytes.Compare(p.sorted[at-1].end, start) > 0 {
 		start = p.sorted[at-1].end
 	}
-	if at < len(p.sorted) && bytes.Compare(p.sorted[at].start, end) < 0 {
+	if at < len(p.sorted) && precedes(p.sorted[at].start, end) {
 		end = p.sorted[at].start
 	}
 	requests := append(make([]*kvpb.ScanPageRequest, 0, 2), &kvpb.ScanPageRequest{Start: key, End: end})
@@ -124,7 +130,7 @@ func PageBytes(response *kvpb.ScanPageResponse) int {
 // Add stores the result of a range scan. The request must come from Pages.Requests. If the scan has stopped at its
 // limit, the page covers only the range that was read.
 func (p *Pages) Add(request *kvpb.ScanPageRequest, response *kvpb.ScanPageResponse) {
-	g := page{start: request.Start, end: request.End, records: response.Records}
+	g := page{start: request.Start, end: request.End, hashes: partition.OfKeys(request.Start, request.End), records: response.Records}
 	if request.Reverse {
 		slices.Reverse(g.records)
 	}
@@ -173,21 +179,70 @@ func (g *page) search(key []byte) (at int, found bool) {
 	return slices.BinarySearchFunc(g.records, key, func(r *kvpb.Record, key []byte) int { return bytes.Compare(r.Key, key) })
 }
 
+// used yields the pages in which Pages.Use has looked up a key, each with its records from the lowest to the highest
+// such key.
+func (p *Pages) used() iter.Seq2[*page, []*kvpb.Record] {
+	return func(yield func(*page, []*kvpb.Record) bool) {
+		for i := range p.sorted {
+			g := &p.sorted[i]
+			if g.firstUsed == nil {
+				continue
+			}
+			first, _ := g.search(g.firstUsed)
+			end, found := g.search(g.lastUsed)
+			if found {
+				end++
+			}
+			if !yield(g, g.records[first:end]) {
+				return
+			}
+		}
+	}
+}
+
+// UsedBounds yields the lowest and the highest used key of each page.
+func (p *Pages) UsedBounds() iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		for g := range p.used() {
+			if !yield(g.firstUsed) || !yield(g.lastUsed) {
+				return
+			}
+		}
+	}
+}
+
+// UsedOnly reports whether all used pages were scanned within one partition hash.
+func (p *Pages) UsedOnly(hash partition.Hash) bool {
+	for g := range p.used() {
+		if g.hashes != (partition.Range{First: hash, Last: hash}) {
+			return false
+		}
+	}
+	return true
+}
+
 // Comparisons returns conditions for the commit, which make it fail if a used key has changed. A key counts as used
 // once Pages.Use has looked it up. Each scan result gets one condition, which covers the range from its lowest to its
-// highest used key. Writes outside these ranges cause no conflict.
+// highest used key. Writes outside these ranges cause no conflict. UsedOnly must hold for the commit's hash.
 func (p *Pages) Comparisons() (ranges []*kvpb.RangeCompare) {
-	for i := range p.sorted {
-		g := &p.sorted[i]
-		if g.firstUsed == nil {
-			continue
-		}
-		c := &kvpb.RangeCompare{First: g.firstUsed, Last: g.lastUsed}
-		for at, _ := g.search(c.First); at < len(g.records) && bytes.Compare(g.records[at].Key, c.Last) <= 0; at++ {
-			c.Records++
-			c.VersionSum += g.records[at].Version
+	for g, records := range p.used() {
+		c := &kvpb.RangeCompare{First: g.firstUsed, Last: g.lastUsed, Records: uint32(len(records))}
+		for _, r := range records {
+			c.VersionSum += r.Version
 		}
 		ranges = append(ranges, c)
+	}
+	return ranges
+}
+
+// Conditions is like Comparisons, but for any hashes. It names each record, which costs more (X36).
+func (p *Pages) Conditions() (ranges []*kvpb.Compare) {
+	for g, records := range p.used() {
+		c := &kvpb.RangeCondition{Start: g.firstUsed, End: append(slices.Clip(g.lastUsed), 0), Records: make([]*kvpb.KeyVersion, len(records))}
+		for i, r := range records {
+			c.Records[i] = &kvpb.KeyVersion{Key: r.Key, Version: r.Version}
+		}
+		ranges = append(ranges, &kvpb.Compare{Range: c})
 	}
 	return ranges
 }

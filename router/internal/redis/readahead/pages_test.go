@@ -5,14 +5,19 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
+func withPrefix(prefix []byte) keyspace.Range {
+	return keyspace.Range{Start: prefix, End: kvpb.PrefixEnd(prefix)}
+}
+
 // pagesAroundM has read two records on each side of {n}m, and both scans have stopped at that limit.
 func pagesAroundM() *Pages {
 	p := &Pages{}
-	for i, request := range p.Requests([]byte("{n}"), []byte("{n}m"), 2) {
+	for i, request := range p.Requests(withPrefix([]byte("{n}")), []byte("{n}m"), 2) {
 		response := &kvpb.ScanPageResponse{More: true}
 		for _, name := range []string{"np", "kg"}[i] {
 			response.Last = []byte("{n}" + string(name))
@@ -44,7 +49,7 @@ func TestANewPageDoesNotOverlapItsNeighbours(t *testing.T) {
 	p := pagesAroundM()
 	for name, want := range map[string]string{"c": "{n}c-{n}g {n}-{n}c", "x": "{n}x-{n~ {n}p\x00-{n}x"} {
 		var ranges []string
-		for _, r := range p.Requests([]byte("{n}"), []byte("{n}"+name), 2) {
+		for _, r := range p.Requests(withPrefix([]byte("{n}")), []byte("{n}"+name), 2) {
 			ranges = append(ranges, fmt.Sprintf("%s-%s", r.Start, r.End))
 		}
 		if got := strings.Join(ranges, " "); got != want {
@@ -73,7 +78,7 @@ func TestAScanStaysWithinTheTagOfItsKey(t *testing.T) {
 		if prefix == nil {
 			continue
 		}
-		for _, r := range p.Requests(prefix, []byte(key), 2) {
+		for _, r := range p.Requests(withPrefix(prefix), []byte(key), 2) {
 			if hashes := partition.OfKeys(r.Start, r.End); hashes.First != hashes.Last {
 				t.Errorf("%s: a scan from %q to %q", key, r.Start, r.End)
 			}

@@ -224,10 +224,7 @@ func (c *conn) enqueue(cmd *command, q wire.Command) {
 }
 
 func (c *conn) growTransaction(n int) error {
-	limit := wire.MaxCommandBytes
-	if c.database.Namespace.OneShard() {
-		limit = wire.MaxLargeBytes(c.server.budget.Max)
-	}
+	limit := wire.MaxLargeBytes(c.server.budget.Max)
 	if c.tx.bytes+n > limit {
 		return redislimit.Request.Errorf("ERR the transaction has more than %d bytes, the maximum: split it", limit)
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
-	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -197,7 +196,7 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 				txn.ThenOps = append(txn.ThenOps, write.ToTxn(req.Request))
 				txns[n].Write = txns[n].Write || req.Write
 				txns[n].Ops = txns[n].Ops || req.Ops
-				txns[n].MayReturnMuch = txns[n].MayReturnMuch || ((!req.Write || req.HasPrevious) && x.fitsJob())
+				txns[n].MayReturnMuch = txns[n].MayReturnMuch || !req.Write || req.HasPrevious
 			}
 		}
 	}
@@ -226,11 +225,6 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 		x.Reply(w, unchanged)
 	}
 	return commandPlan{requests: txns, reply: r, publishes: slices.ContainsFunc(x.Steps, func(s eval.Step) bool { return s.Publishes })}
-}
-
-// fitsJob reports whether a job could take the EXEC's requests, whatever the hashes of their keys.
-func (x *execution) fitsJob() bool {
-	return len(x.Keys) <= optimistic.MaxKeys && x.requestBytes <= execute.MaxTxnBytes
 }
 
 // mayHaveRun reports whether the commands of a Txn may have taken effect. It returns false only if the Txn was

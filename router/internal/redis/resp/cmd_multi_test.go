@@ -80,7 +80,7 @@ func TestATransactionMayHaveThousandsOfCommandsOnFewKeys(t *testing.T) {
 }
 
 func TestAQueuedTransactionIsBoundedAndReleased(t *testing.T) {
-	s, addr := resptest.Serve(t, resptest.NewStore(), nil)
+	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes = 4 * resp.MaxCommandBytes })
 	value := strings.Repeat("v", 1<<20)
 	for _, end := range []string{"exec", "discard", "reset", "quit"} {
 		c := redistest.Dial(t, addr)

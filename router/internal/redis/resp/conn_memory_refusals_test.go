@@ -29,18 +29,15 @@ func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
 	for range 10 {
 		c.Do(slices.Concat([]string{"rpush", "long"}, numbered(20_000))...)
 	}
-	c.Do(slices.Concat([]string{"rpush", "ids"}, numbered(17_000))...)
 	for _, test := range []struct {
 		args []string
 		want string
 	}{
 		{strings.Fields("sort long alpha limit 0 1"), "-ERR 'sort' needs more than the 16777216 bytes of memory"},
-		{strings.Fields("sort ids by weight:* limit 0 1"), "-ERR 'sort' uses more than 16384 keys;"},
 		{
 			slices.Concat([]string{"eval", "for _, k in ipairs(KEYS) do redis.call('get', k) end", "20"}, numbered(20)),
 			"-ERR 'eval' needs more than the 16777216 bytes",
 		},
-		{[]string{"eval", "for i = 1, 9 do redis.call('set', i, string.rep('x', 2^20)) end", "0"}, "-ERR 'eval' writes more than 8126464 bytes;"},
 		{slices.Concat([]string{"mget"}, numbered(20)), "-ERR 'mget' needs more memory than this router has for commands and replies"},
 		{slices.Concat([]string{"blpop"}, numbered(5000)[20:], []string{"0"}), "-ERR 'blpop' needs more memory than this router has for blocked clients"},
 	} {

@@ -24,7 +24,7 @@ type keyGroup struct {
 func (c *conn) planMultiKey(cmd *command, q wire.Command) {
 	server, keys := c.server, cmd.countKeys(q.Args)
 	var group *keyGroup
-	if server.executor.CanBeAtomic(keys, int64(q.Bytes+keys*requestBytes) <= server.budget.Max, c.database.Namespace.OneShard()) {
+	if server.executor.CanBeAtomic(keys, int64(q.Bytes+keys*requestBytes) <= server.budget.Max) {
 		group = &keyGroup{}
 	}
 	if c.batch.takesWhole(keys) {

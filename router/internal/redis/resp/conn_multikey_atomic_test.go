@@ -64,9 +64,9 @@ func TestOnlyACommandBeyondTheLimitsRunsPerKey(t *testing.T) {
 	}{
 		{"mset " + resptest.Numbered("k", 2*optimistic.MaxKeys), "+OK", 1, 0},
 		{"exists " + resptest.Numbered("k", optimistic.MaxKeys), ":8192", 1, 0},
-		{"del " + resptest.Numbered("k", optimistic.MaxKeys+1), ":8193", optimistic.MaxKeys + 1, 1},
-		{fmt.Sprintf("mset a %s b %[1]s c %[1]s", value), "+OK", 1 + 3, 2},
-		{"mget a b c", fmt.Sprintf("*3 %s %[1]s %[1]s", value), 1 + 3, 3},
+		{"del " + resptest.Numbered("k", optimistic.MaxKeys+1), ":8193", 1, 0},
+		{fmt.Sprintf("mset a %s b %[1]s c %[1]s", value), "+OK", 1 + 3, 1},
+		{"mget a b c", fmt.Sprintf("*3 %s %[1]s %[1]s", value), 1 + 3, 2},
 	} {
 		before := m.Count()
 		resptest.Exchange(t, c, test.command, test.want)
@@ -151,7 +151,7 @@ func TestAReadDoesNotFailWithTheOtherKeysOfAnEarlierCommand(t *testing.T) {
 	resptest.Exchange(t, c, "mget a down; get a; exists a down; watch a", "-CLUSTERDOWN $-1 -CLUSTERDOWN +OK")
 }
 
-func TestInANamespaceOfOneShardACommandIsAtomicWithAsManyKeysAsAScript(t *testing.T) {
+func TestACommandIsAtomicWithAsManyKeysAsAScript(t *testing.T) {
 	const n = optimistic.MaxKeys + 1
 	s := serveTenantsWithHold(t, func(*resptest.Store, func()) bool { return false })
 	c, keys := s.dial("shop"), resptest.Numbered("k", n)

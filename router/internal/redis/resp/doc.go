@@ -43,7 +43,7 @@
 //	how a command commits                       package execute
 //	MGET, MSET and DEL per key, in chunks       conn_multikey.go
 //	MULTI and WATCH; what EXEC sends            cmd_multi.go; cmd_multi_exec.go
-//	how much a MULTI may queue: bytes only      wire/limits.go (MaxCommandBytes)
+//	how much a MULTI may queue: bytes only      wire/limits.go (MaxLargeBytes)
 //	EVAL and SCRIPT; FCALL and FUNCTION         cmd_script.go; cmd_function.go
 //	how a script runs; what it may call         package eval; conn_job.go
 //	which scripts of a pipeline run together    conn_batch_order.go; eval/job_order.go

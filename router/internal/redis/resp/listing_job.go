@@ -132,7 +132,7 @@ func (l *listing) deleteInJob(spans []guard.Span) error {
 	}
 	// Fail if the scan above has stopped early because there are too many keys. Without this check, the command could
 	// delete only some keys and report success. The transaction's own key limit does not prevent that, because it is
-	// higher in a one-shard namespace.
+	// higher.
 	if len(keys) > optimistic.MaxKeys {
 		l.err = l.job.Tx().TooManyKeys(optimistic.MaxKeys)
 		return l.err

@@ -21,7 +21,7 @@ const (
 	arenaBytes   = 4 << 10
 )
 
-// MaxLargeBytes takes the place of MaxCommandBytes for RESTORE, and for a MULTI in a namespace of one shard. Running
+// MaxLargeBytes takes the place of MaxCommandBytes for RESTORE, and for the queue of a MULTI. Running
 // either takes at least four times its size from the budget. The maximum holds 64 MiB in commands of 1 KB.
 func MaxLargeBytes(budgetBytes int64) int {
 	return int(min(max(budgetBytes/4, MaxCommandBytes), 96<<20))

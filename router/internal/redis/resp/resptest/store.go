@@ -138,11 +138,9 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	switch {
 	// These requests are not checked, because only the router itself can send them (StartInternal).
 	case r.GetFetchNodes() != nil, r.GetScanPage() != nil, r.GetLargeTxn().GetPiece() != nil:
-	// Do not validate a LargeTxn in a one-shard namespace. The router commits jobs with such requests, and a job can
-	// have more keys than the validation allows.
-	case r.GetLargeTxn() != nil && keyspace.InOneShard(request.Key(r)):
-	case r.GetLargeTxn() != nil:
-		d = write.CheckLargeTxn(r.GetLargeTxn())
+	case r.GetLargeTxn() != nil: // The data is one shard, which gets the whole transaction as its part.
+		_, d = write.CheckRedisTxn(r.GetLargeTxn().Txn)
+		d = cmp.Or(d, write.CheckWidePart(r.GetLargeTxn().Txn))
 	case r.GetTxn() != nil:
 		d = cmp.Or(request.CheckOwn(r), write.CheckOneHash(r.GetTxn()))
 	default:
