@@ -4,6 +4,7 @@ import { Quota } from "./load_quota";
 import type { Namespace, NamespaceStatus } from "./load_types";
 import { Badge, Card, Notice, Sentence, ShardLink, Table } from "./parts";
 import { usePoll } from "./poll";
+import { isSpreading, spreadingText } from "./spreading";
 import type { Session } from "./types";
 
 const policyNames: Record<string, string | undefined> = {
@@ -35,6 +36,11 @@ export function Namespaces({ session }: { session: Session }) {
           />
         ))}
       </Table>
+      {all.filter(isSpreading).map((status) => (
+        <p class="muted" key={status.namespace.id}>
+          Namespace {status.namespace.name} is being spread: {spreadingText(status)}.
+        </p>
+      ))}
       {sharing.length > 0 && (
         <p class="muted">
           <Sentence text="Namespaces that share a shard wait for each other's large commits. `miructl namespace isolate NAME` gives one a shard of its own." />
@@ -55,6 +61,7 @@ function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: 
       <td>
         <a href={`#/keys/${toUrl(prefixOf(namespace))}`}>{namespace.name}</a>{" "}
         {namespace.removing && <Badge tone="warn">removing</Badge>}
+        {isSpreading(status) && <Badge tone="info">spreading</Badge>}
         {usage.throttled && <Badge tone="bad">throttled</Badge>}
       </td>
       <td>

@@ -72,7 +72,8 @@ export interface Clients {
 /** From pdpb/access.proto. */
 export interface NamespaceStatus {
   namespace: Namespace;
-  usage: Traffic & { counted: boolean; keys: string; storage_bytes: string; throttled: boolean } & Evictions;
+  usage: Traffic & { counted: boolean; keys: string; storage_bytes: string; throttled: boolean } & Evictions &
+    SpreadJob;
   shard: string;
   isolated_in?: object | null;
 }
@@ -82,11 +83,26 @@ interface Evictions {
   eviction_exhausted: boolean;
 }
 
+interface SpreadJob {
+  spread_runs: boolean;
+  spread_progress?: SpreadProgress | null;
+}
+
+/** From metapb/meta.proto. */
+export interface SpreadProgress {
+  keys: string;
+  bytes: string;
+  total_keys: string;
+  total_bytes: string;
+  left_ms: string;
+}
+
 export interface Namespace {
   id: string;
   name: string;
   spread: boolean;
   removing: boolean;
+  spreading?: { stage: string } | null;
   quota?: {
     requests_per_second: string;
     bytes_per_second: string;

@@ -1,6 +1,9 @@
 import { clock, duration, plural, size } from "./format";
 import { Icon } from "./icons";
+import type { NamespaceStatus } from "./load_types";
 import { Card, Empty, Meter, Sentence, ShardLink, StoreLink } from "./parts";
+import { usePoll } from "./poll";
+import { isSpreading, SpreadingRow } from "./spreading";
 import type { Drain, Operation, State } from "./types";
 
 const shownRows = 6;
@@ -8,10 +11,18 @@ const shownRows = 6;
 /** What runs now, and in the remaining room what has ended. */
 export function Operations({ state: { running, history, drains } }: { state: State }) {
   const rows = [...running, ...history].slice(0, shownRows);
+  const { data } = usePoll<{ namespaces: NamespaceStatus[] }>("namespaces", 2000);
+  const spreading = (data?.namespaces ?? []).filter(isSpreading);
+  const active = running.length + spreading.filter(({ usage }) => usage.spread_runs).length;
   return (
-    <Card title="Operations" aside={running.length > 0 ? `${running.length} running` : "none running"}>
-      {rows.length + drains.length === 0 && <Empty>Moves, splits and leader transfers appear here.</Empty>}
+    <Card title="Operations" aside={active > 0 ? `${active} running` : "none running"}>
+      {rows.length + drains.length + spreading.length === 0 && (
+        <Empty>Moves, splits and leader transfers appear here.</Empty>
+      )}
       <ul class="operations">
+        {spreading.map((status) => (
+          <SpreadingRow key={status.namespace.id} status={status} />
+        ))}
         {drains.map((drain) => (
           <DrainRow key={`store ${drain.store}`} drain={drain} />
         ))}
