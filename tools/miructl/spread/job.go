@@ -203,11 +203,11 @@ func (j *Job) move(ctx context.Context) error {
 	}
 }
 
-// yieldToClients takes all traffic for that of clients, because the job both reads and writes.
+// yieldToClients notices later clients by their writes, because routers do not count the job's.
 func (j *Job) yieldToClients(ctx context.Context, pace *bulk.Pacer) (stop func()) {
 	_, routers, _ := j.Cluster.FindRouters(ctx) // Without any, only slow batches narrow the pace.
 	clients := j.Cluster.ObserveClients(routers, func(note string) { j.Terminal.Notef("%s", note) })
-	return pace.YieldTo(ctx, clients, func(t bulk.Traffic) float64 { return t.Reads + t.Writes })
+	return pace.YieldTo(ctx, clients, func(t bulk.Traffic) float64 { return t.Writes })
 }
 
 func (j *Job) copyAndSwitch(ctx context.Context, c *copier) error {
