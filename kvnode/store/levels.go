@@ -46,7 +46,14 @@ func (h *replicaHandle) checkLevel(c *command.Command) *kvpb.ErrorDetail {
 	if h.level.load() < level.Large && (needsLargeSets(*c) || slices.ContainsFunc(c.Writes, needsLargeSets)) {
 		return aboveLevel(h, level.Large)
 	}
+	if h.level.load() < level.Bitmaps && (needsBitmaps(*c) || slices.ContainsFunc(c.Writes, needsBitmaps)) {
+		return aboveLevel(h, level.Bitmaps)
+	}
 	return nil
+}
+
+func needsBitmaps(c command.Command) bool {
+	return (c.Kind == command.Collection || c.Kind == command.CollectionRead) && collection.NeedsBitmaps(c.Value)
 }
 
 func needsLargeSets(c command.Command) bool {

@@ -193,7 +193,7 @@ func (r *Request) answerGet(record *keys.Record, chunks collection.Nodes, respon
 	case record.Expired(r.at.shard):
 		return nil
 	case record.IsCollection() && !ask.OmitValue && !ask.WithTypes && !ask.WithHead:
-		return kvpb.Error(write.WrongType())
+		return kvpb.Error(write.NoValue(kvpb.ValueType(record.Type)))
 	}
 	return r.fill(record, chunks, response, ask)
 }

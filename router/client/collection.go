@@ -23,9 +23,12 @@ const (
 	TypeSortedSet
 	TypeList
 	TypeStream
+	// TypeBitmap is a string that Redis commands have extended beyond 4 MiB. [Client.Append] and [Client.SetRange] work
+	// on it, and all other calls treat it as a collection.
+	TypeBitmap
 )
 
-// String returns the type's name, as the Redis command TYPE reports it.
+// String returns the type's name. The Redis command TYPE reports the same, but "string" for a bitmap.
 func (t Type) String() string {
 	return strings.ToLower(strings.TrimPrefix(kvpb.ValueType(t).String(), "VALUE_TYPE_"))
 }

@@ -20,6 +20,7 @@
 //	how an op or a reply is encoded    op.go; reply.go and reply_builder.go
 //	the bytes of a head; of a node     head.go; package tree
 //	ops on strings; their chunks       string_ops.go and string_fields.go; string.go and string_chunks.go
+//	strings above 4 MiB                bitmap.go and bitmap_pages.go
 //	Dump and Load; their pieces        dump.go; piece.go
 //	large replies; long searches       longread.go; list_search.go
 //	which elements an op has changed   edits.go; package edit

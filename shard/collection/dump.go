@@ -141,7 +141,7 @@ func loadPieces(c *call, op *Op) error {
 }
 
 func (c *call) loadPiece(encoded []byte) error {
-	p, err := ParsePiece(encoded)
+	p, err := parsePieceAt(c.level, encoded)
 	if err != nil {
 		return err
 	}
@@ -153,6 +153,9 @@ func (c *call) loadPiece(encoded []byte) error {
 		if err := layouts[c.typ].load(c, e); err != nil {
 			return err
 		}
+	}
+	if c.typ == Bitmap && c.counters[bitmapLength] == 0 {
+		return errNoLength
 	}
 	c.loadedSoFar += uint64(len(p.Elements))
 	if p.Last {

@@ -49,7 +49,7 @@ func TestTheEditOfEveryOpLeadsFromOneDumpToTheNext(t *testing.T) {
 }
 
 func checkEditsOfAllOps(t *testing.T) {
-	for typ := Hash; typ.IsCollection(); typ++ {
+	for typ := Hash; typ < Bitmap; typ++ { // bitmap_test.go has the rest
 		full := &editedKey{t: t, nodes: map[uint64][]byte{}}
 		piece := goldenPiece(typ)
 		for n := 500; n < maxOrderedDump+100 && (typ == Hash || typ == Set); n++ {

@@ -3,6 +3,7 @@ package collection
 import (
 	"encoding/binary"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
@@ -24,6 +25,7 @@ type Piece struct {
 //   - list: value
 //   - sorted set: member, score
 //   - stream: a tag and further words; see stream_dump.go
+//   - bitmap: offset, bytes
 type Element [][]byte
 
 const (
@@ -68,7 +70,9 @@ func AppendPiece(b []byte, p *Piece) []byte {
 
 // ParsePiece decodes what AppendPiece has encoded. The elements of the result share memory with b. Any error is a
 // *Refusal.
-func ParsePiece(b []byte) (Piece, error) {
+func ParsePiece(b []byte) (Piece, error) { return parsePieceAt(level.Newest, b) }
+
+func parsePieceAt(l level.Level, b []byte) (Piece, error) {
 	d := decoder{rest: b}
 	p := parsePieceHeader(&d)
 	n := d.count()
@@ -82,8 +86,10 @@ func ParsePiece(b []byte) (Piece, error) {
 	switch {
 	case !d.done():
 		return Piece{}, invalid("the piece is malformed")
-	case !p.Type.IsCollection():
+	case p.Type == String:
 		return Piece{}, invalid("the piece is of %s, which is no collection of this release", p.Type)
+	case !p.Type.IsCollection(), p.Type == Bitmap && l < level.Bitmaps:
+		return Piece{}, invalid("the piece is of type %d, which is no collection of this release", p.Type)
 	case n == 0 && !p.Last:
 		return Piece{}, invalid("only the last piece may be empty")
 	}

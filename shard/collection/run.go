@@ -45,7 +45,7 @@ const (
 	// changed tree nodes.
 	Updated
 	// Created means that the op has created a new collection. The caller must store it without an expiry, in place of
-	// whatever the key held.
+	// whatever the key held. A string that has become a bitmap keeps its expiry.
 	Created
 	// Deleted means that the op has removed the last element. The caller must delete the whole stored collection. The
 	// Result does not list the individual B+tree nodes to delete.
@@ -64,7 +64,7 @@ type Result struct {
 	Type Type
 	Body []byte
 	tree.Changes
-	// Patches replaces those three for an op on a string, whose effect is Updated even if it creates the key.
+	// Patches replaces those three for an op on a [Text], whose effect is Updated even if it creates the key.
 	Patches []Patch
 	// Edit holds the positions of the elements that the op has changed, as an encoded edit.Edit. It is set only for
 	// updates of large collections, and lets a backup read just those elements.
@@ -107,20 +107,21 @@ type call struct {
 	layoutLevel level.Level
 	// keepsVersion is set by an op that changes no element. It becomes Result.KeepsVersion.
 	keepsVersion bool
-	// An op on a string has a text instead of a tree, and collects its changes as patches.
-	text    *Text
+	// An op on a string reads a text, and collects its changes as patches. It has a tree only for a bitmap.
+	text    text
 	patches []Patch
+	budget  Meter // of Stored
 }
 
 func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	if err := op.Validate(); err != nil {
 		return refused(err, 0)
 	}
-	if runsOnText(op.Code, &s) {
+	if runsOnText(op, &s) {
 		return OpenText(s).Run(op)
 	}
 	spec := &table[op.Code]
-	replacing := spec.does&replaces != 0 || beginsLoad(op)
+	replacing := spec.does&replaces != 0 || beginsLoad(op) || (op.Code.OnString() && s.Type != Bitmap)
 	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, level: cmp.Or(s.Level, level.Newest)}
 	c.reply.limit = cmp.Or(s.longReplyBytes, MaxReply)
 	c.short, c.long = s.Short, s.longReplyBytes > 0
@@ -152,7 +153,12 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 		entriesBefore = c.tree.Len()
 		c.tree.Track()
 	}
-	err = tree.Guard(func() error { return spec.run(c, op) })
+	err = tree.Guard(func() error {
+		if op.Code.OnString() {
+			return c.runOnBitmap(op, &s)
+		}
+		return spec.run(c, op)
+	})
 	if err != nil {
 		return c.refuse(op, limits, err)
 	}

@@ -115,6 +115,9 @@ func MaxAdded(encoded []byte) int {
 	// members, and also of a stream's pending entries.
 	case op.Code == Load:
 		return 2*len(encoded) + 2*wordBytes*min(len(encoded)/2, len(op.Args)*maxPieceElements)
+	// A patch can make a bitmap store the zeros between it and the other bytes of its page.
+	case op.Code.OnString() && !op.EditsText(String):
+		return len(encoded) + (PageBytes+wordBytes)*len(op.Ints) + len(encoded)/PageBytes*wordBytes
 	case op.Code.Type() == SortedSet:
 		return 2*len(encoded) + wordBytes*len(op.Args)
 	}

@@ -9,6 +9,16 @@ import (
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
+// text is what the ops on strings read: a [Text], or the [pages] of a bitmap. Ranges are [from, to).
+type text interface {
+	size() int
+	byteAt(offset int) byte
+	slice(from, to int) []byte
+	// count and find take ranges of bits. find returns the offset of the first set or clear bit, or -1.
+	count(from, to int) int
+	find(from, to int, set bool) int
+}
+
 // Text is a string that is open for one command, whether it is one record or [Chunked]. It reads only the chunks that
 // the command needs, and changes no stored bytes. Its private methods must run inside tree.Guard.
 type Text struct {
@@ -95,6 +105,24 @@ func (t *Text) patch(patches []Patch, length int) map[chunk][]byte {
 	return chunks
 }
 
+func (t *Text) size() int { return t.length }
+
+func (t *Text) count(from, to int) (n int) {
+	for offset, part := range t.parts(from/8, (to+7)/8) {
+		n += spanIn(part, from-8*offset, to-8*offset).count()
+	}
+	return n
+}
+
+func (t *Text) find(from, to int, set bool) int {
+	for offset, part := range t.parts(from/8, (to+7)/8) {
+		if at := spanIn(part, from-8*offset, to-8*offset).find(set); at >= 0 {
+			return 8*offset + at
+		}
+	}
+	return -1
+}
+
 func (t *Text) slice(from, to int) []byte {
 	value := make([]byte, 0, to-from)
 	for _, part := range t.parts(from, to) {
@@ -139,7 +167,7 @@ func (t *Text) load(c chunk) []byte {
 	if t.stored.Type == String {
 		return c.of(t.stored.Body)
 	}
-	t.allow(t.readBytes)
+	allow(t.stored.Meter, t.readBytes)
 	data, err := t.stored.Nodes.Node(c.number())
 	if err == nil && len(data) != size {
 		err = fmt.Errorf("%w: chunk %d of a string has %d bytes instead of %d", ErrCorrupt, c, len(data), size)
@@ -150,11 +178,11 @@ func (t *Text) load(c chunk) []byte {
 	return data
 }
 
-func (t *Text) allow(bytes int) {
-	if t.stored.Meter == nil {
+func allow(meter Meter, bytes int) {
+	if meter == nil {
 		return
 	}
-	if err := t.stored.Meter.Allow(bytes); err != nil {
+	if err := meter.Allow(bytes); err != nil {
 		tree.Abort(err)
 	}
 }

@@ -60,7 +60,7 @@ func bitFieldsOf(op *Op) iter.Seq[BitField] {
 			packed := op.Ints[i]
 			f := BitField{
 				Width: packed & 0xff, Verb: FieldVerb(packed >> 8), Overflow: Overflow(packed >> 16), Signed: packed>>24&1 != 0,
-				Offset: packed >> 32, Operand: op.Int(i + 1),
+				Offset: int64(uint64(packed) >> 32), Operand: op.Int(i + 1),
 			}
 			if !yield(f) {
 				return
@@ -74,7 +74,7 @@ func validBitFields(op *Op) error {
 		switch {
 		case f.Verb > FieldIncrBy, f.Overflow > OverflowFail, f.Verb != FieldGet && op.Code == GetBitFields:
 			return invalid("a bit field has an unknown subcommand")
-		case f.Width < 1, f.Width > 64, f.Width == 64 && !f.Signed, f.Offset < 0, f.EndBytes() > MaxValue:
+		case f.Width < 1, f.Width > 64, f.Width == 64 && !f.Signed, f.EndBytes() > MaxBitmap:
 			return invalid("the width or offset of a bit field is out of range")
 		}
 	}
@@ -101,7 +101,7 @@ func runBitFields(c *call, op *Op) error {
 			c.reply.Null()
 		}
 		// As in Redis, a write beyond the end extends the string even if it fails for an overflow.
-		if extends := f.Verb != FieldGet && p.End() > c.text.length; !extends && slices.Equal(p.Data, before) {
+		if extends := f.Verb != FieldGet && p.End() > c.text.size(); !extends && slices.Equal(p.Data, before) {
 			continue
 		}
 		c.patches = append(c.patches, p)

@@ -6,6 +6,7 @@ import (
 	"math/bits"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
@@ -24,6 +25,15 @@ const (
 	SetBitFields
 	// ApplyPatches is built by PatchOp.
 	ApplyPatches
+
+	// The remaining ops need level.Bitmaps. StrLen returns the length. The others do what the commands of the log do
+	// for shorter strings.
+	StrLen
+	// SetBit sets the bit at the offset Ints[0] to Ints[1], and returns the old one.
+	SetBit
+	// SetRange and Append write Args[0] at the offset Ints[0], and return the new length.
+	SetRange
+	Append
 )
 
 // The flags of BitCount and BitPos.
@@ -45,20 +55,24 @@ var stringOps = []spec{
 	{code: GetBitFields, name: "bitfield_ro", does: reads, valid: validBitFields, run: runBitFields},
 	{code: SetBitFields, name: "bitfield", event: "setbit", does: reads | writes | grows, valid: validBitFields, run: runBitFields},
 	{code: ApplyPatches, name: "patch", event: "set", does: writes | grows, args: 1, valid: validPatches, run: applyPatches},
+	{code: StrLen, name: "strlen", does: reads, run: getLength},
+	{code: SetBit, name: "setbit", event: "setbit", does: reads | writes | grows, ints: 2, valid: validBitOffset, run: setBit},
+	{code: SetRange, name: "setrange", event: "setrange", does: writes | grows, args: 1, valid: validPatches, run: setRange},
+	{code: Append, name: "append", event: "append", does: writes | grows, args: 1, valid: validPatches, run: setRange},
 }
 
-// OnString reports whether the op works on a string, and on no collection.
-func (c Code) OnString() bool { return GetRange <= c && c <= ApplyPatches }
+// OnString reports whether the op works on a string or a bitmap, and on no other collection.
+func (c Code) OnString() bool { return GetRange <= c && c <= Append }
 
 // runsOnText reports whether Text.Run executes the op. Two ops accept strings as well as collections.
-func runsOnText(code Code, s *Stored) bool {
-	switch code {
+func runsOnText(op *Op, s *Stored) bool {
+	switch op.Code {
 	case Footprint:
 		return s.Exists && s.Type.Visible() == String
 	case Rename:
 		return s.Type == Chunked || (s.Type == String && WorthChunks(len(s.Body), cmp.Or(s.Level, level.Newest)))
 	default:
-		return code.OnString()
+		return op.Code.OnString() && op.EditsText(s.Type)
 	}
 }
 
@@ -67,7 +81,7 @@ func (t *Text) Run(op *Op) (Result, error) {
 	if t.stored.Type.Visible() != String {
 		return refused(errWrongType, 0)
 	}
-	c := &call{text: t, exists: t.stored.Exists}
+	c := &call{text: t, exists: t.stored.Exists, budget: t.stored.Meter}
 	if err := tree.Guard(func() error { return table[op.Code].run(c, op) }); err != nil {
 		return Result{}, err
 	}
@@ -80,11 +94,14 @@ func (t *Text) Run(op *Op) (Result, error) {
 }
 
 func getRange(c *call, op *Op) error {
-	from, to := rangeOf(op, c.text.length)
+	from, to := rangeOf(op, c.text.size())
 	if start, end := op.Int(0), op.Int(1); end < start && start < 0 {
 		to = from
 	}
-	c.text.allow(2 * (to - from))
+	if to-from > MaxValue {
+		return tooLarge(redislimit.Reply, "the range has %d bytes, and GETRANGE returns at most %d: read the string in parts", to-from, MaxValue)
+	}
+	allow(c.budget, 2*(to-from))
 	c.reply.Bulk(c.text.slice(from, to))
 	return nil
 }
@@ -113,7 +130,7 @@ func bitRangeOf(op *Op, length int) (from, to int) {
 }
 
 func validBitOffset(op *Op) error {
-	if op.Int(0) < 0 || op.Int(0)/8 >= MaxValue {
+	if op.Int(0) < 0 || op.Int(0)/8 >= MaxBitmap {
 		return invalid("the offset of a bit is out of range")
 	}
 	return nil
@@ -125,27 +142,47 @@ func getBit(c *call, op *Op) error {
 	return nil
 }
 
+func setBit(c *call, op *Op) error {
+	offset := int(op.Int(0))
+	was, mask := c.text.byteAt(offset/8), byte(0x80)>>(offset%8)
+	next := was &^ mask
+	if op.Int(1) != 0 {
+		next |= mask
+	}
+	if next != was || offset/8 >= c.text.size() {
+		c.patches = []Patch{{offset / 8, []byte{next}}}
+	}
+	c.reply.Count(bitOf(was, offset))
+	return nil
+}
+
+func setRange(c *call, op *Op) error {
+	p := Patch{int(op.Int(0)), op.Args[0]}
+	c.patches = []Patch{p}
+	c.reply.Int(int64(max(c.text.size(), p.End())))
+	return nil
+}
+
+func getLength(c *call, _ *Op) error {
+	c.reply.Int(int64(c.text.size()))
+	return nil
+}
+
 // bitOf picks the bit at an offset of a string from the byte that holds it. The highest bit comes first.
 func bitOf(b byte, offset int) uint64 { return uint64(b >> (7 - offset%8) & 1) }
 
 func countBits(c *call, op *Op) error {
-	from, to := bitRangeOf(op, c.text.length)
-	count := 0
-	for offset, part := range c.text.parts(from/8, (to+7)/8) {
-		count += spanIn(part, from-8*offset, to-8*offset).count()
-	}
-	c.reply.Int(int64(count))
+	from, to := bitRangeOf(op, c.text.size())
+	c.reply.Int(int64(c.text.count(from, to)))
 	return nil
 }
 
 func findBit(c *call, op *Op) error {
-	from, to := bitRangeOf(op, c.text.length)
+	from, to := bitRangeOf(op, c.text.size())
 	set := op.Int(2) != 0
-	for offset, part := range c.text.parts(from/8, (to+7)/8) {
-		if at := spanIn(part, from-8*offset, to-8*offset).find(set); at >= 0 {
-			c.reply.Int(int64(8*offset + at))
-			return nil
-		}
+	if at := c.text.find(from, to, set); at >= 0 {
+		c.reply.Int(int64(at))
+		return nil
 	}
 	if zerosFollow := !c.exists || (from < to && !op.Has(RangeHasEnd)); zerosFollow && !set {
 		c.reply.Int(int64(to))
@@ -209,7 +246,7 @@ func PatchOp(patches []Patch) Op {
 
 func validPatches(op *Op) error {
 	for i, data := range op.Args {
-		if i >= len(op.Ints) || op.Ints[i] < 0 || op.Ints[i] > int64(MaxValue-len(data)) {
+		if i >= len(op.Ints) || op.Ints[i] < 0 || op.Ints[i] > int64(MaxBitmap-len(data)) {
 			return invalid("the offset of a patch is out of range")
 		}
 	}
@@ -224,12 +261,39 @@ func applyPatches(c *call, op *Op) error {
 	return nil
 }
 
-// PaddedLength returns the length to which an encoded op may pad a string with zeros.
+// reach returns the ends of the bytes that a valid op names by their offsets, to read and to write them.
+func (op *Op) reach() (read, written int) {
+	switch op.Code {
+	case GetBit:
+		return int(op.Int(0)/8) + 1, 0
+	case SetBit:
+		return 0, int(op.Int(0)/8) + 1
+	case GetBitFields, SetBitFields:
+		for f := range bitFieldsOf(op) {
+			if f.Verb == FieldGet {
+				read = max(read, int(f.EndBytes()))
+			} else {
+				written = max(written, int(f.EndBytes()))
+			}
+		}
+	case ApplyPatches, SetRange, Append:
+		for i, data := range op.Args {
+			written = max(written, int(op.Ints[i])+len(data))
+		}
+	default:
+	}
+	return read, written
+}
+
+// PaddedLength returns the length to which an encoded op may pad a string with zeros. A bitmap stores no such zeros.
 func PaddedLength(encoded []byte) (length int) {
 	if code := CodeOf(encoded); code != SetBitFields && code != ApplyPatches {
 		return 0
 	}
 	op, _ := ParseOp(encoded) // a malformed op is empty, and will be refused
+	if !op.EditsText(String) {
+		return 0
+	}
 	if op.Code == ApplyPatches {
 		for _, at := range op.Ints[:len(op.Args)] {
 			length = max(length, int(at))

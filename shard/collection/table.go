@@ -18,16 +18,25 @@ const (
 	SortedSet
 	List
 	Stream
+	Bitmap
 )
 
-var typeNames = [...]string{String: "string", Hash: "hash", Set: "set", SortedSet: "zset", List: "list", Stream: "stream"}
+var typeNames = [...]string{String: "string", Hash: "hash", Set: "set", SortedSet: "zset", List: "list", Stream: "stream", Bitmap: "bitmap"}
 
-// String returns the type's name, as the Redis command TYPE reports it.
+// String returns the type's name.
 func (t Type) String() string {
 	if int(t) >= len(typeNames) {
 		return fmt.Sprintf("type %d", t)
 	}
 	return typeNames[t]
+}
+
+// InRedis returns the type that the Redis command TYPE reports.
+func (t Type) InRedis() Type {
+	if t == Bitmap {
+		return String
+	}
+	return t
 }
 
 // TypeNamed is the inverse of Type.String.
@@ -61,7 +70,9 @@ type layout struct {
 	check func(c *call) error
 }
 
-var layouts = [...]*layout{Hash: &hashLayout, Set: &setLayout, SortedSet: &sortedSetLayout, List: &listLayout, Stream: &streamLayout}
+var layouts = [...]*layout{
+	Hash: &hashLayout, Set: &setLayout, SortedSet: &sortedSetLayout, List: &listLayout, Stream: &streamLayout, Bitmap: &bitmapLayout,
+}
 
 // Code says what an op does. Its numeric values are stored on disk. Codes below 16 work on any type. Hashes have 16
 // to 47, sets 48 to 79, lists 80 to 111, sorted sets 112 to 159, streams 160 to 207, and strings 208 to 231.
@@ -132,6 +143,9 @@ func newTable() (t [256]spec) {
 }
 
 func (s *spec) accepts(t Type) bool {
+	if s.typ == Chunked {
+		return t == Bitmap
+	}
 	return t.IsCollection() && (s.typ == String || s.typ == t || slices.Contains(s.also, t))
 }
 

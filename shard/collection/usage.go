@@ -35,7 +35,7 @@ func estimateFootprint(c *call, op *Op) error {
 	case !c.exists:
 		c.reply.Null()
 	case c.text != nil:
-		c.reply.Count(uint64(c.text.length))
+		c.reply.Count(uint64(c.text.size()))
 	case c.level < level.Clocks:
 		return estimateUsage(c, op)
 	case op.Has(FootprintThorough):

@@ -49,10 +49,15 @@ func (e *Evaluator) writeOp(c *command.Command, before, stored *keys.Record, out
 	if op.Code == collection.Rename {
 		return e.rename(c, &op, stored, out)
 	}
-	if op.Code.OnString() {
+	if op.Code.OnString() && op.EditsText(before.StoredType()) {
 		return e.editByOp(c, &op, before, stored, out)
 	}
-	result, err := e.runOp(c, &op, before)
+	return e.writeTree(c, &op, before, stored, out)
+}
+
+// writeTree executes an op that changes or creates a collection.
+func (e *Evaluator) writeTree(c *command.Command, op *collection.Op, before, stored *keys.Record, out *Outcome) error {
+	result, err := e.runOp(c, op, before)
 	if result.Long {
 		out.Refusal = ResultNotKept
 		return err
@@ -112,6 +117,9 @@ func changeOf(c *command.Command, result *collection.Result, before *keys.Record
 	}
 	if result.Effect == collection.Updated {
 		change.Record.Collection, change.Record.Expiry = before.Collection, before.Expiry
+	}
+	if before != nil && change.Op.Code.OnString() {
+		change.Record.Expiry = before.Expiry
 	}
 	return change
 }
@@ -186,15 +194,20 @@ func (e *Evaluator) runEnlarged(key []byte, op *collection.Op, s collection.Stor
 	return collection.Run(op, s)
 }
 
-// needsValue reports whether a write needs the key's current string value. Such a write cannot run on a key that
-// holds a collection (C23).
-func needsValue(c *command.Command) bool {
-	switch c.Kind {
-	case command.Put, command.Delete, command.Expire, command.Collection:
-		return c.ReturnPrevious || c.Condition.Guard == command.IfValue
-	default:
-		return true
+// refusalByType refuses a write that needs the key's string value, if the key holds a collection (C23, C39).
+func refusalByType(c *command.Command, before *keys.Record) Refusal {
+	if !before.IsCollection() {
+		return 0
 	}
+	why, isBitmap := WrongType, before.Type == collection.Bitmap
+	if isBitmap {
+		why = NoWholeValue
+	}
+	ignoresValue := c.Kind == command.Put || c.Kind == command.Delete || c.Kind == command.Expire || c.Kind == command.Collection
+	if (ignoresValue || (isBitmap && IsEdit(c.Kind))) && !c.ReturnPrevious && c.Condition.Guard != command.IfValue {
+		return 0
+	}
+	return why
 }
 
 // trialNodes supplies the B+tree nodes of one collection during a trial. A lookup first tries "written", which holds

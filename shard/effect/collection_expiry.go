@@ -50,6 +50,9 @@ func (o *Outcome) LeftFields() bool {
 // a leader that runs an older release. That leader refuses the op as unknown when it applies the entry. Newer
 // replicas must refuse it too, or they would diverge.
 func (e *Evaluator) lacksOp(c *command.Command, op *collection.Op) bool {
+	if e.Store.Level() < level.Bitmaps && op.Code != collection.Load && op.NeedsBitmaps() {
+		return true
+	}
 	if e.Store.Level() < level.Large && op.Code != collection.Load && collection.NeedsLargeSets(c.Value) {
 		return true
 	}

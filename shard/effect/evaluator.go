@@ -189,8 +189,8 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	if expired {
 		before = nil
 	}
-	if before.IsCollection() && needsValue(c) {
-		return Outcome{Existed: true, Refusal: WrongType}, nil
+	if why := refusalByType(c, before); why != 0 {
+		return Outcome{Existed: true, Refusal: why}, nil
 	}
 	held, known, err := e.test(c, before)
 	if !known {
@@ -209,6 +209,8 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	switch {
 	case c.Kind == command.Collection:
 		err = e.writeOp(c, before, stored, &out)
+	case IsEdit(c.Kind) && before.IsCollection():
+		err = e.editBitmap(c, before, stored, &out)
 	case IsEdit(c.Kind):
 		err = e.edit(c, before, stored, &out)
 	default:

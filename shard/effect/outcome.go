@@ -215,4 +215,10 @@ const (
 	Gated
 	// NotRecalled: the write has command.RecallEpoch, and the shard has applied no attempt of it (G9).
 	NotRecalled
+	// NoWholeValue: the write needs the value of a bitmap (C39).
+	NoWholeValue
+	// BitmapTooLong: an Append would exceed collection.MaxBitmap.
+	BitmapTooLong
+	// BitmapLoading: an edit has met a bitmap that lacks its last piece (C22).
+	BitmapLoading
 )

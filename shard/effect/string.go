@@ -68,6 +68,38 @@ func (e *Evaluator) edit(c *command.Command, before, stored *keys.Record, out *O
 	return e.patch(Change{Key: c.Key, Record: *old, Replaced: stored, Kind: c.Kind, String: edit}, text, out)
 }
 
+// editBitmap executes an Append, SetRange or SetBit as an op, which is how watches and the commit of a job see it.
+func (e *Evaluator) editBitmap(c *command.Command, before, stored *keys.Record, out *Outcome) error {
+	op := collection.Op{Code: collection.SetRange, Ints: []int64{c.Number}, Args: [][]byte{c.Value}}
+	switch c.Kind {
+	case command.Append:
+		op.Code, op.Ints[0] = collection.Append, int64(collection.BitmapLen(before.Value))
+	case command.SetBit:
+		op = collection.Op{Code: collection.SetBit, Ints: []int64{c.Number, 0}}
+		if string(c.Value) == "1" {
+			op.Ints[1] = 1
+		}
+	default:
+	}
+	var ran Outcome
+	asOp := command.Command{Kind: command.Collection, Key: c.Key, Value: collection.AppendOp(nil, &op)}
+	if err := e.writeTree(&asOp, &op, before, stored, &ran); err != nil {
+		return err
+	}
+	out.Applied, out.Version, out.Expiry = ran.Applied, ran.Version, ran.Expiry
+	switch number := collection.Reply(ran.Reply).Decode().Int; {
+	case ran.OpRefused == collection.Loading:
+		out.Refusal = BitmapLoading
+	case !ran.Applied:
+		out.Refusal = BitmapTooLong
+	case c.Kind == command.SetBit:
+		out.OldBit = uint8(number)
+	default:
+		out.Length = uint32(number)
+	}
+	return nil
+}
+
 // editByOp executes an op that writes to a string. Watches see BITFIELD as a SetBit, as in Redis, and the edits of a
 // job as the Put that commits them for a small string.
 func (e *Evaluator) editByOp(c *command.Command, op *collection.Op, before, stored *keys.Record, out *Outcome) error {

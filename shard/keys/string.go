@@ -14,6 +14,14 @@ func (r *Record) IsChunked() bool { return r != nil && r.Type == collection.Chun
 // IsCollection reports whether clients see another type than a string. It is false for nil.
 func (r *Record) IsCollection() bool { return r.IsHead() && !r.IsChunked() }
 
+// StoredType returns the record's type. An absent key counts as an empty string.
+func (r *Record) StoredType() collection.Type {
+	if r == nil {
+		return collection.String
+	}
+	return r.Type
+}
+
 // Len returns the length of a string, however it is stored, or that of a collection's head.
 func (r *Record) Len() int {
 	if r.IsChunked() {

@@ -34,6 +34,10 @@ func Decode(payload []byte, maxBytes uint64, charge Charge) (Value, error) {
 	d.format = format(d.byte())
 	var v Value
 	switch layout, known := layouts[d.format]; {
+	case d.format == plainString && d.startsBitmap():
+		out.open.Type = collection.Bitmap
+		d.bitmap()
+		v = Value{Type: collection.Bitmap, Pieces: out.finish()}
 	case d.format == plainString:
 		v = Value{Type: collection.String, String: d.string()}
 		d.spend(&d.valueBytesLeft, uint64(len(v.String)))

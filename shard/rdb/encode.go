@@ -28,6 +28,8 @@ func Encode(v Value, charge Charge) ([]byte, error) {
 		return encodeSortedSet(v), nil
 	case collection.Stream:
 		return encodeStream(v, charge)
+	case collection.Bitmap:
+		return encodeBitmap(v, charge)
 	default:
 		return nil, fmt.Errorf("a %s has no RDB format", v.Type)
 	}

@@ -210,6 +210,9 @@ func (f *File) readKey(of format, expiryMs int64) Entry {
 	switch layout, known := layouts[of]; {
 	case of == plainString:
 		e.Name, f.unread = string(d.string()), true
+		if d.startsBitmap() {
+			e.Type = collection.Bitmap
+		}
 	case known && !of.isAmbiguous(f.version):
 		e.Type, e.Name, f.unread = layout.typ, string(d.string()), true
 	case of == moduleValue:
@@ -247,11 +250,14 @@ func (f *File) skipValue() {
 
 func (f *File) decodeValue(out elementSink) {
 	f.d.out, f.unread = out, false
-	if f.d.format == plainString {
-		out.add(f.d.string())
-		return
+	switch d := &f.d; {
+	case d.format != plainString:
+		layouts[d.format].read(d)
+	case !d.skipping && d.startsBitmap():
+		d.bitmap()
+	default:
+		out.add(d.string())
 	}
-	layouts[f.d.format].read(&f.d)
 }
 
 // elementPasser is the [elementSink] that keeps nothing.

@@ -16,26 +16,32 @@ func (r *reader) decompress() []byte {
 		return nil
 	}
 	out := make([]byte, 0, size)
-	for in.more() {
-		control, space := in.byte(), size-uint64(len(out))
-		n, low := control>>5, control&0x1f
-		if n == 0 {
-			r.require(low+1 <= space)
-			out = append(out, in.bytes(low+1)...)
-			continue
-		}
-		if n == 7 {
-			n += in.byte()
-		}
-		n += 2
-		distance := int(low<<8|in.byte()) + 1
-		if !r.require(n <= space && distance <= len(out)) {
-			return nil
-		}
-		for range n { // Copy byte by byte, because the source range may overlap the bytes being appended.
-			out = append(out, out[len(out)-distance])
-		}
+	for in.more() && r.require(uint64(len(out)) <= size) {
+		out, _ = in.expandBlock(out)
 	}
-	r.require(uint64(len(out)) == size)
+	if !r.require(uint64(len(out)) == size) {
+		return nil
+	}
 	return out
+}
+
+// expandBlock appends the bytes of one block, and returns how many bytes of input it has used.
+func (r *reader) expandBlock(out []byte) (_ []byte, used uint64) {
+	control := r.byte()
+	n, low, used := int(control>>5), control&0x1f, uint64(2)
+	if n == 0 {
+		return append(out, r.bytes(low+1)...), used + low
+	}
+	if n == 7 {
+		n, used = n+int(r.byte()), 3
+	}
+	from := len(out) - int(low<<8|r.byte()) - 1
+	if !r.require(from >= 0) {
+		return out, used
+	}
+	// The source may overlap the bytes being appended, and then doubles with each copy.
+	for end := len(out) + n + 2; len(out) < end; {
+		out = append(out, out[from:min(len(out), from+end-len(out))]...)
+	}
+	return out, used
 }

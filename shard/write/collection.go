@@ -60,6 +60,18 @@ func WrongType() *kvpb.ErrorDetail {
 	return d
 }
 
+// NoValue returns the error for a request that needs the value of a collection. Redis clients see a bitmap as a string,
+// so its error is that of a limit (C39).
+func NoValue(of kvpb.ValueType) *kvpb.ErrorDetail {
+	if of != kvpb.ValueType_VALUE_TYPE_BITMAP {
+		return WrongType()
+	}
+	d := redislimit.Value.Detail(
+		"the value has more than %d bytes, the limit for a string that is written or read whole: read it in parts, with GETRANGE or Dump", command.MaxValue)
+	d.WrongType = true
+	return d
+}
+
 // ScanMetCollection returns the error for a scan that expects only strings, but finds a collection. Without this
 // error, the client would mistake the collection for an empty string. Scans that set with_types or keys_only do not
 // get the error (C23).
@@ -130,7 +142,7 @@ func AnswerGet(c *command.Command, out *effect.Outcome, nowMs uint64) *kvpb.Resp
 	}
 	got := ReadResponse(out, nowMs)
 	if !shapeGet(c, got) {
-		return kvpb.ErrorResponse(WrongType())
+		return kvpb.ErrorResponse(NoValue(got.Type))
 	}
 	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}
 }
@@ -139,7 +151,7 @@ func AnswerGet(c *command.Command, out *effect.Outcome, nowMs uint64) *kvpb.Resp
 // collection, the answer is a wrong-type error.
 func getAnswer(c *command.Command, got *kvpb.GetResponse) *kvpb.TxnAnswer {
 	if !shapeGet(c, got) {
-		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: WrongType()}}
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: NoValue(got.Type)}}
 	}
 	return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: got}}
 }

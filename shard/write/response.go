@@ -2,11 +2,13 @@ package write
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 )
@@ -131,7 +133,7 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	case effect.Overflow:
 		return kvpb.Detail(kvpb.Reason_REASON_OVERFLOW, "the sum would leave the range of its kind of number")
 	case effect.TooLarge:
-		return redislimit.Value.Detail("the value would exceed %d bytes", command.MaxValue)
+		return redislimit.Value.Detail("the value would exceed %d bytes, the limit for a string that is written or read whole", command.MaxValue)
 	case effect.SessionExpired:
 		return kvpb.Detail(kvpb.Reason_REASON_SESSION_EXPIRED,
 			"shard %v does not know any more what came of the first attempt; it did not apply this one", shard)
@@ -156,6 +158,12 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "shard %v no longer accepts this attempt at the transaction: retry", shard)
 	case effect.WrongType:
 		return WrongType()
+	case effect.NoWholeValue:
+		return NoValue(kvpb.ValueType_VALUE_TYPE_BITMAP)
+	case effect.BitmapTooLong:
+		return redislimit.Value.Detail("the value would exceed %d bytes, the limit for a bitmap", collection.MaxBitmap)
+	case effect.BitmapLoading:
+		return invalid(strings.TrimPrefix(collection.LoadingText, "ERR "))
 	case effect.InvalidOp:
 		return invalid("the operation on the collection is malformed or exceeds a limit, and had no effect")
 	case effect.ReplyDiffers:

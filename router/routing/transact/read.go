@@ -263,7 +263,7 @@ func (r *read) answerGet(get *kvpb.GetRequest) *kvpb.TxnAnswer {
 	switch {
 	case len(get.Op) > 0:
 	case isCollection(record) && !get.OmitValue && !get.WithTypes: // a get that wants a string's value fails on a collection (C23)
-		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: write.WrongType()}}
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: write.NoValue(record.Type)}}
 	case get.OmitValue && len(record.Value) > 0:
 		record = &kvpb.GetResponse{Found: true, Version: record.Version, ExpiryMs: record.ExpiryMs, TtlMs: record.TtlMs, Length: record.Length}
 	}

@@ -128,6 +128,9 @@ func (c *cluster) writeLaterSamples(round string) {
 	if level >= 7 {
 		c.writeCollections(round)
 	}
+	if level >= 14 {
+		c.writeBitmaps(round)
+	}
 }
 
 // writeOverShards takes both branches of a transaction over enough tags to reach several shards.

@@ -18,6 +18,8 @@ import (
 // isPiece reports whether a backup record holds elements of a collection, as opposed to a string.
 func isPiece(r *kvpb.Record) bool { return r.Type != kvpb.ValueType_VALUE_TYPE_STRING }
 
+func isBitmap(r *kvpb.Record) bool { return r.Type == kvpb.ValueType_VALUE_TYPE_BITMAP }
+
 func recordOfPiece(key []byte, p client.Piece) *kvpb.Record {
 	r := &kvpb.Record{Key: key, Value: bulk.AppendPiece(nil, p), Version: p.Version, Type: kvpb.ValueType(p.Type)}
 	if !p.Expiry.IsZero() {

@@ -222,6 +222,7 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	}
 	if isPiece(r) {
 		c.manifest.Collections += keys
+		c.manifest.HasBitmaps = c.manifest.HasBitmaps || isBitmap(r)
 	}
 	if err := c.rateLimiter.wait(ctx, sizeOf(r)); err != nil {
 		return err

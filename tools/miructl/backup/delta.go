@@ -22,8 +22,9 @@ import (
 // excluded. It keeps release 0.4 from continuing such a backup. That release would ignore the exclusion, and record
 // changes for namespaces that the full backups lack.
 const (
-	deltaFormat          = 1
-	deltaFormatExcluding = 2
+	deltaFormat            = 1
+	deltaFormatExcluding   = 2
+	deltaFormatWithBitmaps = 3
 )
 
 // Delta is the manifest of one incremental backup, which holds the changes between two cuts.
@@ -166,9 +167,9 @@ func (d *Delta) parse(text []byte) error {
 	}
 	d.link.SHA256 = file.SHA256
 	err := json.Unmarshal(file.Delta, d)
-	if d.Format < deltaFormat || d.Format > deltaFormatExcluding {
+	if d.Format < deltaFormat || d.Format > deltaFormatWithBitmaps {
 		return fmt.Errorf("the delta has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
-			d.Format, deltaFormatExcluding)
+			d.Format, deltaFormatWithBitmaps)
 	}
 	if err := errors.Join(err, d.check(), d.Excluded.check()); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)

@@ -133,6 +133,9 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 		}
 		records = records[n:]
 	}
+	if parts.manifest.HasBitmaps {
+		c.delta.Format = deltaFormatWithBitmaps
+	}
 	err := parts.closePart(ctx)
 	c.delta.Batches = append(c.delta.Batches, Batch{Prefix: prefix, Files: parts.manifest.Files})
 	return err

@@ -20,6 +20,7 @@ const (
 	formatWithCollections = 2
 	formatEncrypted       = 3
 	formatExcluding       = 4
+	formatWithBitmaps     = 5
 )
 
 const (
@@ -51,6 +52,8 @@ type Manifest struct {
 	Keys    int64     `json:"keys"`
 	// Collections counts the keys that are collections.
 	Collections int64 `json:"collections,omitempty"`
+	// HasBitmaps says that some of them are strings of over 4 MiB.
+	HasBitmaps bool `json:"has_bitmaps,omitempty"`
 	// Expiring counts the keys that have an expiry.
 	Expiring int64 `json:"expiring"`
 	// Bytes is the total size of the keys and values.
@@ -115,9 +118,9 @@ func parseManifest(text []byte) (m Manifest, err error) {
 	if of.Format == 0 {
 		return m, fmt.Errorf("%w: the manifest names no format", ErrDamaged)
 	}
-	if of.Format > formatExcluding {
+	if of.Format > formatWithBitmaps {
 		return m, fmt.Errorf("the backup has format %d, this miructl knows those up to %d: use the release that wrote it, or a newer one",
-			of.Format, formatExcluding)
+			of.Format, formatWithBitmaps)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))
 	decoder.DisallowUnknownFields()
@@ -130,6 +133,8 @@ func parseManifest(text []byte) (m Manifest, err error) {
 // lowestFormat returns the oldest format version that can express the backup.
 func (m Manifest) lowestFormat() uint32 {
 	switch {
+	case m.HasBitmaps:
+		return formatWithBitmaps
 	case len(m.Excluded) > 0:
 		return formatExcluding
 	case m.EncryptedFor != "":

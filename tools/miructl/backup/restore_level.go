@@ -23,24 +23,27 @@ type levelNeeds struct {
 	collection []byte
 	// withLargeName is the first key to be written that has a large field or member.
 	withLargeName []byte
+	// bitmap is the first key to be written that is a bitmap.
+	bitmap []byte
 }
 
 func (n *levelNeeds) note(r *kvpb.Record) {
-	if !isPiece(r) || n.withLargeName != nil {
+	if !isPiece(r) {
 		return
 	}
-	hasLargeName := collection.HasLargeName(r.Value)
-	if (n.collection != nil && !hasLargeName) || hasExpired(r) {
-		return
+	noteFirst := func(first *[]byte) {
+		if *first != nil || hasExpired(r) {
+			return
+		}
+		if _, selected := n.selection.rename(r.Key); selected {
+			*first = r.Key
+		}
 	}
-	if _, selected := n.selection.rename(r.Key); !selected {
-		return
-	}
-	if n.collection == nil {
-		n.collection = r.Key
-	}
-	if hasLargeName {
-		n.withLargeName = r.Key
+	noteFirst(&n.collection)
+	if isBitmap(r) {
+		noteFirst(&n.bitmap)
+	} else if n.withLargeName == nil && collection.HasLargeName(r.Value) {
+		noteFirst(&n.withLargeName)
 	}
 }
 
@@ -52,6 +55,10 @@ func (r *restoration) checkLevel(ctx context.Context, needs levelNeeds) error {
 	if lacks := r.options.LacksLevel; needs.collection != nil && lacks != nil && lacks(ctx, level.Collections) {
 		return fmt.Errorf("nothing was written: %w: collections such as %.80q need feature level %d; upgrade the cluster, and see miructl cluster level\n"+
 			"--strings-only restores the other keys.", ErrLowLevel, needs.collection, level.Collections)
+	}
+	if lacks := r.options.LacksLevel; needs.bitmap != nil && lacks != nil && lacks(ctx, level.Bitmaps) {
+		return fmt.Errorf("nothing was written: %w: key %.80q is a string of over %d MiB, which needs level %d: %s",
+			ErrLowLevel, needs.bitmap, collection.MaxValue>>20, level.Bitmaps, level.Remedy)
 	}
 	return r.checkLargeNames(ctx, needs)
 }

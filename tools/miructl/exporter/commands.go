@@ -34,6 +34,8 @@ func (b *builder) passes(t client.Type) ([]func(client.Piece), error) {
 		return []func(client.Piece){func(p client.Piece) { b.addAll("rpush", p, 0) }}, nil
 	case client.TypeStream:
 		return []func(client.Piece){b.addGroups, b.addEntries}, nil
+	case client.TypeBitmap:
+		return []func(client.Piece){b.addPages}, nil
 	default:
 		return nil, fmt.Errorf("a key has the unknown type %v: use the miructl of the cluster's release", t)
 	}
@@ -60,6 +62,17 @@ func (b *builder) addFields(p client.Piece) {
 		if ms := collection.Element(e).FieldExpiry(); ms != 0 {
 			b.send("hpexpireat", b.key, ms, "fields", 1, e[0])
 		}
+	}
+}
+
+// addPages writes a bitmap. Its first element has only the length, and gives the string that length.
+func (b *builder) addPages(p client.Piece) {
+	for _, e := range p.Elements {
+		page, _ := collection.Element(e).Patch()
+		if len(page.Data) == 0 {
+			page = collection.Patch{At: page.At - 1, Data: []byte{0}}
+		}
+		b.send("setrange", b.key, page.At, page.Data)
 	}
 }
 

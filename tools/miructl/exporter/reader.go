@@ -172,6 +172,11 @@ func (r *reader) addPiece(e *entry, p client.Piece) error {
 	e.Type, e.Version, e.ExpiryMs = p.Type, p.Version, expiryMs(p.Expiry)
 	e.Elements += int64(len(p.Elements))
 	for _, words := range p.Elements {
+		if p.Type == client.TypeBitmap { // Redis stores the gaps too
+			page, _ := collection.Element(words).Patch()
+			e.Bytes = max(e.Bytes, int64(page.End()))
+			continue
+		}
 		for _, word := range words {
 			e.Bytes += int64(len(word))
 		}

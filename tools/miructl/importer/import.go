@@ -90,6 +90,7 @@ func (r *Import) FindKeyspace(ctx context.Context, database *Database) error {
 		return err == nil
 	})
 	database.LacksLargeMembers = sync.OnceValue(func() bool { return r.isBelow(ctx, level.Large) })
+	database.LacksBitmaps = sync.OnceValue(func() bool { return r.isBelow(ctx, level.Bitmaps) })
 	database.HasFunctions = sync.OnceValue(func() bool { return !r.isBelow(ctx, level.Functions) && database.HasDatabases() })
 	if r.Into != (keyspace.Keyspace{}) {
 		if err := checkDatabases(); err != nil {

@@ -53,7 +53,7 @@ func TestAMirrorFindsAndRepairsEveryKindOfDifference(t *testing.T) {
 
 	check[client.Write](t)(to.Put(t.Context(), shop.Database(9).Key([]byte("left over")), nil))
 	check[client.Write](t)(to.Put(t.Context(), []byte("outside"), nil))
-	s.do("set", "wide", strings.Repeat("v", command.MaxValue+1))
+	s.do("sadd", "wide", strings.Repeat("v", command.MaxValue+1))
 	for _, change := range []string{
 		"del list string1", "set string2 other keepttl", "persist string3", "expire string4 7200", "expire set 3600", "move string5 3",
 		"zincrby zset 0.0000001 m9", "xack stream workers 2-1", "xgroup createconsumer empty g ann", "set small/set text", "rpush new\n a",
@@ -66,7 +66,8 @@ func TestAMirrorFindsAndRepairsEveryKindOfDifference(t *testing.T) {
 	expectMismatches(t, found,
 		"0 empty holds a stream", "0 list is not in Redis", "0 new\n is missing", "0 set expires never", "0 small/set holds a set, in Redis text",
 		"0 stream holds", "0 string1 is not in Redis", "0 string2 holds 2, in Redis other", "0 string3 expires 2", "0 string4 expires 2",
-		"0 string5 is not in Redis", "0 wide cannot be carried: value over 4 MiB", "0 zset holds", "3 string5 is missing", "9 left over is not in Redis")
+		"0 string5 is not in Redis", "0 wide cannot be carried: set with a field or member over 4 MiB",
+		"0 zset holds", "3 string5 is missing", "9 left over is not in Redis")
 	some := []Key{{3, "three"}, {0, "list"}, {0, "list"}, {5, "nowhere"}}
 	expectMismatches(t, check[[]Mismatch](t)(m.Compare(t.Context(), some)), "0 list is not in Redis")
 

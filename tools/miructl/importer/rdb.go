@@ -110,6 +110,7 @@ func (r *rdbReading) readKey(file *rdb.File, e rdb.Entry) error {
 	case e.Kind == rdb.ModuleKey:
 		to.omit("key of type "+e.Module, e.Name)
 	case !to.admit(e.Name, 0):
+	case e.Type == collection.Bitmap && !to.admitBitmap(e.Name):
 	case e.Type == collection.String:
 		return r.readString(file, e)
 	default:

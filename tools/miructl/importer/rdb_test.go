@@ -155,9 +155,9 @@ func TestTheKeysThatWouldMeetALimitAreNamed(t *testing.T) {
 		redis.call('rpush', 'small', 'j') return redis.call('sadd', 'wide', 'a', redis.call('get', 'huge'))`, 0)
 	into := Database{Chosen: true, Into: keyspace.Namespace{Name: "shop"}.Database(2)}
 	got := take(t, fileOf(t, s.save(), into), "")
-	got.expectOmitted(t, map[string]int64{"value over 4 MiB": 1, "set with an element or a packed node over 32 MiB": 1})
+	got.expectOmitted(t, map[string]int64{"set with an element or a packed node over 32 MiB": 1})
 	want := []bulk.SizedKey{{Namespace: "shop", Database: 2, Key: `due\n`, Type: "list", Bytes: 9<<20 + 4}}
-	if live := take(t, NewRedis(s.plain, into), "due"); !slices.Equal(got.Large.Keys, want) || !reflect.DeepEqual(live.Large, got.Large) || got.Keys != 2 {
+	if live := take(t, NewRedis(s.plain, into), "due"); !slices.Equal(got.Large.Keys, want) || !reflect.DeepEqual(live.Large, got.Large) || got.Keys != 3 {
 		t.Errorf("the file gives %+v, and the server %+v", got.Summary, live.Summary)
 	}
 }

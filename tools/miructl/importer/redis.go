@@ -211,6 +211,12 @@ func (r *Redis) readPage(ctx context.Context, keys []string, to *Snapshot) error
 	var batch []string
 	var size int64
 	for i, key := range keys {
+		if isBitmap(lengths[i].Val()) {
+			if err := r.readBitmap(ctx, key, lengths[i].Val(), to); err != nil {
+				return err
+			}
+			continue
+		}
 		if !to.admit(key, lengths[i].Val()) {
 			continue
 		}

@@ -26,6 +26,8 @@ type Database struct {
 	HasDatabases func() bool
 	// LacksLargeMembers, if set, reports whether the cluster is known to be below level.Large.
 	LacksLargeMembers func() bool
+	// LacksBitmaps is the same for level.Bitmaps.
+	LacksBitmaps func() bool
 	// HasFunctions, if set, reports whether the cluster can hold libraries of functions.
 	HasFunctions func() bool
 }
@@ -42,7 +44,7 @@ const (
 // enterDatabase prepares the snapshot for the keys of the source's database with the given number. leaveDatabase must
 // follow them.
 func (s *Snapshot) enterDatabase(d Database, number int) fate {
-	s.lacksLargeMembers = d.LacksLargeMembers
+	s.lacksLargeMembers, s.lacksBitmaps = d.LacksLargeMembers, d.LacksBitmaps
 	switch {
 	case number == d.Number:
 		s.into = d.Into

@@ -81,7 +81,7 @@ func (s redisServer) fill() {
 	s.do("set", "hour", "1", "ex", 3600)
 	s.do("set", "far", "1", "pxat", int64(command.MaxTime)+1e9)
 	s.do("setrange", "largest", command.MaxValue-1, "x")
-	s.do("setrange", "too large", command.MaxValue, "x")
+	s.do("setrange", "bitmap", command.MaxValue, "x")
 	s.do("mset", "", "1", strings.Repeat("k", command.MaxKey+1), "1", "other", "3")
 	s.do("move", "other", 3)
 	for i := range 5 {
@@ -94,7 +94,7 @@ func (s redisServer) fill() {
 
 func expectFilled(t *testing.T, got taken) {
 	t.Helper()
-	if len(got.keys) != 2507 || got.Keys != 2513 || got.Collections != 6 || got.Expiring != 2 {
+	if len(got.keys) != 2507 || got.Keys != 2514 || got.Collections != 7 || got.Expiring != 2 {
 		t.Errorf("%d keys; %+v", len(got.keys), got.Summary)
 	}
 	for key, want := range map[string]string{"\x00\xff\n": "\xfe\x00", "empty": "", "n/2499": "2499"} {
@@ -108,7 +108,7 @@ func expectFilled(t *testing.T, got taken) {
 	}
 	got.expectOmitted(t, map[string]int64{
 		"key of database 3": 1, "library of functions below feature level 14": 1,
-		"empty key": 1, "key over 4 KiB": 1, "value over 4 MiB": 1, "set with a field or member over 4 MiB": 5,
+		"empty key": 1, "key over 4 KiB": 1, "set with a field or member over 4 MiB": 5,
 	})
 }
 
@@ -158,5 +158,14 @@ func TestOtherMastersOfARedisClusterAreReported(t *testing.T) {
 	s := startRedis(t, "--cluster-enabled", "yes", "--cluster-config-file", nodes)
 	if got := take(t, NewRedis(s.plain, Database{}), ""); got.list != "other node of the Redis Cluster\t"+loopback(ports[0])+"\n" {
 		t.Errorf("the list is %q", got.list)
+	}
+}
+
+func TestBelowTheLevelOfBitmapsALongStringIsOmitted(t *testing.T) {
+	s := startRedis(t)
+	s.do("setrange", "bitmap", command.MaxValue, "x")
+	old := Database{LacksBitmaps: func() bool { return true }}
+	for _, source := range []Source{NewRedis(s.plain, old), fileOf(t, s.save(), old)} {
+		take(t, source, "").expectOmitted(t, map[string]int64{"value over 4 MiB, which needs feature level 14": 1})
 	}
 }

@@ -73,7 +73,7 @@ type Snapshot struct {
 	keyPrefix  []byte
 	kindSuffix string
 
-	lacksLargeMembers func() bool // see [Database]
+	lacksLargeMembers, lacksBitmaps func() bool // see [Database]
 
 	libraries libraries
 	warnings  []string

@@ -33,6 +33,7 @@ type element struct {
 	MemberBase64 []byte    `json:"member_base64,omitempty"`
 	Score        string    `json:"score,omitempty"` // text, because JSON has no infinity
 	ID           string    `json:"id,omitempty"`
+	Offset       string    `json:"offset,omitempty"`
 	Fields       []element `json:"fields,omitempty"`
 }
 
@@ -121,6 +122,9 @@ func elementOf(t kvpb.ValueType, words [][]byte) (e element, ok bool) {
 		e.Score = string(words[1])
 	case kvpb.ValueType_VALUE_TYPE_LIST, kvpb.ValueType_VALUE_TYPE_STRING:
 		e.Value, e.ValueBase64 = split(words[0])
+	case kvpb.ValueType_VALUE_TYPE_BITMAP:
+		e.Offset = string(words[0])
+		e.Value, e.ValueBase64 = split(words[1])
 	case kvpb.ValueType_VALUE_TYPE_STREAM:
 		if string(words[0]) != collection.StreamEntry {
 			return e, false

@@ -31,7 +31,7 @@ func (s *service) GetRange(ctx context.Context, get *kvpb.GetRequest, first, las
 	}
 	got := response.GetGet()
 	if got.Type != kvpb.ValueType_VALUE_TYPE_STRING {
-		return nil, kvpb.Error(write.WrongType())
+		return nil, kvpb.Error(write.NoValue(got.Type))
 	}
 	return &kvpb.GetResponse{Found: got.Found, Version: got.Version, Value: reply.Decode().Bytes}, nil
 }

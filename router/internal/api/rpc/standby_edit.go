@@ -32,7 +32,7 @@ func requestOfEdit(r *kvpb.StandbyEditRequest) (*kvpb.Request, *kvpb.ErrorDetail
 	txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Key: r.Key, Condition: &kvpb.Condition{Is: &kvpb.Condition_Version{Version: r.Version}}}}}
 	for i, encoded := range r.Ops {
 		op, err := collection.ParseOp(encoded)
-		if err != nil || !op.Code.Writes() || !op.Code.Type().IsCollection() {
+		if err != nil || !op.Code.Writes() || (!op.Code.Type().IsCollection() && op.Code != collection.ApplyPatches) {
 			return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "op %d is no change of elements that this router knows: load the collection whole", i)
 		}
 		txn.ThenOps = append(txn.ThenOps, write.ToTxn(write.OpWrite(r.Key, encoded, 0)))

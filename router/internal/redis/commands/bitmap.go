@@ -1,7 +1,6 @@
 package commands
 
 import (
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
@@ -42,11 +41,11 @@ func planSetBit(p *Planner, args [][]byte) Reply {
 	if !ok {
 		return Fails(errBitOffset)
 	}
-	if offset/8 >= MaxValueBytes {
-		return p.exceed(redislimit.Value.Errorf(errBitOffset))
-	}
 	if bit := string(args[3]); bit != "0" && bit != "1" {
 		return Fails(errBit)
+	}
+	if offset/8 >= MaxValueBytes {
+		return p.stringOp(args[1], collection.Op{Code: collection.SetBit, Ints: []int64{offset, int64(args[3][0] - '0')}})
 	}
 	p.write(&write.Write{Op: shardcmd.SetBit, Key: args[1], Number: offset, Value: args[3]})
 	return replyNumber
@@ -56,9 +55,6 @@ func planGetBit(p *Planner, args [][]byte) Reply {
 	offset, ok := parseBitOffset(args[2])
 	if !ok {
 		return Fails(errBitOffset)
-	}
-	if offset/8 >= MaxValueBytes {
-		return p.exceed(redislimit.Value.Errorf(errBitOffset))
 	}
 	return p.stringOp(args[1], collection.Op{Code: collection.GetBit, Ints: []int64{offset}})
 }

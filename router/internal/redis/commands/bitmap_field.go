@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 )
@@ -22,8 +21,8 @@ func planBitField(mayWrite bool) planFunc {
 		switch op := collection.BitFieldOp(fields); {
 		case errText != "":
 			return Fails(errText)
-		case slices.ContainsFunc(fields, func(f collection.BitField) bool { return f.EndBytes() > MaxValueBytes }):
-			return p.exceed(redislimit.Value.Errorf(errBitOffset))
+		case slices.ContainsFunc(fields, func(f collection.BitField) bool { return f.EndBytes() > redisValueBytes }):
+			return Fails(errBitOffset)
 		case op.Code.Writes() && !mayWrite:
 			return Fails("ERR BITFIELD_RO only supports the GET subcommand")
 		default:

@@ -14,6 +14,13 @@ func planBitOp(p *Planner, args [][]byte) Reply {
 		return Fails(ErrSyntax)
 	}
 	return p.compose(sources, args[2:3], func(k *composer) (collection.Value, error) {
+		for _, key := range sources {
+			if t, _, err := k.typeOf(key); err != nil {
+				return nullValue, err
+			} else if t == collection.Bitmap {
+				return k.combineSparse(operator, destination, sources)
+			}
+		}
 		var result []byte
 		held := k.job.Held()
 		for i, key := range sources {

@@ -1,23 +1,10 @@
 package commands_test
 
 import (
-	"strings"
 	"testing"
 
-	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
-
-func TestBitOffsetsAreLimitedByTheValueSize(t *testing.T) {
-	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
-	c := redistest.Dial(t, addr)
-	c.Send(resptest.Pipeline("setbit k 33554431 1", "getbit k 33554431", "strlen k", "setbit k 33554432 1", "getbit k 33554432"))
-	for _, want := range []string{":0\r", ":1\r", ":4194304\r", "-ERR bit offset", "-ERR bit offset"} {
-		if got := c.Answer(); !strings.HasPrefix(got, want) {
-			t.Errorf("%q, want %q", got, want)
-		}
-	}
-}
 
 func bitmapGenerator() generator {
 	keys := []string{"b1", "b2", "{t}b"}
@@ -49,7 +36,7 @@ func TestWidestBitFieldsOverflow(t *testing.T) {
 	resptest.Exchange(t, c, "bitfield k set i64 3 "+high+" incrby i64 3 1", "*2 :0 :"+low)
 	resptest.Exchange(t, c, "bitfield k overflow sat incrby i64 3 -1 overflow fail incrby i64 3 "+low, "*2 :"+low+" $-1")
 	resptest.Exchange(t, c, "bitfield u overflow sat incrby u63 0 "+high+" incrby u63 0 "+high+" incrby u63 0 "+low, "*3 :"+high+" :"+high+" :0")
-	resptest.Exchange(t, c, "bitfield k set u8 33554424 1; bitfield k set u8 33554425 1; strlen k", "*1 :0 -ERR :4194304")
+	resptest.Exchange(t, c, "bitfield k set u8 4294967288 1; bitfield k set u8 4294967289 1; strlen k", "*1 :0 -ERR :536870912")
 }
 
 // Valkey accepts this form, and Redis does not.

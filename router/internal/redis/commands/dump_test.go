@@ -85,7 +85,6 @@ func TestARefusedRestoreWritesNothing(t *testing.T) {
 		{list[:len(list)-11], "-ERR Bad data format", "*2 -ERR :1"},
 		{"\x01\x00", "-ERR Bad data format", "*2 -ERR :1"},
 		{"\x07module", "-ERR Bad data format: the value of a module", "*2 -ERR :1"},
-		{"\x00" + compressedRun(5<<20), "-ERR the value has more than", "-EXECABORT"},
 		{"\x02\x01" + compressedRun(5<<20), "-ERR a field, member or name has", "-EXECABORT"},
 		{"\x01\x1b" + strings.Repeat(compressedRun(3<<20), 27), "-ERR the value is too large for RESTORE", "-EXECABORT"},
 	} {

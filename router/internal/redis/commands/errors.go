@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
@@ -30,7 +31,10 @@ const (
 )
 
 // errValueTooBig is the error reply for a value above MaxValueBytes, a limit that Redis does not have.
-var errValueTooBig = redislimit.Value.Errorf("ERR the value has more than %d bytes, the maximum", MaxValueBytes)
+var errValueTooBig = redislimit.Value.Errorf("ERR the value has more than %d bytes, the maximum for a value that is written whole", MaxValueBytes)
+
+// needsBitmaps follows the error of a Redis whose strings have at most MaxValueBytes.
+var needsBitmaps = fmt.Sprintf("an offset beyond %d bytes needs feature level %d: %s", MaxValueBytes, level.Bitmaps, level.Remedy)
 
 func ErrArity(name string) string {
 	return "ERR wrong number of arguments for '" + name + "' command"
@@ -76,7 +80,7 @@ func textOf(d *kvpb.ErrorDetail) string {
 	if d.Kind != kvpb.Kind_KIND_REFUSED {
 		return "UNKNOWN " + d.Message
 	}
-	if d.WrongType {
+	if isWrongType(d) {
 		return errWrongType
 	}
 	text := kvpb.RowOf(d.Reason).Redis
@@ -84,6 +88,11 @@ func textOf(d *kvpb.ErrorDetail) string {
 		return text // A text with a space is a complete Redis error and not just an error code, so append nothing.
 	}
 	return text + " " + d.Message
+}
+
+// isWrongType reports whether Redis would answer WRONGTYPE. It would not for a bitmap, which is a string there.
+func isWrongType(d *kvpb.ErrorDetail) bool {
+	return d.GetWrongType() && d.Reason != kvpb.Reason_REASON_TOO_LARGE
 }
 
 // Failure returns the first error in the responses, or nil if all requests have succeeded.

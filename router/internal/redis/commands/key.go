@@ -84,5 +84,5 @@ var replyType = onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 		w.Simple("none")
 		return
 	}
-	w.Simple(collection.Type(responses[0].GetGet().Type).String())
+	w.Simple(collection.Type(responses[0].GetGet().Type).InRedis().String())
 })

@@ -1,6 +1,9 @@
 package commands
 
-import shardcmd "github.com/miruvor/miruvor/shard/command"
+import (
+	"github.com/miruvor/miruvor/shard/collection"
+	shardcmd "github.com/miruvor/miruvor/shard/command"
+)
 
 const (
 	// MaxKeyBytes and MaxValueBytes are the sizes of the largest key and value that a store accepts.
@@ -8,7 +11,7 @@ const (
 	MaxValueBytes = shardcmd.MaxValue
 	// redisValueBytes is the size of the largest string that Redis allows. It also limits the offset of a command
 	// such as SETRANGE.
-	redisValueBytes = 512 << 20
+	redisValueBytes = collection.MaxBitmap
 
 	// defaultScanCount and maxScanCount are the default and the maximum COUNT of SCAN, HSCAN, SSCAN and ZSCAN. A
 	// larger COUNT is lowered to the maximum, which is compatible because Redis treats COUNT only as a hint.
@@ -68,6 +71,8 @@ const (
 	stepBytes    = 3 << 20
 	// maxCopiedMembers is the size of a sorted set that such ops can write within the work of one commit.
 	maxCopiedMembers = 1_200_000
+	// maxBitOpBytes bounds what a source or the result of BITOP stores.
+	maxBitOpBytes = 64 << 20
 	// dumpedElementBytes is added for each element of a large DUMP, for the index entries that RESTORE builds.
 	dumpedElementBytes = 8
 )

@@ -43,7 +43,7 @@ func planObject(describe func(*wire.Writer, collection.Type)) planFunc {
 			w.Null()
 			return
 		}
-		describe(w, collection.Type(head.Type))
+		describe(w, collection.Type(head.Type).InRedis())
 	})
 	return func(p *Planner, args [][]byte) Reply {
 		p.Head(args[2])

@@ -230,7 +230,7 @@ func planMGet(p *Planner, args [][]byte) Reply {
 // replyEachValue writes the value of each key, and null for a key that holds a collection.
 func replyEachValue(w *wire.Writer, responses []*kvpb.Response) {
 	for _, a := range responses {
-		if d := a.GetError(); d != nil && !d.WrongType {
+		if d := a.GetError(); d != nil && !isWrongType(d) {
 			w.Refuse(ErrorOf(d))
 			return
 		}

@@ -2,17 +2,26 @@ package commands
 
 import (
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // stringOp plans a command that is one op on a string. Until all shards know such ops, the router reads the whole
-// string and runs the op itself (C33).
+// string and runs the op itself (C33, C38).
 func (p *Planner) stringOp(key []byte, op collection.Op) Reply {
+	needed := level.Large
+	if op.NeedsBitmaps() {
+		needed = level.Bitmaps
+	}
 	switch {
-	case p.Caller.ShardsHave(level.Large):
+	case p.Caller.ShardsHave(needed), p.Caller == nil && needed == level.Bitmaps:
 		return p.op(key, op)
+	case op.Code == collection.SetRange:
+		return p.exceed(redislimit.Level.Errorf("%s: %s", errStringTooBig, needsBitmaps))
+	case !op.EditsText(collection.String):
+		return p.exceed(redislimit.Level.Errorf("%s: %s", errBitOffset, needsBitmaps))
 	case op.Code.Writes():
 		return p.compose([][]byte{key}, [][]byte{key}, func(k *composer) (collection.Value, error) { return k.run(key, op) })
 	}

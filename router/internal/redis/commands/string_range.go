@@ -1,7 +1,7 @@
 package commands
 
 import (
-	"github.com/miruvor/miruvor/internal/redislimit"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -10,19 +10,26 @@ import (
 )
 
 func planStrLen(p *Planner, args [][]byte) Reply {
+	if p.Caller.ShardsHave(level.Bitmaps) {
+		return p.op(args[1], collection.Op{Code: collection.StrLen})
+	}
 	p.Head(args[1])
 	return replyLength
 }
 
 var replyLength = onString(func(w *wire.Writer, responses []*kvpb.Response) {
-	w.Int(int64(responses[0].GetGet().GetLength()))
+	if got := responses[0].GetGet(); got.GetType() == kvpb.ValueType_VALUE_TYPE_BITMAP {
+		w.Fail("TRYAGAIN this router has not yet learned that the cluster has bitmaps")
+	} else {
+		w.Int(int64(got.GetLength()))
+	}
 })
 
 // onString returns a Reply that calls r only if the read has succeeded. If the key holds a collection, the Reply
 // writes WRONGTYPE instead. Use it for a get with OmitValue, for which the store does not check the key's type.
 func onString(r Reply) Reply {
 	return onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
-		if responses[0].GetGet().GetType() != kvpb.ValueType_VALUE_TYPE_STRING {
+		if collection.Type(responses[0].GetGet().GetType()).InRedis() != collection.String {
 			w.Fail(errWrongType)
 			return
 		}
@@ -36,7 +43,8 @@ func planAppend(p *Planner, args [][]byte) Reply {
 }
 
 // replyNewLength replies with the string's new length after a command such as SETRANGE.
-var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE, errStringTooBig, replyNumber)
+var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE,
+	errStringTooBig+": a value that is written or read whole has at most 4 MiB, and a bitmap 512 MiB", replyNumber)
 
 func planSetRange(p *Planner, args [][]byte) Reply {
 	offset, ok := wire.ParseInt(args[2])
@@ -50,8 +58,8 @@ func planSetRange(p *Planner, args [][]byte) Reply {
 		return planStrLen(p, args)
 	case offset > redisValueBytes-int64(len(args[3])):
 		return Fails(errStringTooBig)
-	case offset > MaxValueBytes-int64(len(args[3])):
-		return p.exceed(redislimit.Value.Errorf(errStringTooBig))
+	case len(args[3]) <= MaxValueBytes && offset > MaxValueBytes-int64(len(args[3])):
+		return p.stringOp(args[1], collection.Op{Code: collection.SetRange, Ints: []int64{offset}, Args: args[3:]})
 	}
 	p.write(&write.Write{Op: shardcmd.SetRange, Key: args[1], Number: offset, Value: args[3]})
 	return replyNewLength

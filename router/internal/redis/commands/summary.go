@@ -33,7 +33,7 @@ func (s *Summary) Add(responses []*kvpb.Response) {
 	s.keys += len(responses)
 	for _, a := range responses {
 		got := a.GetGet()
-		if d := a.GetError(); d.GetWrongType() {
+		if d := a.GetError(); isWrongType(d) {
 			got = &kvpb.GetResponse{} // MGET treats a collection as a missing key
 		} else if d != nil {
 			s.addFailure(d)

@@ -128,9 +128,10 @@ func limitCases() []limitCase {
 		{name: "key of a result", command: "bitop not " + longName + " s", want: "the key has more"},
 		{name: "value", command: "set n v" + value, want: "the value has more"},
 		{name: "appended value", command: "append large v", want: "exceed", scene: withData(largeString, nil)},
-		{name: "offset", command: "setrange n 5000000 v", want: "maximum allowed size"},
-		{name: "bit offset", command: "setbit n 40000000 1", want: "bit offset"},
-		{name: "bit field", command: "bitfield n set u8 40000000 1", want: "bit offset"},
+		{name: "offset", command: "setrange n 5000000 v", want: "maximum allowed size", scene: oldLevel},
+		{name: "bit offset", command: "setbit n 40000000 1", want: "bit offset", scene: oldLevel},
+		{name: "bit field", command: "bitfield n set u8 40000000 1", want: "bit offset", scene: oldLevel},
+		{name: "value of a bitmap", lua: "redis.call('get','b')", want: "read it in parts", scene: withData("; setbit b 40000000 1", nil)},
 		{name: "member", command: "zadd z 1 n" + value, want: "use a shorter one"},
 		{name: "reply of a read", command: "lrange l 0 -1", want: "the reply would", scene: largeList},
 		{name: "reply of a pop", command: "lpop l 2", want: "the reply would", scene: largeList},
@@ -235,7 +236,7 @@ func TestALimitDiscardsMessagesToo(t *testing.T) {
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c, subscriber := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	subscriber.Do("subscribe", "c")
-	resptest.Exchange(t, c, "multi; setrange n 5000000 v; publish c lost; exec", "+OK +QUEUED +QUEUED -EXECABORT")
+	resptest.Exchange(t, c, "multi; set "+strings.Repeat("k", 5000)+" v; publish c lost; exec", "+OK +QUEUED +QUEUED -EXECABORT")
 	resptest.Exchange(t, c, "eval redis.call('publish','c','lost')redis.pcall('set','',1) 0; publish c end", "-ERR :1")
 	resptest.ExpectPushes(t, subscriber, "*3 message c end")
 }

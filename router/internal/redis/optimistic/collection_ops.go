@@ -42,6 +42,10 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 		op.Time = s.Now()
 	}
 	sent := sentOp{encoded: collection.AppendOp(nil, &op), checksum: c.Op.Reply.Checksum(), work: c.Op.Work}
+	extendsString := c.Op.Created && op.Code.OnString() && e.exists
+	if extendsString && e.newValue {
+		e.putByOp()
+	}
 	// Record the op for the commit. The undo log may hold an older copy of e.ops with the same backing array.
 	// Appending is still safe, because the older slice ends before the new element.
 	e.ops = append(e.ops, sent)
@@ -52,6 +56,8 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	e.derivation = e.derivation.with(sent.encoded)
 	if c.Deleted || c.Op.Created {
 		e.derivation = nil
+	}
+	if c.Deleted || (c.Op.Created && !extendsString) {
 		e.expiryMs = 0
 		e.newExpiry, e.expiry = nil, nil
 	}

@@ -2,6 +2,7 @@ package optimistic
 
 import (
 	"bytes"
+	"cmp"
 
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -54,6 +55,17 @@ func (s *records) storePatched(e entry, c *effect.Change) error {
 	}
 	c.Record = whole
 	return s.tx.store(s.changed(e, c))
+}
+
+// putByOp records the string that the job has put as an op, because further ops follow that need it (C38). The commit
+// deletes the key before them, so it must set the expiry again.
+func (e *entry) putByOp() {
+	put := collection.PatchOp([]collection.Patch{{Data: e.value}})
+	e.ops = []sentOp{{encoded: collection.AppendOp(nil, &put), checksum: checksumOfOK, work: len(e.value)}}
+	e.opBytes = len(e.key) + len(e.ops[0].encoded)
+	if e.expiryMs != 0 {
+		e.setExpiry(cmp.Or(e.newExpiry, expiryAt(e.expiryMs)))
+	}
 }
 
 // bytes returns the encoded op.

@@ -218,14 +218,14 @@ func TestMonitorShowsTheCommandsOfATransactionOnlyIfTheyRun(t *testing.T) {
 	resptest.Exchange(t, monitor, "monitor", "+OK")
 	const get, discarded = "eval redis.call('get','a') 0", "eval redis.call('incr','n')redis.call('incr','') 0"
 	for sent, want := range map[string]string{
-		"multi; set never 1; discard":                     "0 multi; 0 discard",
-		"multi; set never 1; nonsense; exec":              "0 multi; 0 exec",
-		"multi; set never 1; setrange a 5000000 v; exec":  "0 multi; 0 exec",
-		"watch a; incr a; multi; set never 1; exec":       "0 watch a; 0 incr a; 0 multi; 0 exec",
-		"watch a; incr a; multi; " + get + "; exec":       "0 watch a; 0 incr a; 0 multi; 0 exec",
-		"select 2; multi; select 3; get a; exec; get b":   "0 select 2; 2 multi; 2 select 3; 3 get a; 3 exec; 3 get b",
-		"multi; select 3; " + get + "; get b; exec; ping": "0 multi; 0 select 3; 3 " + get + "; 3 lua get a; 3 get b; 3 exec; 3 ping",
-		"multi; " + discarded + "; exec":                  "0 multi; 0 exec",
+		"multi; set never 1; discard":                                       "0 multi; 0 discard",
+		"multi; set never 1; nonsense; exec":                                "0 multi; 0 exec",
+		"multi; set never 1; set " + strings.Repeat("k", 5000) + " v; exec": "0 multi; 0 exec",
+		"watch a; incr a; multi; set never 1; exec":                         "0 watch a; 0 incr a; 0 multi; 0 exec",
+		"watch a; incr a; multi; " + get + "; exec":                         "0 watch a; 0 incr a; 0 multi; 0 exec",
+		"select 2; multi; select 3; get a; exec; get b":                     "0 select 2; 2 multi; 2 select 3; 3 get a; 3 exec; 3 get b",
+		"multi; select 3; " + get + "; get b; exec; ping":                   "0 multi; 0 select 3; 3 " + get + "; 3 lua get a; 3 get b; 3 exec; 3 ping",
+		"multi; " + discarded + "; exec":                                    "0 multi; 0 exec",
 	} {
 		s.dial("shop").Send(resptest.Commands(sent + "; get own:end"))
 		lines := strings.Join(monitored(monitor), "; ")

@@ -100,7 +100,7 @@ func (l *listing) walk(r keyRange, o commands.ScanOptions) (scanPage, error) {
 	err := l.scan(r, func(key []byte, t collection.Type) bool {
 		seen++
 		page.last = key
-		ofType := o.TypeName == nil || *o.TypeName == t.String()
+		ofType := o.TypeName == nil || *o.TypeName == t.InRedis().String()
 		if ofType && (o.Match.All() || o.Match.Matches(key)) {
 			page.keys = append(page.keys, key)
 			size += len(key)

@@ -88,6 +88,8 @@ func classOfOp(c *kvpb.Change) eventClasses {
 		return classList
 	case kvpb.ValueType_VALUE_TYPE_STREAM:
 		return classStream
+	case kvpb.ValueType_VALUE_TYPE_BITMAP:
+		return classString
 	default: // a collection type that only a later release knows
 		return classGeneric
 	}

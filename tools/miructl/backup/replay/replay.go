@@ -48,6 +48,8 @@ func (c Change) Ops(read Reader) ([]collection.Op, error) {
 		return nil, err
 	case countOf(spans) != uint64(len(removed)):
 		return nil, fmt.Errorf("%w: the collection is too short", ErrRewrite)
+	case c.Type == collection.Bitmap:
+		return c.bitmapOps(removed)
 	case c.Type == collection.Stream:
 		return c.streamOps(read, removed)
 	}

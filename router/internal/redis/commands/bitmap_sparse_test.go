@@ -1,0 +1,102 @@
+package commands_test
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
+)
+
+func sparseBitmapGenerator() generator {
+	names := []string{"{t}a", "{t}b", "c"}
+	return generator{names, formsOf(`set K VALUE; set K VALUE keepttl; set K VALUE nx; del K; sadd K m; setrange K 70000 VALUE
+		setbit K FAR 1; setbit K FAR BIT; setbit K NEAR BIT; setrange K BYTE VALUE; append K VALUE; bitfield K incrby u32 FAR 1234567 get i16 NEAR
+		bitfield K set u8 NEAR 7 get u8 FAR; getbit K FAR; getbit K NEAR; strlen K; type K; bitcount K; bitcount K NEAR FAR bit; bitpos K BIT; bitpos K BIT BYTE
+		getrange K 0 30; getrange K -30 -1; pexpiretime K; pexpiretime K; pexpireat K 9000000000000; persist K; rename K K; copy K K replace; bitop OPERATOR K K K`,
+		map[string][]string{
+			"K":        names,
+			"VALUE":    {"''", "7", "\xff\xff\xff", "abcdefghijklmnopqrstuvwxyz"},
+			"BIT":      {"0", "1"},
+			"NEAR":     {"0", "9", "8191"},
+			"FAR":      {"33554432", "33554440", "33562620", "34000000"},
+			"BYTE":     {"1", "1020", "4194310", "4195327"},
+			"OPERATOR": {"and", "or", "xor"},
+		})}
+}
+
+// C38, C40.
+func TestLongStringsMatchRedis(t *testing.T) {
+	store, g := resptest.NewStore(), sparseBitmapGenerator()
+	theirs, ours := redistest.Dial(t, redistest.Redis70(t)), resptest.Dial(t, store, resptest.InShop)
+	redistest.Run(t, theirs, ours, redistest.ThreeWays(1, 700, []string{"other"}, g.draw))
+	if err := store.Data.Check(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestAScriptKeepsWhatItHasWrittenToAStringThatItExtends(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), resptest.InShop)
+	for _, length := range []int{1, 100_000} {
+		c.Do("set", "k", strings.Repeat("a", length), "pxat", "9000000000000")
+		c.Do("eval", "redis.call('setrange', 'k', 0, 'b') redis.call('setbit', 'k', 4e7, 1) redis.call('append', 'k', 'z')", "0")
+		resptest.Exchange(t, c, "getrange k 0 0; getbit k 40000000; getrange k -1 -1; pexpiretime k", "b :1 z :9000000000000")
+	}
+}
+
+func TestRedisAndMiruvorRestoreEachOthersBitmaps(t *testing.T) {
+	theirs, ours := redistest.Dial(t, redistest.Redis70(t)), resptest.Dial(t, resptest.NewStore(), resptest.InShop)
+	for _, pair := range [][2]*redistest.Conn{{theirs, ours}, {ours, theirs}} {
+		from, to := pair[0], pair[1]
+		resptest.Run(from, "del k; setbit k 40000000 1; setrange k 1020 abcdefgh; bitop not inverse k")
+		for key, want := range map[string]string{"k": ":5000001 :30 :8161", "inverse": ":5000001 :39999978 :0"} {
+			_, payload, _ := strings.Cut(strings.TrimSuffix(from.Do("dump", key), "\r\n"), "\r\n")
+			to.Do("restore", "copy", "0", payload, "replace")
+			resptest.Exchange(t, to, "strlen copy; bitcount copy; bitpos copy 1", want)
+		}
+	}
+}
+
+// C39.
+func TestACommandThatWouldMoveAWholeBitmapRefuses(t *testing.T) {
+	c, namesLimit := resptest.Dial(t, resptest.NewStore(), resptest.InShop), regexp.MustCompile(`^-ERR.*(4194304|512 MiB|for BITOP)`)
+	resptest.Exchange(t, c, "setbit k 4294967295 1; setbit k 4294967296 1; strlen k; object encoding k; scan 0 type string", ":0 -ERR :536870912 raw *2 0 *1 k")
+	for command := range strings.SplitSeq("get k; mget k other; getdel k; getex k ex 9; getset k v; set k v get; incr k; getrange k 0 -1; lcs k k; "+
+		"pfadd k a; append k v; bitop not other k", "; ") {
+		args := strings.Fields(command)
+		for _, args := range [][]string{args, append([]string{"eval", "return redis.call(unpack(ARGV))", "0"}, args...)} {
+			if reply := c.Do(args...); !namesLimit.MatchString(reply) {
+				t.Errorf("%q replies %.200q", args, reply)
+			}
+		}
+	}
+	resptest.Exchange(t, c, "bitop or other k k; bitpos other 1; pttl k; lpush k v", ":536870912 :4294967295 :-1 -WRONGTYPE")
+}
+
+func TestBelowTheLevelOfBitmapsFarBitsAreReadButNotWritten(t *testing.T) {
+	for _, told := range []level.Level{level.Large - 1, level.Bitmaps - 1} {
+		policy := resptest.NamespacePolicy(false)
+		policy.ShardsLevel = uint32(told)
+		c := resptest.Dial(t, resptest.NewStoreAt(told), func(c *resp.Config) {
+			resptest.InShop(c)
+			c.Guard.Enforce(policy)
+		})
+		resptest.Exchange(t, c, "getbit k 4294967295; set k v; getbit k 4294967295; bitfield k get u8 4000000000 get u8 0; setbit k 33554431 1",
+			":0 +OK :0 *2 :0 :118 :0")
+		for _, command := range []string{"setbit k 33554432 1", "bitfield k set u8 33554425 1", "setrange k 4194304 v"} {
+			if reply := resptest.Run(c, command); !strings.Contains(reply, "miructl cluster level raise") {
+				t.Errorf("%s at level %d: %q", command, told, reply)
+			}
+		}
+	}
+}
+
+// A router may be wrong about the level, and a job runs ops at the newest.
+func TestAShardBelowTheLevelOfBitmapsStoresNone(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStoreAt(level.Bitmaps-1), resptest.InShop)
+	resptest.Run(c, "setbit k 33554432 1; bitfield k set u8 33554425 1; eval return(redis.call('setrange','k',5e6,'v')) 0")
+	resptest.Exchange(t, c, "exists k", ":0")
+}
