@@ -88,8 +88,8 @@ func (s *busyStore) copyBeside(t *testing.T, collections int, further bool) (too
 func TestANeighbourWaitsForOnePieceBesideLargeCollections(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, latencies := (&busyStore{pieces: 10}).copyBeside(t, 16, true)
-		if p99 := latencies[len(latencies)*99/100]; p99 > pieceTime+2*readTime {
-			t.Errorf("a read takes %v", p99)
+		if median, p99 := latencies[len(latencies)/2], latencies[len(latencies)*99/100]; median > 2*readTime || p99 > pieceTime+2*readTime {
+			t.Errorf("a read takes %v, and at worst %v", median, p99)
 		}
 	})
 }
