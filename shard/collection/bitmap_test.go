@@ -83,7 +83,7 @@ func TestBitmapsAreStoredAsAtLevel14(t *testing.T) {
 
 func TestTheEditOfABitmapLeadsFromOneDumpToTheNext(t *testing.T) {
 	k, below := &editedKey{t: t, nodes: map[uint64][]byte{}}, rand.New(rand.NewPCG(3, 4)).IntN
-	k.run(PatchOp([]Patch{{2 * MaxValue, bytes.Repeat([]byte{1}, 8*PageBytes)}}))
+	k.run(PatchOp([]Patch{{MaxValue - 7*PageBytes, bytes.Repeat([]byte{1}, 8*PageBytes)}}))
 	for range 300 {
 		old, op := k.dump(0), randomStringOp(below)
 		if r := k.run(op); r.Effect != Unchanged {

@@ -6,17 +6,19 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 )
 
-// planBitCount plans BITCOUNT. As in Redis 7.2, BITCOUNT and BITPOS check their range only if the key exists.
 func planBitCount(p *Planner, args [][]byte) Reply {
 	op, errText := parseBitRange(collection.BitCount, args[2:])
 	switch start, end := op.Int(0), op.Int(1); {
-	case end < start && start < 0:
-		return p.byPresence(args[1], intValue(0), intValue(0))
 	case errText != "":
-		return p.byPresence(args[1], errorValue(errText), intValue(0))
+		return Fails(errText)
+	case end < start && start < 0: // as in Redis, even if both lie before the string
+		p.Head(args[1])
+		return replyNoBits
 	}
 	return p.stringOp(args[1], op)
 }
+
+var replyNoBits = onString(func(w *wire.Writer, _ []*kvpb.Response) { w.Int(0) })
 
 func planBitPos(p *Planner, args [][]byte) Reply {
 	bit, ok := wire.ParseInt(args[2])
@@ -28,8 +30,7 @@ func planBitPos(p *Planner, args [][]byte) Reply {
 	}
 	op, errText := parseBitRange(collection.BitPos, args[3:])
 	if errText != "" {
-		// A missing key counts as all zeros: its first 0 is at 0, and a search for 1 returns -1.
-		return p.byPresence(args[1], errorValue(errText), intValue(-bit))
+		return Fails(errText)
 	}
 	op.Ints = append(op.Ints, bit)
 	return p.stringOp(args[1], op)
@@ -59,16 +60,4 @@ func parseBitRange(code collection.Code, args [][]byte) (op collection.Op, errTe
 		return op, ErrSyntax
 	}
 	return op, ""
-}
-
-// byPresence plans a command on a string whose reply depends only on whether the key exists.
-func (p *Planner) byPresence(key []byte, ifFound, ifAbsent collection.Value) Reply {
-	p.Head(key)
-	return onString(func(w *wire.Writer, responses []*kvpb.Response) {
-		if responses[0].GetGet().GetFound() {
-			writeValue(w, ifFound)
-		} else {
-			writeValue(w, ifAbsent)
-		}
-	})
 }

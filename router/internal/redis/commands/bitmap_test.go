@@ -11,14 +11,13 @@ func bitmapGenerator() generator {
 	return generator{keys, formsOf(`set K VALUE; set K VALUE; get K; hset K f v; del K; getbit K OFFSET; setbit K OFFSET BIT
 		bitcount K; bitcount K AT AT; bitcount K AT AT UNIT; bitcount K AT AT UNIT
 		bitpos K BIT; bitpos K BIT AT; bitpos K BIT AT AT; bitpos K BIT AT AT UNIT; bitpos K BIT AT AT UNIT
-		bitcount K x 1; bitcount K 0 x; bitpos K BIT x; bitpos K 1 0 x; bitpos K 1 0 1 bit other
 		bitop OPERATOR K K...; bitop not K K
 		bitfield K; bitfield K FIELD...; bitfield K FIELD... FIELD...; bitfield K FIELD BAD; bitfield_ro K get TYPE OFFSET; bitfield_ro K FIELD`,
 		map[string][]string{
 			"K":        keys,
 			"VALUE":    {"''", "\x00", "\xff\xff", "\x00\xf0\x01", "foobar", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\xfe", "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x10"},
 			"AT":       {"0", "1", "2", "5", "9", "17", "70", "1000", "-1", "-2", "-9", "-100"},
-			"UNIT":     {"bit", "BIT", "byte", "other"},
+			"UNIT":     {"bit", "BIT", "byte"},
 			"BIT":      {"0", "0", "0", "1", "1", "1", "2", "x"},
 			"OPERATOR": {"and", "OR", "xor", "not", "other"},
 			"FIELD":    {"get TYPE OFFSET", "SET TYPE OFFSET N", "incrby TYPE OFFSET N", "overflow sat", "overflow FAIL", "overflow wrap"},
@@ -43,4 +42,10 @@ func TestWidestBitFieldsOverflow(t *testing.T) {
 func TestBITCOUNTWithoutAnEndCountsToTheLastByte(t *testing.T) {
 	c := resptest.Dial(t, resptest.NewStore(), nil)
 	resptest.Exchange(t, c, "set k foobar; bitcount k 0; bitcount k 1; bitcount k -1; bitcount k 6; bitcount k x", "+OK :26 :22 :4 :0 -ERR")
+}
+
+// Redis 7.0 looks at the key first.
+func TestABadRangeOfBitsIsRefusedWithoutAKey(t *testing.T) {
+	c := resptest.Dial(t, resptest.NewStore(), nil)
+	resptest.Exchange(t, c, "bitcount k x 1; bitcount k -1 -2 other; bitpos k 1 x; bitpos k 1 0 x; bitpos k 1 0 1 bit other", "-ERR -ERR -ERR -ERR -ERR")
 }
