@@ -159,7 +159,7 @@ func TestJoinedCommandsRunSinglyOnlyAfterARefusal(t *testing.T) {
 	}
 }
 
-// C12. A pipeline has merged two ops, whose replies only together are too large. The read of a job is refused as busy.
+// C12, X43. A pipeline has merged two ops, whose replies only together are too large. The read of a job is refused as busy.
 func TestAResultThatCannotBeKeptIsNeverSentDirectly(t *testing.T) {
 	op := collection.AppendOp(nil, &collection.Op{Code: collection.HPersist, Args: make([][]byte, 20_000)})
 	half := write.OpWrite([]byte("h"), op, 0)
@@ -179,9 +179,9 @@ func TestAResultThatCannotBeKeptIsNeverSentDirectly(t *testing.T) {
 		client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller("redis", nil), Abandoned: func() bool { return false }}
 		execute.New(execute.Config{Store: store, Runner: runner, RetryTime: time.Minute}).Start(client, execute.Command{
 			Request:   execute.Request{Request: request, Respond: func(r *kvpb.Response) { responses <- r }},
-			WritesOps: true, KeepsEachWrite: keepsEachWrite,
+			WritesOps: true, KeepsEachWrite: keepsEachWrite, Merged: true,
 		})
-		if response := <-responses; len(store.strategies) > 0 || response.GetError() == nil || execute.RunsPerCommand(response) != keepsEachWrite {
+		if response := <-responses; len(store.strategies) > 0 || !execute.RunsPerCommand(response) {
 			t.Errorf("%v after the strategies %q", response, store.strategies)
 		}
 	}
