@@ -24,9 +24,9 @@ import (
 // its reply. Any other error ends the job's current attempt.
 type composer struct {
 	job   Job
-	db    *Database // the Redis database in which the composer's methods look up keys
-	name  string    // the command's name
-	began time.Time // when the current attempt at the command began
+	db    *Database     // the Redis database in which the composer's methods look up keys
+	name  string        // the command's name
+	began time.Duration // Tx.Computed when the current attempt at the command began
 	// The map "used" holds the keys that the command has accessed, so that they can be charged to the user's quotas.
 	// The keys include their database prefix, and map to true if they were written. A retry starts with an empty map.
 	used map[string]bool
@@ -55,8 +55,8 @@ type Job interface {
 	// user's quotas. A command passes the size of each result that it reads, or zero during a long computation.
 	Pace(bytes int) error
 	// CheckTime returns an error if the job is canceled, or if a command has exceeded its time limit. The arguments
-	// are the command's name and start time.
-	CheckTime(name string, began time.Time) error
+	// are the command's name, and Tx.Computed at its start.
+	CheckTime(name string, began time.Duration) error
 	// ChargeRequests charges n extra requests to the user's quotas. A command pays one extra request for each key
 	// that it uses but does not name, such as a key from a SORT pattern.
 	ChargeRequests(n int)
@@ -108,7 +108,7 @@ func (p *Planner) composeOver(f func(*composer) (collection.Value, error), named
 	standIn, standIns := p.Requests[first+1], len(p.Requests)-first-1
 	p.Requests[first] = KeyRequest{Request: standIn.Request, Key: standIn.Key, DerivesKeys: len(named) > 1}
 	p.Requests[first].Derive = func(j Job) (*kvpb.Response, error) {
-		k.job, k.began = j, time.Now()
+		k.job, k.began = j, j.Tx().Computed()
 		k.used, k.move = map[string]bool{}, guard.NoMove
 		response, err := k.execute(f)
 		j.ChargeRequests(max(0, len(k.used)-standIns))
@@ -230,6 +230,9 @@ func (k *composer) del(key []byte) error {
 // keys that the command does not name, such as those that SORT derives from its patterns.
 func (k *composer) prefetch(keys [][]byte) error {
 	keys = k.db.Keys(keys)
+	if k.job.Tx().Dry() {
+		return k.job.Tx().Prefetch(keys) // it checks permissions without an audit
+	}
 	if d := k.job.Caller().AuthorizeReads(k.name, keys); d != nil {
 		return commandError(RefusalText(d))
 	}

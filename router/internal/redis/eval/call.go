@@ -146,7 +146,7 @@ func (c *Call) run(j *Job) (err error) {
 	j.script = c.script
 	c.output, err = c.session.evaluator.engine.Run(j.ctx, c.script.Script, script.Request{
 		Keys: c.keys, Args: c.args, Proto: c.proto,
-		Pacer: j.tx, Wide: j.tx.Extended, Large: j.tx.Large, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(),
+		Pacer: j.tx, Wide: j.tx.Extended, Large: j.tx.Large, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(), Quiet: j.tx.Dry(),
 		Allowed: func(args [][]byte) (allowed, known bool) { return c.allowed(j, args) },
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
@@ -167,7 +167,7 @@ func (c *Call) run(j *Job) (err error) {
 	if err == nil {
 		err = j.checkLimits()
 	}
-	if err == nil {
+	if err == nil && !j.tx.Dry() {
 		c.script.noteRun(j)
 		c.wrote = j.tx.Wrote()
 		err = j.Hold(len(c.output))
@@ -181,6 +181,9 @@ func (c *Call) run(j *Job) (err error) {
 // allowed implements redis.acl_check_cmd. It reports whether the user may run a command, and whether the command
 // exists.
 func (c *Call) allowed(j *Job, args [][]byte) (allowed, known bool) {
+	if j.tx.Dry() {
+		return true, true
+	}
 	cmd, err := c.session.conn.Find(args)
 	return err == nil && c.session.conn.Permit(Invocation{cmd, args}, &j.quotaWait) == nil, err == nil
 }

@@ -19,6 +19,9 @@ import (
 // callCommand implements redis.call and redis.pcall. It writes the command's reply, which may be an error reply, to
 // scratch.writer, from where the script reads it. A returned error ends the whole run.
 func (c *Call) callCommand(j *Job, scratch *callScratch, args [][]byte) error {
+	if j.tx.Dry() {
+		return c.dryCommand(j, scratch, args)
+	}
 	w := &scratch.writer
 	withinLimits := j.limits.refusal == nil
 	cmd, rejection := c.find(args)

@@ -14,6 +14,7 @@
 //	what a job may ask of its connection           conn.go
 //	how a job starts, runs again and replies       job.go
 //	how a request runs inside a job                job_requests.go
+//	what a dry run may do                          job_dryrun.go
 //	which errors discard a whole job               job_limits.go
 //	which jobs of a pipeline run concurrently      job_order.go; conn_batch_order.go of package resp
 //	the arguments of EVAL; one run of a script     call.go

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -69,6 +70,8 @@ type Job struct {
 	tx  *optimistic.Tx
 	// script is the script that is running, or that ran last. It is nil until the job has started a script.
 	script *Script
+	// guesses is set during a dry run.
+	guesses *readahead.Guesses
 	// heldBytes is the memory that the job's current run has reserved with Job.Hold, for example for replies.
 	heldBytes int
 	// bufferedBytes is the memory that the running script has reserved for replies to redis.call. The replies
@@ -115,6 +118,9 @@ func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, com
 	j := &Job{session: s, user: s.caller.Name(), keys: keys, body: body}
 	j.classify(steps)
 	j.submission.Writes = slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil && step.script.script.usuallyWrites() })
+	if slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil }) {
+		j.submission.DryRunner = j
+	}
 	if len(steps) == 1 && steps[0].script != nil {
 		j.submission.Call = steps[0].script
 	}
@@ -175,17 +181,10 @@ func (j *Job) Prepare(respond func(*kvpb.Response)) *optimistic.Job {
 
 func (j *Job) config() *Config { return &j.session.evaluator.config }
 
-// run drops the results of the previous run, and executes the job's commands once.
+// run executes the job's commands once.
 func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
-	j.release()
-	clear(j.found)
-	j.ctx = ctx
-	j.tx = tx
-	j.quotaWait = guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: j.submission.Deadline, Pacer: tx}
+	j.begin(ctx, tx)
 	tx.Found = j.found
-	j.trafficBytes, j.extraRequests = 0, 0
-	j.limits = runLimits{}
-	j.storage.settle()
 	if err := j.body(j); err != nil {
 		return err
 	}
@@ -193,6 +192,18 @@ func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 		j.Caller().NoteSpreadExcess(e.Key, j.submission.Name, e.Limit, e.Allowed, e.Size)
 	}
 	return j.storage.reserve(j.Caller(), &j.quotaWait)
+}
+
+// begin drops the results of the previous run.
+func (j *Job) begin(ctx context.Context, tx *optimistic.Tx) {
+	j.release()
+	clear(j.found)
+	j.ctx = ctx
+	j.tx = tx
+	j.quotaWait = guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: j.submission.Deadline, Pacer: tx}
+	j.trafficBytes, j.extraRequests = 0, 0
+	j.limits = runLimits{}
+	j.storage.settle()
 }
 
 // reply writes the reply of a job that has ended. It also reports the job to INFO and MONITOR, and charges the user's

@@ -96,7 +96,7 @@ func (j *Job) errDiscarded(refusal error) error {
 // memory is full. The check is skipped if the call is read-only, or if the script has the flag allow-oom. A script
 // without "#!lua" is checked at its first write instead.
 func (c *Call) checkQuotaAtStart(j *Job) error {
-	if c.script.Shebang && !c.script.AllowOOM && !c.readOnly {
+	if c.script.Shebang && !c.script.AllowOOM && !c.readOnly && !j.tx.Dry() {
 		if d := j.Caller().AuthorizeGrowth(j.submission.Name, &j.quotaWait); d != nil {
 			return j.errDiscarded(commands.ErrorOf(d))
 		}

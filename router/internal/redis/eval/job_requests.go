@@ -36,6 +36,9 @@ func (j *Job) runStep(s *Step) error {
 	if s.script != nil {
 		return s.script.run(j)
 	}
+	if j.tx.Dry() {
+		return j.dryStep(s)
+	}
 	if s.onLibraries != nil {
 		return s.onLibraries(j)
 	}
@@ -111,8 +114,8 @@ func (j *Job) Do(req commands.KeyRequest) (*kvpb.Response, error) { return j.do(
 
 func (j *Job) do(req *commands.KeyRequest) (*kvpb.Response, error) {
 	response, err := j.evaluate(req)
-	if err != nil {
-		return nil, err
+	if err != nil || j.tx.Dry() {
+		return response, err
 	}
 	j.noteResponse(req, response)
 	j.activity.Lookups.Count(response)
@@ -149,6 +152,9 @@ func (j *Job) Permit(name string, req commands.KeyRequest) string {
 
 // permit checks the permissions and quotas for all requests of the named command. It returns the error reply or "".
 func (j *Job) permit(name string, requests []commands.KeyRequest) string {
+	if j.tx.Dry() {
+		return ""
+	}
 	errText := commands.Authorize(j.Caller(), name, requests, j.limits.mayExceedQuota, &j.quotaWait)
 	j.noteDenial(commands.Plain(errText))
 	return errText
@@ -156,6 +162,7 @@ func (j *Job) permit(name string, requests []commands.KeyRequest) string {
 
 // list runs a command on a whole database, such as SCAN. The size of the reply counts towards the user's rate quota.
 func (j *Job) list(db *commands.Database, w *wire.Writer, in Invocation) (refusal string, err error) {
+	j.tx.ForgoDryRuns()
 	refusal, err = j.session.conn.List(j, db, w, in)
 	j.trafficBytes += len(w.Buf)
 	return refusal, err
@@ -174,15 +181,15 @@ func (j *Job) Pace(bytes int) error {
 	return j.tx.Pace(nil)
 }
 
-// CheckTime returns an error if the job was canceled, or if its current command has exceeded Config.RunTime. Without
-// this limit, one command could delay other jobs indefinitely. An example is a ZUNION that lists the same large set
+// CheckTime returns an error if the job was canceled, or if its current command has computed for Config.RunTime.
+// Without this limit, one command could delay other jobs indefinitely. An example is a ZUNION that lists the same large set
 // many times.
-func (j *Job) CheckTime(name string, began time.Time) error {
+func (j *Job) CheckTime(name string, began time.Duration) error {
 	limit := j.config().RunTime
 	if j.tx.Large() {
 		limit *= optimistic.WideTimes
 	}
-	if time.Since(began) > limit {
+	if j.tx.Computed()-began > limit {
 		return script.Exceeded(redislimit.Time, "ERR '%s' exceeded the time limit of %v; nothing was written: use fewer or smaller keys", name, limit)
 	}
 	return context.Cause(j.ctx)

@@ -133,6 +133,9 @@ func (tx *Tx) ensureShardTime(e *entry) error {
 // fetchShardTime learns the current time on the shard that holds e.key. It reads the key, and uses only the
 // response's timestamp.
 func (tx *Tx) fetchShardTime(e *entry) error {
+	if tx.dry.on {
+		return nil
+	}
 	var response *kvpb.Response
 	tx.Blocked(func() { response = tx.runner.call(lookup{key: e.key}.request(tx), tx.options()) })
 	tx.job.chargeRead(response)

@@ -112,7 +112,7 @@ func (r *round) dropOverdue(cause error) {
 }
 
 func (j *Job) errOverdue() error {
-	return busy("the command's time ran out after %v behind other scripts and transactions; nothing was written: send less at once",
+	return busy("the command's time ran out after %v, in which it waited for stores or other scripts; nothing was written: try again, or send less at once",
 		time.Since(j.submitted).Round(time.Millisecond))
 }
 

@@ -76,25 +76,44 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 	if tx.runner == nil {
 		return nil
 	}
+	if tx.dry.on {
+		tx.dry.listKeys(tx, keys)
+		return nil
+	}
 	if tx.pages.replacePrefetch(tx, keys) {
 		return nil
 	}
 	f := &fetch{}
 	tx.addMissing(f, tx.job, keys[:min(len(keys), tx.limit.keys)])
+	if len(f.unsent) == 0 {
+		return nil
+	}
 	for _, l := range f.unsent {
 		tx.example.NoteMiss(l.key, l.op)
 	}
-	return tx.await(f, true)
+	first := f.unsent[0].key
+	if err := tx.dry.readMany(tx, f); err != nil {
+		return err
+	}
+	if err := tx.await(f, true); err != nil {
+		return err
+	}
+	return tx.dry.countMiss(tx, first)
+}
+
+// lacks reports whether a key is valid, and neither a read nor a page has its record.
+func (tx *Tx) lacks(key []byte) bool {
+	return tx.reads[string(key)].GetResponse == nil && !tx.pages.loaded.Covers(key) && command.CheckKey(key) == nil
 }
 
 // addMissing adds a read to f for each key that the attempt has not used or requested yet. It skips invalid keys, and
-// keys that can be taken from the cache. It also skips a key if a read with the same partition hash has already
+// keys that a page or the cache has. It also skips a key if a read with the same partition hash has already
 // failed.
 func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 	for _, key := range keys {
 		_, asked := tx.reads[string(key)]
 		_, used := tx.entries[string(key)]
-		if asked || used || command.CheckKey(key) != nil || (tx.failed != nil && tx.failed[partition.Of(key)] != nil) || tx.speculate(j, key) {
+		if asked || used || !tx.lacks(key) || (tx.failed != nil && tx.failed[partition.Of(key)] != nil) || tx.speculate(j, key) {
 			continue
 		}
 		tx.mu.Lock()
@@ -107,6 +126,10 @@ func (tx *Tx) addMissing(f *fetch, j *Job, keys [][]byte) {
 // fetchOne makes a read that the current job needs and that was not prefetched. It fails at once if a read with the
 // same partition hash has already failed, so that the jobs of a round do not each wait for an unavailable shard.
 func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
+	if tx.dry.on {
+		tx.dry.list(l)
+		return tx.dry.guess()
+	}
 	tx.example.NoteMiss(l.key, l.op)
 	if tx.failed[hash] == nil {
 		if err := tx.await(&fetch{unsent: []lookup{l}, needed: true}, true); err != nil {
@@ -117,7 +140,7 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 		tx.readFailed = true
 		return asRefusal(kvpb.Error(d))
 	}
-	return nil
+	return tx.dry.countMiss(tx, l.key)
 }
 
 // askShard reads a key's metadata, for the feature level and the time of its shard.
@@ -245,8 +268,10 @@ func (tx *Tx) addFetched(result fetched) error {
 	return tx.addRead(result.key, read{GetResponse: result.response.GetGet()})
 }
 
+func (l lookup) isRecord() bool { return l.op == nil && l.node == 0 }
+
 func (l lookup) request(tx *Tx) *kvpb.Request {
-	if l.op != nil || l.node != 0 {
+	if !l.isRecord() {
 		ask := &kvpb.FetchNodesRequest{Key: l.key, Number: l.node, Op: l.op, Subtrees: l.subtrees, MaxBytes: l.maxBytes}
 		return &kvpb.Request{Call: &kvpb.Request_FetchNodes{FetchNodes: ask}}
 	}

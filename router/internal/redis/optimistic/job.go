@@ -62,6 +62,8 @@ type Job struct {
 	// Call is set if the job is one call of a script. It lets the round guess and prefetch the job's undeclared keys
 	// (C25). The guess is based on what an earlier call of the same script has read.
 	Call Call
+	// DryRunner, if set, lets the round find the job's undeclared keys by dry runs (X45).
+	DryRunner DryRunner
 	// Enter, if set, is called before the job first uses a partition hash that it has not declared. It returns an
 	// error to forbid the use of that hash. It must not block. If Enter is set, all of Job.Keys must have the same
 	// hash.

@@ -55,6 +55,8 @@ func (tx *Tx) Enlarge() (bool, error) {
 
 func (tx *Tx) enlargeAt(key []byte) (bool, error) {
 	switch {
+	case tx.dry.on:
+		return false, tx.dry.guess()
 	case tx.large.on, tx.large.unsupported(), tx.confined:
 		return tx.large.on, nil
 	case tx.limit != largeTx:

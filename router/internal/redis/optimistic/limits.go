@@ -235,6 +235,34 @@ const (
 	maxRequestedVersions = 1024
 )
 
+// These limits apply to [dryRuns].
+const (
+	// dryRunAfterMisses is above the misses of one call of BullMQ's usual scripts, which a prediction serves better.
+	dryRunAfterMisses = 16
+	// After a series that has saved few misses, the real run waits for patienceFactor times as many.
+	patienceFactor = 4
+	// A real run is aborted only if it has computed for less than 1/repeatShare of the remaining time.
+	repeatShare = 8
+	// A dry run may take 1/dryRunShare of the remaining time.
+	dryRunShare = 3
+	// The reads for a dry run are given up after no response for 1/silenceShare of the remaining time.
+	silenceShare = 10
+	// readsPerCertainAccess bounds the reads that wrong guesses can waste. Two dry runs reach maxSeriesReads.
+	readsPerCertainAccess = 64
+	// accessesPerRead allows for several commands for each key that a dry run may list.
+	accessesPerRead = 16
+	// maxSeriesReads bounds the reads that one series lists.
+	maxSeriesReads = 2 * MaxKeys
+	// maxListedNodeBytes bounds the nodes that one listed read returns. The record of a large string has that size too.
+	maxListedNodeBytes = 64 << 10
+	// sharedWindow replaces fetchWindow for such small reads. The rounds of a router divide it among them.
+	sharedWindow = 1024
+	// A command with more than manyCommandKeys missing keys reads them in that way too.
+	manyCommandKeys = 4 * fetchWindow
+	// Unused data may take 1/unusedShare of Config.Budget.
+	unusedShare = 8
+)
+
 // These constants are used to count a job's work in the stores against its user's quota (charge.go). Work is measured
 // in bytes processed (C11).
 const (

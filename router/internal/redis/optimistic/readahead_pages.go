@@ -47,8 +47,8 @@ type pageReader struct {
 // open prepares for range scans around a key, and reports whether they are possible. They need a key with a {tag},
 // and a shard with the feature level WideTxns.
 //
-// The first call for such a key sends a get to learn the shard's level. It also records the shard's time for
-// computing TTLs, because scans do not return that time.
+// The first call for such a key learns the shard's level, by a get if necessary. It also records the shard's time
+// for computing TTLs, because scans do not return that time.
 func (p *pageReader) open(tx *Tx, key []byte) bool {
 	if readahead.TagPrefix(key) == nil || tx.confined {
 		return false
@@ -57,10 +57,13 @@ func (p *pageReader) open(tx *Tx, key []byte) bool {
 		return p.usable && partition.Of(key) == p.hash
 	}
 	p.opened, p.hash = true, partition.Of(key)
-	response := tx.askShard(key)
-	p.usable = level.Of(response.GetGet().GetLevel()) >= level.WideTxns
+	got := tx.reads[string(key)].GetResponse
+	if got.GetNowMs() == 0 {
+		got = tx.askShard(key).GetGet()
+	}
+	p.usable = level.Of(got.GetLevel()) >= level.WideTxns
 	if p.usable && tx.clock.shardMs(p.hash) == 0 {
-		tx.clock.set(p.hash, response.GetGet().NowMs)
+		tx.clock.set(p.hash, got.NowMs)
 	}
 	return p.usable
 }
@@ -111,11 +114,15 @@ func (p *pageReader) replacePrefetch(tx *Tx, keys [][]byte) bool {
 //   - A failed scan is returned as an error.
 //   - For an absent key, noEntry is true. The caller must then not add the key to tx.entries.
 func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
-	// A wide job reads an absent key again, because only a page saves its entry.
-	if known := tx.reads[string(key)].GetResponse; !p.shouldUse(tx, key) || known.GetFound() || (known != nil && !tx.wide) {
+	scans := !tx.dry.on && p.shouldUse(tx, key)
+	if !scans && p.loaded.Len() == 0 {
 		return false, nil
 	}
-	if !p.loaded.Covers(key) {
+	// A wide job reads an absent key again, because only a page saves its entry.
+	if known := tx.reads[string(key)].GetResponse; known.GetFound() || (known != nil && !tx.wide) {
+		return false, nil
+	}
+	if scans && !p.loaded.Covers(key) {
 		if err := p.fetch(tx, key); err != nil && tx.wide {
 			return false, err
 		}
@@ -125,7 +132,7 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 		return false, nil
 	}
 	p.used = true
-	if tx.wide && !record.Found {
+	if (tx.wide || tx.dry.on) && !record.Found {
 		return true, nil
 	}
 	if record.ExpiryMs != 0 {
@@ -137,10 +144,15 @@ func (p *pageReader) load(tx *Tx, key []byte) (noEntry bool, err error) {
 	p.readKeyBytes += len(key)
 	// Stop counting the value in p.bytes, because addRead below counts it in tx.readBytes.
 	p.bytes -= len(record.Value)
-	if tx.job.Payer != nil {
+	if err := tx.addRead(key, read{GetResponse: record, paged: true}); err != nil {
+		return false, err
+	}
+	if tx.dry.on {
+		tx.dry.keep(nodeID{treeID: treeID{storedAt: string(key)}}, len(record.Value))
+	} else if tx.job.Payer != nil {
 		tx.job.chargeWork(readWork)
 	}
-	return false, tx.addRead(key, read{GetResponse: record, paged: true})
+	return false, nil
 }
 
 // learnTime gives tx.clock the time of a key's shard, which a scan does not return. It asks each shard once.
@@ -151,6 +163,9 @@ func (p *pageReader) learnTime(tx *Tx, key []byte) error {
 	}
 	shard := tx.runner.config.ShardOf(key)
 	if p.shardMs[shard] == 0 {
+		if tx.dry.on {
+			return tx.dry.guess()
+		}
 		response := tx.askShard(key)
 		if d := response.GetError(); d != nil {
 			tx.readFailed = true
@@ -202,15 +217,17 @@ func (p *pageReader) fetch(tx *Tx, key []byte) error {
 	return nil
 }
 
-// add stores the response to a range scan, and reserves memory for it. The read is charged to the quota of the
-// current job's user.
+// add stores the response to a range scan. The read is charged to the quota of the current job's user.
 func (p *pageReader) add(tx *Tx, scan *kvpb.ScanPageRequest, response *kvpb.Response) error {
 	tx.job.chargeRead(response)
 	if d := response.GetError(); d != nil {
 		tx.readFailed = tx.wide
 		return asRefusal(kvpb.Error(d))
 	}
-	got := response.GetScanPage()
+	return p.keep(tx, scan, response.GetScanPage())
+}
+
+func (p *pageReader) keep(tx *Tx, scan *kvpb.ScanPageRequest, got *kvpb.ScanPageResponse) error {
 	size := readahead.PageBytes(got)
 	if err := tx.reserve(size); err != nil {
 		return err

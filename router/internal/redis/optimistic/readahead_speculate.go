@@ -29,7 +29,7 @@ func (tx *Tx) usesCacheFor(key []byte) bool {
 // speculate tries a speculative read of a key for the job. It returns false if the key must be read from its shard
 // instead.
 func (tx *Tx) speculate(j *Job, key []byte) bool {
-	if !tx.usesCacheFor(key) {
+	if !tx.usesCacheFor(key) || tx.dry.on {
 		return false
 	}
 	tx.usedCache = true
@@ -53,6 +53,9 @@ func (j *Job) reader() readahead.Reader {
 // useSpeculativeRead records that the current job relies on a speculative read, which the commit must verify. For
 // that verification, the user's quota is charged the fixed cost of one read.
 func (tx *Tx) useSpeculativeRead() {
+	if tx.dry.on {
+		return
+	}
 	tx.mu.Lock()
 	tx.speculative = true
 	tx.mu.Unlock()
@@ -63,6 +66,9 @@ func (tx *Tx) useSpeculativeRead() {
 
 // findNode returns a node, if the round or the cache has it. It returns nil if the node must be read from the shard.
 func (tx *Tx) findNode(id nodeID) []byte {
+	if len(tx.dry.unused) > 0 {
+		tx.dry.use(tx, id)
+	}
 	if data := tx.nodes.find(id); data != nil || !tx.usedCache || id.storedAt == "" {
 		return data
 	}

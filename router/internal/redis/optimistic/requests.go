@@ -95,7 +95,7 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 	tx.opRefusal = evaluator.OpRefusal
 	tx.pacer.AddWork(evaluator.Work)
 	tx.commitCost.add(evaluator.Work, tx.records.changedBy)
-	if err != nil {
+	if err != nil || tx.dry.on {
 		return out, err
 	}
 	return out, tx.enlargeIfDue()

@@ -18,16 +18,31 @@ func (suspended) Error() string { return "the job waits for a slow read" }
 // Only a limited number of jobs may run at once. So a job that waits for a slow read may be aborted with the error
 // "suspended". This method then waits for the read, and restarts the job. It does so only once, because a job that
 // reads different keys each time might otherwise never finish.
+//
+// A job also restarts after [dryRuns], and if it has lacked memory that their unused data takes.
 func (tx *Tx) run(j *Job) error {
-	for tx.rerun = false; ; tx.rerun = true {
+	tx.rerun = false
+	tx.example.Reset()
+	tx.dry.beginJob(tx, j)
+	usedBytes := tx.readBytes + tx.nodes.bytes - tx.dry.unusedBytes
+	for {
 		tx.begin(j)
+		tx.large.bytesBefore = usedBytes + tx.dry.unusedBytes
 		err := tx.runOnce(j)
-		s, ok := errors.AsType[suspended](err)
-		if !ok {
-			return err
-		}
-		tx.rollBack()
-		if err := tx.await(s.fetch, false); err != nil {
+		switch s, isSuspended := errors.AsType[suspended](err); {
+		case isSuspended:
+			tx.rollBack()
+			tx.rerun = true
+			if err := tx.await(s.fetch, false); err != nil {
+				return err
+			}
+		case errors.Is(err, errManyMisses):
+			tx.rollBack()
+			tx.dry.runSeries(tx, j)
+		case len(tx.dry.unused) > 0 && (errors.Is(err, errNoMemory) || errors.As(err, new(neverFits))):
+			tx.rollBack()
+			tx.dry.giveUp(tx)
+		default:
 			return err
 		}
 	}
@@ -67,6 +82,9 @@ func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job) (err error) {
 // while other jobs run, but returns early if the given channel is closed or the run's context ends. If it returns an
 // error, the run must end with that error.
 func (tx *Tx) Pace(stop <-chan struct{}) error { return tx.pacer.Pace(stop) }
+
+// Computed returns how long the current run has computed. That leaves out its waits for shards, memory and the CPU.
+func (tx *Tx) Computed() time.Duration { return tx.pacer.Computed() }
 
 // Blocked lets other jobs use the CPU while this job waits, for example for a response from a shard. The given
 // function does the waiting. The wait does not count as the job's CPU time.

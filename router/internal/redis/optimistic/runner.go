@@ -88,6 +88,8 @@ type Runner struct {
 	noRenamesUntil atomic.Pointer[time.Time]
 	// clockCheck says whether jobs may use the router's clock.
 	clockCheck clockCheck
+	// readingAhead counts the rounds that divide sharedWindow among them.
+	readingAhead atomic.Int32
 
 	// mu guards the fields below.
 	mu sync.Mutex

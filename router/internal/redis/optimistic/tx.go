@@ -78,6 +78,7 @@ type Tx struct {
 	nodes nodes
 	// pages holds the key ranges that this attempt has read by scans.
 	pages pageReader
+	dry   dryRuns
 	// The field "predicted" lists the scripts for which this attempt has already guessed which keys to prefetch. It
 	// keeps Tx.predict from handling the same script twice.
 	predicted []any
@@ -236,13 +237,16 @@ func (tx *Tx) addRead(key []byte, r read) error {
 
 // reserve grows the Tx's reservation in the memory budget to cover all that it holds, plus n bytes.
 func (tx *Tx) reserve(n int) error {
-	overhead := len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead
-	need := max(tx.held, overhead+tx.readBytes+tx.memory()+tx.nodes.bytes+tx.pages.bytes+n)
+	need := max(tx.held, tx.bytes()+n)
 	if !tx.runner.config.Budget.TryGrow(tx.held, need) {
 		return tx.NoMemory(budget.Cost(need) - budget.Cost(tx.held))
 	}
 	tx.held = need
 	return nil
+}
+
+func (tx *Tx) bytes() int {
+	return len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead + tx.readBytes + tx.memory() + tx.nodes.bytes + tx.pages.bytes
 }
 
 // lookUp checks that the current job may use a key, and returns the key's state in the Tx without reading from a
@@ -256,6 +260,9 @@ func (tx *Tx) lookUp(key []byte) (e entry, used bool, err error) {
 	e, used = tx.entries[string(key)]
 	if !used {
 		e = entry{key: key, hash: partition.Of(key)}
+	}
+	if tx.dry.on {
+		return e, used, tx.dry.access(tx, key)
 	}
 	if tx.confined {
 		return e, used, tx.checkConfined(key, e.hash)
@@ -278,7 +285,9 @@ func (tx *Tx) load(key []byte) (entry, error) {
 	if err != nil {
 		return entry{}, err
 	}
-	tx.contention.noteRead(tx.job, key)
+	if !tx.dry.on {
+		tx.contention.noteRead(tx.job, key)
+	}
 	if used {
 		tx.recordFound(e)
 		return e, nil
@@ -290,6 +299,9 @@ func (tx *Tx) load(key []byte) (entry, error) {
 		if err := tx.fetchOne(lookup{key: key, job: tx.job}, e.hash); err != nil {
 			return entry{}, err
 		}
+	}
+	if len(tx.dry.unused) > 0 {
+		tx.dry.use(tx, nodeID{treeID: treeID{storedAt: string(key)}})
 	}
 	r := tx.reads[string(key)]
 	if r.speculative {
@@ -315,8 +327,10 @@ func (tx *Tx) store(e entry) error {
 		keys++
 	}
 	tx.grown = tx.grown || keys > maxReusedKeys
-	if err := tx.checkOrUsePieces(e.key, keys, grown); err != nil {
-		return err
+	if !tx.dry.on {
+		if err := tx.checkOrUsePieces(e.key, keys, grown); err != nil {
+			return err
+		}
 	}
 	if err := tx.reserve(grown.memory() - tx.memory()); err != nil {
 		return err

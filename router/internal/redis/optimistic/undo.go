@@ -18,11 +18,10 @@ func (tx *Tx) begin(j *Job) {
 	}
 	tx.wrote = false
 	tx.commitCost = commitCost{}
-	tx.large = large{bytesBefore: tx.readBytes + tx.nodes.bytes}
+	tx.large = large{}
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
-	tx.example.Reset()
 	clear(tx.undo)
 	clear(tx.nodes.undo)
 	clear(tx.nodes.sweeps)
@@ -78,6 +77,7 @@ func (tx *Tx) reset() {
 	tx.renames = nil
 	tx.nodes = nodes{}
 	tx.pages = pageReader{}
+	tx.dry = dryRuns{}
 	tx.wide, tx.large = false, large{}
 	tx.predicted = nil
 	tx.waited = 0

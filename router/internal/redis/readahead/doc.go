@@ -2,13 +2,14 @@
 //
 // A script runs in the router and its keys are in the stores, so every key that the router lacks costs a round trip.
 // Package optimistic runs jobs, such as scripts, in groups called rounds, and the whole round waits for that read.
-// Five mechanisms avoid the wait. The last column names their types in this package:
+// Six mechanisms avoid the wait. The last column names their types in this package:
 //
 //	mechanism          supplies                                    applies               here
 //	declared keys      the keys in KEYS, before the round runs     everywhere            -
 //	prediction         keys that contain the IDs of waiting calls  everywhere            Example
 //	speculative read   a cached record, in place of a read         keys with a {tag}     Cache
 //	pages              the neighbours of a job's many keys         keys with a {tag}     Pages
+//	dry run            the keys of a loop, all at once             everywhere            Guesses
 //	sweep              many nodes of a collection, for a loop      everywhere            Sweep
 //
 // The gain of each mechanism is stated beside its code. The figures compare the CPU time of the router and the stores
@@ -20,7 +21,7 @@
 // No result of a script depends on a heuristic being right. A job sees only the keys that it asks for, and its commit
 // verifies all of them. A wrong prediction only wastes a read. A wrong speculative read makes the round run again.
 //
-// All rounds of a router share one Cache. Each Example, Pages or Sweep value belongs to the goroutine of one round.
+// All rounds of a router share one Cache. Each value of another type belongs to the goroutine of one round.
 //
 //	to change                               edit
 //	any limit                               limits.go
@@ -28,6 +29,7 @@
 //	when a read is speculative              speculate.go
 //	where a prediction looks for IDs        predict.go
 //	how IDs are found in a text             predict_ids.go
+//	which replies a dry run gets            guess.go
 //	the size and the ranges of pages        pages.go
 //	which nodes are read for a loop         sweep.go
 package readahead

@@ -63,10 +63,20 @@ const (
 	// maxPageRecords and maxPageBytes bound the result of one range scan, so that a store reads it in about a
 	// millisecond.
 	maxPageRecords, maxPageBytes = 1024, 512 << 10
+	// listedKeysPerPage is how many of the keys that a dry run has listed share one scan. The scan may so read four
+	// records for each key, which costs less than a read of that key.
+	listedKeysPerPage = maxPageRecords / 4
 	// pageOverhead is the memory that the result of one range scan takes in addition to its records.
 	pageOverhead = 256
 	// pageRecordOverhead is the memory that each record in a scan's result takes in addition to its data.
 	pageRecordOverhead = 160
+)
+
+// These limits apply to the guesses of a dry run (guess.go).
+const (
+	// guessBytesPerSignature, times three, bounds the memory of the replies that a dry run remembers.
+	guessBytesPerSignature = 128 << 10
+	guessOverhead          = 64
 )
 
 // These limits apply to reading ahead in a collection over which a script loops (sweep.go).

@@ -122,6 +122,30 @@ func (p *Pages) Requests(within keyspace.Range, key []byte, limit int) []*kvpb.S
 	return requests
 }
 
+// RequestsFor returns scans that cover many keys at once. The keys must be distinct, have a {tag}, and lie outside all
+// earlier scans. RequestsFor sorts them. A scan ends early if its keys lie among many others.
+func (p *Pages) RequestsFor(keys [][]byte) (scans []*kvpb.ScanPageRequest) {
+	slices.SortFunc(keys, bytes.Compare)
+	allowance := (command.MaxRangeRecords - p.records) / 2
+	for len(keys) > 0 {
+		prefix := TagPrefix(keys[0])
+		scan := p.Requests(keyspace.Range{Start: prefix, End: kvpb.PrefixEnd(prefix)}, keys[0], 0)[0]
+		n, _ := slices.BinarySearchFunc(keys[:min(len(keys), listedKeysPerPage)], scan.End, bytes.Compare)
+		if n < len(keys) && bytes.Compare(keys[n], scan.End) < 0 {
+			scan.End = keys[n]
+		} else {
+			scan.End = append(slices.Clip(keys[n-1]), 0)
+		}
+		keys = keys[n:]
+		if limit := n * maxPageRecords / listedKeysPerPage; n >= RecordsPerKey && limit <= allowance {
+			scan.Limit = uint32(limit)
+			allowance -= limit
+			scans = append(scans, scan)
+		}
+	}
+	return scans
+}
+
 // PageBytes returns the memory that a scan's response takes once Pages.Add has stored it.
 func PageBytes(response *kvpb.ScanPageResponse) int {
 	return pageOverhead + len(response.Records)*pageRecordOverhead + response.SizeVT()

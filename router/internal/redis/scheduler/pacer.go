@@ -98,6 +98,9 @@ func (p *Pacer) acquirePermit(stop <-chan struct{}) error {
 		u.name, cap(u.permits))
 }
 
+// Computed returns how long the run has computed, without its waits.
+func (p *Pacer) Computed() time.Duration { return p.computed + time.Since(p.resumedAt) }
+
 // AddWork adds the estimated CPU cost of ops on collections (C11) to the job's total. The user's quota is charged for
 // the job's time only once that total has reached MinChargedWork.
 func (p *Pacer) AddWork(work int) { p.work += work }

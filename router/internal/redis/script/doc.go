@@ -18,7 +18,7 @@
 //	a limit on time, memory, source or depth     limits.go
 //	how a run starts and ends; Kill              engine.go
 //	what a value costs; how large runs wait      memory.go; large.go
-//	how a run offers to give way                 pace.go
+//	how a run gives way, and checks its time     pace.go
 //	the checks of source code; shebang flags     compile.go
 //	how a library loads; register_function       library.go; library_register.go
 //	redis.call and the other redis functions     lib_redis.go

@@ -39,7 +39,7 @@ const ErrKilled Error = "ERR Script killed by user with SCRIPT KILL..."
 
 // Config sets the limits for each execution of a script. Zero fields take their defaults.
 type Config struct {
-	Timeout  time.Duration // the time limit of a script, including the time that its Redis commands take
+	Timeout  time.Duration // how long a script and its Redis commands may compute (Pacer.Computed)
 	MaxBytes int64         // the memory limit for a run's reachable Lua values, including its reply
 	Log      *slog.Logger  // receives what scripts write with redis.log
 	// Account counts the memory of running scripts towards the router's overall memory limit. It may be nil.
@@ -57,8 +57,7 @@ type Request struct {
 	// Allowed reports whether the user may run a command, for the Lua function redis.acl_check_cmd. If it is nil,
 	// every command counts as allowed.
 	Allowed func(args [][]byte) (allowed, known bool)
-	// Wide, if set, reports whether the script uses many keys or bytes. It is called after each of the script's Redis
-	// commands. Once it returns true, the script gets a longer time limit.
+	// Wide, if set, reports whether the script uses many keys or bytes. Such a script has a longer time limit.
 	Wide func() bool
 	// Large, if set, reports whether the script reads or writes much stored data. It may then exceed Config.MaxBytes.
 	Large func() bool
@@ -67,6 +66,8 @@ type Request struct {
 	OnLimit func(refusal error)
 	// Pacer shares the CPU between this run and other runs. It may be nil.
 	Pacer Pacer
+	// Quiet discards what the script writes with redis.log.
+	Quiet bool
 	// Owner is the user who runs the script, or "" if the cluster has no users.
 	Owner string
 	// registry is set by LoadLibrary.
@@ -142,53 +143,22 @@ func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byt
 }
 
 func (e *Engine) begin(s *state) {
-	s.phase.Store(inScript)
 	s.timeLimit.Reset(e.cfg.Timeout)
-	now := time.Now()
+	s.began = time.Now()
+	if s.req.Pacer != nil {
+		s.computedBefore = s.req.Pacer.Computed()
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.running[s] = now
+	e.running[s] = s.began
 }
 
-// timePhase tells the timer of a run what the end of its time means. A command may make the script wide, so the usual
-// limit stops no script during a command.
-type timePhase struct{ atomic.Int32 }
-
-const (
-	inScript = iota
-	inCommand
-	overdueInCommand
-	extended
-)
-
-// timedCall runs a Redis command of the script. It extends the time limit, once, if Request.Wide then reports true.
-func (s *state) timedCall(args [][]byte) ([]byte, error) {
-	if !s.phase.CompareAndSwap(inScript, inCommand) {
-		return s.req.Call(args, s.proto)
-	}
-	reply, err := s.req.Call(args, s.proto)
-	switch overdue := s.phase.Swap(inScript) == overdueInCommand; {
-	case s.req.Wide != nil && s.req.Wide() && (overdue || s.timeLimit.Stop()):
-		s.phase.Store(extended)
-		s.timeLimit.Reset(wideTimeouts * s.engine.cfg.Timeout)
-	case overdue:
-		s.stop(s.engine.errTimeout)
-	}
-	return reply, err
-}
-
-// startTimeLimit starts a timer that stops a script at its time limit.
+// startTimeLimit starts the timer that makes a script check its time.
 //
 // The timer's callback must not refer to the Lua interpreter. Go's runtime can retain a stopped timer until its
 // deadline. A reference from the callback would keep the interpreter's memory from being freed until then.
-func (e *Engine) startTimeLimit(stop context.CancelCauseFunc, phase *timePhase) *time.Timer {
-	return time.AfterFunc(e.cfg.Timeout, func() {
-		if phase.Load() == extended {
-			stop(e.errWideTimeout)
-		} else if !phase.CompareAndSwap(inCommand, overdueInCommand) {
-			stop(e.errTimeout)
-		}
-	})
+func (e *Engine) startTimeLimit(due *atomic.Bool) *time.Timer {
+	return time.AfterFunc(e.cfg.Timeout, func() { due.Store(true) })
 }
 
 // end finishes a run. The interpreter state returns to the pool, unless the time limit or Kill may have stopped the
@@ -197,8 +167,8 @@ func (e *Engine) end(s *state) {
 	e.mu.Lock()
 	delete(e.running, s)
 	e.mu.Unlock()
-	inTime := s.timeLimit.Stop()
-	s.release(inTime && s.stopped.Err() == nil)
+	s.timeLimit.Stop()
+	s.release(s.stopped.Err() == nil)
 }
 
 // Kill aborts every script that has been running for at least the given time, and reports whether there was any.

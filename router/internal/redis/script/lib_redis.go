@@ -63,7 +63,7 @@ func (c call) command() (reply lua.LValue, failed bool) {
 		return c.errorTable("ERR " + problem), true
 	}
 	c.steps += commandSteps
-	raw, err := c.timedCall(args)
+	raw, err := c.req.Call(args, c.proto)
 	if err != nil {
 		c.abort(err)
 	}
@@ -133,7 +133,7 @@ func redisLog(c call) int {
 	logger, level := c.engine.cfg.Log, levels[int(n)]
 	// A library's main chunk runs again for each call, and would repeat its lines.
 	repeated := c.callbacks != nil && c.script.Function != nil
-	if repeated || !logger.Enabled(c.ctx, level) || !c.engine.logRate.Allow() {
+	if repeated || c.req.Quiet || !logger.Enabled(c.ctx, level) || !c.engine.logRate.Allow() {
 		return 0
 	}
 	var line []byte

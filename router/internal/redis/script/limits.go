@@ -8,8 +8,8 @@ const (
 	DefaultMaxBytes = 64 << 20
 )
 
-// wideTimeouts extends the time limit of a "wide" script (see Request.Wide). Once a script is found to be wide, it may
-// run for wideTimeouts times Config.Timeout.
+// wideTimeouts extends the time limit of a "wide" script (see Request.Wide). It may compute for
+// wideTimeouts times Config.Timeout.
 const wideTimeouts = 6
 
 // raisedMemoryFactor multiplies Config.MaxBytes for a script that moves much data (Request.Large). Such a script holds

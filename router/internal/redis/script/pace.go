@@ -1,5 +1,7 @@
 package script
 
+import "time"
+
 // Pacer shares the CPU among running scripts.
 type Pacer interface {
 	// Pace is called after about every tenth of a millisecond of computing. It may wait, but must return once the
@@ -8,6 +10,9 @@ type Pacer interface {
 	// Blocked lets other scripts use this script's share of the CPU while it waits for something else, such as
 	// memory. It calls the given function, which does the waiting.
 	Blocked(wait func())
+	// Computed returns a clock that stands still while the script waits, for example for a store. The time limit
+	// applies to this clock. Without a Pacer, it applies to the elapsed time.
+	Computed() time.Duration
 }
 
 // step records that the script has done about this many instructions' worth of work. At regular intervals it calls
@@ -17,6 +22,27 @@ func (s *state) step(steps int) {
 	if s.steps >= stepsPerPace {
 		s.pace()
 	}
+	if s.checksTime.Load() {
+		s.checkTime()
+	}
+}
+
+// checkTime stops a script that has used up its time (X47). Otherwise it sets the timer to the rest.
+func (s *state) checkTime() {
+	s.checksTime.Store(false)
+	limit, exceeded := s.engine.cfg.Timeout, s.engine.errTimeout
+	if s.req.Wide != nil && s.req.Wide() {
+		limit, exceeded = wideTimeouts*limit, s.engine.errWideTimeout
+	}
+	used := time.Since(s.began)
+	if s.req.Pacer != nil {
+		used = s.req.Pacer.Computed() - s.computedBefore
+	}
+	if used >= limit {
+		s.stop(exceeded)
+		return
+	}
+	s.timeLimit.Reset(limit - used)
 }
 
 func (s *state) pace() {
@@ -30,8 +56,8 @@ func (s *state) pace() {
 	}
 }
 
-// becomeLarge waits until the script is allowed to hold more than smallRunBytes of memory. If the script times out or
-// is cancelled meanwhile, becomeLarge aborts it.
+// becomeLarge waits until the script is allowed to hold more than smallRunBytes of memory. If the script is killed or
+// cancelled meanwhile, becomeLarge aborts it.
 func (s *state) becomeLarge() {
 	wait := func() {
 		for freed := s.engine.largeRuns.take(s.req.Owner); freed != nil; freed = s.engine.largeRuns.take(s.req.Owner) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 )
 
 // refusingPacer aborts a run at its tenth call.
@@ -19,6 +20,8 @@ func (p *refusingPacer) Pace(<-chan struct{}) error {
 }
 
 func (*refusingPacer) Blocked(wait func()) { wait() }
+
+func (*refusingPacer) Computed() time.Duration { return 0 }
 
 func TestEveryKindOfLoopReachesThePacerAndCannotCatchItsError(t *testing.T) {
 	engine := NewEngine(Config{})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	lua "github.com/yuin/gopher-lua"
@@ -44,7 +45,8 @@ type state struct {
 	stopped   context.Context
 	stop      context.CancelCauseFunc
 	timeLimit *time.Timer
-	phase     *timePhase
+	// checksTime is set by timeLimit, when the script may have used up its time.
+	checksTime *atomic.Bool
 	run
 }
 
@@ -59,6 +61,10 @@ type run struct {
 
 	// callbacks receives the closures that a library registers. It is nil unless its main chunk is running.
 	callbacks *lua.LTable
+
+	began time.Time
+	// computedBefore is Pacer.Computed at the start of the script, which may be one of several in an EXEC.
+	computedBefore time.Duration
 
 	proto  int // the RESP version that redis.setresp has set
 	json   jsonOptions
@@ -112,8 +118,8 @@ func (s *state) interruption() error {
 func newState(e *Engine) *state {
 	s := &state{engine: e, globals: &lua.LTable{}, main: native("main", runMain)}
 	stopped, stop := context.WithCancelCause(context.Background())
-	s.stopped, s.stop, s.phase = stopped, stop, new(timePhase)
-	s.timeLimit = e.startTimeLimit(stop, s.phase)
+	s.stopped, s.stop, s.checksTime = stopped, stop, new(atomic.Bool)
+	s.timeLimit = e.startTimeLimit(s.checksTime)
 	for k, v := range entries(e.globals) {
 		s.globals.RawSet(k, v)
 	}
