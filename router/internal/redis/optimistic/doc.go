@@ -35,6 +35,7 @@
 //	when a string is changed in place               strings.go
 //	how collections are read and committed          collection_*.go
 //	how keys are fetched, and which in advance      fetch.go, readahead_*.go
+//	how the keys of a loop are found                readahead_dryrun.go
 //	what a commit holds, and how it is sent         changes.go, commit.go
 //	when reads are validated before the commit      validate.go
 //	from which moment a TTL counts                  clock.go
