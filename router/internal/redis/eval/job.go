@@ -10,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
-	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -70,8 +69,6 @@ type Job struct {
 	tx  *optimistic.Tx
 	// script is the script that is running, or that ran last. It is nil until the job has started a script.
 	script *Script
-	// guesses is set during a dry run.
-	guesses *readahead.Guesses
 	// heldBytes is the memory that the job's current run has reserved with Job.Hold, for example for replies.
 	heldBytes int
 	// bufferedBytes is the memory that the running script has reserved for replies to redis.call. The replies

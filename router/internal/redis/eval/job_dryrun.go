@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
-	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 )
 
 // A dry run of a job only finds the keys that its scripts will read (X45). It follows guesses, so it may call commands
@@ -18,9 +17,7 @@ var errMustWait = errors.New("a dry run cannot wait for the stores")
 // DryRun implements optimistic.DryRunner.
 func (j *Job) DryRun(ctx context.Context, tx *optimistic.Tx) error {
 	j.begin(ctx, tx)
-	j.guesses = &readahead.Guesses{}
 	err := j.body(j)
-	j.guesses = nil
 	j.begin(ctx, tx) // The job may end without another run, and its reply must report nothing of this one.
 	return err
 }
@@ -66,7 +63,7 @@ func (c *Call) dryPlanned(j *Job, scratch *callScratch, in Invocation) error {
 	w, step := &scratch.writer, scratch.plan(nil, c.selected, in)
 	size, err := j.execute(step)
 	if errors.Is(err, optimistic.ErrNotRead) {
-		w.Buf = append(w.Buf, j.guesses.For(in.Args)...)
+		w.Buf = append(w.Buf, j.tx.Guesses().For(in.Args)...)
 		if len(w.Buf) == 0 {
 			w.Null()
 		}
@@ -79,5 +76,5 @@ func (c *Call) dryPlanned(j *Job, scratch *callScratch, in Invocation) error {
 		return err
 	}
 	step.Reply(w, step.Responses)
-	return j.Hold(j.guesses.Note(in.Args, w.Buf))
+	return j.Hold(j.tx.Guesses().Note(in.Args, w.Buf))
 }

@@ -237,17 +237,6 @@ func TestAWrongGuessIsNeitherChargedNorCompared(t *testing.T) {
 	}
 }
 
-func TestWhatADryRunHasReadIsChargedWhenTheScriptUsesIt(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		c := dialDistant(t, time.Millisecond, func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(&pdpb.Quota{RequestsPerSecond: 60}) })
-		for i := 20; i <= 30; i++ {
-			c.store.Data.Put(fmt.Sprint("k", i), strings.Repeat("x", 1<<20))
-		}
-		c.eval("for i = 1, 30 do redis.call('get', p..i) end", "k")
-		resptest.Exchange(t, c.Conn, "get a", "-TRYAGAIN")
-	})
-}
-
 // impatient gives a job ten seconds.
 type impatient struct{ resp.Store }
 

@@ -70,6 +70,7 @@ type dryRuns struct {
 	// certain counts the dry run's accesses to keys before its first guess, and uncertain those after it.
 	certain, uncertain int
 	missing            []lookup
+	guesses            readahead.Guesses
 	listed             map[nodeID]bool
 }
 
@@ -83,6 +84,9 @@ func (d *dryRuns) beginJob(tx *Tx, j *Job) {
 
 // Dry reports whether the current run is a dry run.
 func (tx *Tx) Dry() bool { return tx.dry.on }
+
+// Guesses returns the replies that the current dry run has remembered.
+func (tx *Tx) Guesses() *readahead.Guesses { return &tx.dry.guesses }
 
 // ForgoDryRuns is for a job whose run a dry run could not repeat.
 func (tx *Tx) ForgoDryRuns() { tx.dry.patience = 0 }
@@ -167,6 +171,7 @@ func (d *dryRuns) runOnce(tx *Tx, j *Job) (missing []lookup, err error) {
 	}
 	missing = d.missing
 	d.on, d.missing, d.listed = false, nil, nil
+	d.guesses = readahead.Guesses{}
 	return missing, err
 }
 
