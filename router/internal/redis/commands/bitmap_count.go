@@ -42,6 +42,13 @@ func parseBitRange(code collection.Code, args [][]byte) (op collection.Op, errTe
 	if len(args) > 3 {
 		return op, ErrSyntax
 	}
+	switch {
+	case len(args) < 3, wire.Lower(args[2]) == "byte":
+	case wire.Lower(args[2]) == "bit":
+		op.Flags |= collection.RangeInBits
+	default:
+		return op, ErrSyntax
+	}
 	for i := range min(2, len(args)) {
 		n, ok := wire.ParseInt(args[i])
 		if !ok {
@@ -50,14 +57,7 @@ func parseBitRange(code collection.Code, args [][]byte) (op collection.Op, errTe
 		op.Ints[i] = n
 	}
 	if len(args) >= 2 {
-		op.Flags = collection.RangeHasEnd
-	}
-	switch {
-	case len(args) < 3, wire.Lower(args[2]) == "byte":
-	case wire.Lower(args[2]) == "bit":
-		op.Flags |= collection.RangeInBits
-	default:
-		return op, ErrSyntax
+		op.Flags |= collection.RangeHasEnd
 	}
 	return op, ""
 }
