@@ -116,3 +116,21 @@ func TestUnusedDataGivesWayToTheRealRun(t *testing.T) {
 		}
 	})
 }
+
+func TestAJobPaysOnlyForTheListedKeysThatItUses(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const valueBytes = 20 << 10
+		c, b, done := newCluster(t), &bill{}, make(chan error, 1)
+		for i := range 100 {
+			c.data.Put(fmt.Sprint("a", i), strings.Repeat("x", valueBytes))
+			c.data.Put(fmt.Sprint("b", i), strings.Repeat("x", valueBytes))
+		}
+		c.Submit(&Job{
+			Context: t.Context(), Keys: [][]byte{[]byte("a")}, Payer: b, DryRunner: misledTo("b", 100), Done: func(err error) { done <- err },
+			Run: func(_ context.Context, tx *Tx) error { return getEach(tx, "a", 100) },
+		})
+		if err := <-done; err != nil || len(c.reads) < 200 || b.work < 90*valueBytes || b.work > 120*valueBytes {
+			t.Errorf("work %d for %d reads: %v", b.work, len(c.reads), err)
+		}
+	})
+}
