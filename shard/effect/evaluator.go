@@ -92,6 +92,8 @@ type Walk struct {
 	// TooLarge says that the walk has met its limit before it had a result (X39).
 	TooLarge bool
 	Work     int
+	// Proven is the number of the first comparisons of keys that hold, by the records which the walk has met.
+	Proven int
 }
 
 // Evaluator runs commands on a Store. It is not safe for concurrent use.
@@ -103,7 +105,7 @@ type Evaluator struct {
 	// Replicas could then disagree on whether a command exceeds its cost limit.
 	Editor Editor
 	// WalkRanges tests a transaction's comparisons of ranges at the given time. Only a shard's state machine sets it.
-	WalkRanges func(ranges []command.Command, nowMs uint64) (Walk, error)
+	WalkRanges func(ofKeys, ranges []command.Command, nowMs uint64) (Walk, error)
 	// Large gives transactions and ops the limits of a large job (X33).
 	Large bool
 	// Enlarger, if set, may give those limits to an op that exceeds the usual ones.

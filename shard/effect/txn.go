@@ -57,10 +57,18 @@ func (e *Evaluator) isUnknownComparison(c command.Command) bool {
 // identify the key in Outcome.FailedHash. If the ranges are too large, it has only a Refusal.
 func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 	compares, _, _ := c.Parts()
+	firstRange := len(compares)
+	for firstRange > 0 && compares[firstRange-1].Kind.IsRange() {
+		firstRange--
+	}
+	if firstRange == len(compares) {
+		return e.compareKeys(c, compares)
+	}
+	return e.compareRanges(c, compares[:firstRange], compares[firstRange:])
+}
+
+func (e *Evaluator) compareKeys(c *command.Command, compares []command.Command) (Outcome, error) {
 	for i := range compares {
-		if compares[i].Kind.IsRange() { // all further comparisons are ranges too
-			return e.compareRanges(compares[i:])
-		}
 		r, err := e.live(compares[i].Key)
 		if err != nil {
 			return Outcome{}, err
@@ -82,12 +90,22 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 	return Outcome{}, nil
 }
 
-func (e *Evaluator) compareRanges(ranges []command.Command) (Outcome, error) {
-	walk, err := e.WalkRanges(ranges, e.Store.Now())
-	e.Work += walk.Work
-	switch {
-	case walk.Held || err != nil:
+// compareRanges walks the ranges first, which spares the records of a CompareCount their own reads (X36).
+func (e *Evaluator) compareRanges(c *command.Command, ofKeys, ranges []command.Command) (Outcome, error) {
+	if ranges[0].Kind == command.CompareRange { // It proves no key, and a failed key spares the walk.
+		if out, err := e.compareKeys(c, ofKeys); out.Else || err != nil {
+			return out, err
+		}
+		ofKeys = nil
+	}
+	walk, err := e.WalkRanges(ofKeys, ranges, e.Store.Now())
+	if err != nil {
 		return Outcome{}, err
+	}
+	e.Work += walk.Work
+	switch out, err := e.compareKeys(c, ofKeys[walk.Proven:]); {
+	case out.Else || walk.Held || err != nil:
+		return out, err
 	case walk.TooLarge:
 		return Outcome{Refusal: TxnTooLarge}, nil
 	}

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -41,6 +42,30 @@ func TestACountSeesTheLiveRecordsWhereverBatchesEnd(t *testing.T) {
 					t.Errorf("after %d batches, %q with %d records fails: %v", batchEnds, bounds, records, out.Else)
 				}
 			}
+		}
+	}
+}
+
+func TestTheWalkProvesOnlyTheLiveVersionsThatItMeets(t *testing.T) {
+	h := rangesHarness(t)
+	versions := map[string]uint64{}
+	for _, put := range []command.Command{plainPut("a"), plainPut("b"), expiringPut("c", 1), plainPut("x")} {
+		versions[string(put.Key)] = h.expect(0, put).Version
+	}
+	h.commit()
+	h.now++
+	// Two letters compare the first key with the version of the second.
+	for compares, holds := range map[string]bool{
+		"aa bb": true, "bb aa": true, "aa bb xx": true, "xx aa bb": true,
+		"aa ba": false, "aa ab": false, "ba bb": false, "aa bb cc": false, "aa bb xa": false,
+	} {
+		var parts []command.Command
+		for _, pair := range strings.Fields(compares) {
+			unchanged := command.Condition{Guard: command.IfVersion, Version: versions[pair[1:]]}
+			parts = append(parts, command.Command{Kind: command.Compare, Key: []byte(pair[:1]), Condition: unchanged})
+		}
+		if out := h.expect(0, largeTxnOf(append(parts, countOf("a", "d", 2))...)); out.Else == holds {
+			t.Errorf("the comparisons %q fail: %v", compares, out.Else)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func (s *rangeSum) add(r *keys.Record, nowMs uint64) {
 //
 // Only the walk of a CompareCount has a limit and a cost. Both depend on the stored records alone, which all replicas
 // meet in the same order. They must not depend on tombstones, or on which records are still buffered (X39).
-func (m *Machine) walkRanges(ranges []command.Command, nowMs uint64) (w effect.Walk, err error) {
+func (m *Machine) walkRanges(ofKeys, ranges []command.Command, nowMs uint64) (w effect.Walk, err error) {
 	buffered := m.overlaidAround(ranges)
 	records, size := 0, uint64(0)
 	for i := range ranges {
@@ -40,6 +40,9 @@ func (m *Machine) walkRanges(ranges []command.Command, nowMs uint64) (w effect.W
 		isCount := c.Kind == command.CompareCount
 		err := m.walk(c.Key, endOfRange(c), buffered, func(f *foundRecord) bool {
 			sum.add(&f.record, nowMs)
+			if w.Proven < len(ofKeys) && f.proves(&ofKeys[w.Proven], nowMs) {
+				w.Proven++
+			}
 			if isCount {
 				records++
 				size += uint64(f.stringBytes())
@@ -56,6 +59,12 @@ func (m *Machine) walkRanges(ranges []command.Command, nowMs uint64) (w effect.W
 	}
 	w.Held = true
 	return w, nil
+}
+
+// proves reports whether c compares this record's version, and holds.
+func (f *foundRecord) proves(c *command.Command, nowMs uint64) bool {
+	return c.Condition.Guard == command.IfVersion && c.Condition.Version == f.record.Version && bytes.Equal(c.Key, f.key) &&
+		!f.record.Expired(nowMs) && !f.record.HasExpiredFields(nowMs)
 }
 
 // overlaidAround returns the buffered records from the lowest start of the ranges to their highest end, sorted by key.
