@@ -274,7 +274,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-all test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog queue-bursts applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
+.PHONY: test test-all test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog queue-bursts applications spread-applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
 
 test: deps ## The quick check: every package's tests but the slow ones, simulator seeds, and one real cluster.
 	@$(BUILD_PLAYGROUND)
@@ -360,6 +360,11 @@ applications: build ## Run rspamd, Laravel, Sidekiq, Celery and BullMQ on one cl
 	scripts/system-packages --no-start rspamd php-cli php-laravel-framework php-nrk-predis ruby-sidekiq python3-celery python3-redis
 	@command -v npm >/dev/null || scripts/system-packages npm
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsShare ./tools/lab/e2e
+
+spread-applications: build ## Run BullMQ, a cache with tags, Sidekiq and Laravel before, during and after a spreading while leaders are killed; installs them.
+	scripts/system-packages --no-start php-cli php-laravel-framework php-nrk-predis ruby-sidekiq
+	@command -v npm >/dev/null || scripts/system-packages npm
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_APPLICATIONS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run ApplicationsOutlastASpreading ./tools/lab/e2e
 
 ssh-test: SSH_STORES ?= 3,6,9,12
 ssh-test: build ## Run miruload capacity over ssh on twelve network namespaces; needs root, and installs OpenSSH.
