@@ -52,7 +52,7 @@ func TestABitmapRepliesLikeAStringOfOneRecord(t *testing.T) {
 		op := randomStringOp(below)
 		want, _ := OpenText(Stored{Exists: true, Body: whole}).Run(&op)
 		for _, p := range want.Patches {
-			whole = append(whole, make([]byte, max(0, p.End()-len(whole)))...)
+			whole = slices.Concat(whole, make([]byte, max(0, p.End()-len(whole))))
 			copy(whole[p.At:], p.Data)
 		}
 		if k.run(op); !bytes.Equal(k.last.Reply, want.Reply) {
@@ -134,8 +134,16 @@ func TestOnlyTheDumpOfABitmapIsLoaded(t *testing.T) {
 		return k.last.Refused
 	}
 	for i, patches := range [][]Patch{
-		{}, {{At: MaxValue}}, {{At: MaxBitmap + 1}}, {{MaxValue + 1, one}}, {length, length}, {length, {MaxValue + 1, one}},
-		{length, {0, []byte{1, 0}}}, {length, {PageBytes - 1, []byte{1, 1}}}, {length, {0, one}, {1, one}}, {length, {PageBytes, one}, {0, one}},
+		{},
+		{{At: MaxValue}},
+		{{At: MaxBitmap + 1}},
+		{{MaxValue + 1, one}},
+		{length, length},
+		{length, {MaxValue + 1, one}},
+		{length, {0, []byte{1, 0}}},
+		{length, {PageBytes - 1, []byte{1, 1}}},
+		{length, {0, one}, {1, one}},
+		{length, {PageBytes, one}, {0, one}},
 	} {
 		if load(level.Bitmaps, patches...) != Invalid {
 			t.Errorf("piece %d is accepted", i)

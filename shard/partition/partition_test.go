@@ -200,7 +200,8 @@ func TestARangeOfKeysHasOneHashOnlyWithinAWholeTag(t *testing.T) {
 	tagged := partition.Range{partition.Of([]byte("a")), partition.Of([]byte("a"))}
 	for bounds, want := range map[[2]string]partition.Range{
 		{"{a}1", "{a}9"}: tagged, {"{a}", "{a~"}: tagged, {"x{a}7", "x{a~"}: tagged, {"{a}", "{a}\x00"}: tagged,
-		{"{a}", "{a~\x00"}: partition.Whole, {"{a}", ""}: partition.Whole, {"", "{a~"}: partition.Whole, {"{a}", "{b}"}: partition.Whole, {"{a", "{a~"}: partition.Whole,
+		{"{a}", "{a~\x00"}: partition.Whole, {"{a}", ""}: partition.Whole, {"", "{a~"}: partition.Whole,
+		{"{a}", "{b}"}: partition.Whole, {"{a", "{a~"}: partition.Whole,
 		{"{}", "{~"}: partition.Whole, {"a", "b"}: partition.Whole, {"", ""}: partition.Whole,
 	} {
 		if got := partition.OfKeys([]byte(bounds[0]), []byte(bounds[1])); got != want {

@@ -56,7 +56,8 @@ func TestTheTokenOfASnapshotIsBoundToItsRangeAndHolder(t *testing.T) {
 	s.succeed(s.next(1, snapshotTake).Steps...)
 	made := s.next(0, 0).Result.Cut
 	token := made.Token()
-	if c, d := cut.ParseSnapshot(token, "ann", 1); d != nil || c.ID != made.ID || c.Pins[0] != (cut.Pin{Shard: 1, Hashes: partition.Whole, Store: 11, Index: 101}) {
+	if c, d := cut.ParseSnapshot(token, "ann", 1); d != nil || c.ID != made.ID ||
+		c.Pins[0] != (cut.Pin{Shard: 1, Hashes: partition.Whole, Store: 11, Index: 101}) {
 		t.Fatalf("got %+v: %v", c, d)
 	}
 	if _, d := cut.ParseSnapshot(token, "bob", 1); d == nil {

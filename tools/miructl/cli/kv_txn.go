@@ -79,7 +79,8 @@ var txnOperands = map[string]int{
 
 func parseTxn(args []string, put func(key []byte, value string) client.Op) (txn client.Txn, err error) {
 	branch := &txn.Then
-	for n := 0; len(args) > 0; args = args[1+n:] {
+	var n int // the operands of the current word
+	for ; len(args) > 0; args = args[1+n:] {
 		word := args[0]
 		n = txnOperands[word]
 		switch {

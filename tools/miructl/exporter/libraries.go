@@ -30,7 +30,7 @@ func (w *writer) writeLibraries(ctx context.Context) error {
 	for _, source := range w.from.libraries {
 		switch err := load(ctx, string(source)).Err(); {
 		case err == nil:
-			w.Libraries++
+			w.WrittenLibraries++
 		case redis.HasErrorPrefix(err, "Library '"): // Redis has no code for "already exists".
 			w.KeptLibraries++
 		default:

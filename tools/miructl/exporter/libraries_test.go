@@ -24,9 +24,9 @@ func TestLibrariesAreExportedAndReplacedOnlyOnRequest(t *testing.T) {
 	snapshot, omitted := s.take()
 	s.equal(omitted, "")
 
-	s.equal(s.write(snapshot, false), Outcome{Libraries: 1, KeptLibraries: 1})
+	s.equal(s.write(snapshot, false), Outcome{WrittenLibraries: 1, KeptLibraries: 1})
 	s.equal([]any{s.do(s.redis, "fcall a 0"), s.do(s.redis, "fcall b 0"), s.do(s.redis, "dbsize")}, "[theirs ours 0]")
-	s.equal(s.write(snapshot, true), Outcome{Libraries: 2})
+	s.equal(s.write(snapshot, true), Outcome{WrittenLibraries: 2})
 	s.equal(s.do(s.redis, "fcall a 0"), "ours")
 
 	store(library("a", "newer"))

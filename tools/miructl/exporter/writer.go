@@ -21,9 +21,9 @@ type Outcome struct {
 	Written      int64 `json:"written"`
 	Kept         int64 `json:"kept"`
 	ExpiredSince int64 `json:"expired_since"`
-	// Libraries and KeptLibraries are like Written and Kept, for libraries of functions.
-	Libraries     int64 `json:"libraries,omitempty"`
-	KeptLibraries int64 `json:"kept_libraries,omitempty"`
+	// WrittenLibraries and KeptLibraries are like Written and Kept, for libraries of functions.
+	WrittenLibraries int64 `json:"written_libraries,omitempty"`
+	KeptLibraries    int64 `json:"kept_libraries,omitempty"`
 }
 
 // writer sends a snapshot to the target Redis in batches. Each key appears there whole or not at all. A batch has

@@ -108,7 +108,7 @@ func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy, lacksRanges
 			"a short scan no longer shows one state: read from a snapshot, or compare the range in a transaction",
 			"a watch keeps the order of changes, and whole transactions, only within a {tag}",
 			"scripts, MULTI and commands with several keys are slower, unless the keys share a {tag}",
-			"such a call writes at most 8 MiB to one shard, which also bounds the RENAME of a collection",
+			"such a call writes at most 7.75 MiB to one shard, which also bounds the RENAME of a collection",
 			"pipelines keep their order, which makes those over many keys slower; SCAN and KEYS ask every shard",
 		},
 		FullKeyGrants: []string{}, FullKeyClients: append([]string{}, status.Usage.GetFullKeyClients()...),

@@ -42,7 +42,3 @@ func (p *Planner) stringOp(key []byte, op collection.Op) Reply {
 func (req *KeyRequest) ReadsPart() bool {
 	return req.Extract != nil || collection.CodeOf(req.Request.GetGet().GetOp()).OnString()
 }
-
-func errorValue(text string) collection.Value {
-	return collection.Value{Kind: collection.KindError, Bytes: []byte(text)}
-}

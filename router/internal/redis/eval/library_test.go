@@ -208,7 +208,8 @@ func TestFunctionsReplyAsInRedis(t *testing.T) {
 		both("function", "load", source)
 	}
 	for command := range strings.SplitSeq("fcall f 1 k a; fcall_ro F 0; fcall_ro g 0; fcall none 0; fcall f x; fcall f 2 k; fcall f -1; fcall h 0; "+
-		"fcall i 0; function list libraryname L* withcode; function list x; function stats; function delete x; function flush x; function restore x; function kill x", "; ") {
+		"fcall i 0; function list libraryname L* withcode; function list x; function stats; "+
+		"function delete x; function flush x; function restore x; function kill x", "; ") {
 		both(strings.Fields(command)...)
 	}
 	payload := func(c *redistest.Conn) string {

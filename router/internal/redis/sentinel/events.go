@@ -35,7 +35,8 @@ func runSubscribe(c *conn, args [][]byte) {
 		channel := string(arg)
 		if !slices.Contains(*list, channel) {
 			if c.subscriptions() == maxSubscriptions || len(channel) > maxChannelBytes {
-				c.writer.Refuse(redislimit.Other.Errorf("ERR a Sentinel connection has at most %d subscriptions of %d bytes: use a pattern", maxSubscriptions, maxChannelBytes))
+				c.writer.Refuse(redislimit.Other.Errorf("ERR a Sentinel connection has at most %d subscriptions of %d bytes: use a pattern",
+					maxSubscriptions, maxChannelBytes))
 				return
 			}
 			*list = append(*list, channel)

@@ -12,7 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
-// The replies to commands that the reader skips.
+// TooMuchHeld is the text of [ErrTooMuchHeld] without its code.
 const TooMuchHeld = "this router's memory limit for commands and replies is reached: send or ask for less at once"
 
 // ErrTooMuchHeld is the reply to a command for which there is no memory now.
