@@ -252,7 +252,12 @@ func (e *Engine) writable() error {
 }
 
 // fail records and returns the fault of a failed write. The engine accepts no more writes afterwards.
+//
+// It also stops all flushes, because RocksDB recovers from a full disk by flushing one column family after another.
+// A commit whose sync has failed is in the write-ahead log and in no memtable. If the process ended between two of
+// those flushes, the next start would replay that commit only into the families that were not flushed.
 func (e *Engine) fail(doing string, cause error) error {
+	e.db.CancelAllBackgroundWork(false)
 	err := e.writeFault(doing, cause)
 	e.broken.CompareAndSwap(nil, &err)
 	return err

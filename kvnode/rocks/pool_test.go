@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/linxGnu/grocksdb"
+
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -272,6 +274,21 @@ func TestWritesFailAfterAFault(t *testing.T) {
 	}
 	if _, _, err := e.own.Get([]byte(formatKey)); err != nil {
 		t.Errorf("reads go on after a fault: %v", err)
+	}
+}
+
+func TestNoFamilyIsFlushedAfterAFault(t *testing.T) {
+	e, f := withSpace(t)
+	b := e.NewBatch()
+	defer b.Release()
+	b.Put(e.Spaces()[0], dataKey(1), nil)
+	check(t, e.Commit(b, false))
+	_ = e.fail("commit", errors.New("IO error: No space left on device: While fdatasync: 000004.log"))
+
+	o := grocksdb.NewDefaultFlushOptions()
+	defer o.Destroy()
+	if err := e.db.FlushCF(f.handle, o); err == nil || f.property("rocksdb.total-sst-files-size") > 0 {
+		t.Fatalf("the family was flushed: %v", err)
 	}
 }
 
