@@ -46,7 +46,7 @@ func (s leaseSetting) set(ctx context.Context, value string) ([]string, error) {
 	return []string{
 		changed,
 		"leaders use leases once all stores have confirmed the change: `miructl cluster health` names those that have not",
-		"a read can then be stale if the rates of the stores' clocks differ by more than 10%, or if a clock stops, as in a paused virtual machine",
+		"a read can then be stale if the rates of the stores' clocks differ by more than 20%, or if a clock stops, as in a paused virtual machine",
 		"after a store crashes, its shards wait about half a second longer for new leaders",
 	}, nil
 }
