@@ -52,8 +52,8 @@ func TestABackupSurvivesAClockStep(t *testing.T) {
 }
 
 func TestANewerFormatIsRefused(t *testing.T) {
-	_, err := parseManifest([]byte(`{"format": 5, "novelty": true}`))
-	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "format 5") {
+	_, err := parseManifest([]byte(`{"format": 99, "novelty": true}`))
+	if err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), "format 99") {
 		t.Error(err)
 	}
 }

@@ -17,7 +17,7 @@ func bitmapGenerator() generator {
 			"K":        keys,
 			"VALUE":    {"''", "\x00", "\xff\xff", "\x00\xf0\x01", "foobar", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\xfe", "\x00\x00\x00\x00\x00\x00\x00\x00\x00\x10"},
 			"AT":       {"0", "1", "2", "5", "9", "17", "70", "1000", "-1", "-2", "-9", "-100"},
-			"UNIT":     {"bit", "BIT", "byte"},
+			"UNIT":     {"bit", "Bit", "byte"},
 			"BIT":      {"0", "0", "0", "1", "1", "1", "2", "x"},
 			"OPERATOR": {"and", "OR", "xor", "not", "other"},
 			"FIELD":    {"get TYPE OFFSET", "SET TYPE OFFSET N", "incrby TYPE OFFSET N", "overflow sat", "overflow FAIL", "overflow wrap"},

@@ -30,16 +30,16 @@ func (s *state) step(steps int) {
 // checkTime stops a script that has used up its time (X47). Otherwise it sets the timer to the rest.
 func (s *state) checkTime() {
 	s.checksTime.Store(false)
-	limit, exceeded := s.engine.cfg.Timeout, s.engine.errTimeout
+	limit, refusal := s.engine.cfg.Timeout, s.engine.errTimeout
 	if s.req.Wide != nil && s.req.Wide() {
-		limit, exceeded = wideTimeouts*limit, s.engine.errWideTimeout
+		limit, refusal = wideTimeouts*limit, s.engine.errWideTimeout
 	}
 	used := time.Since(s.began)
 	if s.req.Pacer != nil {
 		used = s.req.Pacer.Computed() - s.computedBefore
 	}
 	if used >= limit {
-		s.stop(exceeded)
+		s.stop(refusal)
 		return
 	}
 	s.timeLimit.Reset(limit - used)
