@@ -79,7 +79,7 @@ func (g *Generator) Next() Op {
 		return op
 	case Scan:
 		op.Limit = 1 + g.rand.IntN(maxScan)
-	case Read, Update, ReadModifyWrite: // these kinds need only a key
+	case Read, Update, ReadModifyWrite, Range: // these kinds need only a key
 	}
 	op.Index = g.keys.Next(g.rand, g.pop.Size())
 	return op

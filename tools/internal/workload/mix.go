@@ -11,18 +11,20 @@ import (
 type Kind int
 
 // These are the kinds of operation. An Update writes an existing key, and an Insert writes a new key. A
-// ReadModifyWrite reads and then writes the same key, and counts as one operation.
+// ReadModifyWrite reads and then writes the same key, and counts as one operation. A Range is a transaction that
+// scans a key and its neighbours, and writes the key.
 const (
 	Read Kind = iota
 	Update
 	Insert
 	Scan
 	ReadModifyWrite
+	Range
 	Kinds int = iota
 )
 
 func (k Kind) String() string {
-	return [Kinds]string{"read", "update", "insert", "scan", "rmw"}[k]
+	return [Kinds]string{"read", "update", "insert", "scan", "rmw", "range"}[k]
 }
 
 // Mix gives the share of each kind of operation in a load. The shares add up to 1.
@@ -35,6 +37,7 @@ type Mix struct {
 var mixes = map[string]Mix{
 	"get":    {[Kinds]float64{Read: 1}, "uniform"},
 	"put":    {[Kinds]float64{Update: 1}, "uniform"},
+	"ranges": {[Kinds]float64{Range: 1}, "uniform"},
 	"ycsb-a": {[Kinds]float64{Read: 0.5, Update: 0.5}, "zipfian"},
 	"ycsb-b": {[Kinds]float64{Read: 0.95, Update: 0.05}, "zipfian"},
 	"ycsb-c": {[Kinds]float64{Read: 1}, "zipfian"},
@@ -49,7 +52,7 @@ func ParseMix(text string) (Mix, error) {
 		return m, nil
 	}
 	if !strings.Contains(text, "=") {
-		return Mix{}, fmt.Errorf("mix %q: choose get, put, ycsb-a to ycsb-f, or weights such as read=9,update=1", text)
+		return Mix{}, fmt.Errorf("mix %q: choose get, put, ranges, ycsb-a to ycsb-f, or weights such as read=9,update=1", text)
 	}
 	m, sum := Mix{Distribution: "uniform"}, 0.0
 	for part := range strings.SplitSeq(text, ",") {

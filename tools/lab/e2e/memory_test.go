@@ -38,11 +38,11 @@ func TestMemoryLimitHoldsUnderLoad(t *testing.T) {
 	}
 
 	peaks := map[*process]int64{}
-	c.loadAndWatchMemory(c.all(), peaks, duration/3)
+	reuse := "--reuse=" + c.loadAndWatchMemory(c.all(), peaks, duration/3)
 	c.stores[2].kill()
-	c.loadAndWatchMemory([]*process{c.pd, c.router, c.stores[0], c.stores[1]}, peaks, duration/3, "--skip-fill", "--seed=2")
+	c.loadAndWatchMemory([]*process{c.pd, c.router, c.stores[0], c.stores[1]}, peaks, duration/3, reuse, "--seed=2")
 	c.stores[2].start()
-	c.loadAndWatchMemory(c.all(), peaks, duration/3, "--skip-fill", "--seed=3")
+	c.loadAndWatchMemory(c.all(), peaks, duration/3, reuse, "--seed=3")
 	c.awaitHealthy()
 	for _, p := range c.all() {
 		t.Logf("%s: at most %d MiB of %v, resident and on tmpfs", p.spec.Name, peaks[p]>>20, limits[p])
@@ -79,14 +79,14 @@ func memoryTime(t *testing.T) time.Duration {
 	return duration
 }
 
-// loadAndWatchMemory raises peaks during a verified load. No request may fail.
-func (c *cluster) loadAndWatchMemory(running []*process, peaks map[*process]int64, d time.Duration, flags ...string) {
+// loadAndWatchMemory raises peaks during a verified load. No request may fail. It returns the prefix of the keys.
+func (c *cluster) loadAndWatchMemory(running []*process, peaks map[*process]int64, d time.Duration, flags ...string) string {
 	t := c.t
 	file := filepath.Join(t.TempDir(), "run.json")
 	flags = append(flags, strings.Fields(os.Getenv("E2E_MEMORY_FLAGS"))...)
 	load := exec.CommandContext(t.Context(), built(t, "miruload"), append([]string{
 		"run", "--endpoints=" + c.router.addr, "--mix=read=1,update=3", "--keys=500000", "--value-size=1024",
-		"--callers=256", "--verify", fmt.Sprint("--duration=", d), "--json=" + file,
+		"--callers=256", "--verify", "--keep", fmt.Sprint("--duration=", d), "--json=" + file,
 	}, flags...)...)
 	var out []byte
 	done := make(chan error, 1)
@@ -102,10 +102,14 @@ func (c *cluster) loadAndWatchMemory(running []*process, peaks map[*process]int6
 	}
 	err := <-done
 	t.Logf("%s", out)
-	var run struct{ Errors map[string]int64 }
+	var run struct {
+		Errors map[string]int64
+		Load   struct{ Prefix string }
+	}
 	if text, _ := os.ReadFile(file); err != nil || json.Unmarshal(text, &run) != nil || len(run.Errors) > 0 {
 		t.Errorf("the load failed: %v, %v", err, run.Errors)
 	}
+	return run.Load.Prefix
 }
 
 // heldBytes is the resident memory of a running process plus its Raft log.

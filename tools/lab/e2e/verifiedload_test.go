@@ -30,7 +30,7 @@ func (c *cluster) beginVerifiedLoadWithin(fillTime time.Duration, flags ...strin
 	l.process = &process{t: c.t, spec: proc.Spec{
 		Name: "miruload", Path: built(c.t, "miruload"), Log: filepath.Join(dir, "miruload.log"),
 		Args: []string{
-			"run", "--verify", "--endpoints=" + c.router.addr, "--json=" + l.resultFile,
+			"run", "--verify", "--keep", "--endpoints=" + c.router.addr, "--json=" + l.resultFile,
 			"--mix=read=10,update=9,scan=1", "--distribution=uniform", "--keys=200", "--callers=8", "--rate=200",
 			"--warmup=0", "--duration=1h", "--timeout=1m",
 		},

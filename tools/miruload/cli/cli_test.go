@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -49,8 +50,8 @@ func TestALoadWritesItsResultFiles(t *testing.T) {
 					t.Errorf("no %q in\n%s", part, out)
 				}
 			}
-			if r.Keys() < 50 {
-				t.Errorf("%d keys were filled", r.Keys())
+			if !strings.Contains(errOut, "deleted 50 keys") || r.Keys() > 0 {
+				t.Errorf("%d keys are left: %s", r.Keys(), errOut)
 			}
 			b, err := result.ReadFile(json)
 			if err != nil {
@@ -69,6 +70,13 @@ func TestALoadWritesItsResultFiles(t *testing.T) {
 				t.Errorf("exit code %d: %s%s", code, out, errOut)
 			}
 		})
+	}
+}
+
+func TestTheHelpLeadsWithRun(t *testing.T) {
+	_, out, _ := miruload("--help")
+	if !regexp.MustCompile(`(?s)Test your cluster:\n  run [^\n]*\n\n.*\n  clean .*own clusters:\n.*\n  bench `).MatchString(out) {
+		t.Error(out)
 	}
 }
 
@@ -98,6 +106,18 @@ func TestUsageErrorsAreExplained(t *testing.T) {
 	}{
 		{[]string{"run", "--colour"}, 2, "--colour"},
 		{[]string{"run", "extra"}, 2, "extra"},
+		{[]string{"clean", "--endpoints", r.Addr, ""}, 2, "not the prefix of a run"},
+		{[]string{"clean", "--endpoints", r.Addr, "app/"}, 2, "not the prefix of a run"},
+		{[]string{"clean", "--endpoints", r.Addr, "miruload-"}, 2, "not the prefix of a run"},
+		{short(r, "--reuse", "app/"), 2, "not the prefix of a run"},
+		{short(r, "--reuse", "miruload-5f0c91ab/", "--prefix", "app/"), 2, "leave --prefix out"},
+		{short(r, "--reuse", "miruload-5f0c91ab/"), 1, "is missing"},
+		{short(r, "--prefix", "a\nb"), 2, "control characters"},
+		{short(r, "--key-size", "4096"), 1, "room for the prefix"},
+		{short(r, "--target", "etcd", "--namespace", "shop"), 1, "only for Miruvor"},
+		{short(r, "--target", "miruvor-unary", "--mix", "ranges"), 1, "choose miruvor or etcd"},
+		{short(r, "--target", "miruvor-redis"), 1, "by default 7401"},
+		{short(r, "--target", "miruvor-http"), 1, "by default 7402"},
 		{[]string{"compare", "one.json"}, 2, "2 arg"},
 		{[]string{"compare", "/nowhere/a.json", "/nowhere/b.json"}, 1, "/nowhere/a.json"},
 		{short(r, "--mix", "fly"), 1, "ycsb-a"},

@@ -28,13 +28,29 @@ func newRoot(began *bool) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "miruload",
 		Short: "Put load on Miruvor or its peers, and measure what it costs",
+		Long: `Puts load on a cluster, and measures throughput and latency. Begin with:
+
+  miruload run --endpoints HOST:7400
+
+It writes only under a prefix of its own, and deletes its keys at the end.`,
 		PersistentPreRun: func(*cobra.Command, []string) {
 			*began = true
 		},
 	}
-	root.AddCommand(newRun(), newBench(), newCompare(), newOverview())
+	addGroup(root, &cobra.Group{ID: "load", Title: "Test your cluster:"}, newRun())
+	addGroup(root, &cobra.Group{ID: "after", Title: "After a run:"}, newClean(), newCompare())
+	own := []*cobra.Command{newBench(), newOverview()}
 	for _, declare := range studies {
-		root.AddCommand(newStudy(declare))
+		own = append(own, newStudy(declare))
 	}
+	addGroup(root, &cobra.Group{ID: "studies", Title: "Studies for Miruvor's developers, which start their own clusters:"}, own...)
 	return root
+}
+
+func addGroup(root *cobra.Command, group *cobra.Group, commands ...*cobra.Command) {
+	root.AddGroup(group)
+	for _, cmd := range commands {
+		cmd.GroupID = group.ID
+		root.AddCommand(cmd)
+	}
 }

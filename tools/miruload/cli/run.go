@@ -6,20 +6,18 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
+	"os/signal"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
-	"github.com/miruvor/miruvor/internal/net/address"
-	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/text/plural"
-	"github.com/miruvor/miruvor/tools/internal/login"
+	"github.com/miruvor/miruvor/tools/internal/proc"
 	"github.com/miruvor/miruvor/tools/internal/usage"
-	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/load"
 	"github.com/miruvor/miruvor/tools/miruload/report"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -27,19 +25,20 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
+const maxConnections = 1024
+
 type runFlags struct {
-	target      string
-	endpoints   []string
+	connectFlags
 	connections int
 	wait        int
-	tls         tlsconfig.Files
-	login       login.Source
 
 	load     load.Config
+	parent   string // the flag --prefix
+	reuse    string
+	keep     bool
 	skipFill bool
 
 	serverPIDs []int
-	readyFile  string
 	json, html string
 }
 
@@ -47,17 +46,21 @@ func newRun() *cobra.Command {
 	var f runFlags
 	cmd := &cobra.Command{
 		Use:   "run",
-		Short: "Run one workload against one target",
-		Long: `Fills the store with keys, lets the load run for a while, and measures.
+		Short: "Put load on a cluster, and measure throughput and latency",
+		Long: `Writes keys, lets the load run for a while, measures, and deletes the keys.
+
+Each run has a new prefix, such as miruload-5f0c91ab/, which it prints first. It
+reads, writes and deletes no other keys. After Ctrl-C it reports what it has
+measured so far, and deletes its keys too.
 
 Without --rate it is a closed loop: each caller sends its next operation when
 the last was answered. With --rate operations are due at a constant rate, and
-latency counts from when they were due.
-
-An interrupted run reports what it has measured and verified so far.`,
+latency counts from when they were due.`,
 		Example: `  miruload run --endpoints localhost:7400 --mix put --callers 256
-  miruload run --ready-file ready.json --mix ycsb-b --rate 20000 --callers 1000 --verify`,
-		Args: cobra.MatchAll(cobra.NoArgs, f.checkEndpoints),
+  miruload run --tls-ca ca.pem --token-file load.token --mix ycsb-b --rate 2000 --verify
+  miruload run --keys 10000000 --keep
+  miruload run --keys 10000000 --reuse miruload-5f0c91ab/`,
+		Args: cobra.MatchAll(cobra.NoArgs, f.checkEndpoints, f.choosePrefix),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return f.run(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
@@ -68,22 +71,21 @@ An interrupted run reports what it has measured and verified so far.`,
 
 func (f *runFlags) add(s *pflag.FlagSet) {
 	c := &f.load
-	s.StringVar(&f.target, "target", "miruvor", "system under test: "+strings.Join(target.Names(), ", "))
-	s.StringSliceVar(&f.endpoints, "endpoints", nil, "comma-separated server `addresses` (default those of --ready-file, else localhost:7400)")
+	f.connectFlags.add(s)
 	s.IntVar(&f.connections, "connections", 1, "client connections, shared by the callers evenly")
 	s.IntVar(&f.wait, "wait", 0, "with redis: `replicas` that each write waits for")
-	f.login.AddFlags(s)
-	s.StringVar(&f.tls.CA, "tls-ca", "", "PEM `file` of the authority that signed the servers' certificates")
-	s.StringVar(&f.tls.Cert, "tls-cert", "", "PEM `file` of this client's certificate")
-	s.StringVar(&f.tls.Key, "tls-key", "", "PEM `file` of its key")
 
-	s.StringVar(&c.Mix, "mix", "get", "get, put, ycsb-a to ycsb-f, or `weights` such as read=9,update=1 (read, update, insert, scan, rmw)")
+	s.StringVar(&f.parent, "prefix", "", "`text` to put before the run's own prefix, such as app/ for a user who may write only there")
+	s.BoolVar(&f.keep, "keep", false, "do not delete the keys at the end; miruload clean deletes them later")
+	s.StringVar(&f.reuse, "reuse", "", "use the keys that a run with --keep has left under this `prefix`, and keep them")
+
+	s.StringVar(&c.Mix, "mix", "get", "get, put, ranges, ycsb-a to ycsb-f, or `weights` such as read=9,update=1 (read, update, insert, scan, rmw, range)")
 	s.StringVar(&c.Distribution, "distribution", "", "which keys: uniform, zipfian or latest (default that of the mix)")
 	s.Uint64Var(&c.Keys, "keys", 100_000, "number of keys to preload")
-	s.IntVar(&c.KeyBytes, "key-size", 16, "`bytes` of a key")
+	s.IntVar(&c.KeyBytes, "key-size", 16, "`bytes` of a key, without the prefix")
 	s.IntVar(&c.ValueBytes, "value-size", 100, "`bytes` of a value")
 	s.Uint64Var(&c.Seed, "seed", 1, "random seed for keys and operations")
-	s.BoolVar(&f.skipFill, "skip-fill", false, "do not write the keys first: they are there from an earlier run")
+	s.BoolVar(&f.skipFill, "skip-fill", false, "do not write the keys first; for those of an earlier run, see --reuse")
 
 	s.IntVar(&c.Callers, "callers", 64, "number of concurrent callers")
 	s.Float64Var(&c.Rate, "rate", 0, "`operations` due per second; 0 is a closed loop")
@@ -94,22 +96,26 @@ func (f *runFlags) add(s *pflag.FlagSet) {
 	s.BoolVar(&c.Verify, "verify", false, "check every read against what was acknowledged")
 
 	s.IntSliceVar(&f.serverPIDs, "server-pids", nil, "process `ids` of all servers, whose CPU time is measured")
-	s.StringVar(&f.readyFile, "ready-file", "", "ready `file` of miructl playground: its routers and the process ids of its servers")
 	s.StringVar(&f.json, "json", "", "write the result to this `file`")
 	s.StringVar(&f.html, "html", "", "write a report with plots to this `file`")
 }
 
+// choosePrefix decides where the keys are.
+func (f *runFlags) choosePrefix(*cobra.Command, []string) (err error) {
+	switch {
+	case f.reuse == "":
+		f.load.Prefix, err = load.NewPrefix(f.parent)
+	case f.parent != "":
+		err = errors.New("--reuse takes the whole prefix: leave --prefix out")
+	default:
+		f.load.Prefix, err = load.ParsePrefix(f.reuse)
+		f.keep = true // This run has not written the keys, and another run may be using them.
+	}
+	return err
+}
+
 func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
-	if err := f.findServers(); err != nil {
-		return err
-	}
-	if f.load.Warmup == 0 {
-		// --warmup=0 asks for no warm-up. Pass that on as -1, because load.Config would treat 0 as "use the default".
-		f.load.Warmup = -1
-	}
-	f.load.Target = f.target
-	f.load.Progress = progress(errOut)
-	if err := f.load.WithDefaults().Validate(); err != nil {
+	if err := f.configure(errOut); err != nil {
 		return err
 	}
 	defer func() {
@@ -117,34 +123,109 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 			_ = kv.Close() // An error from Close does not matter, because all requests have ended.
 		}
 	}()
-	if err := f.connect(ctx); err != nil {
+	var err error
+	f.load.Connections, err = f.connect(ctx, f.connections, target.Options{
+		Prefix: f.load.Prefix, WaitReplicas: f.wait, Callers: (f.load.Callers + f.connections - 1) / f.connections,
+	})
+	if err != nil {
 		return err
 	}
-	r, err := f.measure(ctx, errOut)
+	l, err := load.New(f.load)
+	if err != nil {
+		return err
+	}
+	ctx, stop := outliveTerminal(ctx)
+	defer stop()
+	if f.reuse != "" {
+		if err := l.CheckFilled(ctx); err != nil {
+			return fmt.Errorf("--reuse: %w", err)
+		}
+	}
+	fmt.Fprintf(errOut, "the keys of this run are under %s\n", f.load.Prefix)
+	err = f.measure(ctx, l, out, errOut)
+	return errors.Join(err, f.cleanUp(context.WithoutCancel(ctx), l, errOut))
+}
+
+// configure completes the load's configuration from the flags, and validates it.
+func (f *runFlags) configure(errOut io.Writer) (err error) {
+	if f.readyFile != "" && len(f.serverPIDs) > 0 {
+		return errors.New("--ready-file names the servers' process ids: leave --server-pids out")
+	}
+	if f.connections < 1 || f.connections > maxConnections {
+		return fmt.Errorf("--connections %d: choose 1 to %d", f.connections, maxConnections)
+	}
+	if f.load.Servers, err = f.findServers(); err != nil {
+		return err
+	}
+	for _, pid := range f.serverPIDs {
+		p, err := usage.Named(pid)
+		if err != nil {
+			return fmt.Errorf("--server-pids: %w", err)
+		}
+		f.load.Servers = append(f.load.Servers, p)
+	}
+	if f.load.Warmup == 0 {
+		// --warmup=0 asks for no warm-up. Pass that on as -1, because load.Config would treat 0 as "use the default".
+		f.load.Warmup = -1
+	}
+	f.load.Target = f.target
+	f.load.Progress = progress(errOut)
+	f.load.Filled = filling(errOut, f.load.Keys)
+	return f.load.WithDefaults().Validate()
+}
+
+// outliveTerminal keeps the program alive for its clean-up when its output goes away. A closed terminal then cancels
+// the returned context. A write to a closed pipe only fails, as it does when Ctrl-C has also ended "tee".
+func outliveTerminal(ctx context.Context) (_ context.Context, stop func()) {
+	pipes := make(chan os.Signal, 1)
+	signal.Notify(pipes, syscall.SIGPIPE)
+	cancel := func() {}
+	if !signal.Ignored(syscall.SIGHUP) { // Under nohup, the run goes on.
+		ctx, cancel = signal.NotifyContext(ctx, syscall.SIGHUP)
+	}
+	return ctx, func() {
+		cancel()
+		signal.Stop(pipes)
+	}
+}
+
+// measure writes the keys, runs the load, and reports the result.
+func (f *runFlags) measure(ctx context.Context, l *load.Load, out, errOut io.Writer) error {
+	switch {
+	case f.reuse != "":
+	case f.skipFill:
+		fmt.Fprintln(errOut, "warning: with --skip-fill the run begins without keys; to read those of an earlier run, give it --keep, and this one --reuse")
+	default:
+		begin := time.Now()
+		if err := l.Fill(ctx); err != nil {
+			return err
+		}
+		fmt.Fprintf(errOut, "filled with %s in %v\n", plural.Of(f.load.Keys, "key"), time.Since(begin).Round(time.Millisecond))
+	}
+	r, err := l.Run(ctx)
 	if r == nil {
 		return err
 	}
 	report.Run(out, r)
-	return errors.Join(f.keep(r), err)
+	return errors.Join(f.save(r), err)
 }
 
-func (f *runFlags) measure(ctx context.Context, errOut io.Writer) (*result.Run, error) {
-	f.load.Filled = filling(errOut, f.load.Keys)
-	l, err := load.New(f.load)
-	if err != nil {
-		return nil, err
+// cleanUp deletes the keys of the run, or says how to use and delete them later.
+func (f *runFlags) cleanUp(ctx context.Context, l *load.Load, errOut io.Writer) error {
+	prefix := f.load.Prefix
+	kv, canClean := f.load.Connections[0].(target.Cleaner)
+	switch {
+	case !canClean:
+		fmt.Fprintf(errOut, "the keys stay under %s, because miruload cannot delete keys of %s\n", prefix, f.target)
+		return nil
+	case f.keep:
+		fmt.Fprintf(errOut, "the keys stay: use them with --reuse %s, and delete them with: %s\n", proc.Quote(prefix), f.cleanCommand(prefix))
+		return nil
 	}
-	if !f.skipFill {
-		begin := time.Now()
-		if err := l.Fill(ctx); err != nil {
-			return nil, err
-		}
-		fmt.Fprintf(errOut, "filled with %s in %v\n", plural.Of(f.load.Keys, "key"), time.Since(begin).Round(time.Millisecond))
-	}
-	return l.Run(ctx)
+	return f.clean(ctx, kv, prefix, l.Settled(), errOut)
 }
 
-func (f *runFlags) keep(r *result.Run) error {
+func (f *runFlags) save(r *result.Run) error {
 	if f.json != "" {
 		if err := result.WriteFile(f.json, r); err != nil {
 			return err
@@ -157,81 +238,6 @@ func (f *runFlags) keep(r *result.Run) error {
 	}
 	if r.Verify != nil && r.Verify.Wrong > 0 {
 		return runner.CheckError{Err: fmt.Errorf("%s wrong, of %d", plural.Choose(r.Verify.Wrong, "read was", "reads were"), r.Verify.Reads)}
-	}
-	return nil
-}
-
-// checkEndpoints rejects addresses that the client for --target can never use.
-func (f *runFlags) checkEndpoints(cmd *cobra.Command, _ []string) (err error) {
-	f.endpoints, err = address.Usable(target.AddressForm(f.target), "--endpoints", f.endpoints, func(err error) {
-		cmd.PrintErrln("miruload: ignoring", err)
-	})
-	return err
-}
-
-// findServers determines the servers' addresses and process IDs, from --ready-file or from the other flags.
-func (f *runFlags) findServers() error {
-	if f.readyFile != "" {
-		if len(f.serverPIDs) > 0 {
-			return errors.New("--ready-file names the servers' process ids: leave --server-pids out")
-		}
-		ready, err := cluster.ReadReady(f.readyFile)
-		if err != nil {
-			return err
-		}
-		f.load.Servers = ready.Processes()
-		if len(f.endpoints) == 0 {
-			f.endpoints = ready.Endpoints(f.target)
-		}
-		if len(f.endpoints) == 0 {
-			return fmt.Errorf("%s: no router there serves %s", f.readyFile, f.target)
-		}
-	}
-	for _, pid := range f.serverPIDs {
-		p, err := usage.Named(pid)
-		if err != nil {
-			return fmt.Errorf("--server-pids: %w", err)
-		}
-		f.load.Servers = append(f.load.Servers, p)
-	}
-	if len(f.endpoints) == 0 {
-		f.endpoints = []string{"localhost:7400"}
-	}
-	return nil
-}
-
-const (
-	maxConnections = 1024
-	connectTimeout = 10 * time.Second
-)
-
-func (f *runFlags) connect(ctx context.Context) error {
-	if f.connections < 1 || f.connections > maxConnections {
-		return fmt.Errorf("--connections %d: choose 1 to %d", f.connections, maxConnections)
-	}
-	creds, err := f.tls.Client()
-	if err != nil {
-		return err
-	}
-	config, err := f.tls.ClientConfig()
-	if err != nil {
-		return err
-	}
-	user, err := login.Find(ctx, f.login, login.Source{}, login.Prompt{In: os.Stdin, Out: os.Stderr})
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
-	defer cancel()
-	for range f.connections {
-		kv, err := target.Open(ctx, f.target, target.Options{
-			Endpoints: f.endpoints, Credentials: creds, TLS: config, Login: user.Credentials, WaitReplicas: f.wait,
-			Callers: (f.load.Callers + f.connections - 1) / f.connections,
-		})
-		if err != nil {
-			return err
-		}
-		f.load.Connections = append(f.load.Connections, kv)
 	}
 	return nil
 }

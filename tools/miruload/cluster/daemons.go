@@ -117,6 +117,9 @@ func (s *starter) startDriver(ctx context.Context) error {
 	if s.LogOnDisk {
 		driver.RaftLog = "disk"
 	}
+	if err := s.checkUnused(ctx, driver.Addr); err != nil {
+		return err
+	}
 	s.cluster.pds = []string{driver.Addr}
 	return s.start(h, "pd", "pd", nil, slices.Concat(driver.Args(), s.commonFlags("pd"), s.PDFlags))
 }
@@ -289,6 +292,9 @@ func (s *starter) startRouter(ctx context.Context, n int) (Router, error) {
 		return Router{}, err
 	}
 	d, r := s.cluster.planRouter(&s.planner)
+	if err := s.checkUnused(ctx, r.GRPC, r.Redis); err != nil {
+		return Router{}, err
+	}
 	args := slices.Concat(d.Args(), s.commonFlags("router"), s.RouterFlags)
 	return r, s.start(h, "router", fmt.Sprint("router-", n+1), nil, args)
 }

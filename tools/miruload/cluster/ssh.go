@@ -95,3 +95,19 @@ func (s SSH) prepare(ctx context.Context, h *host) (description string, _ error)
 	}
 	return fmt.Sprintf("%s (%s)", h.name, strings.ReplaceAll(text, "\n", "; ")), nil
 }
+
+// checkUnused fails if a server already listens at an address of a remote machine, whose ports are fixed. miruload
+// would take that server for its own daemon, and then add its stores or its keys to another cluster.
+func (s *starter) checkUnused(ctx context.Context, addrs ...string) error {
+	if !s.Remote() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, commandTimeout)
+	defer cancel()
+	for _, addr := range addrs {
+		if listening(ctx, addr) == nil {
+			return fmt.Errorf("a server already listens at %s: choose another --port-base", addr)
+		}
+	}
+	return nil
+}

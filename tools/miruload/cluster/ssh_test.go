@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -98,6 +99,19 @@ func TestAFailedStartOverSSHIsExplainedAndLeavesNothing(t *testing.T) {
 		if _, err := os.Stat(path); err == nil {
 			t.Errorf("%s still exists", path)
 		}
+	}
+}
+
+func TestAServerAtTheFirstPortIsLeftAlone(t *testing.T) {
+	other, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	l := mockMachine(t, "127.0.0.1")
+	l.SSH.PortBase = other.Addr().(*net.TCPAddr).Port
+	if text := failToStart(t, l); !strings.Contains(text, "already listens at "+other.Addr().String()) {
+		t.Error(text)
 	}
 }
 

@@ -26,15 +26,17 @@ type caller struct {
 // shared is the state that is common to all goroutines of a load generator.
 type shared struct {
 	config     Config
-	keys       workload.Keys
+	keys       layout
 	population *workload.Population
 	schedule   schedule
 	recorder   *recorder
 	ledger     *ledger // checks each read against the earlier writes; nil without Config.Verify
 	run        uint64
+	late       lateWrites
 }
 
-func (c *caller) work(ctx context.Context) {
+// work begins operations until ctx or the schedule ends. It sends them with the context "calls".
+func (c *caller) work(ctx, calls context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
@@ -47,7 +49,7 @@ func (c *caller) work(ctx context.Context) {
 			c.unsent(op, due)
 			continue
 		}
-		err := c.do(ctx, op)
+		err := c.do(calls, op)
 		if ctx.Err() != nil {
 			return
 		}
@@ -65,13 +67,15 @@ func (c *caller) do(ctx context.Context, op workload.Op) error {
 	c.missing = false
 	// Build the key in a newly allocated buffer. Reusing a buffer would be unsafe: after a timeout, the client
 	// library may still be reading the previous key.
-	key := c.shared.keys.Key(op.Index)
+	key := c.shared.keys.key(op.Index)
 	switch op.Kind {
 	case workload.Read:
 		return c.read(ctx, op.Index, key)
 	case workload.Scan:
 		_, err := c.kv.Scan(ctx, key, op.Limit)
 		return err
+	case workload.Range:
+		return c.write(ctx, op.Index, func(value []byte) error { return c.scanAndPut(ctx, op.Index, key, value) })
 	case workload.ReadModifyWrite:
 		if err := c.read(ctx, op.Index, key); err != nil {
 			return err
@@ -80,7 +84,7 @@ func (c *caller) do(ctx context.Context, op workload.Op) error {
 		defer c.shared.population.Inserted(op.Index)
 	case workload.Update: // An update needs no extra step before the call of c.write below.
 	}
-	return c.write(ctx, op.Index, key)
+	return c.write(ctx, op.Index, func(value []byte) error { return c.kv.Put(ctx, key, value) })
 }
 
 func (c *caller) read(ctx context.Context, index uint64, key []byte) error {
@@ -100,15 +104,40 @@ func (c *caller) read(ctx context.Context, index uint64, key []byte) error {
 	return nil
 }
 
-func (c *caller) write(ctx context.Context, index uint64, key []byte) error {
+// scanAndPut runs a transaction that reads the range of a key, and writes the key. With Config.Verify, it checks each
+// key of the range like a single read.
+func (c *caller) scanAndPut(ctx context.Context, index uint64, key, value []byte) error {
+	l, first := c.shared.ledger, index-index%target.KeysPerRange
+	var before []readStart
+	for n := uint64(0); l != nil && n < target.KeysPerRange; n++ {
+		before = append(before, l.beginRead(first+n))
+	}
+	read, err := c.kv.(target.Ranger).ScanAndPut(ctx, c.shared.keys.rangeOf(index), key, value)
+	if err != nil {
+		return err
+	}
+	_, found := read[string(key)]
+	c.missing = !found
+	for n, start := range before {
+		got, found := read[string(c.shared.keys.key(first+uint64(n)))]
+		l.endRead(first+uint64(n), start, got, found)
+	}
+	return nil
+}
+
+// write makes the next value of a key, passes it to "put", and records the outcome.
+func (c *caller) write(ctx context.Context, index uint64, put func(value []byte) error) error {
 	l, size := c.shared.ledger, c.shared.config.ValueBytes
 	if l == nil {
 		c.written++
 		s := stamp{c.shared.run, index, c.written<<16 | uint64(c.number)}
-		return c.kv.Put(ctx, key, s.value(size))
+		err := put(s.value(size))
+		c.shared.late.note(ctx, c.kv, err)
+		return err
 	}
 	s := l.beginWrite(index)
-	err := c.kv.Put(ctx, key, s.value(size))
+	err := put(s.value(size))
+	c.shared.late.note(ctx, c.kv, err)
 	switch {
 	case err == nil:
 		l.endWrite(s, acknowledged)

@@ -22,8 +22,8 @@ type Config struct {
 	// Servers are the processes whose CPU time is measured. The list may be empty.
 	Servers []usage.Process
 
-	// Mix is the mix of operations: "get", "put", "ycsb-a" to "ycsb-f", or weights such as "read=9,update=1". The
-	// default is "get".
+	// Mix is the mix of operations: "get", "put", "ranges", "ycsb-a" to "ycsb-f", or weights such as
+	// "read=9,update=1". The default is "get".
 	Mix string
 	// Distribution says how each operation picks its key:
 	//   - "uniform": all keys are equally likely.
@@ -34,7 +34,9 @@ type Config struct {
 	Distribution string
 	// Keys is the number of keys that exist before the load begins. Default 100,000.
 	Keys uint64
-	// KeyBytes is the size of a key. Default 16.
+	// Prefix comes before each key. A load on a cluster that others use needs one from [NewPrefix].
+	Prefix string
+	// KeyBytes is the size of a key, without the prefix and the tag of its range. Default 16.
 	KeyBytes int
 	// OrderedKeys generates the keys so that key number n sorts before key number n+1. Load.Fill then writes in key
 	// order, which causes few compactions.
@@ -108,6 +110,8 @@ func (c Config) Validate() error {
 		return err
 	}
 	switch {
+	case c.Prefix != "" && len(c.Prefix)+c.KeyBytes > command.MaxKey:
+		return fmt.Errorf("key size %d: choose at most %d bytes, to leave room for the prefix", c.KeyBytes, command.MaxKey-len(c.Prefix))
 	case c.Callers < 1 || c.Callers > maxCallers:
 		return fmt.Errorf("%d callers: choose 1 to %d", c.Callers, maxCallers)
 	case c.ValueBytes < 1 || c.ValueBytes > command.MaxValue:
@@ -141,7 +145,7 @@ func (c Config) describe() result.Load {
 	return result.Load{
 		Target: c.Target, Mix: c.Mix, Distribution: c.Distribution,
 		Callers: c.Callers, Connections: len(c.Connections), Rate: c.Rate,
-		Keys: c.Keys, KeyBytes: c.KeyBytes, ValueBytes: c.ValueBytes,
+		Prefix: c.Prefix, Keys: c.Keys, KeyBytes: c.KeyBytes, ValueBytes: c.ValueBytes,
 		WarmupSecs: c.Warmup.Seconds(), Seed: c.Seed,
 	}
 }

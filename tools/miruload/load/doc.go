@@ -3,6 +3,7 @@
 //	Config     what to do
 //	Fill       write the keys that are to be there
 //	Run        callers, a warm-up, a measured window
+//	Clean      delete the keys under a prefix from NewPrefix
 //	schedule   when the next operation is due: closed or open loop
 //	recorder   latencies and errors, striped, taken once per interval
 //	ledger     what was acknowledged, to check every read against

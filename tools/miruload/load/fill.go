@@ -37,6 +37,8 @@ func Preload(ctx context.Context, c Config) error {
 func (l *Load) Fill(ctx context.Context) error {
 	var next atomic.Uint64
 	group, ctx := errgroup.WithContext(ctx)
+	calls, abandon := withGrace(ctx)
+	defer abandon()
 	for n := range min(l.config.Callers, int(min(l.config.Keys, maxCallers))) {
 		kv := l.config.Connections[n%len(l.config.Connections)]
 		group.Go(func() error {
@@ -46,7 +48,7 @@ func (l *Load) Fill(ctx context.Context) error {
 				if first >= l.config.Keys {
 					return nil
 				}
-				if err := l.fill(ctx, kv, first, min(first+batch, l.config.Keys)); err != nil {
+				if err := l.fill(ctx, calls, kv, first, min(first+batch, l.config.Keys)); err != nil {
 					return fmt.Errorf("fill the store with keys: %w", err)
 				}
 			}
@@ -68,8 +70,9 @@ func batchOf(kv target.KV) int {
 	return 1
 }
 
-// fill writes the keys with the indexes in [first, end).
-func (l *Load) fill(ctx context.Context, kv target.KV, first, end uint64) error {
+// fill writes the keys with the indexes in [first, end). It sends its requests with the context "calls", and begins
+// no further attempt once ctx has ended.
+func (l *Load) fill(ctx, calls context.Context, kv target.KV, first, end uint64) error {
 	var keys, values [][]byte
 	var stamps []stamp
 	for index := first; index < end; index++ {
@@ -78,10 +81,10 @@ func (l *Load) fill(ctx context.Context, kv target.KV, first, end uint64) error 
 			s = l.shared.ledger.beginWrite(index)
 		}
 		stamps = append(stamps, s)
-		keys = append(keys, l.shared.keys.Key(index))
+		keys = append(keys, l.shared.keys.key(index))
 		values = append(values, s.value(l.config.ValueBytes))
 	}
-	attempts, err := l.insist(ctx, kv, keys, values)
+	attempts, err := l.insist(ctx, calls, kv, keys, values)
 	if err == nil {
 		l.config.Filled(len(keys))
 	}
@@ -101,26 +104,45 @@ func (l *Load) fill(ctx context.Context, kv target.KV, first, end uint64) error 
 	return err
 }
 
-func (l *Load) insist(ctx context.Context, kv target.KV, keys, values [][]byte) (attempts int, err error) {
+func (l *Load) insist(ctx, calls context.Context, kv target.KV, keys, values [][]byte) (attempts int, err error) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for attempts < fillAttempts {
 		attempts++
-		if err = l.put(ctx, kv, keys, values); err == nil {
+		if err = l.put(calls, kv, keys, values); err == nil {
 			return attempts, nil
 		}
-		if !wait(ctx, timer, time.Duration(attempts)*fillPause) {
+		if kv.Explain(err).Denied || !wait(ctx, timer, time.Duration(attempts)*fillPause) {
 			return attempts, err
 		}
 	}
 	return attempts, fmt.Errorf("%d attempts failed, the last: %w", fillAttempts, err)
 }
 
-func (l *Load) put(ctx context.Context, kv target.KV, keys, values [][]byte) error {
+func (l *Load) put(ctx context.Context, kv target.KV, keys, values [][]byte) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, l.config.Timeout)
 	defer cancel()
 	if f, ok := kv.(target.Filler); ok {
-		return f.Fill(ctx, keys, values)
+		err = f.Fill(ctx, keys, values)
+	} else {
+		err = kv.Put(ctx, keys[0], values[0])
 	}
-	return kv.Put(ctx, keys[0], values[0])
+	l.shared.late.note(ctx, kv, err)
+	return err
+}
+
+// CheckFilled fails unless an earlier Fill has written the keys of this load. It reads the first and the last.
+func (l *Load) CheckFilled(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, l.config.Timeout)
+	defer cancel()
+	for _, index := range []uint64{0, l.config.Keys - 1} {
+		switch _, found, err := l.config.Connections[0].Get(ctx, l.Key(index)); {
+		case err != nil:
+			return err
+		case !found:
+			return fmt.Errorf("the key %s is missing: give the namespace, --keys and --key-size of the run that kept the keys; "+
+				"a mix with ranges needs the keys of such a mix, and other mixes cannot use those", l.Key(index))
+		}
+	}
+	return nil
 }

@@ -3,12 +3,14 @@ package load
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/miruvor/miruvor/tools/internal/workload"
 	"github.com/miruvor/miruvor/tools/miruload/result"
+	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
 // Load sends a workload to the system under test. Call Fill if the keys do not exist yet, and then Run. Calls of Run
@@ -45,11 +47,16 @@ func New(c Config) (*Load, error) {
 	if l.distribution, err = workload.NewDistribution(c.Distribution, c.Keys); err != nil {
 		return nil, err
 	}
-	if l.shared.keys, err = c.keys(); err != nil {
+	names, err := c.keys()
+	if err != nil {
 		return nil, err
 	}
 	if c.OrderedKeys {
-		l.shared.keys = l.shared.keys.Ordered()
+		names = names.Ordered()
+	}
+	l.shared.keys = layout{prefix: c.Prefix, names: names, size: c.KeyBytes, ranges: l.mix.Share[workload.Range] > 0}
+	if _, ok := c.Connections[0].(target.Ranger); l.shared.keys.ranges && !ok {
+		return nil, fmt.Errorf("target %s runs no transactions over ranges: choose miruvor or etcd, or another mix", c.Target)
 	}
 	if c.Verify {
 		l.shared.ledger = newLedger(l.shared.run, c.ValueBytes)
@@ -58,7 +65,7 @@ func New(c Config) (*Load, error) {
 }
 
 // Key returns the key with the given index.
-func (l *Load) Key(index uint64) []byte { return l.shared.keys.Key(index) }
+func (l *Load) Key(index uint64) []byte { return l.shared.keys.key(index) }
 
 // Judge verifies a value that was read outside this Load, for example from a copy of the cluster's data. "index"
 // identifies the key, and the value is checked against what the Load has written. Call Judge after the last Run, and
@@ -85,6 +92,8 @@ func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	calls, abandon := withGrace(ctx)
+	defer abandon()
 	var callers sync.WaitGroup
 	for n := range l.config.Callers {
 		c := &caller{
@@ -94,7 +103,7 @@ func (l *Load) Run(ctx context.Context) (*result.Run, error) {
 			shared: l.shared,
 		}
 		l.callers++
-		callers.Go(func() { c.work(ctx) })
+		callers.Go(func() { c.work(ctx, calls) })
 	}
 	m := &measurement{load: l, window: w}
 	err := m.watch(ctx)

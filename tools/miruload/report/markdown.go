@@ -31,7 +31,7 @@ var method = []string{
 	"**Miruvor** is `miructl playground`: a placement driver, three stores, a router through which all requests go, 16 shards. " +
 		"The router's CPU time and the placement driver's are counted. " +
 		"A put is answered when a majority has it in memory that outlives the process, and the leader has synced it; a get is linearizable.",
-	"**etcd** is three servers of the version that Miruvor embeds, default settings, so a put is answered when a majority has it on disk; " +
+	"**etcd** is three servers with default settings, so a put is answered when a majority has it on disk; " +
 		"gets are linearizable. Clients know all three, as they usually do; a follower passes puts on to the leader. " +
 		"*Leader alone*: clients connect only to the leader, which is the cheapest way to use etcd until the leader changes.",
 	"**Redis** is a master and two replicas with an append-only file; a put is SET and WAIT 1 in one round trip. " +

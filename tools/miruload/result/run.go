@@ -64,6 +64,7 @@ type Load struct {
 	// Rate is the fixed number of operations per second. Zero means as fast as the system answers.
 	Rate       float64 `json:"rate,omitempty"`
 	Keys       uint64  `json:"keys"`
+	Prefix     string  `json:"prefix,omitempty"` // Only miruload run puts a prefix before its keys.
 	KeyBytes   int     `json:"key_bytes"`
 	ValueBytes int     `json:"value_bytes"`
 	WarmupSecs float64 `json:"warmup_seconds"`

@@ -11,21 +11,24 @@ import (
 )
 
 // etcd is a KV that uses etcd's own Go client. Reads are linearizable, which is the default of both etcd and Miruvor.
-type etcd struct{ client *clientv3.Client }
+type etcd struct {
+	client *clientv3.Client
+	end    string // where scans end; a zero byte stands for the end of all keys
+}
 
 // etcdBatch is the most operations that etcd allows in one transaction by default.
 const etcdBatch = 128
 
 func openEtcd(ctx context.Context, o Options) (KV, error) {
-	c, err := clientv3.New(clientv3.Config{Endpoints: o.Endpoints, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
+	c, err := clientv3.New(clientv3.Config{Endpoints: o.Endpoints, TLS: o.TLS, DialTimeout: 5 * time.Second, Logger: zap.NewNop()})
 	if err != nil {
 		return nil, err
 	}
-	if _, err := c.Get(ctx, "miruload"); err != nil {
+	if _, err := c.Get(ctx, string(o.probeKey())); err != nil {
 		c.Close()
 		return nil, err
 	}
-	return etcd{c}, nil
+	return etcd{c, clientv3.GetPrefixRangeEnd(o.Prefix)}, nil
 }
 
 func (e etcd) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -42,7 +45,7 @@ func (e etcd) Put(ctx context.Context, key, value []byte) error {
 }
 
 func (e etcd) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
-	answer, err := e.client.Get(ctx, string(start), clientv3.WithFromKey(), clientv3.WithLimit(int64(limit)))
+	answer, err := e.client.Get(ctx, string(start), clientv3.WithRange(e.end), clientv3.WithLimit(int64(limit)))
 	if err != nil {
 		return 0, err
 	}

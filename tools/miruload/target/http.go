@@ -18,10 +18,13 @@ import (
 
 // httpKV uses a router's HTTP API, with keep-alive connections.
 type httpKV struct {
-	client  *http.Client
-	kv      string // the URL prefix of all keys
-	scanURL string
-	scans   *scanMode
+	client    *http.Client
+	kv        string // the URL prefix of all keys
+	scanURL   string
+	batchURL  string
+	end       string // where scans end
+	namespace string
+	scans     *scanMode
 	// authorization is the value of the Authorization header, or empty.
 	authorization string
 }
@@ -41,8 +44,10 @@ func openHTTP(ctx context.Context, o Options) (KV, error) {
 			DisableCompression: true, TLSClientConfig: o.TLS,
 		}},
 		kv: base + "/v1/kv/", scanURL: base + "/v1/scan", scans: new(scanMode), authorization: o.Login.Header(),
+		batchURL: base + "/v1/batch", end: string(prefixEnd(o.Prefix)), namespace: o.Namespace,
 	}
-	if _, _, err := h.Get(ctx, []byte("miruload")); err != nil {
+	if _, _, err := h.Get(ctx, o.probeKey()); err != nil {
+		h.Close()
 		return nil, err
 	}
 	return h, nil
@@ -84,6 +89,9 @@ func (h httpKV) Scan(ctx context.Context, start []byte, limit int) (int, error) 
 // scan runs one scan over HTTP, and counts the records. It asks for NDJSON, which has one line per record.
 func (h httpKV) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
 	ask := url.Values{"start": {string(start)}, "limit": {strconv.Itoa(limit)}}
+	if h.end != "" {
+		ask.Set("end", h.end)
+	}
 	if withTypes {
 		ask.Set("with_types", "true")
 	}
@@ -134,6 +142,11 @@ func (h httpKV) do(r *http.Request) (*http.Response, error) {
 	if h.authorization != "" {
 		r.Header.Set("Authorization", h.authorization)
 	}
+	if h.namespace != "" {
+		query := r.URL.Query()
+		query.Set("namespace", h.namespace)
+		r.URL.RawQuery = query.Encode()
+	}
 	return h.client.Do(r)
 }
 
@@ -167,7 +180,9 @@ type httpFailure struct {
 	body   []byte
 }
 
-func (f httpFailure) Error() string { return fmt.Sprintf("status %d: %s", f.status, f.body) }
+func (f httpFailure) Error() string {
+	return fmt.Sprintf("status %d: %s", f.status, bytes.TrimSpace(f.body))
+}
 
 func (h httpKV) Explain(err error) Failure {
 	var f httpFailure
@@ -188,6 +203,7 @@ func (h httpKV) Explain(err error) Failure {
 		Refused:   said.Error.Kind == kvpb.Kind_KIND_REFUSED.Word(),
 		Reason:    said.Error.Kind + " " + said.Error.Reason,
 		WrongType: said.Error.WrongType,
+		Denied:    denied(err),
 	}
 }
 

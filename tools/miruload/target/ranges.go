@@ -8,6 +8,9 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
+// KeysPerRange is the number of keys that a measured transaction over a range reads.
+const KeysPerRange = 10
+
 // Ranger is a [KV] that compares ranges in transactions, and reads them at one moment.
 type Ranger interface {
 	KV
@@ -16,6 +19,9 @@ type Ranger interface {
 	// PutIfUnchanged gives the listing's key at the index a new value, if the prefix is still as listed. It notes the
 	// key's new version in the listing.
 	PutIfUnchanged(ctx context.Context, l Listing, index int, value []byte) (applied bool, err error)
+	// ScanAndPut is one transaction that reads the records of a prefix, and writes a key. It starts over after a
+	// conflict, and returns the values that the committed attempt has read, by key.
+	ScanAndPut(ctx context.Context, prefix, key, value []byte) (map[string][]byte, error)
 	// ScanSnapshot reads all records of a prefix as they are at one moment, and counts them.
 	ScanSnapshot(ctx context.Context, prefix []byte) (records int, err error)
 }
@@ -58,6 +64,22 @@ func (s stream) PutIfUnchanged(ctx context.Context, l Listing, index int, value 
 	return result.Applied, result.Err()
 }
 
+func (s stream) ScanAndPut(ctx context.Context, prefix, key, value []byte) (map[string][]byte, error) {
+	read := make(map[string][]byte, KeysPerRange)
+	err := s.client.Transact(ctx, func(tx *client.Tx) error {
+		clear(read)
+		for record, err := range tx.Scan(client.Range{Prefix: prefix}) {
+			if err != nil {
+				return err
+			}
+			read[string(record.Key)] = record.Value
+		}
+		tx.Put(key, value)
+		return nil
+	})
+	return read, err
+}
+
 func (s stream) ScanSnapshot(ctx context.Context, prefix []byte) (records int, _ error) {
 	keys := client.Range{Prefix: prefix}
 	snapshot, err := s.client.Snapshot(ctx, keys)
@@ -92,13 +114,38 @@ func (e etcd) PutIfUnchanged(ctx context.Context, l Listing, index int, value []
 	for _, r := range l.Records {
 		newest = max(newest, r.Version)
 	}
-	unchanged := clientv3.Compare(clientv3.ModRevision(string(l.Prefix)).WithPrefix(), "<", int64(newest)+1)
-	result, err := e.client.Txn(ctx).If(unchanged).Then(clientv3.OpPut(string(l.Records[index].Key), string(value))).Commit()
+	result, err := e.putIfUnchangedSince(ctx, int64(newest), l.Prefix, l.Records[index].Key, value)
 	if err != nil || !result.Succeeded {
 		return false, err
 	}
 	l.Records[index].Version = uint64(result.Header.Revision)
 	return true, nil
+}
+
+func (e etcd) putIfUnchangedSince(ctx context.Context, revision int64, prefix, key, value []byte) (*clientv3.TxnResponse, error) {
+	unchanged := clientv3.Compare(clientv3.ModRevision(string(prefix)).WithPrefix(), "<", revision+1)
+	return e.client.Txn(ctx).If(unchanged).Then(clientv3.OpPut(string(key), string(value))).Commit()
+}
+
+func (e etcd) ScanAndPut(ctx context.Context, prefix, key, value []byte) (map[string][]byte, error) {
+	for { // The deadline of ctx bounds the attempts.
+		answer, err := e.client.Get(ctx, string(prefix), clientv3.WithPrefix())
+		if err != nil {
+			return nil, err
+		}
+		result, err := e.putIfUnchangedSince(ctx, answer.Header.Revision, prefix, key, value)
+		if err != nil {
+			return nil, err
+		}
+		if !result.Succeeded {
+			continue
+		}
+		read := make(map[string][]byte, len(answer.Kvs))
+		for _, r := range answer.Kvs {
+			read[string(r.Key)] = r.Value
+		}
+		return read, nil
+	}
 }
 
 // EtcdPage is the number of keys in a page of etcd's ScanSnapshot. etcd counts all remaining keys for each page, so

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -40,11 +42,27 @@ func openRedis(ctx context.Context, o Options) (KV, error) {
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
-	if err := c.Ping(ctx).Err(); err != nil {
+	if err := checkRedis(ctx, c, o); err != nil {
 		c.Close()
 		return nil, err
 	}
 	return redisKV{c, o.WaitReplicas}, nil
+}
+
+// checkRedis checks the connection and the credentials. The Redis protocol cannot select a namespace, so it also checks
+// that the connection has landed in the one that was asked for.
+func checkRedis(ctx context.Context, c *redis.Client, o Options) error {
+	if err := c.Get(ctx, string(o.probeKey())).Err(); err != nil && !errors.Is(err, redis.Nil) {
+		return err
+	}
+	if o.Namespace == "" {
+		return nil
+	}
+	info, err := c.Info(ctx, "miruvor").Result()
+	if err == nil && !slices.Contains(strings.Fields(info), "namespace:"+o.Namespace) {
+		return fmt.Errorf("%w %s: over the Redis protocol the credentials select the namespace: give --token-file with a token of it", errNamespace, o.Namespace)
+	}
+	return err
 }
 
 func (r redisKV) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -97,6 +115,9 @@ func (u unacknowledged) Error() string {
 }
 
 func (r redisKV) Explain(err error) Failure {
+	if denied(err) {
+		return Failure{Refused: true, Denied: true, Reason: "refused " + err.Error()}
+	}
 	var answer redis.Error
 	if errors.As(err, &answer) {
 		return Failure{Reason: "unknown " + answer.Error()}

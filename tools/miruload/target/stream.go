@@ -5,7 +5,6 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -13,15 +12,24 @@ import (
 // stream is a KV that uses Miruvor's Go client, which batches concurrent calls into shared messages.
 type stream struct {
 	client *client.Client
+	end    []byte // where scans end
 }
 
 func openStream(ctx context.Context, o Options) (KV, error) {
-	c, err := client.Open(ctx, strings.Join(o.Endpoints, ","), client.Options{Credentials: o.Credentials, User: o.Login.User, Password: o.Login.Secret})
+	c, err := client.Open(ctx, strings.Join(o.Endpoints, ","), client.Options{
+		Credentials: o.Credentials, User: o.Login.User, Password: o.Login.Secret, Namespace: o.Namespace,
+	})
 	if err != nil {
-		// Reword the error, so that it names the command-line flags instead of the Go client's options.
-		return nil, errors.New(dial.Explain(err.Error()))
+		return nil, err
 	}
-	return stream{client: c}, nil
+	// Only a caller with a prefix has its permissions checked here. Others may connect before the shards have leaders.
+	if o.Prefix != "" {
+		if _, _, err := c.Get(ctx, o.probeKey()); err != nil {
+			c.Close()
+			return nil, err
+		}
+	}
+	return stream{client: c, end: prefixEnd(o.Prefix)}, nil
 }
 
 func (s stream) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -35,7 +43,7 @@ func (s stream) Put(ctx context.Context, key, value []byte) error {
 }
 
 func (s stream) Scan(ctx context.Context, start []byte, limit int) (records int, err error) {
-	for _, err := range s.client.Scan(ctx, client.Range{Start: start, Limit: uint64(limit)}) {
+	for _, err := range s.client.Scan(ctx, client.Range{Start: start, End: s.end, Limit: uint64(limit)}) {
 		if err != nil {
 			return records, err
 		}
@@ -53,7 +61,7 @@ func (s stream) Explain(err error) Failure {
 }
 
 func failure(k kvpb.Kind, r kvpb.Reason, wrongType bool) Failure {
-	return Failure{Refused: k == kvpb.Kind_KIND_REFUSED, Reason: k.Word() + " " + kvpb.RowOf(r).Name(), WrongType: wrongType}
+	return Failure{Refused: k == kvpb.Kind_KIND_REFUSED, Reason: k.Word() + " " + kvpb.RowOf(r).Name(), WrongType: wrongType, Denied: deniedReason(r)}
 }
 
 func (s stream) Close() error { return s.client.Close() }

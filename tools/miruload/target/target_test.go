@@ -115,6 +115,17 @@ func TestOpenFailsWithoutAServer(t *testing.T) {
 	}
 }
 
+func TestEachTargetHasItsDefaultPort(t *testing.T) {
+	ports := map[string]int{
+		"miruvor": 7400, "miruvor-unary": 7400, "miruvor-redis": 7401, "miruvor-http": 7402, "redis": 6379, "etcd": 2379, "oxia": 6648, "oxia-unbatched": 6648,
+	}
+	for _, name := range target.Names() {
+		if got, want := target.DefaultEndpoint(name), fmt.Sprint("localhost:", ports[name]); got != want {
+			t.Errorf("%s: %s, want %s", name, got, want)
+		}
+	}
+}
+
 func TestUnknownTargetsAndMissingEndpoints(t *testing.T) {
 	if _, err := target.Open(t.Context(), "mongo", target.Options{Endpoints: []string{"x"}}); err == nil || !strings.Contains(err.Error(), "redis") {
 		t.Errorf("the choices are not named: %v", err)

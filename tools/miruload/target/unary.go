@@ -9,10 +9,12 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/balancer/roundrobin"
 	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -23,6 +25,7 @@ type unary struct {
 	conn  *grpc.ClientConn
 	kv    kvpb.KVClient
 	scans *scanMode
+	end   []byte // where scans end
 }
 
 func openUnary(ctx context.Context, o Options) (KV, error) {
@@ -42,12 +45,32 @@ func openUnary(ctx context.Context, o Options) (KV, error) {
 	if err != nil {
 		return nil, err
 	}
-	u := unary{conn: conn, kv: kvpb.NewKVClient(conn), scans: new(scanMode)}
-	if _, err := u.kv.Get(ctx, &kvpb.GetRequest{Key: []byte("miruload")}, grpc.WaitForReady(true)); err != nil {
+	u := unary{conn: conn, kv: kvpb.NewKVClient(conn), scans: new(scanMode), end: prefixEnd(o.Prefix)}
+	if o.Namespace != "" {
+		u.kv = kvpb.NewKVClient(inNamespace{conn, o.Namespace})
+	}
+	if _, err := u.kv.Get(ctx, &kvpb.GetRequest{Key: o.probeKey()}, grpc.WaitForReady(true)); err != nil {
 		conn.Close()
 		return nil, err
 	}
 	return u, nil
+}
+
+// inNamespace sends the calls of a connection to a namespace. It uses the service PlainKV, so that an old router
+// refuses them instead of using the root.
+type inNamespace struct {
+	conn *grpc.ClientConn
+	name string
+}
+
+func (n inNamespace) Invoke(ctx context.Context, method string, request, response any, options ...grpc.CallOption) error {
+	method, _ = plainkeys.PlainMethod(method)
+	return n.conn.Invoke(metadata.AppendToOutgoingContext(ctx, plainkeys.NamespaceHeader, n.name), method, request, response, options...)
+}
+
+func (n inNamespace) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+	method, _ = plainkeys.PlainMethod(method)
+	return n.conn.NewStream(metadata.AppendToOutgoingContext(ctx, plainkeys.NamespaceHeader, n.name), desc, method, options...)
 }
 
 func (u unary) Get(ctx context.Context, key []byte) ([]byte, bool, error) {
@@ -65,7 +88,7 @@ func (u unary) Scan(ctx context.Context, start []byte, limit int) (int, error) {
 }
 
 func (u unary) scan(ctx context.Context, start []byte, limit int, withTypes bool) (records int, err error) {
-	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, Limit: uint64(limit), WithTypes: withTypes})
+	answers, err := u.kv.Scan(ctx, &kvpb.ScanRequest{Start: start, End: u.end, Limit: uint64(limit), WithTypes: withTypes})
 	if err != nil {
 		return 0, err
 	}

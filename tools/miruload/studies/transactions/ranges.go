@@ -15,11 +15,8 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-const (
-	keysPerRange = 10
-	// fillers is the number of puts in flight while the keys are written before a measurement.
-	fillers = 512
-)
+// fillers is the number of puts in flight while the keys are written before a measurement.
+const fillers = 512
 
 // system is Miruvor or etcd, with its client.
 type system struct {
@@ -70,7 +67,7 @@ func (s *study) ranges(ctx context.Context) (result.Table, error) {
 	table := result.Table{
 		Title: "Commits that compare a range", Numbers: 1,
 		Intro: fmt.Sprintf("%d callers of a Go client, without conflicts. Each has a prefix of %d keys in one shard, and replaces one value of %d bytes "+
-			"if they are unchanged. etcd compares the revisions of the prefix, which overlooks deletions.", s.Callers, keysPerRange, len(value)),
+			"if they are unchanged. etcd compares the revisions of the prefix, which overlooks deletions.", s.Callers, target.KeysPerRange, len(value)),
 	}
 	ours, theirs, err := s.systems(ctx)
 	if err != nil {
@@ -109,7 +106,7 @@ func (on *system) commitLoad(name string, callers int, kind commitKind) *runner.
 			group.Go(func() error {
 				prefix := fmt.Sprintf("{%08x/%d}/", id, caller)
 				listings[caller].Prefix = []byte(prefix)
-				if err := on.fill(ctx, prefix, keysPerRange); err != nil {
+				if err := on.fill(ctx, prefix, target.KeysPerRange); err != nil {
 					return err
 				}
 				return list(ctx, caller)
@@ -123,7 +120,7 @@ func (on *system) commitLoad(name string, callers int, kind commitKind) *runner.
 				return err
 			}
 		}
-		applied, err := on.kv.PutIfUnchanged(ctx, listings[caller], rand.N(keysPerRange), []byte(value))
+		applied, err := on.kv.PutIfUnchanged(ctx, listings[caller], rand.N(target.KeysPerRange), []byte(value))
 		if err == nil && !applied {
 			return fmt.Errorf("safety violation: %s has changed, although it has only one writer", listings[caller].Prefix)
 		}

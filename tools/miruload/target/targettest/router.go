@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 
@@ -88,7 +89,19 @@ func (r *Router) Put(_ context.Context, q *kvpb.PutRequest) (*kvpb.PutResponse, 
 	return &kvpb.PutResponse{Applied: true}, nil
 }
 
-// Scan sends up to q.Limit keys in a single response, in order from q.Start.
+// BatchWrite deletes keys. The fake knows no other writes in a batch.
+func (r *Router) BatchWrite(_ context.Context, q *kvpb.BatchWriteRequest) (*kvpb.BatchWriteResponse, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	done := &kvpb.BatchWriteResponse{Applied: true}
+	for _, w := range q.Writes {
+		delete(r.rows, string(w.GetDelete().GetKey()))
+		done.Answers = append(done.Answers, &kvpb.WriteAnswer{Is: &kvpb.WriteAnswer_Delete{Delete: &kvpb.DeleteResponse{Applied: true}}})
+	}
+	return done, nil
+}
+
+// Scan sends up to q.Limit keys in a single response, in order.
 func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -100,7 +113,7 @@ func (r *Router) Scan(q *kvpb.ScanRequest, to grpc.ServerStreamingServer[kvpb.Sc
 	}
 	page := &kvpb.ScanResponse{}
 	for _, key := range slices.Sorted(maps.Keys(r.rows)) {
-		if key >= string(q.Start) && len(page.Records) < int(q.Limit) {
+		if key >= string(q.Start) && (len(q.End) == 0 || key < string(q.End)) && strings.HasPrefix(key, string(q.Prefix)) && len(page.Records) < int(q.Limit) {
 			page.Records = append(page.Records, &kvpb.Record{Key: []byte(key), Value: r.rows[key]})
 		}
 	}
@@ -128,6 +141,10 @@ func (r *Router) answer(ctx context.Context, c *kvpb.Request) *kvpb.Response {
 	if get := c.GetGet(); get != nil {
 		got, _ := r.Get(ctx, get)
 		return &kvpb.Response{Id: c.Id, Answer: &kvpb.Response_Get{Get: got}}
+	}
+	if batch := c.GetBatchWrite(); batch != nil {
+		done, _ := r.BatchWrite(ctx, batch)
+		return &kvpb.Response{Id: c.Id, Answer: &kvpb.Response_BatchWrite{BatchWrite: done}}
 	}
 	put, err := r.Put(ctx, c.GetPut())
 	if err != nil {
