@@ -268,6 +268,6 @@ func TestOtherErrorsDiscardNothing(t *testing.T) {
 	resptest.Exchange(t, c, "multi; lpop q; lrange s 0 -1; select 99; exec", "+OK +QUEUED +QUEUED +QUEUED *3 job -WRONGTYPE -ERR")
 	resptest.Exchange(t, c, "eval redis.call('lpop','q')redis.call('lpop','s') 0; llen q", "-WRONGTYPE :0")
 	// Without a write there is nothing to discard.
-	long := strings.Repeat("k", 5000)
-	resptest.Exchange(t, c, "multi; get "+long+"; get s; exec; eval redis.pcall('set','',1)return(7) 0", "+OK +QUEUED +QUEUED *2 -ERR 1 :7")
+	resptest.Exchange(t, c, "setbit b 4000000000 1", ":0")
+	resptest.Exchange(t, c, "multi; get b; get s; exec; eval redis.pcall('set','',1)return(7) 0", "+OK +QUEUED +QUEUED *2 -ERR 1 :7")
 }
