@@ -117,13 +117,21 @@ func (s *Server) Close(ctx context.Context) error {
 	return s.http.Close()
 }
 
+// revisionVariable holds a text by which a deployment tool identifies what it has started. /readyz returns it in the
+// header Miruvor-Revision. The Helm chart's preflight job learns from it which pods an upgrade would restart.
+const revisionVariable = "MIRUVOR_REVISION"
+
 func newMux(o Options) *http.ServeMux {
+	revision := os.Getenv(revisionVariable)
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(o.Registry, promhttp.HandlerOpts{Registry: o.Registry}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "ok")
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
+		if revision != "" {
+			w.Header().Set("Miruvor-Revision", revision)
+		}
 		if err := o.Ready(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return

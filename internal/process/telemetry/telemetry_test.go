@@ -71,6 +71,19 @@ func TestReadinessFollowsTheProcess(t *testing.T) {
 	}
 }
 
+func TestReadinessNamesTheRevisionEvenIfItFails(t *testing.T) {
+	t.Setenv("MIRUVOR_REVISION", "5eed")
+	s := serve(t, telemetry.Options{Ready: func() error { return errors.New("starting") }})
+	resp, err := s.client.Get("http://" + s.server.Addr() + "/readyz")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if got := resp.Header.Get("Miruvor-Revision"); got != "5eed" {
+		t.Errorf("the revision is %q", got)
+	}
+}
+
 func TestTwoServersMayShareARegistry(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	serve(t, telemetry.Options{Registry: registry})
