@@ -98,7 +98,7 @@ store:
   config: {}
 
 router:
-  # replicas: 3 # if unset, a release with 2 keeps them, and Argo CD and helm template get 2
+  # replicas: 3 # if unset, helm upgrade keeps the present number, and Argo CD and helm template get 2
   cpu: 250m
   memory: 1Gi
   config: {}

@@ -16,7 +16,15 @@ const preflightJob = "preflight"
 
 // upgrade renders the next revision of a release that was installed with small.
 func (k *kubelet) upgrade(flags ...string) release {
-	return render(k.t, installed(k.t, k.release, append([]string{small}, flags...)...)...)
+	next := render(k.t, installed(k.t, k.release, append([]string{small}, flags...)...)...)
+	next.secrets["miruvor-admin"] = k.secrets["miruvor-admin"] // it stays from the installation
+	return next
+}
+
+// withoutDaemons lets a test of the job's other checks run no pods. Without the routers' profile, the job expects none.
+func (k *kubelet) withoutDaemons(r release) {
+	k.release = r
+	delete(k.configs, "miruvor-router")
 }
 
 func (k *kubelet) expectAllowed(flags ...string) release {
@@ -70,9 +78,12 @@ func TestNoPodIsStoppedWhileAnEarlierOneIsDown(t *testing.T) {
 
 		routerRefusal := "miruvor-router-1 would stop while miruvor-router-0 is not ready"
 		all := []string{"miruvor-pd-1 would stop", "miruvor-store-1 would stop", routerRefusal}
-		k.expectRefusals(k.upgrade("--set=image.tag=next"), all...)
 		k.expectRefusals(k.upgrade("--set=router.replicas=1"), routerRefusal)
 		k.expectAllowed("--set=store.replicas=4,router.replicas=3,tls.days=900")
+
+		failed := k.upgrade("--set=image.tag=next")
+		k.configs = failed.configs // Helm has applied these, and failed at the StatefulSets
+		k.expectRefusals(failed, all...)
 
 		delete(k.configs, "miruvor-running") // chart 0.1.0 leaves no record
 		k.expectRefusals(k.upgrade("--set=image.tag=next"), all...)
@@ -89,7 +100,7 @@ func TestAWrongConfigurationIsRefusedBeforeAnyPodStops(t *testing.T) {
 		k.expectRefusals(render(t, custom))
 		k.expectRefusals(render(t, "--set=pd.join=true", "--set-literal=router.config.audit-log=/data/${POD}.log"))
 
-		k.release = render(t, small)
+		k.withoutDaemons(render(t, small))
 		k.secrets["miruvor-tls"].Data["tls.key"] = []byte("damaged")
 		k.expectAllowed("--set=tls.days=900")
 	})
@@ -146,7 +157,7 @@ func TestUnreadyStoresAreStoppedTogetherOnlyIfTheyDoNotServe(t *testing.T) {
 
 		k.signalPod("miruvor-pd-0", syscall.SIGKILL)
 		startEmpty("waiting for a placement driver")
-		k.expectAllowed(few, change)
+		k.expectRefusals(k.upgrade(few, change), "no pod of miruvor-pd answers") // and nothing about the stores
 	})
 }
 
@@ -174,8 +185,8 @@ func TestStoresThatAreAllDownCanBeRepaired(t *testing.T) {
 func TestNoPodIsStoppedIfTheJobReachesNone(t *testing.T) {
 	isolated(t, func(h *host) {
 		k := &kubelet{host: h, release: render(t, small)}
-		k.expectRefusals(k.upgrade("--set=image.tag=next"), "no pod of miruvor-pd answers", "no pod of miruvor-store answers", "reach their port 7403")
-		k.expectRefusals(k.upgrade("--set=router.replicas=1"), "no pod of miruvor-router answers")
+		// Even the same values may restart pods, if an earlier upgrade has failed.
+		k.expectRefusals(k.upgrade(), "no pod of miruvor-pd answers", "no pod of miruvor-store answers", "reach their port 7403")
 	})
 }
 
@@ -220,9 +231,9 @@ func TestOnlyDrainedStoresAreRemoved(t *testing.T) {
 
 		k.signalPod("miruvor-store-3", syscall.SIGKILL)
 		k.expectRefusals(previous, refusal)
-		k.startMissing()
-
 		k.configs = previous.configs // as if kubectl scale had added the store
+		k.expectRefusals(previous, refusal)
+		k.startMissing()
 		k.expectRefusals(previous, refusal)
 
 		check(t, driver.prints("", "miructl", "store", "drain", id))
@@ -230,15 +241,16 @@ func TestOnlyDrainedStoresAreRemoved(t *testing.T) {
 		k.expectRefusals(previous)
 
 		k.signalPod("miruvor-pd-0", syscall.SIGKILL)
-		k.expectRefusals(previous, "no placement driver says whether it is empty")
+		k.expectRefusals(previous, "no pod of miruvor-pd answers", "no placement driver says whether it is empty")
 	})
 }
 
 func TestARollbackRestoresNoOutdatedCertificate(t *testing.T) {
 	isolated(t, func(h *host) {
-		k := &kubelet{h, render(t, small), map[string]*pod{}}
+		k := &kubelet{host: h}
+		k.withoutDaemons(render(t, small))
 		previous := k.release
-		k.release = k.expectAllowed("--set=tls.days=900")
+		k.withoutDaemons(k.expectAllowed("--set=tls.days=900"))
 		k.expectRefusals(previous)
 
 		overdue(previous)
@@ -252,7 +264,8 @@ func TestARollbackRestoresNoOutdatedCertificate(t *testing.T) {
 
 func TestARefusedRollbackNamesTheCommandThatCancelsIt(t *testing.T) {
 	isolated(t, func(h *host) {
-		k := &kubelet{host: h, release: render(t)}
+		k := &kubelet{host: h}
+		k.withoutDaemons(render(t))
 		target := render(t).jobs[preflightJob] // revision 1, with another authority
 		for running, want := range map[string]bool{"1": false, "7": true} {
 			k.configs["miruvor-running"].Data["revision"] = running

@@ -36,10 +36,12 @@ type release struct {
 	bindings     map[string]rbac.RoleBinding
 }
 
+func helmProgram() string { return cmp.Or(os.Getenv("HELM"), "helm") }
+
 // helm never reads the user's kubeconfig. It returns the errors if it fails.
 func helm(args ...string) (string, error) {
 	base := []string{args[0], "--kubeconfig=" + os.DevNull, "--namespace=db", "--set=image.repository=miruvor,image.tag=test"}
-	cmd := exec.Command(cmp.Or(os.Getenv("HELM"), "helm"), append(base, args[1:]...)...)
+	cmd := exec.Command(helmProgram(), append(base, args[1:]...)...)
 	cache, err := os.MkdirTemp("", "kube-cache")
 	if err != nil {
 		return "", err

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os/exec"
 	"reflect"
 	"regexp"
 	"slices"
@@ -79,6 +80,7 @@ func TestAnUpgradeKeepsSecretsAndPods(t *testing.T) {
 	t.Parallel()
 	before := render(t)
 	after := render(t, installed(t, before, "--set=store.replicas=5,router.replicas=3,pd.join=true")...)
+	delete(before.secrets, "miruvor-admin")
 	if !reflect.DeepEqual(before.secrets, after.secrets) {
 		t.Error("the secrets changed")
 	}
@@ -116,6 +118,81 @@ func TestOnlyANewReleaseGetsThreeRouters(t *testing.T) {
 	}
 	if !slices.Equal(got, []int32{3, 3, 2, 2}) {
 		t.Errorf("a new release, its upgrade, that of an older one, and helm template have %v routers", got)
+	}
+}
+
+func TestAnUpgradeKeepsTheNumberOfRoutersUnlessItIsSet(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		values       string
+		scaled, want int32
+	}{{"image.tag=next", 6, 6}, {"image.tag=next", 1, 1}, {"image.tag=next", 0, 0}, {"router.replicas=4", 6, 4}} {
+		before := render(t)
+		scale(before, "miruvor-router", c.scaled, meta.ManagedFieldsOperationUpdate)
+		if got := *render(t, installed(t, before, "--set="+c.values)...).sets["miruvor-router"].Spec.Replicas; got != c.want {
+			t.Errorf("%s turns %d routers into %d, want %d", c.values, c.scaled, got, c.want)
+		}
+	}
+}
+
+// scale changes a StatefulSet as kubectl scale does. Helm 4 has written it with the operation Apply, Helm 3 with Update.
+func scale(r release, name string, replicas int32, byHelm meta.ManagedFieldsOperationType) {
+	set := r.sets[name]
+	set.Spec.Replicas = &replicas
+	set.ManagedFields = []meta.ManagedFieldsEntry{
+		{Manager: "helm", Operation: byHelm},
+		{Manager: "kubectl", Operation: meta.ManagedFieldsOperationUpdate, FieldsV1: &meta.FieldsV1{Raw: []byte(`{"f:spec": {"f:replicas": {}}}`)}},
+		{Manager: "kube-controller-manager", Operation: meta.ManagedFieldsOperationUpdate, FieldsV1: &meta.FieldsV1{Raw: []byte(`{"f:status": {"f:replicas": {}}}`)}},
+	}
+	r.sets[name] = set
+}
+
+func TestAnUpgradeThatWouldConflictWithKubectlScaleIsRefusedWithTheRemedy(t *testing.T) {
+	t.Parallel()
+	const remedy = `set store.replicas=4, or hand the number back to Helm with: kubectl -n db patch statefulset miruvor-store --type=json -p ` +
+		`'[{"op":"test","path":"/metadata/managedFields/1/manager","value":"kubectl"},{"op":"remove","path":"/metadata/managedFields/1"}]'`
+	before := render(t)
+	scale(before, "miruvor-router", 6, meta.ManagedFieldsOperationApply)
+	scale(before, "miruvor-store", 4, meta.ManagedFieldsOperationApply)
+	for values, want := range map[string]string{
+		"image.tag=next":                     remedy,
+		"store.replicas=5":                   remedy,
+		"store.replicas=4,router.replicas=3": "set router.replicas=6",
+	} {
+		if out, err := template(installed(t, before, "--set="+values)...); err == nil || !strings.Contains(out, want) {
+			t.Errorf("%s: want an error with %q, got %v: %.500s", values, want, err, out)
+		}
+	}
+	render(t, installed(t, before, "--set=store.replicas=4")...)
+
+	stores := before.sets["miruvor-store"]
+	stores.ManagedFields = slices.Delete(stores.ManagedFields, 1, 2) // the remedy
+	before.sets["miruvor-store"] = stores
+	render(t, installed(t, before, "--set=store.replicas=5")...)
+}
+
+func TestARollbackDoesNotApplyThePassword(t *testing.T) {
+	t.Parallel()
+	installation := render(t)
+	annotations := installation.secrets["miruvor-admin"].Annotations
+	if events := annotations["helm.sh/hook"]; events != "pre-install,pre-upgrade" {
+		t.Errorf("the secret is a hook for %q", events)
+	}
+	// Helm would delete the existing secret before it runs that hook.
+	if _, has := render(t, installed(t, installation)...).secrets["miruvor-admin"]; has {
+		t.Error("an upgrade renders the secret again")
+	}
+
+	delete(annotations, "helm.sh/hook") // as an older chart wrote it
+	version, err := exec.Command(helmProgram(), "version", "--template={{.Version}}").Output()
+	check(t, err)
+	want := regexp.MustCompile(`^v(3|4\.[01])\.`).Match(version)
+	secret, has := render(t, installed(t, installation)...).secrets["miruvor-admin"]
+	if has != want {
+		t.Errorf("Helm %s keeps the secret of an older chart in the release: %v", version, has)
+	}
+	if has && !reflect.DeepEqual(secret.Data, installation.secrets["miruvor-admin"].Data) {
+		t.Error("the password changes")
 	}
 }
 

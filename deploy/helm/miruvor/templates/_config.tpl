@@ -13,14 +13,15 @@ policies of another one may block that port, and Sentinel would send all its cli
 {{- end }}
 
 {{/*
-A release that is known to be new gets three routers, because Redisson needs two Sentinels that answer.
-Another one may have no room for a third. Takes (list $ component).
+Without router.replicas, the routers keep the number that they have. It is repeated, because Kubernetes
+would replace a missing one with 1. A release that is known to be new gets three routers, because Redisson
+needs two Sentinels that answer. Another one may have no room for a third. Takes (list $ component).
 */}}
 {{- define "miruvor.replicas" -}}
 {{- $ := first . }}
 {{- with (get $.Values (last .)).replicas }}{{ . }}{{ else }}
-  {{- $routers := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print (include "miruvor.name" $) "-router") | dig "spec" "replicas" 0 }}
-  {{- if or (gt (int $routers) 2) (and $.Release.IsInstall (include "miruvor.seesCluster" $)) }}3{{ else }}2{{ end }}
+  {{- $default := ternary 3 2 (and $.Release.IsInstall (not (empty (include "miruvor.seesCluster" $)))) }}
+  {{- lookup "apps/v1" "StatefulSet" $.Release.Namespace (print (include "miruvor.name" $) "-router") | dig "spec" "replicas" $default }}
 {{- end }}
 {{- end }}
 

@@ -1,5 +1,15 @@
-{{/* Takes (list $ component). */}}
+{{/* The template of a StatefulSet. Its daemon reports the checksum to the preflight job. Takes (list $ component). */}}
 {{- define "miruvor.pod" -}}
+{{- include "miruvor.podWithoutChecksum" . | replace "<checksum>" (include "miruvor.podChecksum" .) }}
+{{- end }}
+
+{{/* Pods restart when it changes. It ignores comments and layout. Takes (list $ component). */}}
+{{- define "miruvor.podChecksum" -}}
+{{- include "miruvor.podWithoutChecksum" . | fromYaml | toJson | sha256sum }}
+{{- end }}
+
+{{/* Takes (list $ component). */}}
+{{- define "miruvor.podWithoutChecksum" -}}
 {{- $ := first . }}
 {{- $component := last . }}
 {{- $values := get $.Values $component }}
@@ -44,6 +54,8 @@ spec:
           value: $(POD).{{ include "miruvor.domain" $ }}:{{ $ports.rpc }}
         - name: MIRUVOR_PROFILE
           value: /etc/miruvor/config/profile.yaml
+        - name: MIRUVOR_REVISION
+          value: "<checksum>"
         {{- if not $pd }}
         - name: NODE
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}

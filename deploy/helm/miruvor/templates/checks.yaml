@@ -51,9 +51,36 @@ is looked up, because Helm's user may lack the permission for a ClusterIssuer. A
     {{- fail (printf "this cluster was created with %s: keep these values, or restore a backup into a new release" $fixed) }}
   {{- end }}
   {{- if gt (sub .spec.replicas $.Values.store.replicas) 1 }}
-    {{- fail (printf "there are %v stores: drain the last one and lower store.replicas by one at a time" .spec.replicas) }}
+    {{- fail (printf "there are %v stores: set store.replicas=%v, or drain the last one and lower store.replicas by one at a time" .spec.replicas .spec.replicas) }}
   {{- end }}
 {{- end }}
+
+{{- /*
+Helm 4 applies on the server, which refuses to change a number that kubectl scale has set. It would still
+apply all other objects. A template cannot see --force-conflicts, so the remedy takes the field from its manager.
+*/}}
+{{- range $component := list "pd" "store" "router" }}
+  {{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $name "-" $component) }}
+  {{- $target := include "miruvor.replicas" (list $ $component) }}
+  {{- $appliedOnServer := false }}
+  {{- $scaler := "" }}
+  {{- $entry := "" }}
+  {{- range $i, $fields := dig "metadata" "managedFields" list $set }}
+    {{- if eq $fields.manager "helm" }}
+      {{- $appliedOnServer = or $appliedOnServer (eq $fields.operation "Apply") }}
+    {{- else if hasKey (dig "fieldsV1" "f:spec" dict $fields) "f:replicas" }}
+      {{- $scaler = $fields.manager }}
+      {{- $entry = print "/metadata/managedFields/" $i }}
+    {{- end }}
+  {{- end }}
+  {{- if and $appliedOnServer $scaler (ne $target (toString $set.spec.replicas)) }}
+    {{- $patch := list (dict "op" "test" "path" (print $entry "/manager") "value" $scaler) (dict "op" "remove" "path" $entry) | toJson }}
+    {{- $handBack := printf "kubectl -n %s patch statefulset %s --type=json -p '%s'" $.Release.Namespace $set.metadata.name $patch }}
+    {{- $keep := ternary "" (printf "set %s.replicas=%v, or " $component $set.spec.replicas) (eq $component "pd") }}
+    {{- fail (printf "%s has scaled %s to %v pods, so Helm cannot change that to %s: %shand the number back to Helm with: %s" $scaler $set.metadata.name $set.spec.replicas $target $keep $handBack) }}
+  {{- end }}
+{{- end }}
+
 {{- if and (.Values.standby | default dict).location (ne .Values.raft.log "disk") }}
 {{- fail "standby.location needs raft.log=disk, or a power failure could lose changes unnoticed" }}
 {{- end }}

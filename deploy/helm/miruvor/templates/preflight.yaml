@@ -1,15 +1,14 @@
 {{- /*
 A rollback applies a stored manifest and renders nothing, so no lookup can guard it. It does run
-the hooks of its target. This job therefore holds the target's facts, and compares them with the
-running pods and with the record that the running revision left in the ConfigMap.
+the hooks of its target. This job therefore holds the target's facts, and compares them with what
+the running pods report.
+
+The ConfigMap records the last revision that was applied, perhaps only in part. So it may add checks, but
+must never turn one off. It has no checksums, for which the jobs of older revisions would do that.
 */}}
 {{- $name := include "miruvor.name" . }}
 {{- $record := dict "revision" (toString .Release.Revision) }}
 {{- range $component := list "pd" "store" "router" }}
-  {{- $values := get $.Values $component }}
-  {{- /* The API server refuses other storage only after this record has changed, so it counts too. */}}
-  {{- $spec := print (include "miruvor.pod" (list $ $component) | fromYaml | toJson) (toJson $values.storage) }}
-  {{- $_ := set $record (print $component "-checksum") (sha256sum $spec) }}
   {{- $_ := set $record (print $component "-replicas") (include "miruvor.replicas" (list $ $component)) }}
 {{- end }}
 apiVersion: v1
@@ -67,8 +66,9 @@ spec:
         {{- range $key, $value := .record }}
         - {name: {{ upper $key | replace "-" "_" }}, value: {{ quote $value }}}
         {{- end }}
-        {{- /* Kubernetes would expand variables in a plain text. */}}
         {{- range $component := list "pd" "store" "router" }}
+        - {name: {{ upper $component }}_CHECKSUM, value: {{ include "miruvor.podChecksum" (list $ $component) | quote }}}
+        {{- /* Kubernetes would expand variables in a plain text. */}}
         - {name: {{ upper $component }}_FILE, value: {{ get (include "miruvor.files" (list $ $component) | fromYaml) "miruvor.yaml" | b64enc | quote }}}
         {{- end }}
         {{- if and (not (or .Values.tls.existingSecret .Values.tls.issuerRef)) (include "miruvor.seesCluster" .) }}
