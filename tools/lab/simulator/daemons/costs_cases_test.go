@@ -16,6 +16,7 @@ import (
 //	$new          a number of four digits that grows with each measurement
 //	$reply        the reply to the previous command
 //	$script       a script that reads its key
+//	$library      a library whose function f does the same
 type dataset struct {
 	name string
 	// fill returns the commands that create n elements. A string has 100 bytes for each.
@@ -32,6 +33,9 @@ type dataset struct {
 const dataless = `acl asking auth client cluster command config discard echo function hello lastsave latency module monitor ping
 	psubscribe publish pubsub punsubscribe quit readonly readwrite reset role script select slowlog spublish ssubscribe subscribe
 	sunsubscribe time unsubscribe unwatch wait waitaof`
+
+const costsLibrary = `#!lua name=costs
+redis.register_function{function_name = 'f', flags = {'no-writes'}, callback = function(keys) return redis.call('get', keys[1]) end}`
 
 // alwaysRefused lists the commands that only answer with an error.
 const alwaysRefused = "swapdb object|freq"
@@ -160,7 +164,8 @@ func otherData() []dataset {
 			flat: `DBSIZE | INFO keyspace | RANDOMKEY | SCAN 0 count 5 | GET $mid | MGET $mid none | SET $mid 1 | MSET $mid 1 $first 1
 				SETEX $mid 90000 1 | PSETEX $mid 90000000 1 | MSETEX 1 $mid 1 ex 90000
 				INCR $mid | DECR $mid | INCRBY $mid 2 | DECRBY $mid 2 | INCRBYFLOAT $first 0.5
-				EVAL $script 1 $mid | EVAL_RO $script 1 $mid | script load $script; EVALSHA $reply 1 $mid | script load $script; EVALSHA_RO $reply 1 $mid`,
+				EVAL $script 1 $mid | EVAL_RO $script 1 $mid | script load $script; EVALSHA $reply 1 $mid | script load $script; EVALSHA_RO $reply 1 $mid
+				function load replace $library; FCALL f 1 $mid | function load replace $library; FCALL_RO f 1 $mid`,
 			linear: `KEYS * | FLUSHDB | FLUSHALL`,
 		},
 	}

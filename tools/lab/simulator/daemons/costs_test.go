@@ -154,7 +154,7 @@ func (s *survey) measure(c string, w way, n int) cost {
 			_, reply, _ = strings.Cut(strings.TrimSuffix(s.do(args), "\r\n"), "\r\n")
 		}
 		words := strings.NewReplacer("$first", element(0), "$mid", element(n/2), "$half", strconv.Itoa(n/2),
-			"$new", strconv.Itoa(s.serial), "$reply", reply, "$script", "return redis.call('get', KEYS[1])")
+			"$new", strconv.Itoa(s.serial), "$reply", reply, "$script", "return redis.call('get', KEYS[1])", "$library", costsLibrary)
 		args = strings.Fields(command)
 		for i := range args {
 			args[i] = words.Replace(args[i])

@@ -1,6 +1,7 @@
 package resptest
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -275,7 +277,7 @@ func ExpectOnlyKeysOf(t *testing.T, s *Store, n keyspace.Namespace) {
 	}
 	for _, r := range s.Started {
 		for _, key := range KeysOfRequest(r) {
-			if _, _, ok := n.Split(key); !ok {
+			if _, _, ok := n.Split(key); !ok && !bytes.Equal(key, functionkey.Of(n)) {
 				t.Fatalf("a request of namespace %q has the key %q: %v", n.Name, key, r)
 			}
 		}
