@@ -274,7 +274,7 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-all test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios memory-limit grow queue-faults queue-backlog queue-bursts applications spread-applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
+.PHONY: test test-all test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios s3-outage memory-limit grow queue-faults queue-backlog queue-bursts applications spread-applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
 
 test: deps ## The quick check: every package's tests but the slow ones, simulator seeds, and one real cluster.
 	@$(BUILD_PLAYGROUND)
@@ -330,6 +330,10 @@ sdk-bench: build ## Measure the Python and Node.js clients beside unary calls an
 
 scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps or is slow, shards split by themselves.
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario$(SCENARIOS)' ./tools/lab/e2e
+
+s3-outage: build ## Back up and restore 2 GB while S3 is slow, fails, and is down for three minutes; installs its tools.
+	scripts/e2e-tools
+	MIRUVOR_BIN="$(CURDIR)/bin" E2E_REQUIRE_S3=1 E2E_FULL=$(if $(SHORT),,1) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run OutageOfS3 ./tools/lab/e2e
 
 memory-limit: MEMORY_TIME ?= 10m
 memory-limit: build ## Load stores of 512 MiB each for MEMORY_TIME (10m), in cgroups if it can make them.

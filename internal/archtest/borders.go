@@ -37,6 +37,11 @@ var borders = []border{
 		why:  "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
 	},
 	{
+		imported: "github.com/aws",
+		only:     []string{"tools/miructl/backup/s3"},
+		why:      "only the backups of miructl need credentials for S3",
+	},
+	{
 		imported: "github.com/minio/minio-go",
 		only:     []string{"tools/miructl/backup/s3", "tools/lab/e2e"}, // the end-to-end tests create buckets
 		why:      "only the backups of miructl speak S3",

@@ -104,7 +104,7 @@ func startS3(t *testing.T) s3Server {
 	files := tlstest.NewAuthority(t).Node(t)
 	args := []string{
 		"server", "-s3", "-dir=" + dir, "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-master.peers=none",
-		"-master.volumeSizeLimitMB=64", "-volume.max=32", "-volume.minFreeSpace=1MiB", "-s3.port.iceberg=0", "-s3.config=" + dir + "/s3.json",
+		"-master.volumeSizeLimitMB=8192", "-volume.max=32", "-volume.minFreeSpace=1MiB", "-s3.port.iceberg=0", "-s3.config=" + dir + "/s3.json",
 		"-s3.cert.file=" + files.Cert, "-s3.key.file=" + files.Key, "-s3.localSocket=" + dir + "/s3", "-filer.localSocket=" + dir + "/filer",
 	}
 	names := strings.Fields("s3.port s3.port.https s3.port.grpc master.port master.port.grpc volume.port volume.port.grpc filer.port filer.port.grpc")
@@ -122,6 +122,7 @@ func startS3(t *testing.T) s3Server {
 	t.Setenv("AWS_SECRET_ACCESS_KEY", secret)
 	t.Setenv("AWS_SESSION_TOKEN", "")
 	t.Setenv("AWS_CONFIG_FILE", dir+"/none")
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
 	client, err := minio.New(fmt.Sprint("127.0.0.1:", ports[0]), &minio.Options{
 		Creds: credentials.NewStaticV4(s3KeyID, secret, ""), Region: s3Region, MaxRetries: 1, Transport: &http.Transport{DisableKeepAlives: true},
 	})

@@ -93,8 +93,10 @@ func Create(ctx context.Context, from Source, to Location, o Options, done *bulk
 
 // createWith writes a backup. The callback supplies the records by calling creation.writeRecord.
 func createWith(ctx context.Context, to Location, o Options, done *bulk.Progress, fill func(*creation) error) (Manifest, error) {
-	c := &creation{to: to, options: o.withDefaults(), rateLimiter: newRateLimiter(o.Rate), done: done}
+	ctx = beginWork(ctx)
+	c := &creation{to: to, options: o.withDefaults(), rateLimiter: newRateLimiter(o.Rate), uploads: newUploads(ctx, uploadBytes), done: done}
 	err := c.run(ctx, fill)
+	c.uploads.stop()
 	if err == nil {
 		return c.manifest, nil
 	}
@@ -129,7 +131,7 @@ func (i interrupted) Unwrap() error { return i.cause }
 //     step starts over with a new one.
 //   - "complete" writes the metadata, such as settings and users, then the checksums, and the manifest last.
 //
-// A backup that has a manifest must be complete. So each file is made durable before the next begins, and the cleanup
+// A backup that has a manifest must be complete. So all other files are durable before it is written, and the cleanup
 // after a failure removes the manifest first.
 //
 // An incremental backup uses this type too, but only to write its data files.
@@ -137,6 +139,7 @@ type creation struct {
 	to          Location
 	options     Options
 	rateLimiter *rateLimiter
+	uploads     *uploads
 	done        *bulk.Progress
 	// The slice "written" lists the files that this backup has written or tried to write, in order. The first is the
 	// .claim file, which reserves the location for this backup.
@@ -172,6 +175,10 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 		if c.options.Cut, again = c.options.Cut.afterLoss(restarts, err); !again {
 			return err
 		}
+		// A cancelled upload could still arrive, and replace a file of the next attempt. So the uploads must finish.
+		if err := c.uploads.wait(); err != nil {
+			return err
+		}
 		// Remove the failed attempt's data files. If that fails, the next attempt overwrites them, and
 		// creation.complete warns of any that are left over.
 		_ = c.removeFiles(ctx, 1)
@@ -193,7 +200,7 @@ func (c *creation) writeParts(ctx context.Context, fill func(*creation) error) e
 	if err := c.order.end(); err != nil {
 		return err
 	}
-	if err := c.closePart(ctx); err != nil {
+	if err := c.finishParts(); err != nil {
 		return err
 	}
 	// Compute the end time from the elapsed monotonic time. With time.Now, a clock that is set back could put Ended
@@ -252,15 +259,23 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 	if c.part.entry.Stored < partBytes {
 		return nil
 	}
-	return c.closePart(ctx)
+	return c.closePart()
 }
 
-// closePart makes the open data file durable, if there is one, and adds it to the manifest.
-func (c *creation) closePart(ctx context.Context) error {
+// finishParts makes all data files durable.
+func (c *creation) finishParts() error {
+	if err := c.closePart(); err != nil {
+		return err
+	}
+	return c.uploads.wait()
+}
+
+// closePart begins to upload the open data file, if there is one, and adds it to the manifest.
+func (c *creation) closePart() error {
 	if c.part == nil {
 		return nil
 	}
-	entry, err := c.part.finish(ctx)
+	entry, err := c.part.finish(c.uploads)
 	c.part = nil
 	c.manifest.Files = append(c.manifest.Files, entry)
 	c.manifest.Keys += entry.Keys

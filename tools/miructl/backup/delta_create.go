@@ -125,6 +125,8 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 	c.pending, c.bytes = nil, 0
 	prefix := fmt.Sprintf("%s%d.", c.prefix, len(c.batches)+1)
 	parts := &creation{to: prefixed{c.delta.at, prefix}, options: c.options, rateLimiter: newRateLimiter(0), done: new(bulk.Progress)}
+	parts.uploads = newUploads(ctx, 1) // One file at a time, because a base may be using the memory for uploads.
+	defer parts.uploads.stop()
 	c.batches = append(c.batches, parts)
 	for len(records) > 0 {
 		n := windowLength(records)
@@ -136,7 +138,7 @@ func (c *deltaCreation) writeBatch(ctx context.Context) error {
 	if parts.manifest.HasBitmaps {
 		c.delta.Format = deltaFormatWithBitmaps
 	}
-	err := parts.closePart(ctx)
+	err := parts.finishParts()
 	c.delta.Batches = append(c.delta.Batches, Batch{Prefix: prefix, Files: parts.manifest.Files})
 	return err
 }

@@ -41,6 +41,7 @@
 //	the check of free space                    directory.go
 //	the batches of a restore                   restore_pass.go
 //	what is read at once; compressed at once   section.go; part_block.go
+//	what is uploaded at once                   uploads.go
 //	the load on stores; yielding to clients    package bulk
 //	its retries, and keys that exist already   restore_write.go, restore_compare.go
 //	the feature level that it needs            restore_level.go

@@ -40,7 +40,7 @@ type Location interface {
 // Writer is a file that is being written. The caller must end it with either Commit or Abandon.
 type Writer interface {
 	io.Writer
-	// Commit makes the file and its name durable.
+	// Commit makes the file and its name durable. It may run concurrently with other calls to the location.
 	Commit(ctx context.Context) error
 	// Abandon closes the file without making it durable. The caller removes it.
 	Abandon()

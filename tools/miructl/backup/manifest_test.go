@@ -133,7 +133,8 @@ func FuzzReader(f *testing.F) {
 			f.Fatal(err)
 		}
 	}
-	if _, err := p.finish(f.Context()); err != nil {
+	u := newUploads(f.Context(), uploadBytes)
+	if _, err := p.finish(u); err != nil || u.wait() != nil {
 		f.Fatal(err)
 	}
 	whole, err := os.ReadFile(filepath.Join(dir, partName(0)))

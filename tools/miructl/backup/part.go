@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -87,8 +86,8 @@ func (p *part) flush(except int) error {
 	return nil
 }
 
-// finish makes the data file durable, and returns its entry for the manifest.
-func (p *part) finish(ctx context.Context) (File, error) {
+// finish hands the data file to the uploads, and returns its entry for the manifest.
+func (p *part) finish(u *uploads) (File, error) {
 	err := p.flush(0)
 	if err == nil {
 		err = p.blocks.Close()
@@ -98,7 +97,7 @@ func (p *part) finish(ctx context.Context) (File, error) {
 		return File{}, err
 	}
 	p.entry.SHA256 = hex.EncodeToString(p.sum.Sum(nil))
-	return p.entry, p.file.Commit(ctx)
+	return p.entry, u.start(p.file, p.entry.Stored)
 }
 
 func (p *part) abandon() { p.file.Abandon() }

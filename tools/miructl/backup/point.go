@@ -144,7 +144,7 @@ func (c *Chain) deltas(ctx context.Context, first, last uint64) iter.Seq2[*Delta
 // Verify reads and checks all full and incremental backups in c. It reports progress by adding one to done.Records
 // for each incremental backup.
 func (c *Chain) Verify(ctx context.Context, done *bulk.Progress) error {
-	err := c.verify(ctx, done)
+	err := c.verify(beginWork(ctx), done)
 	if len(c.Bases) == 0 {
 		return err
 	}
@@ -301,10 +301,14 @@ func (p *Point) baseFiles() fullBackup { return fullBackup{p.Base.Manifest, p.Ba
 
 // sections divides the point as its base is divided. The deltas must be sorted already, as they are after verify.
 func (p *Point) sections(ctx context.Context, borrowed bool) (all []recordSource) {
-	for _, base := range p.baseFiles().divide(ctx, min(maxSections, p.sorted.maxReaders()), borrowed) {
+	for _, base := range p.divideBase(ctx, borrowed) {
 		all = append(all, pointSection{p, base})
 	}
 	return all
+}
+
+func (p *Point) divideBase(ctx context.Context, borrowed bool) []section {
+	return p.baseFiles().divide(ctx, min(maxSections, p.sorted.maxReaders()), borrowed)
 }
 
 // pointSection is a [section] of a base with the changes in its range.

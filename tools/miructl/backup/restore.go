@@ -132,7 +132,7 @@ type Restored struct {
 // Restore writes a backup to a cluster with any number of shards. It verifies the whole backup before the first
 // write. After a later failure, the writes are not rolled back. To resume, call Restore again with the option Merge.
 func Restore(ctx context.Context, to Sink, from Contents, o RestoreOptions, done *bulk.Progress) (Restored, error) {
-	o = o.withDefaults()
+	ctx, o = beginWork(ctx), o.withDefaults()
 	needs, err := verifyOnce(ctx, from, o, done)
 	if err != nil {
 		return Restored{}, err

@@ -29,6 +29,7 @@ type Census struct {
 // TakeCensus verifies a whole backup, and that each selected key can have its new name. Of the keys that expire before the
 // horizon, [Census.Matches] notices only a version that is too high.
 func TakeCensus(ctx context.Context, from Contents, s Selection, horizon time.Time, done *bulk.Progress) (*Census, error) {
+	ctx = beginWork(ctx)
 	c := &Census{needs: levelNeeds{selection: s}, lasting: versionSum{seed: maphash.MakeSeed(), horizonMs: uint64(horizon.UnixMilli())}}
 	p, continuous := from.(*Point)
 	var base uint64

@@ -30,8 +30,9 @@ func inFiles(t *testing.T, files ...[]*kvpb.Record) fullBackup {
 				b.manifest.Collections += keysIn(r)
 			}
 		}
-		entry, err := p.finish(t.Context())
-		if err != nil {
+		u := newUploads(t.Context(), uploadBytes)
+		entry, err := p.finish(u)
+		if err != nil || u.wait() != nil {
 			t.Fatal(err)
 		}
 		b.manifest.Files = append(b.manifest.Files, entry)

@@ -6,9 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -238,6 +241,7 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	if err := s.options.CheckClock(ctx); err != nil {
 		return err
 	}
+	ctx = beginWork(ctx)
 	o := RestoreOptions{Merge: true, Existing: Overwrite, LacksLevel: s.options.LacksLevel, ClockLead: s.sink.signs.clockLead()}
 	o.Checked = func(ctx context.Context) error {
 		attached, err := point.Attachments(ctx)
@@ -281,10 +285,22 @@ func (s *Standby) sweep(ctx context.Context, point *Point, clockLead time.Durati
 		return nil
 	}
 	r := &restoration{to: s.sink, done: s.options.Progress, options: RestoreOptions{ClockLead: clockLead}.withDefaults()}
-	records := newCursor(point.records(ctx))
+	// The first error stops only the reading, because a cancelled deletion could still take effect later.
+	group, reading := errgroup.WithContext(ctx)
+	for _, base := range point.divideBase(ctx, false) {
+		group.Go(func() error {
+			return s.sweepRange(ctx, r, base.keys, pointSection{point, base}.records(reading))
+		})
+	}
+	return group.Wait()
+}
+
+// sweepRange deletes the keys of a range that are not among its records.
+func (s *Standby) sweepRange(ctx context.Context, r *restoration, within keyRange, wanted iter.Seq2[*kvpb.Record, error]) error {
+	records := newCursor(wanted)
 	defer records.stop()
-	for start := []byte(nil); ; {
-		keys, err := r.scanKeys(ctx, start)
+	for {
+		keys, err := r.scanKeys(ctx, within)
 		if err != nil || len(keys) == 0 {
 			return err
 		}
@@ -305,16 +321,21 @@ func (s *Standby) sweep(ctx context.Context, point *Point, clockLead time.Durati
 				return err
 			}
 		}
-		start = append(bytes.Clone(keys[len(keys)-1]), 0)
+		within.after = keys[len(keys)-1]
 	}
 }
 
-// scanKeys returns the cluster's keys from the given key on, at most sweepKeys of them. It retries after failures.
-func (r *restoration) scanKeys(ctx context.Context, start []byte) (keys [][]byte, err error) {
+// scanKeys returns the cluster's first keys in a range, at most sweepKeys of them. It retries after failures.
+func (r *restoration) scanKeys(ctx context.Context, within keyRange) (keys [][]byte, err error) {
+	// The scan has no end, because the successor of a longest key is too long for one.
+	scan := client.Range{Limit: sweepKeys, KeysOnly: true}
+	if within.after != nil {
+		scan.Start = append(bytes.Clone(within.after), 0)
+	}
 	err = r.retry(ctx, func(ctx context.Context) error {
 		keys = nil
-		for record, err := range r.to.Scan(ctx, client.Range{Start: start, Limit: sweepKeys, KeysOnly: true}) {
-			if err != nil {
+		for record, err := range r.to.Scan(ctx, scan) {
+			if err != nil || within.endsBefore(record.Key) {
 				return err
 			}
 			keys = append(keys, record.Key)

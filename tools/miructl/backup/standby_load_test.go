@@ -75,6 +75,22 @@ func TestAReloadIsWholeOrMarkedWhereverItsProcessHasDied(t *testing.T) {
 	}
 }
 
+func TestAReloadFromManyFilesDeletesTheKeysBetweenThem(t *testing.T) {
+	x := newIdlePair(t)
+	x.source = x.backupProcess(FollowOptions{Options: Options{PartBytes: 1}})
+	for i := range 40 {
+		x.do(words("SET", fmt.Sprintf("k%02d", i), i))
+	}
+	x.step(x.source)
+	x.must(x.catchUp(x.process()))
+	for i := 0; i < 40; i += 2 {
+		x.do(words("DEL", fmt.Sprintf("k%02d", i)))
+	}
+	d := x.endChain()
+	x.must(x.catchUp(x.process()))
+	x.mustHold(d)
+}
+
 func TestAHalfLoadedStandbyIsPromotedOnlyOnRequest(t *testing.T) {
 	x := newSmallPair(t)
 	x.endChain()

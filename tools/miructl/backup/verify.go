@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -10,6 +11,8 @@ import (
 	"io"
 	"io/fs"
 	"iter"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -65,6 +68,7 @@ func damage(at Location, name, how string) error {
 // Verify reads the whole backup and compares it with the manifest. If the backup is encrypted and no secret key was
 // given, it checks only the files' sizes and checksums.
 func (m Manifest) Verify(ctx context.Context, at Location, done *bulk.Progress) error {
+	ctx = beginWork(ctx)
 	if !m.isLocked() {
 		return m.verify(ctx, at, done, func(*kvpb.Record) {})
 	}
@@ -81,12 +85,7 @@ func (m Manifest) isLocked() bool { return m.EncryptedFor != "" && len(m.Identit
 // be decrypted, it compares only their checksums.
 func (m Manifest) readParts(ctx context.Context, at Location) error {
 	if m.isLocked() {
-		for _, f := range m.Files {
-			if err := f.compareSum(ctx, at); err != nil {
-				return err
-			}
-		}
-		return nil
+		return compareSums(ctx, at, m.Files)
 	}
 	for _, err := range m.records(ctx, at) {
 		if err != nil {
@@ -94,6 +93,19 @@ func (m Manifest) readParts(ctx context.Context, at Location) error {
 		}
 	}
 	return nil
+}
+
+// compareSums reads as many files at once as a restore does.
+func compareSums(ctx context.Context, at Location, files []File) error {
+	group, reading := errgroup.WithContext(ctx)
+	group.SetLimit(maxSections)
+	for _, f := range files {
+		if reading.Err() != nil {
+			break
+		}
+		group.Go(func() error { return f.compareSum(reading, at) })
+	}
+	return cmp.Or(group.Wait(), ctx.Err())
 }
 
 // compareSum reads the stored file, and fails with ErrDamaged if it is missing or has another checksum.

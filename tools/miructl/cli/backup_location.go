@@ -3,11 +3,14 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"os"
 	"regexp"
+	"runtime/debug"
 	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/backup/s3"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -21,7 +24,17 @@ AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or from the profile in ~/.aws.`
 
 var urlScheme = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9+]*://`)
 
+// addS3Flags adds the flags of a command that sends requests to S3.
 func addS3Flags(cmd *cobra.Command) *s3.Options {
+	o := addS3ServerFlags(cmd)
+	o.Terminal = dialog{cmd}
+	cmd.Flags().DurationVar(&o.Patience, "s3-patience", 0,
+		"how long to retry a request to S3 (default 1m; in a full backup, restore or verification as long as it has run, from 10m to 1h)")
+	return o
+}
+
+// addS3ServerFlags adds the flags that say how to reach S3.
+func addS3ServerFlags(cmd *cobra.Command) *s3.Options {
 	o := &s3.Options{}
 	cmd.Flags().StringVar(&o.Endpoint, "s3-endpoint", "", "`URL` of the S3 server (default $AWS_ENDPOINT_URL, else that of the AWS profile, else Amazon's)")
 	cmd.Flags().StringVar(&o.Region, "s3-region", "", "`region` of the bucket (default $AWS_REGION, else that of the AWS profile, else the server is asked)")
@@ -37,8 +50,12 @@ func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 	if name == "" {
 		return nil, exit.Misuse(errors.New("the location is empty: name a directory or s3://BUCKET/PREFIX; is a variable empty?"))
 	}
+	if o.Patience < 0 {
+		return nil, exit.Misuse(fmt.Errorf("--s3-patience %v: choose a positive duration, such as 30m", o.Patience))
+	}
 	if s3.Names(name) {
 		o.Timeout = e.Timeout
+		limitHeap()
 		prefix, err := s3.Open(name, o)
 		if err != nil {
 			return nil, exit.Misuse(err)
@@ -49,6 +66,14 @@ func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 		return nil, exit.Misuse(fmt.Errorf("a backup cannot be at %s: name a directory, or s3://BUCKET/PREFIX with --s3-endpoint", scheme))
 	}
 	return backup.Directory(name), nil
+}
+
+// limitHeap keeps the garbage of transfers within the memory limit of a container or a systemd unit. Otherwise the heap
+// grows to twice what is in use.
+func limitHeap() {
+	if size, source := memory.Available(); source == memory.Cgroup && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(size) / 5 * 4)
+	}
 }
 
 // noPipe refuses "-" as a backup location, because a backup cannot use standard input or output. It accepts "-" only

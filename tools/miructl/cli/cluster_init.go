@@ -34,7 +34,7 @@ and AWS_SECRET_ACCESS_KEY.`,
 		Args:    cobra.ArbitraryArgs,
 	}
 	var o bundle.Options
-	c, s3Options := newPlanChange(e, cmd), addS3Flags(cmd)
+	c, s3Options := newPlanChange(e, cmd), addS3ServerFlags(cmd)
 	location := cmd.Flags().String("backup", "", "keep a continuous backup at this `location`: s3://BUCKET/PREFIX, or a directory of the first machine")
 	cmd.Flags().StringSliceVar(&o.CertHosts, "cert-host", nil, "further `hosts` for all certificates, such as a load balancer")
 	cmd.Flags().StringVar(&o.Creation.RaftLog, "raft-log", "", "`where` stores keep the Raft log: memory or disk (default memory)")

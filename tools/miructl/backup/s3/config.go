@@ -34,17 +34,26 @@ type Options struct {
 	// CA is the path of a PEM file whose certificates replace the system's CAs.
 	CA string
 	// InstanceRole takes the credentials from the IAM role of this machine, container or pod. miructl contacts the
-	// cloud's metadata service only if this option or MIRUVOR_S3_INSTANCE_ROLE is set.
+	// cloud's metadata service only if this option, MIRUVOR_S3_INSTANCE_ROLE or the profile's credential_source asks for it.
 	InstanceRole bool
 	// Timeout bounds the opening of a connection. A request also fails if no byte is transferred for 3*Timeout. The
 	// default is 10 s.
 	Timeout time.Duration
-	// Patience is how long a failing request is retried. The default is one minute. If no request to the server has
-	// succeeded yet, the retries end sooner, after firstAttempts attempts.
+	// Patience is how long a failing request is retried. The default depends on the work that would be lost: see [patience].
 	Patience time.Duration
+	// Terminal, if set, learns that requests are waiting. Any goroutine may call it.
+	Terminal interface {
+		Warnf(format string, args ...any)
+	}
 
 	// transport replaces the network in tests.
 	transport http.RoundTripper
+}
+
+func (o Options) warnf(format string, args ...any) {
+	if o.Terminal != nil {
+		o.Terminal.Warnf(format, args...)
+	}
 }
 
 func (o Options) withDefaults(profile *ini.Section) Options {
@@ -52,7 +61,6 @@ func (o Options) withDefaults(profile *ini.Section) Options {
 	o.Region = cmp.Or(o.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), profile.Key("region").String())
 	o.CA = cmp.Or(o.CA, os.Getenv("AWS_CA_BUNDLE"), profile.Key("ca_bundle").String())
 	o.Timeout = cmp.Or(o.Timeout, 10*time.Second)
-	o.Patience = cmp.Or(o.Patience, time.Minute)
 	return o
 }
 
@@ -120,33 +128,23 @@ func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
 // readProfile returns the settings of the selected AWS profile from the AWS config file. The result is empty if the
 // file lacks that profile.
 func readProfile() (*ini.Section, error) {
-	config, err := readAWSFile("AWS_CONFIG_FILE", "config")
-	if err != nil {
-		return nil, err
-	}
-	if section, err := config.GetSection("profile " + profileName()); err == nil {
-		return section, nil
-	}
-	return config.Section(profileName()), nil
-}
-
-// readAWSFile parses the file that an environment variable names, or else the file with this name in ~/.aws. A missing
-// file counts as empty.
-func readAWSFile(variable, name string) (*ini.File, error) {
 	home, _ := os.UserHomeDir()
-	path := os.Getenv(variable)
+	path := os.Getenv("AWS_CONFIG_FILE")
 	if path == "" && home != "" {
-		path = filepath.Join(home, ".aws", name)
+		path = filepath.Join(home, ".aws", "config")
 	}
 	text, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
+	config, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
 	if err != nil { // The parser's error is not passed on, because it quotes the line, which may hold a secret.
 		return nil, fmt.Errorf("%s has a line that is neither [SECTION] nor NAME = VALUE", path)
 	}
-	return file, nil
+	if section, err := config.GetSection("profile " + profileName()); err == nil {
+		return section, nil
+	}
+	return config.Section(profileName()), nil
 }
 
 func tlsConfig(caFile string) (*tls.Config, error) {

@@ -2,144 +2,117 @@ package s3
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
-	"io/fs"
+	"net/http"
 	"os"
+	"os/exec"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/minio/minio-go/v7/pkg/credentials"
-	"gopkg.in/ini.v1"
 )
-
-// throughCLI is advice for error messages. If the S3 library cannot handle the user's AWS profile, the AWS CLI can
-// supply the credentials instead.
-const throughCLI = `use a second profile with "credential_process = aws configure export-credentials --profile %s"`
 
 // roleVariable names an environment variable that makes miructl take its S3 credentials from the IAM role of the
 // machine or pod. Unlike a flag, it applies to all commands in a pod. Access keys in the environment take precedence,
 // as they do in Amazon's tools.
 const roleVariable = "MIRUVOR_S3_INSTANCE_ROLE"
 
+var errNoKeys = errors.New("no credentials for S3: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, put them into ~/.aws/credentials, " +
+	"or give --s3-instance-role")
+
 // findCredentials chooses one source of S3 credentials: the IAM role of the machine or pod, environment variables, or
-// the AWS profile. It never falls back to anonymous requests.
-func findCredentials(instanceRole bool, config *ini.Section) (*credentials.Credentials, error) {
+// the AWS profile. It never falls back to anonymous requests. Only the keys of the environment are fixed.
+func findCredentials(o Options) (found *credentials.Credentials, fixed bool, err error) {
 	id, secret := os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY")
+	wantsRole, invalid := strconv.ParseBool(cmp.Or(strings.TrimSpace(os.Getenv(roleVariable)), "false"))
+	fetch := fetchRoleKeys
 	switch {
-	case instanceRole:
-		return roleCredentials()
+	case o.InstanceRole:
 	case id != "" && secret != "":
-		return credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")), nil
+		return credentials.NewStaticV4(id, secret, os.Getenv("AWS_SESSION_TOKEN")), true, nil
 	case id != "" || secret != "":
-		return nil, errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")
+		return nil, false, errors.New("set both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or neither")
+	case invalid != nil:
+		return nil, false, errors.New("set " + roleVariable + " to true or false")
+	case !wantsRole:
+		fetch = func(ctx context.Context) (credentials.Value, error) { return fetchProfileKeys(ctx, o.Region) }
 	}
-	switch wanted, err := strconv.ParseBool(cmp.Or(strings.TrimSpace(os.Getenv(roleVariable)), "false")); {
-	case err != nil:
-		return nil, errors.New("set " + roleVariable + " to true or false")
-	case wanted:
-		return roleCredentials()
-	}
-	return profileCredentials(config)
+	found = credentials.New(newRenewer(fetch, o.warnf))
+	_, err = found.GetWithContext(nil)
+	return found, false, err
 }
 
-// profileCredentials returns the credentials of the AWS profile, and checks that they can be retrieved.
-func profileCredentials(config *ini.Section) (*credentials.Credentials, error) {
-	shared, err := readAWSFile("AWS_SHARED_CREDENTIALS_FILE", "credentials")
-	if err != nil {
-		return nil, err
-	}
-	name := profileName()
-	setting := func(key string) string {
-		return cmp.Or(shared.Section(name).Key(key).String(), config.Key(key).String())
-	}
-	// Refuse a profile that assumes an IAM role. The S3 library would ignore the role, and act as the underlying
-	// user.
-	if setting("role_arn") != "" {
-		return nil, fmt.Errorf("the AWS profile %s has a role_arn, and miructl assumes no roles: "+throughCLI, name, name)
-	}
-	const setKeys = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, put them into ~/.aws/credentials, or give --s3-instance-role"
-	from := source{Provider: &credentials.FileAWSCredentials{Profile: name}, name: "the profile " + name, remedy: setKeys}
-	switch process := setting("credential_process"); {
-	case setting("sso_role_name") != "":
-		from.remedy = fmt.Sprintf("run aws sso login; to have the SSO token renewed, "+throughCLI, name)
-	case len(strings.Fields(process)) == 1 || strings.ContainsAny(process, `"'`):
-		from.remedy = fmt.Sprintf("its credential_process needs an argument and cannot have quotes: change it, or "+throughCLI, name)
-	case process != "":
-		from.remedy = "run its credential_process by hand to see why"
-	}
-	if setting("credential_process") != "" {
-		from.Provider = &cachedProcess{credentials.FileAWSCredentials{Profile: name}}
-	}
-	found := credentials.New(from)
-	value, err := found.GetWithContext(nil)
-	if err != nil {
-		return nil, err
-	}
-	if value.AccessKeyID == "" {
-		return nil, errors.New("no credentials for S3: " + setKeys)
-	}
-	return found, nil
-}
+// roleTimeout is short, because a request to the cloud's metadata service hangs if there is none.
+const roleTimeout = 5 * time.Second
 
-// The AWS setting credential_process names a program that supplies access keys. If these keys have no expiration,
-// miructl runs the program again after processKeysLifetime. A long-running backup thus picks up rotated keys.
-const processKeysLifetime = 5 * time.Minute
-
-// cachedProcess caches the access keys that an external program supplies. The S3 library treats keys without an
-// expiration as expired, and would otherwise run the program for each request.
-type cachedProcess struct{ credentials.FileAWSCredentials }
-
-// RetrieveWithCredContext fetches the access keys. If they have no expiration, it makes them valid for
-// processKeysLifetime.
-func (p *cachedProcess) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	value, err := p.FileAWSCredentials.RetrieveWithCredContext(cc)
-	if err == nil && value.Expiration.IsZero() {
-		p.SetExpiration(time.Now().Add(processKeysLifetime), 0)
-	}
-	return value, err
-}
-
-// roleCredentials returns the S3 credentials of an IAM role. The AWS environment variables decide whether the role is
-// the pod's, the container's or the machine's.
-func roleCredentials() (*credentials.Credentials, error) {
-	role := &credentials.IAM{Client: roleClient()}
+// fetchRoleKeys returns the keys of an IAM role. The AWS environment variables decide whether the role is the pod's, the
+// container's or the machine's. Amazon's library cannot be told to prefer the role to other keys.
+func fetchRoleKeys(ctx context.Context) (credentials.Value, error) {
+	role := &credentials.IAM{Client: &http.Client{Timeout: roleTimeout}}
 	if cmp.Or(os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE"),
 		os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"), os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")) == "" {
 		role.Endpoint = strings.TrimSuffix(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), "/")
 	}
-	found := credentials.New(source{Provider: role, name: "--s3-instance-role", remedy: "has this machine a role?"})
-	if _, err := found.GetWithContext(nil); err != nil {
-		return nil, err
+	keys, err := role.RetrieveWithCredContext(&credentials.CredContext{Context: ctx})
+	if err != nil {
+		return keys, fmt.Errorf("no credentials for S3 from --s3-instance-role (%w): has this machine a role?", err)
 	}
-	return found, nil
+	return keys, nil
 }
 
-// source wraps a provider of S3 credentials, and turns its errors into a credentialsError with advice for the user.
-// The S3 library renews credentials in the middle of a request. Without this wrapper, a failed renewal would look
-// like a failure to reach S3.
-type source struct {
-	credentials.Provider
-	name, remedy string
+// fetchProfileKeys has Amazon's library follow the AWS profile. It reads the files each time, so that a running backup
+// notices new keys or a new login.
+func fetchProfileKeys(ctx context.Context, region string) (credentials.Value, error) {
+	loaded, err := config.LoadDefaultConfig(ctx,
+		config.WithSharedConfigProfile(profileName()),
+		config.WithDefaultRegion(cmp.Or(region, "us-east-1")),
+		config.WithDefaultsMode(aws.DefaultsModeStandard), // The mode "auto" would ask the metadata service.
+		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = 0 }))
+	if err != nil {
+		return credentials.Value{}, explainProfile(err)
+	}
+	if !namesCredentials(loaded) {
+		return credentials.Value{}, errNoKeys
+	}
+	keys, err := loaded.Credentials.Retrieve(ctx)
+	if err != nil {
+		return credentials.Value{}, explainProfile(err)
+	}
+	return credentials.Value{AccessKeyID: keys.AccessKeyID, SecretAccessKey: keys.SecretAccessKey, SessionToken: keys.SessionToken, Expiration: keys.Expires}, nil
 }
 
-// credentialsError is a failure to get credentials. Its text already has the cause and the remedy.
-type credentialsError struct{ error }
-
-// RetrieveWithCredContext fetches the credentials from the wrapped provider. It turns any failure into a
-// credentialsError with advice for the user.
-func (s source) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
-	value, err := s.Provider.RetrieveWithCredContext(cc)
-	switch {
-	case err == nil:
-		return value, nil
-	// If an AWS file has a syntax error, leave out the parser's message. It quotes the bad line, which may hold a
-	// secret.
-	case ini.IsErrDelimiterNotFound(err):
-	case errors.Is(err, fs.ErrNotExist) && strings.HasPrefix(err.Error(), "open "): // there are no AWS files
-	default:
-		return value, credentialsError{fmt.Errorf("no credentials for S3 from %s (%w): %s", s.name, err, s.remedy)}
+// namesCredentials reports whether the profile says where its keys come from. Otherwise the library would go on to the
+// metadata service, and the backup would use a role that the user has not chosen.
+func namesCredentials(loaded aws.Config) bool {
+	for _, source := range loaded.ConfigSources {
+		p, isProfile := source.(config.SharedConfig)
+		if !isProfile {
+			continue
+		}
+		for p.Source != nil {
+			p = *p.Source
+		}
+		return p.Credentials.HasKeys() || cmp.Or(p.CredentialProcess, p.CredentialSource, p.WebIdentityTokenFile, p.SSORoleName, p.LoginSession) != ""
 	}
-	return value, credentialsError{errors.New("no credentials for S3: " + s.remedy)}
+	return false
+}
+
+func explainProfile(err error) error {
+	if _, missing := errors.AsType[config.SharedConfigProfileNotExistError](err); missing && !errors.As(err, new(config.SharedConfigAssumeRoleError)) {
+		return errNoKeys
+	}
+	remedy := "check it with aws sts get-caller-identity, or log in again"
+	if _, ofProcess := errors.AsType[*processcreds.ProviderError](err); ofProcess {
+		remedy = "run its credential_process by hand to see why"
+		if !errors.As(err, new(*exec.ExitError)) { // The library's text quotes the output, which may hold a secret.
+			err = errors.New("the program printed no valid keys")
+		}
+	}
+	return fmt.Errorf("no credentials for S3 from the profile %s (%w): %s", profileName(), err, remedy)
 }

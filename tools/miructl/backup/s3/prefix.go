@@ -10,10 +10,11 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"net"
 	"net/url"
+	"slices"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -21,9 +22,13 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// partBytes is the size at which a backup closes a data file and begins the next. Each file is buffered for its
-// upload, which takes this much memory plus one compressed block of records.
-const partBytes = 32 << 20
+// The first terabyte of a backup has small files, so that many uploads fit into memory. Later files are larger, because
+// a manifest lists a limited number.
+const (
+	smallPartBytes = 16 << 20
+	smallParts     = 1 << 16
+	largePartBytes = 36 << 20
+)
 
 // Prefix is a backup.Location that consists of the objects under one prefix of a bucket.
 type Prefix struct {
@@ -43,10 +48,9 @@ type connection struct {
 
 	endpoint *url.URL
 	bucket   string
-	patience time.Duration
-	// answered is set once a request has succeeded. Before that, a failure more likely means a wrong endpoint than an
-	// outage, so it is retried only briefly.
-	answered atomic.Bool
+	// fixedKeys says that the credentials cannot be fetched again.
+	fixedKeys bool
+	patience  patience
 }
 
 // Open returns the location s3://BUCKET/PREFIX. It finds the credentials, and does not contact S3.
@@ -68,14 +72,15 @@ func Open(location string, o Options) (*Prefix, error) {
 	if err != nil {
 		return nil, err
 	}
-	secrets, err := findCredentials(o.InstanceRole, profile)
+	secrets, fixed, err := findCredentials(o)
 	if err != nil {
 		return nil, err
 	}
 	if o.transport == nil {
 		o.transport = newTransport(trust, o.Timeout)
 	}
-	p := &Prefix{&connection{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, patience: o.Patience}, prefix}
+	p := &Prefix{&connection{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, fixedKeys: fixed}, prefix}
+	p.patience.fixed, p.patience.warn, p.patience.warnings.Interval = o.Patience, o.warnf, warnEvery
 	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // Prefix.retry does the retries
 	p.regionUnknown.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
 	if err := p.useRegion(o.Region); err != nil {
@@ -100,8 +105,13 @@ func (p *Prefix) useRegion(region string) error {
 
 func (p *Prefix) String() string { return strings.TrimSuffix(scheme+p.bucket+"/"+p.prefix, "/") }
 
-// PartBytes does not grow, because each file is held in memory.
-func (p *Prefix) PartBytes(int) int64 { return partBytes }
+// PartBytes stays small, because each file is held in memory for its upload.
+func (p *Prefix) PartBytes(earlier int) int64 {
+	if earlier < smallParts {
+		return smallPartBytes
+	}
+	return largePartBytes
+}
 
 // Open starts to download an object. If the object is missing, the error matches fs.ErrNotExist.
 func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
@@ -112,13 +122,24 @@ func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	return d, nil
 }
 
-// WriteFile uploads an object in one request. It sends two checksums, which the server verifies. The SHA-256 is part
-// of the request's signature, and the MD5 is required by buckets with S3 Object Lock.
+// WriteFile uploads an object in one request.
 func (p *Prefix) WriteFile(ctx context.Context, name string, data []byte) error {
-	weak, strong := md5.Sum(data), sha256.Sum256(data)
+	return p.put(ctx, name, net.Buffers{data})
+}
+
+// put sends two checksums, which the server verifies. The SHA-256 is part of the request's signature, and the MD5 is
+// required by buckets with S3 Object Lock.
+func (p *Prefix) put(ctx context.Context, name string, chunks net.Buffers) error {
+	weak, strong, size := md5.New(), sha256.New(), int64(0)
+	for _, chunk := range chunks {
+		weak.Write(chunk)
+		strong.Write(chunk)
+		size += int64(len(chunk))
+	}
 	return p.retry(ctx, "write", name, func() error {
-		_, err := p.client.Load().PutObject(ctx, p.bucket, p.prefix+name, bytes.NewReader(data), int64(len(data)),
-			base64.StdEncoding.EncodeToString(weak[:]), hex.EncodeToString(strong[:]), minio.PutObjectOptions{DisableContentSha256: true})
+		body := slices.Clone(chunks) // Reading consumes the list.
+		_, err := p.client.Load().PutObject(ctx, p.bucket, p.prefix+name, &body, size,
+			base64.StdEncoding.EncodeToString(weak.Sum(nil)), hex.EncodeToString(strong.Sum(nil)), minio.PutObjectOptions{DisableContentSha256: true})
 		return err
 	})
 }
@@ -144,11 +165,17 @@ func (p *Prefix) Sub(name string) backup.Location {
 
 // upload is a backup.Writer that collects a file in memory, and sends it with one request at Commit.
 type upload struct {
-	bytes.Buffer
 	to   *Prefix
 	name string
+	// chunks has a copy of each write. One growing buffer would take up to twice the memory.
+	chunks net.Buffers
 }
 
-func (u *upload) Commit(ctx context.Context) error { return u.to.WriteFile(ctx, u.name, u.Bytes()) }
+func (u *upload) Write(b []byte) (int, error) {
+	u.chunks = append(u.chunks, bytes.Clone(b))
+	return len(b), nil
+}
+
+func (u *upload) Commit(ctx context.Context) error { return u.to.put(ctx, u.name, u.chunks) }
 
 func (u *upload) Abandon() {}

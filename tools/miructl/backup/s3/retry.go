@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	awsretry "github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/cenkalti/backoff/v5"
 	"github.com/minio/minio-go/v7"
 
@@ -22,34 +23,28 @@ import (
 // ErrUnreachable says that the S3 server did not respond.
 var ErrUnreachable = errors.New("cannot reach S3")
 
-// firstAttempts is the maximum number of attempts per request, as long as no request to the server has ever
-// succeeded. It is low because such early failures usually mean a wrong endpoint.
-const firstAttempts = 3
-
-// retry runs a request, and repeats it after temporary failures. If it gives up, it returns the last error with
-// advice for the user.
+// retry runs a request, and repeats it after temporary failures, for as long as the [patience] lasts. If it gives up, it
+// returns the last error with advice for the user.
 //
 // The S3 library's own retries are not enough, because they end after a few seconds. A short outage would then abort
 // a backup that has run for hours.
 func (p *Prefix) retry(ctx context.Context, verb, name string, request func() error) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 100*time.Millisecond, 5*time.Second
-	var firstFailure time.Time
-	for attempt := 1; ; attempt++ {
+	var failed failures
+	for {
 		err := request()
 		if p.followRegion(err) {
 			err = request()
 		}
 		if err == nil {
-			p.answered.Store(true)
+			p.patience.succeeded()
 			return nil
 		}
-		if attempt == 1 {
-			firstFailure = time.Now()
-		}
-		exhausted := time.Since(firstFailure) > p.patience || (attempt >= firstAttempts && !p.answered.Load())
-		if ctx.Err() == nil && (exhausted || !temporary(err)) {
-			return fmt.Errorf("%s %s/%s: %w", verb, p, name, p.explain(err))
+		if ctx.Err() == nil {
+			if err := p.judge(ctx, &failed, err); err != nil {
+				return fmt.Errorf("%s %s/%s: %w", verb, p, name, err)
+			}
 		}
 		select {
 		case <-time.After(pauses.NextBackOff()):
@@ -57,6 +52,25 @@ func (p *Prefix) retry(ctx context.Context, verb, name string, request func() er
 			return fmt.Errorf("%s %s/%s: %w", verb, p, name, ctx.Err())
 		}
 	}
+}
+
+// judge returns nil if a failed request is to be repeated, and otherwise the error for the user.
+func (p *Prefix) judge(ctx context.Context, failed *failures, err error) error {
+	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	switch {
+	case refusesKeys(answer.Code):
+		failed.keysRefused++
+		if p.fixedKeys && failed.keysRefused == firstAttempts {
+			return p.explain(err)
+		}
+		p.options.Creds.Expire()
+	case throttles(answer.Code):
+		p.patience.answered.Store(true)
+	case !temporary(err):
+		p.patience.outage.Store(nil) // An answer such as NoSuchKey ends an outage too.
+		return p.explain(err)
+	}
+	return p.patience.endure(ctx, failed, p.explain(err))
 }
 
 // followRegion switches to the region that the server's error names, and reports whether it did. The library can
@@ -74,18 +88,39 @@ func isWrongRegion(answer minio.ErrorResponse) bool {
 	return slices.Contains([]string{"AuthorizationHeaderMalformed", "InvalidRegion", "PermanentRedirect", "IllegalLocationConstraintException"}, answer.Code)
 }
 
+// refusesKeys reports whether newer credentials may help. Some servers call keys invalid once they have expired.
+func refusesKeys(code string) bool {
+	return slices.Contains([]string{"ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "InvalidToken", "InvalidAccessKeyId"}, code)
+}
+
+func throttles(code string) bool {
+	_, listed := awsretry.DefaultThrottleErrorCodes[code]
+	return listed || code == "SlowDownRead" || code == "SlowDownWrite"
+}
+
+// statusClientClosed is nginx's answer if a connection has broken.
+const statusClientClosed = 499
+
+// temporary reports whether another error may pass. With refusesKeys and throttles, it covers all that Amazon's SDK or
+// the S3 library would retry.
 func temporary(err error) bool {
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
 		return !errors.As(err, new(*tls.CertificateVerificationError)) && !errors.Is(err, http.ErrSchemeMismatch)
 	}
 	switch answer.StatusCode {
-	case http.StatusRequestTimeout, http.StatusTooManyRequests:
+	case http.StatusRequestTimeout, http.StatusTooManyRequests, statusClientClosed:
 		return true
 	case http.StatusNotImplemented:
 		return false
 	}
-	return answer.StatusCode >= http.StatusInternalServerError || answer.Code == "RequestTimeout"
+	_, listed := awsretry.DefaultRetryableErrorCodes[answer.Code]
+	return listed || answer.StatusCode >= http.StatusInternalServerError || slices.Contains([]string{
+		"InternalError", "RequestError",
+		"OperationAborted", "ConditionalRequestConflict", // The server still works on an earlier attempt.
+		"RequestTimeTooSkewed", "RequestExpired", // The request was delayed.
+		"IncompleteBody", "BadDigest", "XAmzContentSHA256Mismatch", // It was damaged on its way.
+	}, answer.Code)
 }
 
 // explain rewrites the error of a request so that it names cause and remedy. It omits the server's message if the
@@ -102,13 +137,14 @@ func (p *Prefix) explain(err error) error {
 	if isWrongRegion(answer) {
 		return fmt.Errorf("%s refuses the request (%s): set --s3-region to the bucket's region %.64s", p.endpoint, answer.Code, answer.Region)
 	}
+	if refusesKeys(answer.Code) || answer.Code == "SignatureDoesNotMatch" {
+		return fmt.Errorf("%s refuses the credentials (%s): check the access key, its secret and the session token", p.endpoint, answer.Code)
+	}
 	switch answer.Code {
 	case "NoSuchKey":
 		return fs.ErrNotExist
 	case "NoSuchBucket":
 		return fmt.Errorf("%s has no bucket %s: create it, or check its name and --s3-endpoint", p.endpoint, p.bucket)
-	case "InvalidAccessKeyId", "SignatureDoesNotMatch", "InvalidToken", "ExpiredToken":
-		return fmt.Errorf("%s refuses the credentials (%s): check the access key, its secret and the session token", p.endpoint, answer.Code)
 	case "AccessDenied":
 		return fmt.Errorf("%s denies access: check the credentials, and that they may list the bucket and get, put and delete objects under the prefix", p.endpoint)
 	case "RequestTimeTooSkewed":
@@ -157,10 +193,6 @@ func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
 		},
 	}
 }
-
-// roleClient returns the HTTP client that fetches an IAM role's credentials from the cloud's metadata service. If
-// there is no such service, the request hangs instead of failing. The timeout is therefore short.
-func roleClient() *http.Client { return &http.Client{Timeout: 5 * time.Second} }
 
 // watchedConn is a connection with an idle timeout, whose length is in the field "silence". Each write also extends
 // the read deadline, so that the wait for the response does not time out during a long upload.

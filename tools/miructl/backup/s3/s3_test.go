@@ -14,8 +14,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"gopkg.in/ini.v1"
 )
 
 // These tests cause the faults that a real server does not. TestEndToEndABackupGoesThroughS3 uses one.
@@ -28,6 +26,15 @@ func isolate(t *testing.T) string {
 		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") || name == roleVariable {
 			t.Setenv(name, "")
 		}
+	}
+	// No request may leave this machine, whatever the code under test does.
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "true")
+	refuser := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		t.Errorf("an unexpected request for credentials: %s", r.URL)
+		w.WriteHeader(http.StatusForbidden)
+	})
+	for _, name := range []string{"EC2_METADATA_SERVICE_ENDPOINT", "ENDPOINT_URL_STS", "ENDPOINT_URL_SSO", "ENDPOINT_URL_SSO_OIDC", "ENDPOINT_URL_SIGNIN"} {
+		t.Setenv("AWS_"+name, refuser)
 	}
 	dir := t.TempDir()
 	t.Setenv("AWS_CONFIG_FILE", filepath.Join(dir, "config"))
@@ -96,7 +103,7 @@ func TestRetriesAreWholeAndBounded(t *testing.T) {
 	if err := p.WriteFile(t.Context(), "f", []byte("data")); err != nil {
 		t.Fatalf("one failure: %v", err)
 	}
-	p.patience = time.Millisecond
+	p.patience.fixed = time.Millisecond
 	if err := p.WriteFile(t.Context(), "f", []byte("data")); err == nil || !strings.Contains(err.Error(), "503") {
 		t.Errorf("a long outage: %v", err)
 	}
@@ -116,7 +123,7 @@ func TestErrorsHoldNoSecret(t *testing.T) {
 		{"s3://bucket/b?X-Amz-Signature=" + secret, "127.0.0.1:1", "", "without credentials"},
 		{"s3://bucket//b", "127.0.0.1:1", "", "is a variable empty"},
 		{"s3://bucket/b", "http://id:" + secret + "@127.0.0.1:1", "", "without credentials"},
-		{"s3://bucket/b", "127.0.0.1:1", "[default]\n" + secret + "\n", "has a line"},
+		{"s3://bucket/b", "127.0.0.1:1", "[default]\n" + secret + "\n", "no credentials"},
 		{"s3://bucket/b", "127.0.0.1:1", "[default]\naws_secret_access_key = " + secret, "no credentials"},
 		{"s3://bucket/b", "127.0.0.1:1", "", "no credentials"},
 	} {
@@ -140,7 +147,7 @@ func TestAProfileGivesCredentialsEndpointAndRegion(t *testing.T) {
 	if o := (Options{}).withDefaults(profile); o.Region != "there" || o.Endpoint != "http://127.0.0.1:1" {
 		t.Errorf("%+v", o)
 	}
-	found, err := findCredentials(false, profile)
+	found, _, err := findCredentials(Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +159,7 @@ func TestAProfileGivesCredentialsEndpointAndRegion(t *testing.T) {
 func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 	isolate(t)
 	var asked atomic.Int32
-	noProfile := ini.Empty().Section("")
+	t.Setenv("AWS_EC2_METADATA_DISABLED", "") // The endpoint below is this test's.
 	t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", serve(t, func(w http.ResponseWriter, r *http.Request) {
 		asked.Add(1)
 		if strings.HasSuffix(r.URL.Path, "/name") {
@@ -161,10 +168,13 @@ func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 		}
 		fmt.Fprint(w, "name")
 	}))
-	if _, err := findCredentials(false, noProfile); err == nil || asked.Load() > 0 {
-		t.Errorf("without the option: %d requests, %v", asked.Load(), err)
+	for _, profile := range []string{"", "[default]\nregion = here\ndefaults_mode = auto", "[default]\nrole_arn = arn:aws:iam::1:role/r"} {
+		os.WriteFile(os.Getenv("AWS_CONFIG_FILE"), []byte(profile), 0o600)
+		if _, _, err := findCredentials(Options{}); err == nil || asked.Load() > 0 {
+			t.Errorf("without the option, and the profile %q: %d requests, %v", profile, asked.Load(), err)
+		}
 	}
-	found, err := findCredentials(true, noProfile)
+	found, _, err := findCredentials(Options{InstanceRole: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,14 +182,14 @@ func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 		t.Errorf("the access key is %q", value.AccessKeyID)
 	}
 	t.Setenv(roleVariable, "perhaps")
-	if _, err := findCredentials(false, noProfile); !strings.Contains(fmt.Sprint(err), "true or false") {
+	if _, _, err := findCredentials(Options{}); !strings.Contains(fmt.Sprint(err), "true or false") {
 		t.Errorf("with an invalid variable: %v", err)
 	}
 	t.Setenv(roleVariable, "true")
 	for key, want := range map[string]string{"": "of-role", "own": "own"} {
 		t.Setenv("AWS_ACCESS_KEY_ID", key)
 		t.Setenv("AWS_SECRET_ACCESS_KEY", key)
-		if found, err = findCredentials(false, noProfile); err != nil {
+		if found, _, err = findCredentials(Options{}); err != nil {
 			t.Fatal(err)
 		}
 		if value, _ := found.GetWithContext(nil); value.AccessKeyID != want {
@@ -254,13 +264,12 @@ func TestTheRegionThatARefusalNamesIsUsedUnlessOneWasGiven(t *testing.T) {
 
 func TestAProfileThatCannotBeFollowedIsRefused(t *testing.T) {
 	for profile, says := range map[string]string{
-		someKeys + "\nrole_arn = arn:aws:iam::1:role/r": "assumes no roles",
-		"credential_process = true":                     "needs an argument",
-		`credential_process = "/no such/file" now`:      "cannot have quotes",
-		"credential_process = false now":                "by hand",
+		"role_arn = arn:aws:iam::1:role/r\nsource_profile = absent": "absent",
+		"credential_process = echo " + secret:                       "printed no valid keys",
+		"credential_process = false":                                "by hand",
 	} {
 		withProfile(t, profile)
-		if _, err := Open("s3://bucket/b", Options{Endpoint: "127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), says) {
+		if _, err := Open("s3://bucket/b", Options{Endpoint: "127.0.0.1:1"}); !strings.Contains(fmt.Sprint(err), says) || strings.Contains(err.Error(), secret) {
 			t.Errorf("%s: %v", profile, err)
 		}
 	}
@@ -277,20 +286,6 @@ func TestAFailedRenewalIsAnErrorOfTheCredentials(t *testing.T) {
 	os.Remove(expired)
 	err = p.WriteFile(t.Context(), "f", nil)
 	if errors.Is(err, ErrUnreachable) || !strings.Contains(fmt.Sprint(err), "no credentials for S3 from the profile default") {
-		t.Error(err)
-	}
-}
-
-func TestAProcessWhoseKeysDoNotExpireIsNotRunForEachRequest(t *testing.T) {
-	keys := filepath.Join(t.TempDir(), "keys")
-	os.WriteFile(keys, []byte(`{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "s"}`), 0o600)
-	withProfile(t, "credential_process = cat "+keys)
-	p, err := Open("s3://bucket/b", Options{Endpoint: serve(t, func(http.ResponseWriter, *http.Request) {}), Region: "here"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	os.Remove(keys) // a second run would fail
-	if err := p.WriteFile(t.Context(), "f", nil); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,0 +1,92 @@
+package s3
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+)
+
+const (
+	// firstAttempts is how often a request is sent if waiting is unlikely to help.
+	firstAttempts = 3
+	// shortPatience is for requests whose failure loses no work. A continuous backup then reports the error, and goes on.
+	shortPatience = time.Minute
+	// minPatience and maxPatience bound the patience of long work. Stores keep old values while a backup waits.
+	minPatience = 10 * time.Minute
+	maxPatience = time.Hour
+
+	// The user is warned once a request has failed for warnAfter, and then at each warnEvery.
+	warnAfter = 5 * time.Second
+	warnEvery = 30 * time.Second
+)
+
+// patience decides how long failing requests are repeated, and tells the user that they wait. A request that belongs to
+// long work ([backup.WorkBegan]) waits for as long as that work had run. It is safe for concurrent use.
+type patience struct {
+	// fixed is the user's choice, or zero.
+	fixed time.Duration
+	warn  func(format string, args ...any)
+
+	// answered is set once the server has served or throttled a request. Before that, a failure more likely means a
+	// wrong endpoint than an outage.
+	answered atomic.Bool
+	// outage is the time of the first failure since the last success, or nil. It keeps the waits of consecutive requests
+	// from adding up.
+	outage   atomic.Pointer[time.Time]
+	warnings rate.Sometimes
+}
+
+// failures are those of one request.
+type failures struct {
+	attempts, keysRefused int
+	since                 time.Time
+}
+
+func (p *patience) succeeded() {
+	p.answered.Store(true)
+	p.outage.Store(nil)
+}
+
+// endure counts a failure. It returns nil while the request may be repeated, and then an error with the cause.
+func (p *patience) endure(ctx context.Context, f *failures, cause error) error {
+	now := time.Now()
+	p.outage.CompareAndSwap(nil, &now)
+	f.attempts++
+	if f.attempts == 1 {
+		f.since = now
+	}
+	if f.attempts < firstAttempts {
+		return nil
+	}
+	if p.fixed == 0 && !p.answered.Load() {
+		return cause
+	}
+	since := f.since
+	if outage := p.outage.Load(); outage != nil && outage.Before(since) {
+		since = *outage
+	}
+	waited, limit := now.Sub(since), p.limit(ctx, since)
+	if waited > limit {
+		return fmt.Errorf("%w; gave up after %v, which --s3-patience changes", cause, waited.Round(time.Second))
+	}
+	if waited >= warnAfter {
+		p.warnings.Do(func() { p.warn("waiting for S3, for up to %v more: %v", (limit - waited).Round(time.Second), cause) })
+	}
+	return nil
+}
+
+// limit returns how long to wait for a failure that began at the given time.
+func (p *patience) limit(ctx context.Context, failed time.Time) time.Duration {
+	if p.fixed > 0 {
+		return p.fixed
+	}
+	if began, found := backup.WorkBegan(ctx); found {
+		return min(max(failed.Sub(began), minPatience), maxPatience)
+	}
+	return shortPatience
+}
