@@ -40,6 +40,8 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 			resp.Statement, change = relabel(info, c.placing.rules, req.Labels)
 		case pdpb.StoreAction_STORE_ACTION_WEIGH:
 			resp.Statement, change, err = weigh(info, req.Weight)
+		case pdpb.StoreAction_STORE_ACTION_RESET_WEIGHT:
+			resp.Statement, change = resetWeight(info)
 		case pdpb.StoreAction_STORE_ACTION_REPLACE:
 			resp.Statement, err = c.approveReplacement(id, req.DryRun)
 			return err
@@ -192,8 +194,16 @@ func weigh(info *cluster.StoreInfo, weight float64) ([]string, func(*metapb.Stor
 	if !(weight >= 0 && weight <= 100) {
 		return nil, nil, meta.Refuse("weight %v: choose 0 (excludes the store) to 100", weight)
 	}
-	return []string{fmt.Sprintf("store %v carries %v times what a store of weight 1 does", info.ID, weight)}, func(s *metapb.Store) error {
+	statement := fmt.Sprintf("store %v carries %v times what a store of weight 1 does, whatever the size of its disk", info.ID, weight)
+	return []string{statement}, func(s *metapb.Store) error {
 		s.Weight = &weight
 		return nil
 	}, nil
+}
+
+func resetWeight(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error) {
+	return []string{fmt.Sprintf("the weight of store %v follows the size of its disk", info.ID)}, func(s *metapb.Store) error {
+		s.Weight = nil
+		return nil
+	}
 }

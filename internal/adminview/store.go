@@ -2,6 +2,7 @@ package adminview
 
 import (
 	"maps"
+	"math"
 	"strings"
 
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -17,6 +18,7 @@ type Store struct {
 	Boot            uint64            `json:"boot"`
 	Labels          map[string]string `json:"labels,omitempty"`
 	Weight          float64           `json:"weight"`
+	WeightSet       bool              `json:"weight_set"`
 	Replicas        uint32            `json:"replicas"`
 	Leaders         uint32            `json:"leaders"`
 	LastReportMsAgo uint64            `json:"last_report_ms_ago"`
@@ -36,7 +38,8 @@ func StoreOf(s *pdpb.StoreStatus) Store {
 		State:           StateText(s.GetStore().GetState()),
 		Boot:            s.GetStore().GetBoot(),
 		Labels:          labelsOf(s.GetStore()),
-		Weight:          weightOf(s.GetStore()),
+		Weight:          weightOf(s),
+		WeightSet:       s.GetStore() != nil && s.Store.Weight != nil,
 		Replicas:        s.Replicas,
 		Leaders:         s.Leaders,
 		LastReportMsAgo: s.LastReportMsAgo,
@@ -63,11 +66,15 @@ func labelsOf(s *metapb.Store) map[string]string {
 	return labels
 }
 
-func weightOf(s *metapb.Store) float64 {
-	if s.GetWeight() == 0 && s.Weight == nil {
-		return 1
+// weightOf returns a store's share of the replicas. A weight that follows from the disk is rounded to three decimals.
+func weightOf(s *pdpb.StoreStatus) float64 {
+	switch {
+	case s.GetStore() != nil && s.Store.Weight != nil:
+		return *s.Store.Weight
+	case s.Weight != nil:
+		return math.Round(*s.Weight*1000) / 1000
 	}
-	return s.GetWeight()
+	return 1 // an older placement driver ignores the sizes of disks
 }
 
 // StateText returns the lower-case name of a store's state, for display.

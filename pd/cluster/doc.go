@@ -43,6 +43,7 @@
 //	the counts of cluster status; the lists         status.go
 //	an issue of cluster health; the facts for it    pd/health; inspect*.go
 //	the disk threshold for new replicas             pd/placement/rules.go
+//	how the size of a disk becomes a weight         weights.go
 //	what the schedulers see                         snapshot.go, snapshot_build.go, locality.go
 //	the lag at which a follower is caught up        readiness.go
 //	which replica may lead, host or count           internal/fitness/table.go

@@ -183,3 +183,7 @@ const (
 	conflictShown = 10 * time.Second
 	maxConflicts  = 64
 )
+
+// sameSizeRatio is the factor by which a disk may differ from the median and still count as equal to it (weights.go).
+// It covers 960 GB beside 1,000 GB, also if one file system reserves 5 % of its blocks.
+const sameSizeRatio = 1.1

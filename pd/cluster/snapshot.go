@@ -46,11 +46,14 @@ type StoreInfo struct {
 	// Kernel is an ID of the running OS kernel, so stores on the same machine have the same value. It is empty if
 	// unknown.
 	Kernel string
-	// Weight is the store's relative share of the load. A store of weight 2 carries twice as much as a store of
-	// weight 1.
-	Weight float64
+	// Weight is the weight that an administrator has set if HasWeight is true, and otherwise 1. A store of weight 2
+	// leads twice as many shards as a store of weight 1. [ReplicaWeights] gives its share of the replicas.
+	Weight    float64
+	HasWeight bool
 
-	CapacityBytes, AvailableBytes uint64
+	// CapacityBytes is zero if the size of the disk is unknown. With less than TightBytes available, the store is
+	// close to refusing writes.
+	CapacityBytes, AvailableBytes, TightBytes uint64
 	// Replicas counts all replicas that the store reports. Even a replica outside any Raft group counts, because it
 	// still uses a RocksDB column family. MaxReplicas is the store's limit on this number, or zero if it reports no
 	// limit.

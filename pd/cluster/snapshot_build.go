@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -61,6 +62,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		Weight:         1,
 		CapacityBytes:  s.stats.GetCapacityBytes(),
 		AvailableBytes: s.stats.GetAvailableBytes(),
+		TightBytes:     diskspace.ReserveOf(diskspace.Space{CapacityBytes: s.stats.GetCapacityBytes()}).Tight(),
 		Replicas:       len(s.replicas),
 		MaxReplicas:    int(s.stats.GetMaxReplicas()),
 		Conditions:     s.conditions(now),
@@ -74,7 +76,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		info.SteadyFor = now.Sub(s.storeHealth.lastArrival())
 	}
 	if s.record.Weight != nil {
-		info.Weight = *s.record.Weight
+		info.Weight, info.HasWeight = *s.record.Weight, true
 	}
 	return info
 }

@@ -131,7 +131,9 @@ func (v *View) runs(sh *shard, p *metapb.Peer, now time.Time) bool {
 // StoreStatuses lists all stores.
 func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 	var all []*pdpb.StoreStatus
+	var infos []StoreInfo
 	for _, s := range v.sortedStores() {
+		infos = append(infos, v.storeInfo(s, now))
 		status := &pdpb.StoreStatus{
 			Store:           v.shown(s, now),
 			Stats:           s.stats,
@@ -145,6 +147,9 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 			status.Leaders = 0
 		}
 		all = append(all, status)
+	}
+	for i, weight := range ReplicaWeights(infos) {
+		all[i].Weight = &weight
 	}
 	return all
 }

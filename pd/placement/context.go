@@ -16,8 +16,10 @@ type PlanContext struct {
 	*Ledger
 	// AnyDiskLow says that a connected store is low on disk.
 	AnyDiskLow bool
-	topology   topology
-	wanted     int
+	// anyRoom says that [PlanContext.HasRoom] holds for a store that may get replicas.
+	anyRoom  bool
+	topology topology
+	wanted   int
 }
 
 // NewPlanContext returns the context for one run of the schedulers. The load of each store comes from the snapshot
@@ -26,6 +28,9 @@ func NewPlanContext(snap *cluster.Snapshot, r Rules) *PlanContext {
 	pc := &PlanContext{Snapshot: snap, Rules: r, Ledger: newLedger(snap), topology: newTopology(snap, r)}
 	pc.wanted = r.Wanted(pc.topology.places(func(at int) bool { return snap.Stores[at].MayHost() }, len(snap.Stores)))
 	pc.AnyDiskLow = slices.ContainsFunc(snap.Stores, func(s cluster.StoreInfo) bool { return s.DiskLow && s.Connected() })
+	for at := range snap.Stores {
+		pc.anyRoom = pc.anyRoom || (snap.Stores[at].Connected() && snap.Stores[at].MayHost() && pc.HasRoom(at, 0))
+	}
 	return pc
 }
 
@@ -77,7 +82,7 @@ func (pc *PlanContext) Host(q *Question) (ident.StoreID, bool) {
 		if best >= 0 && proximity > bestProximity {
 			continue
 		}
-		if load := pc.Load(pc.Snapshot, at); best < 0 || proximity < bestProximity || load < bestLoad {
+		if load := pc.Load(at); best < 0 || proximity < bestProximity || load < bestLoad {
 			best = at
 			bestProximity = proximity
 			bestLoad = load

@@ -15,6 +15,7 @@
 //	when a store is slow; a follower caught up       pd/cluster/storehealth.go; pd/cluster/readiness.go
 //	which allowed store is chosen                    context.go (Host, Leader)
 //	how a store's load is counted                    ledger.go
+//	when a disk is full, or has room for a move      disk.go
 //	how labels separate stores; label issues         isolation.go; labels.go
 //	how near a router is to a store                  locality.go
 //	when a drain is refused                          leave.go

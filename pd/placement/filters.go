@@ -206,14 +206,6 @@ var diskFilter = filter{
 	},
 }
 
-// diskUse predicts what fraction of a store's disk would be in use if the store got a replica of q.Shard. It includes
-// the snapshots that are already on their way to the store.
-func (pc *PlanContext) diskUse(q *Question, at int) float64 {
-	store := &pc.Stores[at]
-	used := float64(store.CapacityBytes-min(store.AvailableBytes, store.CapacityBytes)) + pc.Accounts[at].IncomingBytes
-	return (used + float64(q.Shard.Bytes)) / float64(store.CapacityBytes)
-}
-
 var incomingFilter = filter{
 	"limit",
 	func(pc *PlanContext, q *Question, at int) bool {

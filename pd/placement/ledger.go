@@ -20,6 +20,8 @@ type Account struct {
 	Incoming, Outgoing int
 	IncomingBytes      float64
 	Transfers          int
+	// LeavingBytes is the size of the replicas that running operations take off the store.
+	LeavingBytes float64
 	// Splits counts the shards that the store is splitting.
 	Splits int
 	// Misses counts how many attempts in a row to move a replica or a leader to the store have timed out. Shunned is
@@ -39,6 +41,8 @@ type Ledger struct {
 	// A store's load is its data size plus one unit per replica. If size and replica count were balanced separately,
 	// replicas could move back and forth for ever.
 	unit float64
+	// weights holds the result of [cluster.ReplicaWeights].
+	weights []float64
 	// afterNarrow has the hash that follows each shard that is too narrow to split.
 	afterNarrow map[uint64]bool
 }
@@ -48,7 +52,7 @@ type Ledger struct {
 const emptyBytes = 8 << 20
 
 func newLedger(snap *cluster.Snapshot) *Ledger {
-	l := &Ledger{Accounts: make([]Account, len(snap.Stores)), afterNarrow: map[uint64]bool{}}
+	l := &Ledger{Accounts: make([]Account, len(snap.Stores)), weights: cluster.ReplicaWeights(snap.Stores), afterNarrow: map[uint64]bool{}}
 	for i := range snap.Shards {
 		if r := snap.Shards[i].Split.Range; cluster.TooNarrow(r) {
 			l.afterNarrow[uint64(r.Last)+1] = true
@@ -79,10 +83,11 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 func (l *Ledger) Burden(sh *cluster.ShardInfo) float64 { return float64(sh.Bytes) + l.unit }
 
 // Load returns the figure that balancing evens out between stores. It is the store's bytes plus a fixed cost per
-// replica, divided by the store's configured weight. A store of weight zero counts as full while it has replicas.
-func (l *Ledger) Load(snap *cluster.Snapshot, at int) float64 {
-	return share(l.burden(at), snap.Stores[at].Weight)
-}
+// replica, divided by [Ledger.ReplicaWeight]. A store of weight zero counts as full while it has replicas.
+func (l *Ledger) Load(at int) float64 { return share(l.burden(at), l.weights[at]) }
+
+// ReplicaWeight returns a store's relative share of the replicas.
+func (l *Ledger) ReplicaWeight(at int) float64 { return l.weights[at] }
 
 func share(what, weight float64) float64 {
 	if weight <= 0 {
@@ -101,6 +106,9 @@ func (l *Ledger) PutReplica(snap *cluster.Snapshot, on ident.StoreID, sh *cluste
 	if at := snap.Place(on); at >= 0 {
 		l.Accounts[at].Replicas += n
 		l.Accounts[at].Bytes += float64(n) * float64(sh.Bytes)
+		if n < 0 {
+			l.Accounts[at].LeavingBytes += float64(sh.Bytes)
+		}
 		if l.FromIsolation(sh) {
 			l.Accounts[at].FromIsolations += n
 		}

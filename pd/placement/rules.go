@@ -25,8 +25,8 @@ type Rules struct {
 	// lacking a replica.
 	Isolation string
 
-	// DiskStop says how full a store's disk may be, as a fraction, before the store gets no more replicas. The
-	// default of 0.85 leaves RocksDB room to compact.
+	// DiskStop says how full a store's disk may be, as a fraction, before the store gets no more replicas and
+	// begins to lose them. The default of 0.85 leaves RocksDB room to compact.
 	DiskStop float64
 	// StoreReplicas is the maximum number of replicas per store. Default 256. The limit exists because each replica
 	// is a RocksDB column family. All writes pause while a column family is created, and the pause grows with their

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 
@@ -13,20 +14,24 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-// planBalance moves replicas from the most loaded stores to the least loaded stores.
+const balanceScheduler = "balance"
+
+// planBalance first moves replicas off full disks. It then moves replicas from the most loaded stores to the least
+// loaded stores. A store's load is relative to its weight, which by default follows the size of its disk.
 //
 // Replicas do not move back and forth. Take two stores of equal weight, and a replica with load L. It moves only if
 // the source has at least 1.5 L more than the target. Afterwards the target has at most 0.5 L more than the source,
 // which is too little for a move back. Balancing converges, because every move lowers the sum of the stores' squared
-// loads.
+// loads. The margin of [placement.PlanContext.HasRoom] keeps a replica from returning to a disk that was full.
 func planBalance(ps *pass) {
 	targets := ps.byLoad()
 	if len(targets) == 0 {
 		return
 	}
+	ps.relieveFull(targets)
 	heaviest := 0.0
 	for at := range ps.Stores {
-		heaviest = max(heaviest, ps.Stores[at].Weight)
+		heaviest = max(heaviest, ps.ReplicaWeight(at))
 	}
 	spent := make([]bool, len(ps.Stores))
 	for !ps.full(false) && ps.probes >= 0 {
@@ -44,7 +49,7 @@ func planBalance(ps *pass) {
 func (ps *pass) mostLoaded(spent []bool) int {
 	most := -1
 	for at := range ps.Stores {
-		if ps.Stores[at].Connected() && !spent[at] && (most < 0 || ps.Load(ps.Snapshot, at) > ps.Load(ps.Snapshot, most)) {
+		if ps.Stores[at].Connected() && !spent[at] && (most < 0 || ps.Load(at) > ps.Load(most)) {
 			most = at
 		}
 	}
@@ -59,16 +64,16 @@ func (ps *pass) byLoad() []int {
 			all = append(all, at)
 		}
 	}
-	slices.SortStableFunc(all, func(a, b int) int { return cmp.Compare(ps.Load(ps.Snapshot, a), ps.Load(ps.Snapshot, b)) })
+	slices.SortStableFunc(all, func(a, b int) int { return cmp.Compare(ps.Load(a), ps.Load(b)) })
 	return all
 }
 
 // sortByLoad sorts stores by load. It uses an insertion sort, because usually only two stores are out of order.
 func (ps *pass) sortByLoad(stores []int) {
 	for i := 1; i < len(stores); i++ {
-		at, load := stores[i], ps.Load(ps.Snapshot, stores[i])
+		at, load := stores[i], ps.Load(stores[i])
 		j := i
-		for ; j > 0 && ps.Load(ps.Snapshot, stores[j-1]) > load; j-- {
+		for ; j > 0 && ps.Load(stores[j-1]) > load; j-- {
 			stores[j] = stores[j-1]
 		}
 		stores[j] = at
@@ -85,14 +90,15 @@ func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 			return false
 		}
 		limit := ps.mostToMove(from, to)
-		if limit < ps.LeastBurden() {
+		if limit < ps.LeastBurden() || !ps.MayBalance(from, to, 0) {
 			if !ps.probe() {
 				return false
 			}
-			continue // the loads of the two stores are too close to move even an empty replica
+			continue // not even an empty replica can move between these two stores
 		}
 		if i := ps.pick(from, to, limit); i >= 0 {
-			return ps.move(i, from, to)
+			return ps.move(i, from, to, fmt.Sprintf("store %v carries %s, and store %v carries %s",
+				ps.Stores[from].ID, ps.carried(from), ps.Stores[to].ID, ps.carried(to)))
 		}
 		if ps.probes < 0 {
 			return false
@@ -104,10 +110,10 @@ func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 // mostToMove returns the most load that one move should take from the first store to the second. A heavier replica
 // would leave the second store too far above the first.
 func (ps *pass) mostToMove(from, to int) float64 {
-	if ps.Stores[from].Weight <= 0 {
+	if ps.ReplicaWeight(from) <= 0 {
 		return math.Inf(1)
 	}
-	return ps.gap(from, to) / (gapShare * (1/ps.Stores[from].Weight + 1/ps.Stores[to].Weight))
+	return ps.gap(from, to) / (gapShare * (1/ps.ReplicaWeight(from) + 1/ps.ReplicaWeight(to)))
 }
 
 // mostOver returns an upper bound on the load of a replica that is worth moving between two stores. It uses the
@@ -118,7 +124,7 @@ func (ps *pass) mostOver(from, to int, heaviest float64) float64 {
 }
 
 func (ps *pass) gap(from, to int) float64 {
-	return ps.Load(ps.Snapshot, from) - ps.Load(ps.Snapshot, to)
+	return ps.Load(from) - ps.Load(to)
 }
 
 // pick chooses a replica to move between two stores, and returns the index of its shard, or -1. It prefers the
@@ -130,7 +136,6 @@ func (ps *pass) pick(from, to int, limit float64) int {
 	best := -1
 	bestOff := 0.0
 	bestLed := false
-	var buffer [8]ident.StoreID
 	for _, i := range held[from] {
 		if !ps.probe() {
 			break
@@ -143,8 +148,7 @@ func (ps *pass) pick(from, to int, limit float64) int {
 		if ps.Burden(sh) > limit || (best >= 0 && (off > bestOff || (off == bestOff && (led || !bestLed)))) {
 			continue
 		}
-		q := placement.Question{Shard: sh, Staying: otherVoters(sh, leaver, buffer[:0])}
-		if ps.movable(int(i)) && ps.Admits(&q, to) && ps.Proximity(to, q.Staying) <= ps.Proximity(from, q.Staying) && ps.canSend(sh) {
+		if ps.movable(int(i)) && ps.MayBalance(from, to, sh.Bytes) && ps.mayReplace(sh, from, to) && ps.canSend(sh) {
 			best = int(i)
 			bestOff = off
 			bestLed = led
@@ -157,7 +161,7 @@ func (ps *pass) pick(from, to int, limit float64) int {
 // bytes and the replica counts together. For example, suppose that the source has 6 GiB more data and 3 more replicas
 // than the target. The ideal size is then 2 GiB.
 func (ps *pass) targetBytes(from, to int) float64 {
-	wf, wt := ps.Stores[from].Weight, ps.Stores[to].Weight
+	wf, wt := ps.ReplicaWeight(from), ps.ReplicaWeight(to)
 	if wf <= 0 {
 		return 0
 	}
@@ -169,22 +173,38 @@ func (ps *pass) targetBytes(from, to int) float64 {
 	return max(0, bytes/replicas)
 }
 
+// mayReplace reports whether the second store may take the place of the first in a shard. It must pass the filters,
+// and isolate the shard's replicas at least as well.
+func (ps *pass) mayReplace(sh *cluster.ShardInfo, from, to int) bool {
+	var buffer [8]ident.StoreID
+	q := placement.Question{Shard: sh, Staying: otherVoters(sh, ps.Stores[from].ID, buffer[:0])}
+	return ps.Admits(&q, to) && ps.Proximity(to, q.Staying) <= ps.Proximity(from, q.Staying)
+}
+
 // canSend reports whether the leader's store may send another snapshot.
 func (ps *pass) canSend(sh *cluster.ShardInfo) bool {
 	at := ps.Place(sh.Leader.Store())
 	return at >= 0 && ps.Accounts[at].Outgoing < max(1, ps.Rules.StoreOutgoing/2)
 }
 
-func (ps *pass) move(i, from, to int) bool {
+func (ps *pass) move(i, from, to int, why string) bool {
 	sh := &ps.Shards[i]
 	leaver, on := ps.Stores[from].ID, ps.Stores[to].ID
 	layout := ps.leaderAway(sh, operation.Of(sh).Without(leaver).With(on), leaver)
-	return ps.add(i, layout, false, "store %v carries %s, and store %v carries %s", leaver, ps.carried(from), on, ps.carried(to))
+	return ps.add(i, layout, false, "%s", why)
 }
 
+// carried describes a store's replicas, and its weight unless that is the usual one.
 func (ps *pass) carried(at int) string {
-	a := &ps.Accounts[at]
-	return humanize.Comma(int64(a.Replicas)) + " replicas of " + humanize.IBytes(uint64(max(0, a.Bytes)))
+	a, store := &ps.Accounts[at], &ps.Stores[at]
+	text := humanize.Comma(int64(a.Replicas)) + " replicas of " + humanize.IBytes(uint64(max(0, a.Bytes)))
+	switch weight := ps.ReplicaWeight(at); {
+	case store.HasWeight:
+		return fmt.Sprintf("%s (weight %v, set by an administrator)", text, weight)
+	case weight != 1:
+		return fmt.Sprintf("%s (weight %.3g, for a disk of %s)", text, weight, humanize.IBytes(store.CapacityBytes))
+	}
+	return text
 }
 
 func explainBalance(ps *pass, sh *cluster.ShardInfo) {
@@ -217,11 +237,19 @@ func (ps *pass) sayGap(sh *cluster.ShardInfo, from, to int) {
 			ps.Stores[to].ID, ps.carried(to), ps.Stores[from].ID)
 		return
 	}
+	if !ps.MayBalance(from, to, sh.Bytes) {
+		ps.say("store %v, the best one, has %s: too little for a move that only improves the balance", ps.Stores[to].ID, ps.freeSpace(to))
+		return
+	}
 	ps.say("it could go to store %v, which carries %s", ps.Stores[to].ID, ps.carried(to))
 }
 
 func explainBalanceOf(ps *pass, at int) {
-	ps.say("it carries %s, its weight is %v", ps.carried(at), ps.Stores[at].Weight)
+	ps.say("it carries %s", ps.carried(at))
+	if ps.IsFull(at) {
+		ps.say("it has only %s: %s", ps.freeSpace(at), ps.reliefOf(at))
+		return
+	}
 	for _, to := range ps.byLoad() {
 		if to == at || ps.mostToMove(at, to) < ps.LeastBurden() {
 			continue
@@ -231,7 +259,7 @@ func explainBalanceOf(ps *pass, at int) {
 			return
 		}
 	}
-	ps.say("no eligible store has a load low enough to take one of its replicas")
+	ps.say("no eligible store has a load low enough, and the disk space, to take one of its replicas")
 	empty := &placement.Question{Shard: &cluster.ShardInfo{}}
 	ps.say("as a target of moves:")
 	ps.show(func() []placement.Verdict { return []placement.Verdict{ps.HostVerdict(empty, at)} })

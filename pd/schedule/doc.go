@@ -14,6 +14,7 @@
 //	the list and order of schedulers               pass.go (All)
 //	when a lost replica is replaced; isolation     repair.go; spread.go
 //	balancing of replicas; leaders; traffic        balance.go; leaders.go; hot.go
+//	which replicas leave a full disk               balance_full.go
 //	when a leader follows its traffic              locality.go, locality_history.go
 //	how much traffic a store may attract           locality_headroom.go
 //	how near a router is to a store                pd/placement/locality.go

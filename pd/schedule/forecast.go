@@ -52,10 +52,18 @@ func carryOut(snap *cluster.Snapshot, op *operation.Operation) {
 		peer := cluster.PeerInfo{ID: ident.NewPeerID(id, 1, 1), Live: true, CaughtUp: true}
 		if old := sh.Peer(id); old != nil {
 			peer = *old
+		} else if store := snap.Store(id); store != nil {
+			store.AvailableBytes -= min(store.AvailableBytes, sh.Bytes)
 		}
 		peer.Role = metapb.PeerRole_PEER_ROLE_VOTER
 		peers = append(peers, peer)
 		hosts = append(hosts, id)
+	}
+	for i := range sh.Peers {
+		if store := snap.Store(sh.Peers[i].Store()); store != nil && !op.To.Has(store.ID) {
+			store.AvailableBytes += sh.Bytes
+			store.DiskLow = store.DiskLow && store.AvailableBytes < store.TightBytes
+		}
 	}
 	sh.Peers = peers
 	sh.Hosts = hosts

@@ -78,7 +78,7 @@ func (ps *pass) willVote(q *placement.Question, at int) bool {
 	return ps.mayStay(at, q) && slices.Contains([]string{"", "limit", "holds", "link", "steady"}, ps.HostRefusal(q, at))
 }
 
-// findFull reports stores whose disk use exceeds placement.disk-stop.
+// findFull reports stores whose disk use exceeds placement.disk-stop, and says whether their replicas can leave.
 func (ps *pass) findFull() []health.Issue {
 	var issues []health.Issue
 	for at := range ps.Stores {
@@ -88,7 +88,8 @@ func (ps *pass) findFull() []health.Issue {
 		}
 		if used := 1 - float64(s.AvailableBytes)/float64(s.CapacityBytes); used > ps.Rules.DiskStop {
 			issues = append(issues, health.Issue{
-				What: fmt.Sprintf("the disk of store %v is %.0f %% full and takes no replica beyond %.0f %%", s.ID, 100*used, 100*ps.Rules.DiskStop),
+				What: fmt.Sprintf("the disk of store %v is %.0f %% full and takes no replica beyond %.0f %%; %s",
+					s.ID, 100*used, 100*ps.Rules.DiskStop, ps.reliefOf(at)),
 				Todo: "free disk space, or add a store",
 			})
 		}

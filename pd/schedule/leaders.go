@@ -13,7 +13,8 @@ import (
 
 // planLeaders first moves leaders off stores that are unfit to lead. It then evens out the stores' numbers of
 // leaders, in proportion to their configured weights. The receiving store never ends up with more leaders per unit of
-// weight than the giving store, so leaders do not move back and forth.
+// weight than the giving store, so leaders do not move back and forth. The size of a disk does not count here, because
+// leading costs CPU and no space.
 func planLeaders(ps *pass) {
 	ps.freeUnfit()
 	if ps.Origins.Awaited {
@@ -204,7 +205,7 @@ func explainLeadersOf(ps *pass, at int) {
 	for i := range ps.Accounts {
 		sum += ps.Accounts[i].Leaders
 	}
-	ps.say("it leads %d of %s, its weight is %v", ps.Accounts[at].Leaders, plural.Of(sum, "shard"), ps.Stores[at].Weight)
+	ps.say("it leads %d of %s, its weight for leaders is %v", ps.Accounts[at].Leaders, plural.Of(sum, "shard"), ps.Stores[at].Weight)
 	if chain := ps.chain(at); len(chain) > 0 {
 		var via []ident.StoreID
 		for _, h := range chain {

@@ -158,14 +158,16 @@ func (m *model) input(snap *cluster.Snapshot) Input {
 
 func (m *model) paint() *cluster.Snapshot {
 	snap := cluster.Snapshot{At: m.now, Settled: true, Origins: m.origins}
-	for _, s := range m.stores {
+	held := make([]uint64, len(m.stores))
+	for _, sh := range m.shards {
+		for i := range sh.Peers {
+			held[sh.Peers[i].Store()-1] += sh.Bytes
+		}
+	}
+	for i, s := range m.stores {
 		info := s.StoreInfo
 		info.SteadyFor = m.now.Sub(s.downSince)
-		for _, sh := range m.shards {
-			if sh.Peer(s.ID) != nil {
-				info.AvailableBytes -= min(info.AvailableBytes, sh.Bytes)
-			}
-		}
+		info.AvailableBytes -= min(info.AvailableBytes, held[i])
 		switch away := m.now.Sub(s.downSince); {
 		case !s.up && away > m.downAfter:
 			info.State = metapb.StoreState_STORE_STATE_DOWN

@@ -31,7 +31,7 @@ func All() []Scheduler {
 		{"drain", "empties stores that are being drained", planDrain, explainDrain, explainDrainOf},
 		{LocalityScheduler, "moves leaders near the routers that send most of their requests", planLocality, explainLocality, explainLocalityOf},
 		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
-		{"balance", "balances replicas across stores, by number and size", planBalance, explainBalance, explainBalanceOf},
+		{balanceScheduler, "balances replicas across stores in proportion to their disks, and moves them off full disks", planBalance, explainBalance, explainBalanceOf},
 		{"hot", "moves traffic off hot stores", planHot, explainHot, explainHotOf},
 		{
 			SplitScheduler, "splits shards that are large, have several busy namespaces, or are too few for the stores, if split.auto is on",
@@ -90,6 +90,8 @@ type pass struct {
 	history    *History
 	locality   Locality
 	maySplit   func(ident.ShardID) error
+	// balancePaused is set while an administrator has paused the scheduler "balance".
+	balancePaused bool
 	// busy marks, by index, the shards that have an operation or were given one in this pass.
 	busy    []bool
 	planned []*operation.Operation
@@ -117,6 +119,7 @@ func open(in Input) *pass {
 		busy:        make([]bool, len(in.Snapshot.Shards)),
 		probes:      maxProbes,
 	}
+	ps.balancePaused = in.Paused != nil && in.Paused(balanceScheduler)
 	in.Controller.Book(ps.PlanContext)
 	for i := range ps.Shards {
 		ps.busy[i] = in.Controller.On(ps.Shards[i].ID) != nil

@@ -232,7 +232,7 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 		if !p.Votes() || at < 0 {
 			continue
 		}
-		proximity, load := ps.Proximity(at, otherVoters(sh, p.Store(), nil)), ps.Load(ps.Snapshot, at)
+		proximity, load := ps.Proximity(at, otherVoters(sh, p.Store(), nil)), ps.Load(at)
 		if worst == nil || (worst.Live && !p.Live) ||
 			(worst.Live == p.Live && (proximity > worstProximity || (proximity == worstProximity && load > worstLoad))) {
 			worst = p
@@ -267,7 +267,7 @@ func (ps *pass) resolveLearner(i int, layout operation.Layout) {
 			if from < 0 || !ps.mayStay(at, q) || ps.Proximity(at, q.Staying) > ps.Proximity(from, q.Staying) {
 				continue
 			}
-			if ps.Load(ps.Snapshot, from) > ps.Load(ps.Snapshot, at) {
+			if ps.Load(from) > ps.Load(at) {
 				ps.add(i, ps.leaderAway(sh, layout.Without(v).With(learner), v), true,
 					"a learner on store %v was left behind, and store %v carries more", learner, v)
 				return

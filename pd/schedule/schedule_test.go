@@ -331,7 +331,7 @@ func TestALowWeightStoreDoesNotBlockBalancing(t *testing.T) {
 func TestPlacementStopsBeforeADiskIsFull(t *testing.T) {
 	m := newModel(3, 64)
 	m.join(nil)
-	m.store(4).CapacityBytes, m.store(4).AvailableBytes = 100<<20, 25<<20
+	m.store(4).CapacityBytes, m.store(4).AvailableBytes, m.store(4).HasWeight = 100<<20, 25<<20, true
 	settle(t, m)
 	if r := m.replicas(); r[3] > 10 {
 		t.Errorf("replicas %v: a disk of 100 MiB that is 75 %% full took more than 10 MiB", r)

@@ -650,7 +650,7 @@ type Store struct {
 	// Random, drawn at each start: a second nonce within one boot betrays a
 	// copied data directory.
 	Nonce uint64 `protobuf:"varint,8,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	// Its relative share in placement; absent means 1.
+	// Its relative share in placement. If absent, the size of its disk decides its share of the replicas.
 	Weight *float64 `protobuf:"fixed64,20,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
 	// Labels set by an administrator. They override the store's own.
 	GivenLabels map[string]string `protobuf:"bytes,21,rep,name=given_labels,json=givenLabels,proto3" json:"given_labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`

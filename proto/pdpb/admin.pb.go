@@ -35,6 +35,8 @@ const (
 	StoreAction_STORE_ACTION_WEIGH  StoreAction = 5
 	// Approves the replacement of a store that has asked for it soon after another one.
 	StoreAction_STORE_ACTION_REPLACE StoreAction = 6
+	// Removes the weight that WEIGH has set, so that the size of the store's disk decides again.
+	StoreAction_STORE_ACTION_RESET_WEIGHT StoreAction = 7
 )
 
 // Enum value maps for StoreAction.
@@ -47,15 +49,17 @@ var (
 		4: "STORE_ACTION_LABEL",
 		5: "STORE_ACTION_WEIGH",
 		6: "STORE_ACTION_REPLACE",
+		7: "STORE_ACTION_RESET_WEIGHT",
 	}
 	StoreAction_value = map[string]int32{
-		"STORE_ACTION_UNSPECIFIED": 0,
-		"STORE_ACTION_DRAIN":       1,
-		"STORE_ACTION_UNDRAIN":     2,
-		"STORE_ACTION_REMOVE":      3,
-		"STORE_ACTION_LABEL":       4,
-		"STORE_ACTION_WEIGH":       5,
-		"STORE_ACTION_REPLACE":     6,
+		"STORE_ACTION_UNSPECIFIED":  0,
+		"STORE_ACTION_DRAIN":        1,
+		"STORE_ACTION_UNDRAIN":      2,
+		"STORE_ACTION_REMOVE":       3,
+		"STORE_ACTION_LABEL":        4,
+		"STORE_ACTION_WEIGH":        5,
+		"STORE_ACTION_REPLACE":      6,
+		"STORE_ACTION_RESET_WEIGHT": 7,
 	}
 )
 
@@ -3611,7 +3615,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\awaiting\x18\t \x01(\rR\awaiting\x120\n" +
 	"\x14conflicts_per_second\x18\n" +
 	" \x01(\x01R\x12conflictsPerSecond\x121\n" +
-	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xc0\x01\n" +
+	"\x15lock_waits_per_second\x18\v \x01(\x01R\x12lockWaitsPerSecond*\xdf\x01\n" +
 	"\vStoreAction\x12\x1c\n" +
 	"\x18STORE_ACTION_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12STORE_ACTION_DRAIN\x10\x01\x12\x18\n" +
@@ -3619,7 +3623,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x13STORE_ACTION_REMOVE\x10\x03\x12\x16\n" +
 	"\x12STORE_ACTION_LABEL\x10\x04\x12\x16\n" +
 	"\x12STORE_ACTION_WEIGH\x10\x05\x12\x18\n" +
-	"\x14STORE_ACTION_REPLACE\x10\x06*\xa3\x01\n" +
+	"\x14STORE_ACTION_REPLACE\x10\x06\x12\x1d\n" +
+	"\x19STORE_ACTION_RESET_WEIGHT\x10\a*\xa3\x01\n" +
 	"\vShardAction\x12\x1c\n" +
 	"\x18SHARD_ACTION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11SHARD_ACTION_MOVE\x10\x01\x12 \n" +

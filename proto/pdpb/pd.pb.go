@@ -5383,8 +5383,11 @@ type StoreStatus struct {
 	Replicas        uint32                 `protobuf:"varint,3,opt,name=replicas,proto3" json:"replicas,omitempty"`
 	Leaders         uint32                 `protobuf:"varint,4,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	LastReportMsAgo uint64                 `protobuf:"varint,5,opt,name=last_report_ms_ago,json=lastReportMsAgo,proto3" json:"last_report_ms_ago,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Its relative share of the replicas: Store.weight, or else what follows from the size of its disk.
+	// Unset by a placement driver that ignores the sizes of disks.
+	Weight        *float64 `protobuf:"fixed64,6,opt,name=weight,proto3,oneof" json:"weight,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StoreStatus) Reset() {
@@ -5448,6 +5451,13 @@ func (x *StoreStatus) GetLeaders() uint32 {
 func (x *StoreStatus) GetLastReportMsAgo() uint64 {
 	if x != nil {
 		return x.LastReportMsAgo
+	}
+	return 0
+}
+
+func (x *StoreStatus) GetWeight() float64 {
+	if x != nil && x.Weight != nil {
+		return *x.Weight
 	}
 	return 0
 }
@@ -6690,13 +6700,15 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x05shard\x18\b \x01(\x04R\x05shard\"\x13\n" +
 	"\x11ListStoresRequest\"H\n" +
 	"\x12ListStoresResponse\x122\n" +
-	"\x06stores\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.StoreStatusR\x06stores\"\xcf\x01\n" +
+	"\x06stores\x18\x01 \x03(\v2\x1a.miruvor.pd.v1.StoreStatusR\x06stores\"\xf7\x01\n" +
 	"\vStoreStatus\x12,\n" +
 	"\x05store\x18\x01 \x01(\v2\x16.miruvor.meta.v1.StoreR\x05store\x12/\n" +
 	"\x05stats\x18\x02 \x01(\v2\x19.miruvor.pd.v1.StoreStatsR\x05stats\x12\x1a\n" +
 	"\breplicas\x18\x03 \x01(\rR\breplicas\x12\x18\n" +
 	"\aleaders\x18\x04 \x01(\rR\aleaders\x12+\n" +
-	"\x12last_report_ms_ago\x18\x05 \x01(\x04R\x0flastReportMsAgo\"+\n" +
+	"\x12last_report_ms_ago\x18\x05 \x01(\x04R\x0flastReportMsAgo\x12\x1b\n" +
+	"\x06weight\x18\x06 \x01(\x01H\x00R\x06weight\x88\x01\x01B\t\n" +
+	"\a_weight\"+\n" +
 	"\x11ListShardsRequest\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\"H\n" +
 	"\x12ListShardsResponse\x122\n" +
@@ -7113,6 +7125,7 @@ func file_pdpb_pd_proto_init() {
 		(*Order_MakeRoom)(nil),
 	}
 	file_pdpb_pd_proto_msgTypes[37].OneofWrappers = []any{}
+	file_pdpb_pd_proto_msgTypes[61].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -183,6 +183,7 @@ func TestPlacementCommandsSendTheRightRequests(t *testing.T) {
 		"store replace 3":                       "store:3 action:STORE_ACTION_REPLACE",
 		"store undrain 3":                       "store:3 action:STORE_ACTION_UNDRAIN",
 		"store remove 3 --yes":                  "store:3 action:STORE_ACTION_REMOVE",
+		"store weight 3 auto":                   "store:3 action:STORE_ACTION_RESET_WEIGHT",
 		"store weight 3 0":                      "store:3 action:STORE_ACTION_WEIGH",
 		"store label 3 zone=a":                  `store:3 action:STORE_ACTION_LABEL labels:{key:"zone" value:"a"}`,
 		"shard move 7 --from 3 --to 4":          "shard:7 action:SHARD_ACTION_MOVE from:3 to:4",

@@ -107,9 +107,9 @@ func TestAKeyIsFoundWithItsLeader(t *testing.T) {
 
 func TestStoresAsText(t *testing.T) {
 	got := twoShards().start(t).run("store", "ls")
-	want := `ID   ADDR             STATE   BOOT   REPLICAS   LEADERS       LOG                  FREE   REPORTED
- 1   127.0.0.1:7610   up         4          2         1   2.0 KiB   1.5 GiB of 10.0 GiB   now
- 3   127.0.0.1:7630   down       1          2         0       0 B                     -   6m0s ago
+	want := `ID   ADDR             STATE   BOOT   REPLICAS   LEADERS       LOG                  FREE   WEIGHT    REPORTED
+ 1   127.0.0.1:7610   up         4          2         1   2.0 KiB   1.5 GiB of 10.0 GiB   0.333     now
+ 3   127.0.0.1:7630   down       1          2         0       0 B                     -   2 (set)   6m0s ago
 `
 	expect(t, got, said{code: 0, out: want})
 }

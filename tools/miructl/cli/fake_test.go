@@ -111,10 +111,10 @@ func twoShards() *fakePD {
 			{
 				Store:    &metapb.Store{Id: 1, Addr: "127.0.0.1:7610", State: metapb.StoreState_STORE_STATE_UP, Boot: 4},
 				Stats:    &pdpb.StoreStats{CapacityBytes: 10 << 30, AvailableBytes: 3 << 29, LogBytes: 2048},
-				Replicas: 2, Leaders: 1, LastReportMsAgo: 12,
+				Replicas: 2, Leaders: 1, LastReportMsAgo: 12, Weight: new(1.0 / 3),
 			},
 			{
-				Store:    &metapb.Store{Id: 3, Addr: "127.0.0.1:7630", State: metapb.StoreState_STORE_STATE_DOWN, Boot: 1},
+				Store:    &metapb.Store{Id: 3, Addr: "127.0.0.1:7630", State: metapb.StoreState_STORE_STATE_DOWN, Boot: 1, Weight: new(2.0)},
 				Replicas: 2, LastReportMsAgo: 6 * 60_000,
 			},
 		},

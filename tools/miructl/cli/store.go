@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
 
 	"github.com/jedib0t/go-pretty/v6/table"
@@ -16,7 +17,11 @@ func newStore(e *env) *cobra.Command {
 	ls := &cobra.Command{
 		Use:   "ls",
 		Short: "List the stores",
-		Args:  cobra.NoArgs,
+		Long: `List the stores.
+
+BOOT counts a store's starts, LOG is the size of its Raft log, and FREE is the space on its data disk.
+WEIGHT is its relative share of the replicas. It follows the size of the disk, unless "store weight" has set it.`,
+		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
 				answer, err := pd.ListStores(ctx)
@@ -42,6 +47,14 @@ type storeView struct{ adminview.Store }
 
 func viewStore(a *pdpb.StoreStatus) storeView { return storeView{adminview.StoreOf(a)} }
 
+func (v storeView) weightText() string {
+	if v.WeightSet {
+		return fmt.Sprint(v.Weight, " (set)")
+	}
+	return fmt.Sprint(v.Weight)
+}
+
+// show keeps the first five columns in place, because scripts such as the chart's preflight read them by position.
 func (v storesView) show(out io.Writer) {
 	var rows []table.Row
 	for _, s := range v.Stores {
@@ -50,9 +63,9 @@ func (v storesView) show(out io.Writer) {
 			free = bytesText(s.AvailableBytes) + " of " + bytesText(s.CapacityBytes)
 		}
 		rows = append(rows, table.Row{
-			s.ID, s.Addr, s.State, s.Boot, s.Replicas, s.Leaders, bytesText(s.LogBytes), free, agoText(s.LastReportMsAgo),
+			s.ID, s.Addr, s.State, s.Boot, s.Replicas, s.Leaders, bytesText(s.LogBytes), free, s.weightText(), agoText(s.LastReportMsAgo),
 		})
 	}
-	grid(out, table.Row{"id", "addr", "state", "boot", "replicas", "leaders", "log", "free", "reported"}, rows,
+	grid(out, table.Row{"id", "addr", "state", "boot", "replicas", "leaders", "log", "free", "weight", "reported"}, rows,
 		"id", "boot", "replicas", "leaders", "log", "free")
 }

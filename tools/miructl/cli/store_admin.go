@@ -28,7 +28,7 @@ func storeAdminCommands(e *env) []*cobra.Command {
 		Args: cobra.MinimumNArgs(2),
 	}
 	weight := &cobra.Command{
-		Use: "weight ID WEIGHT", Short: "Set the relative weight of a store: 1 is the default, 0 excludes the store",
+		Use: "weight ID WEIGHT", Short: "Set a store's share of replicas and leaders: 1 is usual, 0 is none, and auto follows its disk",
 		Args: cobra.ExactArgs(2),
 	}
 	for c, action := range map[*cobra.Command]pdpb.StoreAction{
@@ -84,8 +84,10 @@ func steerRequest(action pdpb.StoreAction, args []string) (*pdpb.SteerStoreReque
 			req.Labels[name] = value
 		}
 	case pdpb.StoreAction_STORE_ACTION_WEIGH:
-		if req.Weight, err = strconv.ParseFloat(args[1], 64); err != nil {
-			return nil, exit.Misuse(fmt.Errorf("%q is no weight: choose a number, 1 is usual", args[1]))
+		if args[1] == "auto" {
+			req.Action = pdpb.StoreAction_STORE_ACTION_RESET_WEIGHT
+		} else if req.Weight, err = strconv.ParseFloat(args[1], 64); err != nil {
+			return nil, exit.Misuse(fmt.Errorf("%q is no weight: choose a number, such as 1, or auto", args[1]))
 		}
 	default: // the other actions need no argument besides the store's ID
 	}
@@ -166,7 +168,7 @@ func (v oneStoreView) show(out io.Writer) {
 		{"address", v.Addr},
 		{"state", v.State},
 		{"boot", v.Boot},
-		{"weight", v.Weight},
+		{"weight", v.weightText()},
 		{"labels", labelsText(v.Labels)},
 		{"reported", agoText(v.LastReportMsAgo)},
 		{"disk", bytesText(v.AvailableBytes) + " free of " + bytesText(v.CapacityBytes)},
