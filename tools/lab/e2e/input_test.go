@@ -56,10 +56,8 @@ func tryFlags(t *testing.T, program string, verbs []string) (tried int) {
 			t.Errorf("%s %v %s: exit code %d; does its help show `bytes`, `file` or `directory`?", program, verbs, arg, code)
 		}
 	}
-	if found := helpVerbs.FindStringSubmatch(help); found != nil {
-		for line := range strings.Lines(found[1]) {
-			tried += tryFlags(t, program, append(slices.Clone(verbs), strings.Fields(line)[0]))
-		}
+	for _, verb := range verbsOf(help) {
+		tried += tryFlags(t, program, append(slices.Clone(verbs), verb))
 	}
 	return tried
 }

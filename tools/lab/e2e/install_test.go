@@ -122,6 +122,7 @@ func TestEndToEndInstallFollowsThePrefix(t *testing.T) {
 		expect("share/bash-completion/completions/"+daemon, "__start_"+daemon)
 	}
 	expect("share/man/man1/miructl.1.gz", ".B miructl kv put KEY VALUE")
+	expect("share/man/man1/miruload.1.gz", ".B miruload run [flags]")
 	expect("share/miruvor/needrestart.conf", "qr(^miruvor-)} = 0")
 	expect("share/miruvor/proto/kvpb/kv.proto", "service KV")
 	expect("share/doc/miruvor/docs/README.md", "](https://github.com/miruvor/miruvor/blob/main/docs/internals/README.md)")

@@ -18,7 +18,8 @@ import (
 const interfaceList = "testdata/interfaces.txt"
 
 var (
-	helpVerbs   = regexp.MustCompile(`(?s)\nAvailable Commands:\n(.*?)\n\n`)
+	helpSection = regexp.MustCompile(`(?m)^([A-Z].*):\n((?:  .*\n)+)`)
+	notVerbs    = regexp.MustCompile(`^(Usage|Aliases|Examples|Flags|Global Flags)`)
 	helpFlags   = regexp.MustCompile(`(?m)^Flags(?: [a-z ]+)?:\n((?: .*\n?)+)`)
 	helpFlag    = regexp.MustCompile(`(?m)^  (?:(-\w), |    )(--[\w.-]+)`)
 	metricType  = regexp.MustCompile(`(?m)^# TYPE (miruvor_\w+) (\w+)$`)
@@ -68,6 +69,20 @@ func flagLines(help string) string {
 	return lines.String()
 }
 
+// verbsOf returns the subcommands that a help lists, under one heading or several.
+func verbsOf(help string) (verbs []string) {
+	_, sections, _ := strings.Cut(help, "Usage:\n")
+	for _, section := range helpSection.FindAllStringSubmatch(sections, -1) {
+		if notVerbs.MatchString(section[1]) {
+			continue
+		}
+		for line := range strings.Lines(section[2]) {
+			verbs = append(verbs, strings.Fields(line)[0])
+		}
+	}
+	return verbs
+}
+
 // interfaces is a set of lines of the list.
 type interfaces map[string]bool
 
@@ -85,10 +100,8 @@ func (s interfaces) addCommand(t *testing.T, command string) {
 			}
 		}
 	}
-	if verbs := helpVerbs.FindStringSubmatch(help); verbs != nil {
-		for line := range strings.Lines(verbs[1]) {
-			s.addCommand(t, command+" "+strings.Fields(line)[0])
-		}
+	for _, verb := range verbsOf(help) {
+		s.addCommand(t, command+" "+verb)
 	}
 }
 
