@@ -51,7 +51,7 @@ func Settings() []Setting {
 		{ReplicasSetting, "target number of voters per shard", func(r *Rules) any { return &r.Replicas }},
 		{LabelsSetting, "labels that name a store's failure domains, the widest first", func(r *Rules) any { return &r.Labels }},
 		{IsolationSetting, "label that no two replicas of a shard may share; empty: none", func(r *Rules) any { return &r.Isolation }},
-		{"placement.disk-stop", "fraction of disk use above which a store gets no new replica, and its replicas move to stores with room", func(r *Rules) any { return &r.DiskStop }},
+		{"placement.disk-stop", "fraction of disk use above which replicas leave a store, and none arrive", func(r *Rules) any { return &r.DiskStop }},
 		{"placement.store-replicas", "maximum replicas per store", func(r *Rules) any { return &r.StoreReplicas }},
 		{"limit.store-incoming", "maximum concurrent snapshots to a store", func(r *Rules) any { return &r.StoreIncoming }},
 		{"limit.store-outgoing", "maximum concurrent snapshots from a store", func(r *Rules) any { return &r.StoreOutgoing }},

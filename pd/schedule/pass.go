@@ -31,7 +31,7 @@ func All() []Scheduler {
 		{"drain", "empties stores that are being drained", planDrain, explainDrain, explainDrainOf},
 		{LocalityScheduler, "moves leaders near the routers that send most of their requests", planLocality, explainLocality, explainLocalityOf},
 		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
-		{balanceScheduler, "balances replicas across stores in proportion to their disks, and moves them off full disks", planBalance, explainBalance, explainBalanceOf},
+		{balanceScheduler, "balances replicas in proportion to the disks, and moves them off full ones", planBalance, explainBalance, explainBalanceOf},
 		{"hot", "moves traffic off hot stores", planHot, explainHot, explainHotOf},
 		{
 			SplitScheduler, "splits shards that are large, have several busy namespaces, or are too few for the stores, if split.auto is on",

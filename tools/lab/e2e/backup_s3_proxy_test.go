@@ -2,7 +2,7 @@ package e2e
 
 import (
 	"io"
-	"log"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -42,7 +42,7 @@ type s3Proxy struct {
 
 func (s s3Server) behindProxy(t *testing.T, faults s3Faults) *s3Proxy {
 	server := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: s.client.EndpointURL().Host})
-	server.Transport, server.ErrorLog = &http.Transport{DisableKeepAlives: true}, log.New(io.Discard, "", 0)
+	server.Transport, server.ErrorLog = &http.Transport{DisableKeepAlives: true}, slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	p := &s3Proxy{s3Faults: faults, server: server}
 	front := httptest.NewServer(p)
 	t.Cleanup(front.Close)

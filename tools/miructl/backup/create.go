@@ -164,7 +164,7 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 		return err
 	}
 	for restarts := 0; ; restarts++ {
-		err := c.writeParts(ctx, fill)
+		err := c.writeParts(fill)
 		if err == nil {
 			return c.complete(ctx)
 		}
@@ -188,7 +188,7 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 	}
 }
 
-func (c *creation) writeParts(ctx context.Context, fill func(*creation) error) error {
+func (c *creation) writeParts(fill func(*creation) error) error {
 	began := time.Now()
 	c.attempt = attempt{advanced: began, manifest: Manifest{
 		Cluster: c.options.Cluster, Shards: c.options.Shards, Started: began.UTC(), Files: []File{}, EncryptedFor: c.options.Recipients.fingerprint(),

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -78,7 +78,7 @@ func createFiles(ctx context.Context, to Location, files int) (Manifest, error) 
 }
 
 func TestUploadsOverlapAndTheManifestWaitsForAll(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		to, began := &slowCommits{Location: Directory(t.TempDir()), t: t}, time.Now()
 		m, err := createFiles(t.Context(), to, 3*maxUploads)
 		if took := time.Since(began); err != nil || took != 3*time.Second || m.Ended.Sub(m.Started) != took {
@@ -92,7 +92,7 @@ func TestUploadsOverlapAndTheManifestWaitsForAll(t *testing.T) {
 
 func TestAnyFailedUploadFailsTheBackup(t *testing.T) {
 	for _, failing := range []int{0, maxUploads, 3*maxUploads - 1} {
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			dir := t.TempDir()
 			_, err := createFiles(t.Context(), &slowCommits{Location: Directory(dir), t: t, failing: partName(failing)}, 3*maxUploads)
 			if left, _ := os.ReadDir(dir); !errors.Is(err, errUpload) || len(left) > 0 {
@@ -103,7 +103,7 @@ func TestAnyFailedUploadFailsTheBackup(t *testing.T) {
 }
 
 func TestUploadsStayWithinTheirMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		to, u, began := &slowCommits{Location: Directory(t.TempDir()), t: t}, newUploads(t.Context(), 100), time.Now()
 		defer u.stop()
 		for i, size := range []int64{40, 40, 40, 500} {
@@ -117,7 +117,7 @@ func TestUploadsStayWithinTheirMemory(t *testing.T) {
 }
 
 func TestABackupStartsOverOnlyAfterItsUploadsHaveEnded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		from := &cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_CUT_LOST)}
 		o := from.options(true)
 		o.PartBytes = 1

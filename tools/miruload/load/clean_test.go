@@ -6,9 +6,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/miruload/load"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
@@ -80,7 +80,7 @@ func TestWritesInFlightAtAnInterruptLeaveNoKeys(t *testing.T) {
 	for name, phase := range phases {
 		// A quick write is waited for. A slow one is abandoned, and takes effect after the first deletions.
 		for putTakes, within := range map[time.Duration]time.Duration{time.Second: 2 * time.Second, 9 * time.Second: 15 * time.Second} {
-			synctest.Test(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				s := &remoteStore{store: newStore(0), putTakes: putTakes}
 				l, begin := loadOn(t, s), time.Now()
 				ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
@@ -100,7 +100,7 @@ func TestWritesInFlightAtAnInterruptLeaveNoKeys(t *testing.T) {
 }
 
 func TestCleanOutlastsAnOutageAndLeavesOtherKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := &remoteStore{store: newStore(0)}
 		others := []string{"0000000000000000", "app/0000000000000000", runPrefix + "notes", "app/miruload-5f0c91ac/0000000000000000"}
 		for _, key := range others {

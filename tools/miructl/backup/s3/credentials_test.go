@@ -9,10 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // acceptOnly is an S3 server to which all other keys have expired.
@@ -61,7 +62,7 @@ func TestAProcessIsRunAgainOnlyOnceItsKeysAreRefused(t *testing.T) {
 }
 
 func TestOldKeysAreUsedUntilTheyExpire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		began, fetches, warnings := time.Now(), 0, 0
 		var failure error
 		keys := credentials.New(newRenewer(func(context.Context) (credentials.Value, error) {

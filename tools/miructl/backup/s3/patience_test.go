@@ -8,9 +8,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -41,7 +41,7 @@ func TestOnlyPassingErrorsAreRetried(t *testing.T) {
 			refuse(w, status, code)
 		}
 	})}, nil)
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for answer, passes := range map[string]bool{
 			"400 ThrottlingException": true, "400 RequestLimitExceeded": true, "400 SlowDownRead": true, "409 OperationAborted": true,
 			"400 ExpiredToken": true, "400 RequestTimeout": true, "400 RequestError": true, "403 RequestTimeTooSkewed": true, "400 BadDigest": true,
@@ -65,7 +65,7 @@ func TestKeysOfTheEnvironmentAreGivenUpAfterAFewRefusals(t *testing.T) {
 		}
 		refuse(w, http.StatusBadRequest, "ExpiredToken")
 	})}, nil)
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		if err := p.WriteFile(t.Context(), "f", nil); requests != outage+firstAttempts || !strings.Contains(fmt.Sprint(err), "refuses the credentials") {
 			t.Errorf("after %d requests: %v", requests, err)
 		}
@@ -87,7 +87,7 @@ func TestThePatienceGrowsWithTheWork(t *testing.T) {
 				refuse(w, http.StatusServiceUnavailable, "ServiceUnavailable")
 			}
 		})}, nil)
-		synctest.Test(t, func(t *testing.T) {
+		waittest.InVirtualTime(t, func(t *testing.T) {
 			_, err := backup.Create(t.Context(), nil, p, backup.Options{}, new(bulk.Progress))
 			if waited := time.Since(down); waited < c.waits || waited > c.waits+time.Minute || !strings.Contains(fmt.Sprint(err), "--s3-patience") {
 				t.Errorf("%+v: after %v: %v", c, waited, err)
@@ -101,7 +101,7 @@ func TestThePatienceGrowsWithTheWork(t *testing.T) {
 
 func TestTheWaitsOfOneOutageDoNotAddUp(t *testing.T) {
 	p := openOn(t, Options{transport: direct(func(w http.ResponseWriter, _ *http.Request) { refuse(w, http.StatusServiceUnavailable, "SlowDown") })}, nil)
-	synctest.Test(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		began := time.Now()
 		for range 5 {
 			p.WriteFile(t.Context(), "f", nil)
