@@ -83,7 +83,8 @@ func TestEndToEndAnRDBFileIsImportedAndItsBiggestKeysAreListed(t *testing.T) {
 
 	const importing = "import redis --namespace shop --redis-server /absent --rdb "
 	c.expect(importing+"@cut.rdb", 1, "cut.rdb is truncated")
-	os.WriteFile(c.dir+"/newer.rdb", append([]byte("REDIS0099"), file[9:]...), 0o600)
+	// This file has a key of the unknown type 99, and no checksum.
+	os.WriteFile(c.dir+"/newer.rdb", []byte("REDIS0099\xfe\x00\x63\x01k\x01v\xff\x00\x00\x00\x00\x00\x00\x00\x00"), 0o600)
 	c.expect(importing+"@newer.rdb", 1, "name it with --redis-server: fork/exec /absent")
 	if out := c.ctl(c.words(importing + "@dump.rdb --dry-run")...); !strings.Contains(out, "may meet a limit") || !strings.Contains(out, "delayed") {
 		t.Errorf("the dry run says:\n%s", out)

@@ -237,7 +237,8 @@ func (c *cluster) addSamples(before contents, round string) contents {
 	after, want := c.samples(), maps.Clone(before)
 	for key, f := range after {
 		old, existed := before[key]
-		isFirstBitmap := !existed && key == `"`+samplePrefix+`bitmap"` // older stored clusters have none
+		// Older stored clusters lack the two bitmaps that later rounds edit.
+		isFirstBitmap := !existed && (key == `"`+samplePrefix+`bitmap"` || key == `"`+samplePrefix+`first/sparse"`)
 		if strings.Contains(key, "/"+round+"/") || isFirstBitmap || (existed && f.Version > old.Version) {
 			want[key] = f
 		}
