@@ -141,8 +141,8 @@ func scale(r release, name string, replicas int32, byHelm meta.ManagedFieldsOper
 	set.Spec.Replicas = &replicas
 	set.ManagedFields = []meta.ManagedFieldsEntry{
 		{Manager: "helm", Operation: byHelm},
-		{Manager: "kubectl", Operation: meta.ManagedFieldsOperationUpdate, FieldsV1: &meta.FieldsV1{Raw: []byte(`{"f:spec": {"f:replicas": {}}}`)}},
-		{Manager: "kube-controller-manager", Operation: meta.ManagedFieldsOperationUpdate, FieldsV1: &meta.FieldsV1{Raw: []byte(`{"f:status": {"f:replicas": {}}}`)}},
+		{Manager: "kubectl", Operation: meta.ManagedFieldsOperationUpdate, FieldsV1: meta.NewFieldsV1(`{"f:spec": {"f:replicas": {}}}`)},
+		{Manager: "kube-controller-manager", Operation: meta.ManagedFieldsOperationUpdate, FieldsV1: meta.NewFieldsV1(`{"f:status": {"f:replicas": {}}}`)},
 	}
 	r.sets[name] = set
 }

@@ -107,7 +107,7 @@ func TestEndToEndAnRDBFileIsImportedAndItsBiggestKeysAreListed(t *testing.T) {
 		}
 	}
 	t.Log(c.ctl("kv", "biggest", "--limit=3"))
-	c.expect("kv biggest --token-file @shop", 3, "namespace shop")
+	c.expect("kv biggest --token-file @shop", 0, "scanned 21 keys") // The token alone selects database 0.
 	c.expect("kv biggest --token-file @shop --namespace shop --prefix cart:1", 0, "scanned 11 keys")
 	c.expect("kv biggest --token-file @shop --database 3", 0, `page\x1b[2J`)
 	c.expect("kv biggest --limit 0", 2, "give 1 to 1000")
