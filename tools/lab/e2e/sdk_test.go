@@ -68,6 +68,7 @@ func startSDKCluster(t *testing.T) *sdkCluster {
 	authority := tlstest.NewAuthority(t)
 	c := &sdkCluster{ca: authority.CA()}
 	c.console, _ = planProtected(t, authority)
+	c.stores[0].replaceFlag("--max-replicas", "24") // Each client splits shards.
 	c.begin()
 	c.password = c.save("app", "user add app --role readwrite --generate-password")
 	c.expect("kv put ready 1 --user app --password-file @app", 0, "")
