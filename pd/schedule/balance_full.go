@@ -7,6 +7,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/operation"
+	"github.com/miruvor/miruvor/pd/placement"
 )
 
 // relieveFull moves replicas off each full disk until it is no longer full, whatever the loads and weights are. The
@@ -16,6 +18,7 @@ func (ps *pass) relieveFull(targets []int) {
 		for ps.Stores[from].Connected() && ps.IsFull(from) && !ps.full(false) {
 			i, to := ps.pickRelief(from, targets)
 			if i < 0 {
+				ps.removeStalled(from)
 				break
 			}
 			why := fmt.Sprintf("store %v has only %s, and store %v has %s", ps.Stores[from].ID, ps.freeSpace(from), ps.Stores[to].ID, ps.freeSpace(to))
@@ -51,6 +54,24 @@ func (ps *pass) pickRelief(from int, targets []int) (shard, target int) {
 		}
 	}
 	return -1, -1
+}
+
+// removeStalled breaks the deadlock that [pass.waitsFor] describes, for a store that has stopped taking writes. Its
+// replica never learns that the only store with room has left the shard, so that store cannot rejoin. The replica is
+// removed first, if the two or more other voters have caught up, and repair then adds the other store.
+func (ps *pass) removeStalled(from int) {
+	held, _ := ps.shardsOf()
+	id := ps.Stores[from].ID
+	for _, i := range held[from] {
+		sh := &ps.Shards[i]
+		if p := sh.Peer(id); !ps.Stores[from].DiskLow || p == nil || p.CaughtUp || len(sh.Peers) < 3 || !ps.mayLeave(int(i), from) || ps.full(false) {
+			continue
+		}
+		if waits := ps.waitsFor(sh, &placement.Question{Shard: sh, Staying: otherVoters(sh, id, nil)}); waits != 0 {
+			ps.add(int(i), operation.Of(sh).Without(id), false,
+				"the replica on store %v lags for lack of disk space, and must be removed before store %v can rejoin", id, waits)
+		}
+	}
 }
 
 // mayLeave is like movable, but the replica on the given store may lag. A store whose disk is almost full stops taking
