@@ -189,7 +189,7 @@ func (c *coordinator) leavers(sh *cluster.ShardInfo) []ident.StoreID {
 	var leavers []ident.StoreID
 	op := c.placing.controller.On(sh.ID)
 	for _, s := range sh.Hosts {
-		if sh.Peer(s) == nil && (op == nil || !op.Wants(s)) {
+		if sh.Leaving(s) && (op == nil || !op.Wants(s)) {
 			leavers = append(leavers, s)
 		}
 	}

@@ -66,6 +66,9 @@ const (
 	// A follower counts as caught up if it is at most caughtUpEntries behind the commit index. The margin is needed
 	// because a busy shard always has entries in flight.
 	caughtUpEntries = 4096
+	// stalledAfter is how long a voter may take to sync a new configuration. A store that takes entries needs about a
+	// second.
+	stalledAfter = 10 * time.Second
 )
 
 // These limits apply to a running split (split.go).

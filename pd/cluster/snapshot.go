@@ -112,6 +112,10 @@ type PeerInfo struct {
 	Away time.Duration
 	// CaughtUp is set if the replica is live, is not suspended, and has nearly all entries that the leader has committed.
 	CaughtUp bool
+	// Stalled is set if a voter on a connected store has failed for a while to sync the configuration, for example for
+	// lack of disk space. No other store can leave the shard's Hosts until it has (R23). On a quiet shard, a stalled
+	// voter lacks few entries and may count as caught up.
+	Stalled bool
 	// ReceivedBytes and TotalBytes give the progress of a snapshot that the replica is receiving.
 	ReceivedBytes, TotalBytes uint64
 }
@@ -200,6 +204,12 @@ func (sh *ShardInfo) Peer(on ident.StoreID) *PeerInfo {
 		}
 	}
 	return nil
+}
+
+// Leaving reports whether a store is among the shard's Hosts without being a member. Unless an operation is adding it,
+// it is a former member whose removal is not finished.
+func (sh *ShardInfo) Leaving(store ident.StoreID) bool {
+	return sh.Peer(store) == nil && slices.Contains(sh.Hosts, store)
 }
 
 // Voters returns the number of the shard's voters, and how many of them are live.

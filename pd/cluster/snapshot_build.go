@@ -153,7 +153,8 @@ func (v *View) peerInfos(sh *shard, leader *pdpb.ReplicaReport, links BrokenLink
 		conditions := fitness.Suspended.If(report.GetSuspended() != "") | fitness.Lagging.If(!caughtUp(leader, p.Id))
 		info.CaughtUp = info.Live && !conditions.Blocks(fitness.LeadUrgently)
 		missed := report == nil && v.connected(v.stores[info.ID.Store()], now)
-		info.Away = sh.awayFor(info.ID, missed, now)
+		info.Away = sh.away.observe(info.ID, missed, now)
+		info.Stalled = sh.stalled.observe(info.ID, sh.holdsUpRemoval(p, leader, report), now) > stalledAfter
 		if r := report.GetReceiving(); r != nil {
 			info.ReceivedBytes, info.TotalBytes = r.Bytes, r.TotalBytes
 		}
@@ -188,21 +189,32 @@ func caughtUp(leader *pdpb.ReplicaReport, peer uint64) bool {
 	return false
 }
 
-// awayFor returns how long a member's replica has been missing from a connected store. The replica of a disconnected
-// store does not count as missing, because it may come back when the store does.
-func (sh *shard) awayFor(peer ident.PeerID, missed bool, now time.Time) time.Duration {
-	since, before := sh.away[peer]
+// holdsUpRemoval reports whether a member keeps another store from leaving the shard's record, because it has not synced
+// the leader's configuration (R23). Without both reports, the answer is no.
+func (sh *shard) holdsUpRemoval(p *metapb.Peer, leader, report *pdpb.ReplicaReport) bool {
+	if len(sh.record.Stores) <= len(sh.leaderView.peers) || leader == nil || report == nil {
+		return false
+	}
+	return p.Role == metapb.PeerRole_PEER_ROLE_VOTER && checkConfSynced(p, leader, report) != nil
+}
+
+// peerTimers measures how long a condition has held for each member of a shard.
+type peerTimers map[ident.PeerID]time.Time
+
+// observe records whether the condition holds now, and returns how long it has held without a break.
+func (t *peerTimers) observe(peer ident.PeerID, holds bool, now time.Time) time.Duration {
+	since, before := (*t)[peer]
 	switch {
-	case !missed:
-		delete(sh.away, peer)
+	case !holds:
+		delete(*t, peer)
 		return 0
 	case !before:
 		// Start a new map if there is none, or if it has grown large. That is a cheap way to drop the entries of
 		// removed replicas.
-		if sh.away == nil || len(sh.away) > 64 {
-			sh.away = make(map[ident.PeerID]time.Time)
+		if *t == nil || len(*t) > 64 {
+			*t = peerTimers{}
 		}
-		sh.away[peer] = now
+		(*t)[peer] = now
 		return 0
 	}
 	return now.Sub(since)

@@ -69,6 +69,35 @@ func TestASnapshotShowsSilentStores(t *testing.T) {
 	}
 }
 
+// Store 4 has left the group. The voter on store 3 lacks a single entry, which is that change.
+func TestAVoterThatHoldsUpARemovalIsStalledAfterAWhile(t *testing.T) {
+	w := painted(t)
+	w.shards[1].record.Stores = append(w.shards[1].record.Stores, 4)
+	report := func(store int, conf, durable uint64) {
+		r := running(1, store, 1, 1)
+		r.ConfIndex, r.Durable, r.Commit = conf, durable, 20
+		r.Followers = []*pdpb.FollowerProgress{{Peer: reserved(1, 2).Peer, Match: 20}, {Peer: reserved(1, 3).Peer, Match: 19}}
+		w.report(store, false, r)
+	}
+	for _, c := range []struct {
+		seconds       int
+		conf, durable uint64
+		stalled       bool
+	}{{5, 1, 19, false}, {10, 1, 19, true}, {1, 20, 19, true}, {1, 20, 20, false}} {
+		for range c.seconds {
+			w.pass(time.Second)
+			report(1, 20, 20)
+			report(2, 20, 20)
+			report(3, c.conf, c.durable)
+			w.Snapshot(w.now)
+		}
+		sh := w.Snapshot(w.now).Shard(1)
+		if p := sh.Peer(3); p.Stalled != c.stalled || !p.CaughtUp || sh.Peer(1).Stalled || sh.Peer(2).Stalled {
+			t.Errorf("after %+v the members are %+v", c, sh.Peers)
+		}
+	}
+}
+
 // A reboot loses the logs, so the replicas need new IDs. The downtime does not count toward
 // the time allowed for that.
 func TestAReplicaIsMissingOnlyWhileItsStoreIsConnected(t *testing.T) {

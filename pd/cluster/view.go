@@ -179,8 +179,11 @@ type shard struct {
 	traffic                traffic
 	contention             contention
 	// away tracks the shard's missing replicas, and when each went missing. A replica is missing if it belongs to the
-	// Raft group, but its store does not run it. Only connected stores are considered.
-	away map[ident.PeerID]time.Time
+	// Raft group, but its store does not run it. Only connected stores are considered, because the replica of another
+	// store may come back when the store does.
+	away peerTimers
+	// stalled tracks the voters that hold up the removal of another store.
+	stalled peerTimers
 	// The field "end" is set once a store reports that a split has replaced this shard with its children. It
 	// identifies the log entry that completed the split. Only the newest report is kept.
 	end  *pdpb.EndProof

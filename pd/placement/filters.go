@@ -73,6 +73,9 @@ var holdsFilter = filter{
 		if q.Shard.Peer(pc.Stores[at].ID) != nil {
 			return "it has a replica of the shard"
 		}
+		if i := slices.IndexFunc(q.Shard.Peers, func(p cluster.PeerInfo) bool { return p.Stalled }); i >= 0 {
+			return fmt.Sprintf("it is still removing a former replica of the shard, and waits for the stalled replica on store %v", q.Shard.Peers[i].Store())
+		}
 		return "it is still removing a former replica of the shard"
 	},
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/pd/placement"
@@ -197,7 +198,7 @@ func (ps *pass) move(i, from, to int, why string) bool {
 // carried describes a store's replicas, and its weight unless that is the usual one.
 func (ps *pass) carried(at int) string {
 	a, store := &ps.Accounts[at], &ps.Stores[at]
-	text := humanize.Comma(int64(a.Replicas)) + " replicas of " + humanize.IBytes(uint64(max(0, a.Bytes)))
+	text := plural.Of(a.Replicas, "replica") + " of " + humanize.IBytes(uint64(max(0, a.Bytes)))
 	switch weight := ps.ReplicaWeight(at); {
 	case store.HasWeight:
 		return fmt.Sprintf("%s (weight %v, set by an administrator)", text, weight)

@@ -7,8 +7,6 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/miruvor/miruvor/pd/cluster"
-	"github.com/miruvor/miruvor/pd/operation"
-	"github.com/miruvor/miruvor/pd/placement"
 )
 
 // relieveFull moves replicas off each full disk until it is no longer full, whatever the loads and weights are. The
@@ -18,7 +16,7 @@ func (ps *pass) relieveFull(targets []int) {
 		for ps.Stores[from].Connected() && ps.IsFull(from) && !ps.full(false) {
 			i, to := ps.pickRelief(from, targets)
 			if i < 0 {
-				ps.removeStalled(from)
+				ps.makeWayOff(from)
 				break
 			}
 			why := fmt.Sprintf("store %v has only %s, and store %v has %s", ps.Stores[from].ID, ps.freeSpace(from), ps.Stores[to].ID, ps.freeSpace(to))
@@ -45,7 +43,7 @@ func (ps *pass) pickRelief(from int, targets []int) (shard, target int) {
 		for _, i := range held[from] {
 			sh := &ps.Shards[i]
 			larger := best < 0 || sh.Bytes > ps.Shards[best].Bytes
-			if larger && ps.HasRoom(to, sh.Bytes) && ps.mayLeave(int(i), from) && ps.canSend(sh) && ps.mayReplace(sh, from, to) {
+			if larger && ps.HasRoom(to, sh.Bytes) && ps.movableBut(int(i), ps.Stores[from].ID) && ps.canSend(sh) && ps.mayReplace(sh, from, to) {
 				best = int(i)
 			}
 		}
@@ -56,34 +54,18 @@ func (ps *pass) pickRelief(from int, targets []int) (shard, target int) {
 	return -1, -1
 }
 
-// removeStalled breaks the deadlock that [pass.waitsFor] describes, for a store that has stopped taking writes. Its
-// replica never learns that the only store with room has left the shard, so that store cannot rejoin. The replica is
-// removed first, if the two or more other voters have caught up, and repair then adds the other store.
-func (ps *pass) removeStalled(from int) {
+// makeWayOff applies [pass.makeWay] to the replicas of a full store.
+func (ps *pass) makeWayOff(from int) {
 	held, _ := ps.shardsOf()
 	id := ps.Stores[from].ID
+	suits := func(after *cluster.ShardInfo, to int) bool {
+		return ps.HasRoom(to, after.Bytes) && ps.mayReplace(after, from, to)
+	}
 	for _, i := range held[from] {
-		sh := &ps.Shards[i]
-		if p := sh.Peer(id); !ps.Stores[from].DiskLow || p == nil || p.CaughtUp || len(sh.Peers) < 3 || !ps.mayLeave(int(i), from) || ps.full(false) {
-			continue
-		}
-		if waits := ps.waitsFor(sh, &placement.Question{Shard: sh, Staying: otherVoters(sh, id, nil)}); waits != 0 {
-			ps.add(int(i), operation.Of(sh).Without(id), false,
-				"the replica on store %v lags for lack of disk space, and must be removed before store %v can rejoin", id, waits)
+		if !ps.full(false) && ps.movableBut(int(i), id) {
+			ps.makeWay(int(i), id, false, suits)
 		}
 	}
-}
-
-// mayLeave is like movable, but the replica on the given store may lag. A store whose disk is almost full stops taking
-// writes, so its replicas do not catch up.
-func (ps *pass) mayLeave(i, from int) bool {
-	sh := &ps.Shards[i]
-	if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] {
-		return false
-	}
-	return !slices.ContainsFunc(sh.Peers, func(p cluster.PeerInfo) bool {
-		return !p.Votes() || (p.Store() != ps.Stores[from].ID && !p.CaughtUp)
-	})
 }
 
 // reliefOf says whether the replicas of a full store move away, and if not, why.
@@ -102,6 +84,13 @@ func (ps *pass) reliefOf(from int) string {
 	}
 	if i, _ := ps.pickRelief(from, targets); i >= 0 {
 		return "its replicas are about to move to stores with room"
+	}
+	for _, i := range held[from] {
+		sh := &ps.Shards[i]
+		if j := slices.IndexFunc(targets, func(to int) bool { return sh.Leaving(ps.Stores[to].ID) }); j >= 0 {
+			return fmt.Sprintf("store %v has room, but is still removing a former replica of shard %v (`miructl scheduler why shard %v`)",
+				ps.Stores[targets[j]].ID, sh.ID, sh.ID)
+		}
 	}
 	return fmt.Sprintf("the stores with room cannot take its replicas now, for example because they have the same shards or are in other zones "+
 		"(`miructl scheduler why shard %v`)", ps.Shards[held[from][0]].ID)

@@ -168,30 +168,6 @@ func TestReplicasLeaveAStoreThatHasStoppedTakingWrites(t *testing.T) {
 	}
 }
 
-// Store 3 is leaving the shard, and stays among its hosts until the replica on store 4 has learnt that.
-func TestAStalledReplicaMakesWayForTheStoreThatItHoldsUp(t *testing.T) {
-	for _, c := range []struct {
-		lagging []ident.StoreID
-		removed bool
-	}{{[]ident.StoreID{4}, true}, {nil, false}, {[]ident.StoreID{2, 4}, false}} {
-		m := withDisks(0, 100, 100, 100, 100)
-		m.addShard(gib, 1, 2, 4)
-		m.store(4).occupy(1)
-		m.store(4).DiskLow = true
-		snap := m.paint()
-		sh := &snap.Shards[0]
-		sh.Hosts = []ident.StoreID{1, 2, 3, 4}
-		for _, store := range c.lagging {
-			sh.Peer(store).CaughtUp = false
-		}
-		ps := open(m.input(snap))
-		planBalance(ps)
-		if removed := len(ps.planned) == 1 && slices.Equal(ps.planned[0].To.Voters, []ident.StoreID{1, 2}); removed != c.removed {
-			t.Errorf("the replicas on %v lag, and the plan is %v", c.lagging, ps.planned)
-		}
-	}
-}
-
 func TestReplicasLeaveASmallDiskBeforeItRefusesWrites(t *testing.T) {
 	m := withDisks(8, 10, 10, 10, 10)
 	m.store(4).TightBytes = 5 * gib

@@ -45,11 +45,12 @@ func (ps *pass) evacuate(i int, leaver ident.StoreID) {
 	}
 	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, leaver, nil), Urgent: true}
 	on, ok := ps.newcomer(q)
-	if !ok {
+	switch {
+	case ok:
+		ps.add(i, ps.leaderAway(sh, layout.Without(leaver).With(on), leaver), true, "store %v is being drained", leaver)
+	case !ps.makeWay(i, leaver, true, ps.admitsAfter(q)):
 		ps.say("no store can take the place of store %v, which is being drained", leaver)
-		return
 	}
-	ps.add(i, ps.leaderAway(sh, layout.Without(leaver).With(on), leaver), true, "store %v is being drained", leaver)
 }
 
 func explainDrain(ps *pass, sh *cluster.ShardInfo) {

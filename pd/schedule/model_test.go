@@ -45,6 +45,8 @@ type mStore struct {
 	// deaf: it reports, and nothing that other stores send gets there.
 	deaf  bool
 	names uint64
+	// stalledAt is when it stopped taking entries, or zero.
+	stalledAt time.Time
 }
 
 type mShard struct {
@@ -53,6 +55,8 @@ type mShard struct {
 	waiting []ident.PeerID
 	joining []*pdpb.PeerChange // of a joint configuration that is to be left
 	behind  map[ident.PeerID]uint64
+	// changedAt is when the configuration last changed.
+	changedAt time.Time
 	// oneTag of its bytes cannot be divided. toCopy is what its split has yet to copy.
 	oneTag, toCopy uint64
 }
@@ -105,6 +109,19 @@ func (m *model) kill(id ident.StoreID) {
 	if s := m.store(id); s.up {
 		s.up, s.downSince = false, m.now
 	}
+}
+
+// stall fills a store's disk, so that its replicas take no more entries. The shards are quiet, so they lack only a few.
+func (m *model) stall(id ident.StoreID) {
+	s := m.store(id)
+	s.occupy(1)
+	s.DiskLow, s.stalledAt = true, m.now
+}
+
+// lacksConf reports whether a member stalled before the shard's configuration last changed.
+func (sh *mShard) lacksConf(m *model, p *cluster.PeerInfo) bool {
+	at := m.store(p.Store()).stalledAt
+	return !at.IsZero() && !sh.changedAt.Before(at)
 }
 
 func (m *model) revive(id ident.StoreID) { m.store(id).up = true }
@@ -192,6 +209,7 @@ func (m *model) paintShard(sh *mShard) cluster.ShardInfo {
 		peer := &info.Peers[i]
 		peer.Live = m.store(peer.Store()).up || m.now.Sub(m.store(peer.Store()).downSince) <= 5*time.Second
 		peer.CaughtUp = peer.Live && sh.behind[peer.ID] == 0
+		peer.Stalled = peer.Live && peer.Votes() && len(sh.hosts) > len(sh.Peers) && sh.lacksConf(m, peer)
 	}
 	if !sh.quorum(m) {
 		info.Leader = 0
@@ -237,10 +255,10 @@ func (sh *mShard) quorum(m *model) bool {
 	return 2*live > all
 }
 
-// all reports whether all voters live: only then a store may leave S.
+// all reports whether all voters live and have the configuration: only then a store may leave S.
 func (sh *mShard) all(m *model) bool {
 	for i := range sh.Peers {
-		if sh.Peers[i].Votes() && !m.store(sh.Peers[i].Store()).up {
+		if p := &sh.Peers[i]; p.Votes() && (!m.store(p.Store()).up || sh.lacksConf(m, p)) {
 			return false
 		}
 	}
@@ -272,6 +290,7 @@ func (m *model) obey(act *operation.Act) {
 
 func (m *model) change(sh *mShard, c *pdpb.Change) {
 	sh.Conf++
+	sh.changedAt = m.now
 	if len(c.Changes) > 1 {
 		sh.joining = c.Changes
 		m.moved++

@@ -210,13 +210,17 @@ func (ps *pass) shardsOf() (held, led [][]int32) {
 // movable reports whether a shard is healthy enough for an optional move, such as one for balance. The shard must
 // have a leader, and no operation may be running or planned on it. All its replicas must be live voters that have
 // caught up.
-func (ps *pass) movable(i int) bool {
+func (ps *pass) movable(i int) bool { return ps.movableBut(i, 0) }
+
+// movableBut is like [pass.movable], but the voter on the given store may lag. A store whose disk is almost full stops
+// taking entries, so its replicas do not catch up.
+func (ps *pass) movableBut(i int, lagging ident.StoreID) bool {
 	sh := &ps.Shards[i]
 	if sh.Blocked != "" || sh.Leader == 0 || sh.Joint || ps.busy[i] {
 		return false
 	}
 	for j := range sh.Peers {
-		if p := &sh.Peers[j]; !p.Votes() || !p.Live || !p.CaughtUp {
+		if p := &sh.Peers[j]; !p.Votes() || (!p.CaughtUp && p.Store() != lagging) {
 			return false
 		}
 	}

@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"testing"
+	"time"
 
 	"pgregory.net/rapid"
 
@@ -61,7 +62,7 @@ func drawModel(t *rapid.T) *model {
 
 func (m *model) disturb(t *rapid.T) {
 	id := ident.StoreID(rapid.IntRange(1, len(m.stores)).Draw(t, "store"))
-	switch rapid.IntRange(0, 9).Draw(t, "event") {
+	switch rapid.IntRange(0, 10).Draw(t, "event") {
 	case 0, 1:
 		m.kill(id)
 	case 2, 3:
@@ -84,12 +85,16 @@ func (m *model) disturb(t *rapid.T) {
 		m.rules.Replicas = rapid.SampledFrom([]int{1, 2, 3, 5}).Draw(t, "replicas")
 	case 9: // another placement driver leads: what was under way is forgotten
 		m.controller = operation.NewController()
+	case 10:
+		m.stall(id)
 	}
 }
 
 func (m *model) heal() {
 	for _, s := range m.stores {
 		s.up, s.Draining, s.Conditions = true, false, 0
+		s.DiskLow, s.stalledAt = false, time.Time{}
+		s.occupy(0)
 	}
 	m.bytesPerTick, m.rules.Replicas = 1<<40, 3
 }

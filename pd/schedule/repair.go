@@ -109,36 +109,12 @@ func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerIn
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, lost.Store(), nil), Urgent: true}
 	on, ok := ps.newcomer(q)
-	if waits := ps.waitsFor(sh, q); !ok && waits != 0 {
-		ps.add(i, layout.Without(lost.Store()), true, "the replica on store %v is lost, and must be removed before store %v can rejoin", lost.Store(), waits)
-		return
-	}
-	if !ok {
+	switch {
+	case ok:
+		ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
+	case !ps.makeWay(i, lost.Store(), true, ps.admitsAfter(q)):
 		ps.say("store %v is lost and no store can take its place", lost.Store())
-		return
 	}
-	ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
-}
-
-// waitsFor detects a deadlock in replacing a dead voter. It returns a store that could take the replacement, but is
-// still being removed from the shard. It returns zero if there is none.
-//
-// That removal finishes only when every voter knows of it (R23), so the dead voter blocks it for ever. The caller
-// breaks the deadlock by removing the dead voter first. This is safe, because a dead voter does not help to form a
-// majority.
-func (ps *pass) waitsFor(sh *cluster.ShardInfo, q *placement.Question) ident.StoreID {
-	for _, host := range sh.Hosts {
-		at := ps.Place(host)
-		if at < 0 || sh.Peer(host) != nil {
-			continue
-		}
-		free := *sh
-		free.Hosts = nil
-		if ps.Admits(&placement.Question{Shard: &free, Staying: q.Staying, Urgent: true}, at) {
-			return host
-		}
-	}
-	return 0
 }
 
 // newcomer picks the store for a new voter. It prefers a store that already has a learner, for example from an

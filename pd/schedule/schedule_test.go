@@ -140,20 +140,6 @@ func TestReplicasAreRebuiltOnlyOnceTheirStoreIsLost(t *testing.T) {
 	}
 }
 
-// A store has left a group but cannot discard its replica, because a voter died before it saw
-// the change. Only that store can replace the voter.
-func TestALostVoterDoesNotBlockItsReplacement(t *testing.T) {
-	m := newModel(4, 0)
-	sh := m.addShard(1<<20, 1, 2, 3)
-	sh.hosts = append(sh.hosts, 4)
-	m.kill(1)
-	settle(t, m)
-	m.full(t, 3)
-	if sh.Peer(4) == nil || sh.Peer(1) != nil {
-		t.Errorf("on %v", sh.Peers)
-	}
-}
-
 func TestReplicasGrowAsStoresJoinAndNeverToAnEvenNumber(t *testing.T) {
 	m := newModel(1, 0)
 	for range 8 {

@@ -44,7 +44,6 @@ func TestEndToEndDisksOfDifferentSizesFillTogether(t *testing.T) {
 }
 
 func TestEndToEndReplicasLeaveADiskThatAnotherProgramFills(t *testing.T) {
-	skipIfShort(t)
 	t.Parallel()
 	c := startOnDisks(t, 8, 512, 512, 512, 512)
 	c.putRandom("k", 64)
@@ -54,10 +53,13 @@ func TestEndToEndReplicasLeaveADiskThatAnotherProgramFills(t *testing.T) {
 	free := occupyDisk(t, c.stores[3].dataDir, 60<<20)
 	c.healthNames("its replicas stay, because the scheduler balance is paused")
 	c.putRandom("later", 64)
+	c.moveBeside(4)
 	c.ctl("scheduler", "resume", "balance")
-	c.balanced(2*time.Minute, 1, 2, 3)
+	eventually(t, 2*time.Minute, "three voters without store 4", func() error { return c.without(4) })
 	c.healthNames("it has no replicas, so other files fill the disk")
-	expectText(t, strings.Join(c.balanceMoves(), "\n"), "store 4 has only")
+	moves := strings.Join(c.balanceMoves(), "\n")
+	expectText(t, moves, "store 4 has only")
+	expectText(t, moves, "the replica on store 4 is stalled")
 
 	free()
 	c.balanced(2*time.Minute, 1, 2, 3, 4)
@@ -67,6 +69,27 @@ func TestEndToEndReplicasLeaveADiskThatAnotherProgramFills(t *testing.T) {
 	if list := c.ctl("store", "ls"); strings.Contains(list, "(set)") {
 		t.Errorf("the weight is still set:\n%s", list)
 	}
+}
+
+// moveBeside moves another replica of one of a full store's shards, in a cluster of four stores. The full store never
+// learns of that. So the store that has left cannot finish its removal, and is the only one that could take over.
+func (c *cluster) moveBeside(full uint64) {
+	c.t.Helper()
+	for _, sh := range c.shardList() {
+		var members []uint64
+		for _, r := range sh.Replicas {
+			if r.State == "running" {
+				members = append(members, r.Store)
+			}
+		}
+		others := slices.DeleteFunc([]uint64{1, 2, 3, 4}, func(id uint64) bool { return slices.Contains(members, id) })
+		if len(others) == 1 && others[0] != full {
+			from := members[slices.IndexFunc(members, func(id uint64) bool { return id != full })]
+			c.ctl("shard", "move", fmt.Sprint(sh.ID), "--from", fmt.Sprint(from), "--to", fmt.Sprint(others[0]))
+			return
+		}
+	}
+	c.t.Fatalf("store %d has no replica", full)
 }
 
 // startOnDisks starts a cluster whose stores have disks of so many MiB.
