@@ -128,23 +128,33 @@ func profileName() string { return cmp.Or(os.Getenv("AWS_PROFILE"), "default") }
 // readProfile returns the settings of the selected AWS profile from the AWS config file. The result is empty if the
 // file lacks that profile.
 func readProfile() (*ini.Section, error) {
-	home, _ := os.UserHomeDir()
-	path := os.Getenv("AWS_CONFIG_FILE")
-	if path == "" && home != "" {
-		path = filepath.Join(home, ".aws", "config")
-	}
-	text, err := os.ReadFile(path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	config, err := readAWSFile("AWS_CONFIG_FILE", "config")
+	if err != nil {
 		return nil, err
-	}
-	config, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
-	if err != nil { // The parser's error is not passed on, because it quotes the line, which may hold a secret.
-		return nil, fmt.Errorf("%s has a line that is neither [SECTION] nor NAME = VALUE", path)
 	}
 	if section, err := config.GetSection("profile " + profileName()); err == nil {
 		return section, nil
 	}
 	return config.Section(profileName()), nil
+}
+
+// readAWSFile parses the file that an environment variable names, or else the file with this name in ~/.aws. A missing
+// file counts as empty.
+func readAWSFile(variable, name string) (*ini.File, error) {
+	home, _ := os.UserHomeDir()
+	path := os.Getenv(variable)
+	if path == "" && home != "" {
+		path = filepath.Join(home, ".aws", name)
+	}
+	text, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	file, err := ini.LoadSources(ini.LoadOptions{AllowNestedValues: true}, text)
+	if err != nil { // The parser's error is not passed on, because it quotes the line, which may hold a secret.
+		return nil, fmt.Errorf("%s has a line that is neither [SECTION] nor NAME = VALUE", path)
+	}
+	return file, nil
 }
 
 func tlsConfig(caFile string) (*tls.Config, error) {

@@ -40,6 +40,33 @@ func TestAProfileAssumesItsRole(t *testing.T) {
 	}
 }
 
+func TestKeysAreFoundInAProfileThatAmazonsLibraryRejects(t *testing.T) {
+	printed := filepath.Join(t.TempDir(), "printed")
+	os.WriteFile(printed, []byte(`{"AccessKeyId": "id", "SecretAccessKey": "s"}`), 0o600)
+	const keys = "[default]\n" + someKeys
+	for name, c := range map[string]struct {
+		config, credentials string
+		found               bool
+	}{
+		"a retry mode of the CLI":     {"retry_mode = legacy", keys, true},
+		"a byte order mark":           {"", "\ufeff" + keys, true},
+		"a source without a role":     {"source_profile = default", keys, true},
+		"a process without a version": {"credential_process = cat " + printed, "", true},
+		"a role must not be ignored":  {"retry_mode = legacy\nrole_arn = arn:aws:iam::1:role/r\nsource_profile = default", keys, false},
+		"nor one beside the keys":     {"retry_mode = legacy", keys + "\nrole_arn = arn:aws:iam::1:role/r", false},
+	} {
+		withProfile(t, c.config)
+		os.WriteFile(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), []byte(c.credentials), 0o600)
+		p, err := Open("s3://bucket/b", Options{Endpoint: acceptOnly(t, "id"), Region: "here"})
+		if err == nil {
+			err = p.WriteFile(t.Context(), "f", nil)
+		}
+		if (err == nil) != c.found {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func TestAProcessIsRunAgainOnlyOnceItsKeysAreRefused(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "with a space")
 	issue := func(id string) {

@@ -19,6 +19,8 @@ const (
 	// minPatience and maxPatience bound the patience of long work. Stores keep old values while a backup waits.
 	minPatience = 10 * time.Minute
 	maxPatience = time.Hour
+	// outageGap is how long no request must have failed for the next failure to count as a new outage.
+	outageGap = time.Minute
 
 	// The user is warned once a request has failed for warnAfter, and then at each warnEvery.
 	warnAfter = 5 * time.Second
@@ -35,11 +37,14 @@ type patience struct {
 	// answered is set once the server has served or throttled a request. Before that, a failure more likely means a
 	// wrong endpoint than an outage.
 	answered atomic.Bool
-	// outage is the time of the first failure since the last success, or nil. It keeps the waits of consecutive requests
-	// from adding up.
-	outage   atomic.Pointer[time.Time]
+	// outage covers the failures since the last success, or is nil. It keeps the waits of consecutive requests from adding
+	// up.
+	outage   atomic.Pointer[outage]
 	warnings rate.Sometimes
 }
+
+// outage has the times of the first and the latest of consecutive failures.
+type outage struct{ began, latest time.Time }
 
 // failures are those of one request.
 type failures struct {
@@ -55,7 +60,11 @@ func (p *patience) succeeded() {
 // endure counts a failure. It returns nil while the request may be repeated, and then an error with the cause.
 func (p *patience) endure(ctx context.Context, f *failures, cause error) error {
 	now := time.Now()
-	p.outage.CompareAndSwap(nil, &now)
+	current := outage{began: now, latest: now}
+	if known := p.outage.Load(); known != nil && now.Sub(known.latest) < outageGap {
+		current.began = known.began
+	}
+	p.outage.Store(&current)
 	f.attempts++
 	if f.attempts == 1 {
 		f.since = now
@@ -67,8 +76,8 @@ func (p *patience) endure(ctx context.Context, f *failures, cause error) error {
 		return cause
 	}
 	since := f.since
-	if outage := p.outage.Load(); outage != nil && outage.Before(since) {
-		since = *outage
+	if current.began.Before(since) {
+		since = current.began
 	}
 	waited, limit := now.Sub(since), p.limit(ctx, since)
 	if waited > limit {

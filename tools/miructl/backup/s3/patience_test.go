@@ -1,6 +1,8 @@
 package s3
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -108,6 +110,45 @@ func TestTheWaitsOfOneOutageDoNotAddUp(t *testing.T) {
 		}
 		if waited := time.Since(began); waited < shortPatience || waited > 2*shortPatience {
 			t.Errorf("five requests have waited for %v", waited)
+		}
+	})
+}
+
+func TestAnOldFailureDoesNotShortenThePatience(t *testing.T) {
+	var upAt time.Time
+	p := openOn(t, Options{Patience: 10 * time.Minute, transport: direct(func(w http.ResponseWriter, _ *http.Request) {
+		if time.Now().Before(upAt) {
+			refuse(w, http.StatusServiceUnavailable, "ServiceUnavailable")
+		}
+	})}, nil)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		upAt = time.Now().Add(time.Hour)
+		brief, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if err := p.WriteFile(brief, "f", nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Until(upAt) - 5*time.Minute) // in simulated time
+		if err := p.WriteFile(t.Context(), "f", nil); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestKeysThatNeverWorkedAreGivenUpDespiteAnyPatience(t *testing.T) {
+	withProfile(t, someKeys)
+	requests := 0
+	server := direct(func(w http.ResponseWriter, _ *http.Request) {
+		requests++
+		refuse(w, http.StatusForbidden, "InvalidAccessKeyId")
+	})
+	p, err := Open("s3://bucket/b", Options{Endpoint: "127.0.0.1:1", Region: "here", Patience: time.Hour, transport: server})
+	if err != nil {
+		t.Fatal(err)
+	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		if err := p.WriteFile(t.Context(), "f", nil); requests != firstAttempts || !strings.Contains(fmt.Sprint(err), "refuses the credentials") {
+			t.Errorf("after %d requests: %v", requests, err)
 		}
 	})
 }

@@ -60,7 +60,7 @@ func (p *Prefix) judge(ctx context.Context, failed *failures, err error) error {
 	switch {
 	case refusesKeys(answer.Code):
 		failed.keysRefused++
-		if p.fixedKeys && failed.keysRefused == firstAttempts {
+		if (p.fixedKeys || !p.patience.answered.Load()) && failed.keysRefused >= firstAttempts {
 			return p.explain(err)
 		}
 		p.options.Creds.Expire()
