@@ -179,9 +179,9 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 		if err := c.uploads.wait(); err != nil {
 			return err
 		}
-		// Remove the failed attempt's data files. If that fails, the next attempt overwrites them, and
-		// creation.complete warns of any that are left over.
-		_ = c.removeFiles(ctx, 1)
+		// The next attempt overwrites the data files. Removing them now would not be safe: a request to S3 with an unknown
+		// outcome could take effect later, and delete the new file of that name.
+		c.abandonPart()
 		c.done.Records.Store(0)
 		c.done.Bytes.Store(0)
 		c.done.Restarts.Add(1)
@@ -284,9 +284,16 @@ func (c *creation) closePart() error {
 	return err
 }
 
+func (c *creation) abandonPart() {
+	if c.part != nil {
+		c.part.abandon()
+		c.part = nil
+	}
+}
+
 // complete writes the metadata files, then the checksums, and finally the manifest.
 func (c *creation) complete(ctx context.Context) error {
-	if parts := len(c.manifest.Files); len(c.written) > 1+parts {
+	if parts := len(c.manifest.Files); c.removeFiles(ctx, 1+parts) != nil { // An earlier attempt may have written more.
 		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",
 			pathOf(c.to, partName(parts))))
 	}
@@ -337,10 +344,7 @@ const removeTimeout = 10 * time.Second
 // The order matters. The manifest goes first, so a partly removed backup never looks complete. The .claim file goes
 // last, because it keeps other backups out of the location.
 func (c *creation) removeFiles(ctx context.Context, keep int) error {
-	if c.part != nil {
-		c.part.abandon()
-		c.part = nil
-	}
+	c.abandonPart()
 	for last := len(c.written) - 1; last >= keep; last-- {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), removeTimeout)
 		err := c.to.Remove(ctx, c.written[last])

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -119,13 +120,6 @@ func TestABackupIsOfOneCutOrSaysThatItIsNot(t *testing.T) {
 // keepsFiles is a location in which files can be overwritten, and not removed.
 type keepsFiles struct{ Location }
 
-func (k keepsFiles) Create(name string) (Writer, error) {
-	if err := k.Location.Remove(context.Background(), name); err != nil {
-		return nil, err
-	}
-	return k.Location.Create(name)
-}
-
 func (keepsFiles) Remove(context.Context, string) error { return errors.New("access denied") }
 
 func TestABackupStartsOverWithoutTheRightToDelete(t *testing.T) {
@@ -137,6 +131,54 @@ func TestABackupStartsOverWithoutTheRightToDelete(t *testing.T) {
 	}
 	if err := m.Verify(t.Context(), to, done); err != nil {
 		t.Error(err)
+	}
+}
+
+// removesLate is a location that carries out removals only when the metadata is written, like an S3 server behind a
+// gateway that has timed out.
+type removesLate struct {
+	Location
+	pending []string
+}
+
+func (r *removesLate) Remove(_ context.Context, name string) error {
+	r.pending = append(r.pending, name)
+	return nil
+}
+
+func (r *removesLate) WriteFile(ctx context.Context, name string, data []byte) error {
+	for _, late := range r.pending {
+		if err := r.Location.Remove(ctx, late); err != nil {
+			return err
+		}
+	}
+	return r.Location.WriteFile(ctx, name, data)
+}
+
+// shrinks is a source that has fewer keys at the second attempt than the first has written.
+type shrinks struct{ *cutSource }
+
+func (s shrinks) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error] {
+	if s.made > s.lose {
+		return (&source{records: thousand()[:3]}).Scan(ctx, r)
+	}
+	return s.cutSource.Scan(ctx, r)
+}
+
+func TestALateRemovalHitsOnlyTheSurplusOfAnEarlierAttempt(t *testing.T) {
+	from := &cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_CUT_LOST)}
+	o := from.options(true)
+	o.PartBytes = 1
+	dir, done := t.TempDir(), new(bulk.Progress)
+	m, err := Create(t.Context(), shrinks{from}, &removesLate{Location: Directory(dir)}, o, done)
+	if err != nil || m.Keys != 3 {
+		t.Fatalf("%d keys: %v", m.Keys, err)
+	}
+	if err := m.Verify(t.Context(), Directory(dir), done); err != nil {
+		t.Error(err)
+	}
+	if parts, _ := filepath.Glob(filepath.Join(dir, "part-*")); len(parts) != len(m.Files) {
+		t.Errorf("the backup needs %d files, and has %q", len(m.Files), parts)
 	}
 }
 

@@ -102,7 +102,9 @@ func (d *directory) Create(name string) (Writer, error) {
 	if err := d.ensureExists(); err != nil {
 		return nil, err
 	}
-	file, err := os.OpenFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	path := filepath.Join(d.path, name)
+	_ = os.Remove(path) // If a file remains, the next call fails.
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, d.explain(err)
 	}

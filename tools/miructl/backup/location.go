@@ -28,7 +28,7 @@ type Location interface {
 	Open(ctx context.Context, name string) (io.ReadCloser, error)
 	// WriteFile stores a small file atomically and durably.
 	WriteFile(ctx context.Context, name string, data []byte) error
-	// Create begins to write a file, which may grow to about PartBytes.
+	// Create begins to write a file, which may grow to about PartBytes. It replaces a file of the same name.
 	Create(name string) (Writer, error)
 	// Remove removes a file, if it exists.
 	Remove(ctx context.Context, name string) error
