@@ -110,7 +110,7 @@ func TestEndToEndMiruloadLeavesTheDataAsItWas(t *testing.T) {
 		holds("{__ns:shop__}0:" + shop.prefix())
 		c.startMiruload(run+" --duration 100ms"+asAdmin).ends(0, " 0 wrong", "deleted")
 		root.signal(syscall.SIGINT).ends(130, " 0 wrong", "deleted")
-		shop.signal(syscall.SIGTERM).ends(130, " 0 wrong", "deleted")
+		shop.signal(syscall.SIGTERM).signal(syscall.SIGTERM).ends(130, " 0 wrong", "deleted") // twice, as the program "timeout" does
 		unchanged(target + " in the root and with a token")
 
 		filling := c.startMiruload(run + " --keys 100000000 --prefix app[1]/" + asAnn)

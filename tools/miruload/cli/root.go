@@ -5,6 +5,7 @@ import (
 	"io"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -12,12 +13,16 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 )
 
-// Run runs one command line and returns the exit code. The first SIGINT or SIGTERM cancels the command. A second
+// sameInterrupt is how long further signals count as the first. The program "timeout" sends its signal twice: to the
+// command, and then to its process group.
+const sameInterrupt = 500 * time.Millisecond
+
+// Run runs one command line and returns the exit code. The first SIGINT or SIGTERM cancels the command. A later
 // signal ends the program.
 func Run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	context.AfterFunc(ctx, stop)
+	context.AfterFunc(ctx, func() { time.AfterFunc(sameInterrupt, stop) })
 
 	return cmdline.Run[runner.CheckError](ctx, newRoot, args, out, errOut)
 }
