@@ -171,6 +171,28 @@ func TestAnUpgradeThatWouldConflictWithKubectlScaleIsRefusedWithTheRemedy(t *tes
 	render(t, installed(t, before, "--set=store.replicas=5")...)
 }
 
+func TestPodsCountAsOutdatedAfterKubectlHasChangedTheirTemplate(t *testing.T) {
+	t.Parallel()
+	before := render(t)
+	for name, fields := range map[string]string{
+		"miruvor-store":  `{"f:spec": {"f:template": {"f:spec": {"f:containers": {}}}}}`,      // kubectl set image
+		"miruvor-router": `{"f:spec": {"f:template": {"f:metadata": {"f:annotations": {}}}}}`, // kubectl rollout restart
+	} {
+		set := before.sets[name]
+		set.ManagedFields = []meta.ManagedFieldsEntry{{Manager: "kubectl-set", Operation: meta.ManagedFieldsOperationUpdate, FieldsV1: meta.NewFieldsV1(fields)}}
+		before.sets[name] = set
+	}
+	var edited []string
+	for _, v := range render(t, installed(t, before)...).jobs["preflight"].Spec.Template.Spec.Containers[0].Env {
+		if v.Value == "edited" {
+			edited = append(edited, v.Name)
+		}
+	}
+	if !slices.Equal(edited, []string{"STORE_CHECKSUM"}) {
+		t.Errorf("no pod can report %q", edited)
+	}
+}
+
 func TestARollbackDoesNotApplyThePassword(t *testing.T) {
 	t.Parallel()
 	installation := render(t)
@@ -183,7 +205,20 @@ func TestARollbackDoesNotApplyThePassword(t *testing.T) {
 		t.Error("an upgrade renders the secret again")
 	}
 
-	delete(annotations, "helm.sh/hook") // as an older chart wrote it
+	// Helm does not delete what the release does not have, and could not adopt this secret.
+	policy := annotations["helm.sh/resource-policy"]
+	clear(annotations) // as kubectl replace does
+	if _, has := render(t, installed(t, installation)...).secrets["miruvor-admin"]; has {
+		t.Error("an upgrade renders a replaced secret")
+	}
+
+	delete(installation.configs["miruvor-running"].Data, "admin-in-release") // as an older chart wrote it
+	next := render(t, installed(t, installation)...)
+	if next.secrets["miruvor-admin"].Annotations["helm.sh/resource-policy"] != "keep" || next.configs["miruvor-running"].Data["admin-in-release"] == "" {
+		t.Error("a secret without its policy leaves the release, so Helm deletes it")
+	}
+
+	annotations["helm.sh/resource-policy"] = policy
 	version, err := exec.Command(helmProgram(), "version", "--template={{.Version}}").Output()
 	check(t, err)
 	want := regexp.MustCompile(`^v(3|4\.[01])\.`).Match(version)

@@ -16,6 +16,7 @@ kind: ConfigMap
 {{ include "miruvor.metadata" (list . "running") }}
 data:
   {{- toYaml $record | nindent 2 }}
+  admin-in-release: {{ include "miruvor.adminInRelease" . | quote }}
 {{- /* helm upgrade --reuse-values leaves out values that the previous chart did not have. */}}
 {{- if dig "preflight" "enabled" true .Values.AsMap }}
 ---
@@ -34,6 +35,21 @@ spec:
   ttlSecondsAfterFinished: 3600
   template:
     {{- $pod | nindent 4 }}
+{{- end }}
+
+{{- /*
+The checksum that a pod reports if it need not restart. Takes (list $ component). After kubectl edit or kubectl set image,
+the pods report the checksum of a template that they do not run. They must then all count as outdated.
+*/}}
+{{- define "miruvor.targetChecksum" }}
+{{- $set := lookup "apps/v1" "StatefulSet" (first .).Release.Namespace (print (include "miruvor.name" (first .)) "-" (last .)) }}
+{{- $checksum := include "miruvor.podChecksum" . }}
+{{- range dig "metadata" "managedFields" list $set }}
+  {{- if and (hasPrefix "kubectl" .manager) (dig "fieldsV1" "f:spec" "f:template" "f:spec" dict .) }}
+    {{- $checksum = "edited" }}
+  {{- end }}
+{{- end }}
+{{- $checksum }}
 {{- end }}
 
 {{- define "miruvor.preflightPod" }}
@@ -67,7 +83,7 @@ spec:
         - {name: {{ upper $key | replace "-" "_" }}, value: {{ quote $value }}}
         {{- end }}
         {{- range $component := list "pd" "store" "router" }}
-        - {name: {{ upper $component }}_CHECKSUM, value: {{ include "miruvor.podChecksum" (list $ $component) | quote }}}
+        - {name: {{ upper $component }}_CHECKSUM, value: {{ include "miruvor.targetChecksum" (list $ $component) | quote }}}
         {{- /* Kubernetes would expand variables in a plain text. */}}
         - {name: {{ upper $component }}_FILE, value: {{ get (include "miruvor.files" (list $ $component) | fromYaml) "miruvor.yaml" | b64enc | quote }}}
         {{- end }}
