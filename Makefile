@@ -274,14 +274,19 @@ retest-tools: $(GOTESTSUM) ## Build what scripts/retest needs to judge failed te
 	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/testgate
 
 ##@ Test
-.PHONY: test test-all test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios s3-outage memory-limit grow queue-faults queue-backlog queue-bursts applications spread-applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
+.PHONY: test test-all flakes test-rocksdb test-newest-rocksdb race race-short sanitize fuzz e2e e2e-short console-test sdk-test sdk-faults sdk-bench scenarios s3-outage memory-limit grow queue-faults queue-backlog queue-bursts applications spread-applications ssh-test two-releases two-releases-short dist-test blackouts endurance endurance-short dist-restarts dist-e2e word-list package-test years-test chart-test
 
 test: deps ## The quick check: every package's tests but the slow ones, simulator seeds, and one real cluster.
 	@$(BUILD_PLAYGROUND)
-	@GO='$(GO)' $(WITH_ROCKSDB) scripts/quick-test $(TEST_FLAGS)
+	@GO='$(GO)' $(WITH_ROCKSDB) scripts/run-tests quick $(TEST_FLAGS)
 
 test-all: deps ## Run every package's tests at their full size, but not the end-to-end ones.
-	$(WITH_ROCKSDB) $(GO) test $(TEST_FLAGS) ./...
+	@GO='$(GO)' $(WITH_ROCKSDB) scripts/run-tests all $(TEST_FLAGS)
+
+flakes: REPEATS ?= 300
+flakes: FLAKE_TIME ?= 3h
+flakes: deps ## Find flaky tests: run the quick ones of PKG that match RUN REPEATS (300) times, on busy cores and with pauses, for at most FLAKE_TIME (3h).
+	$(WITH_ROCKSDB) $(GO) run ./tools/lab/ci/flakes -count $(REPEATS) -time $(FLAKE_TIME) -run '$(RUN)' $(PKG)
 
 test-rocksdb: deps ## Run only the tests that use RocksDB; ROCKSDB selects another than the system's.
 	$(WITH_ROCKSDB) $(GOTEST) $(SHORT) ./kvnode/rocks/... ./kvnode/cmd/...
@@ -502,7 +507,7 @@ settings = $(strip $(foreach v,$1,$(if $(and $(filter command environment,$(orig
 
 release-check release-status: export STEP_FORM = short
 release-check release-status long-check: export STEP_SETTINGS = $(strip $(shell $(GO) env GOVERSION) DIST_ROCKSDB=$(DIST_ROCKSDB) \
-	$(call settings,ROCKSDB SHORT SLOW_TESTS PKG E2E SCENARIOS SEEDS FROM MODEL FUZZTIME MUTANTS MUTANT_SEEDS CHAOS_MUTANTS) \
+	$(call settings,ROCKSDB SHORT SLOW_TESTS PKG RUN REPEATS FLAKE_TIME E2E SCENARIOS SEEDS FROM MODEL FUZZTIME MUTANTS MUTANT_SEEDS CHAOS_MUTANTS) \
 	$(call settings,ROUNDS STORAGE_ROUNDS PAIRS PAIR_SEEDS INCREMENTS JOBS SSH_STORES BEFORE UPGRADES RACE))
 
 release-check: ## The gate of a release: a short form of every long check, in under an hour; needs root and FUSE. Skips what has passed, unless FRESH=1.

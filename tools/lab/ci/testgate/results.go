@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"regexp"
@@ -10,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/miruvor/miruvor/tools/internal/rerun"
+	"github.com/miruvor/miruvor/tools/lab/ci/testevents"
 )
 
 // "message" recognizes the start of a message in a test's output. That is either a panic, or a prefix such as
@@ -35,8 +35,8 @@ type results []*result
 func parseResults(events []byte) (all results) {
 	byName := map[[2]string]*result{}
 	for line := range bytes.Lines(events) {
-		var e struct{ Action, Package, Test, Output, Key string }
-		if json.Unmarshal(line, &e) != nil || e.Package == "" {
+		e, ok := testevents.Parse(line)
+		if !ok || e.Package == "" {
 			continue // Skip a line that is not a test event. gotestsum, which also reads this output, reports it.
 		}
 		name := [2]string{e.Package, e.Test}
