@@ -23,7 +23,7 @@ func (r *Router) openHTTP(registry *prometheus.Registry) error {
 		KV: r.grpc.KV(), GetRange: r.grpc.KV().GetRange, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
 		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(registry),
-		Watch: r.watches.Watch, Hosts: r.config.servedHosts(), Tracer: r.tracer, Memory: r.accounts,
+		Watch: r.watches.Watch, Hosts: r.config.servedHosts(), Tracer: r.tracer, Memory: r.accounts, Listen: r.config.Listen,
 	})
 	if err != nil {
 		return err

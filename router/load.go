@@ -22,7 +22,7 @@ func (r *Router) openLoad(*prometheus.Registry) error {
 	r.load = load.NewService(load.Config{
 		Recorder: r.recorder, Connections: &r.connections, Guard: r.guard, KeyCounts: r.keyCounts, Routes: r.cache, Now: time.Now, OpenKill: r.config.AdminActions,
 		Dial: func(addr string) (*grpc.ClientConn, error) {
-			return dial.GRPC("passthrough:///"+addr, callstream.DialOptions(creds)...)
+			return dial.GRPC("passthrough:///"+addr, append(callstream.DialOptions(creds), r.config.Dial.Option())...)
 		},
 	})
 	return nil

@@ -30,7 +30,7 @@ func (r *Router) joinRouters(*prometheus.Registry) error {
 	}
 	r.mesh = pubsub.NewMesh(resp.NewHub(r.config.RedisMaxHeldBytes), pubsub.Config{
 		Dial: func(addr string) (*grpc.ClientConn, error) {
-			return dial.GRPC("passthrough:///"+addr, callstream.DialOptions(creds)...)
+			return dial.GRPC("passthrough:///"+addr, append(callstream.DialOptions(creds), r.config.Dial.Option())...)
 		},
 		IsNode:    func(ctx context.Context) bool { return r.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) },
 		OnRefusal: func(ctx context.Context, cause string) { guard.From(ctx).AuditRefusal("forward", cause) },

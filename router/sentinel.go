@@ -6,7 +6,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router/internal/redis/sentinel"
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
@@ -21,7 +20,7 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	l, err := listen.TCP(r.config.SentinelAddr, "sentinel-addr")
+	l, err := r.config.Listen.On(r.config.SentinelAddr, "sentinel-addr")
 	if err != nil {
 		return err
 	}
@@ -77,7 +76,7 @@ func (r *Router) openRolePort(addr, flag string, serve func(context.Context, net
 	if addr == Off {
 		return "", nil
 	}
-	l, err := listen.TCP(addr, flag)
+	l, err := r.config.Listen.On(addr, flag)
 	if err != nil {
 		return "", err
 	}

@@ -36,13 +36,8 @@ type bank struct {
 func openBank(t *testing.T, c router.Config) *bank {
 	t.Helper()
 	h := livetest.Open(t, 3, c)
-	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = kv.Close() })
 	keys := livetest.KeysOfStores(h, 2)
-	return &bank{h, kv, keys[0], keys[1]}
+	return &bank{h, h.Client(t, client.Options{}), keys[0], keys[1]}
 }
 
 func incrementOf(key string, delta int64) *kvpb.TxnOp {
@@ -222,26 +217,24 @@ func TestListedTransactionsAreCompletedWithoutARequest(t *testing.T) {
 }
 
 func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) {
-	b := openBank(t, router.Config{})
-	b.abandon(t, request.TxnFinish)
-	b.Lead(b.ShardOf(b.from), 0)
-	b.Put(t, "{"+b.to+"}", "beside the locked key")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{})
+		b.abandon(t, request.TxnFinish)
+		b.Lead(b.ShardOf(b.from), 0)
+		b.Put(t, "{"+b.to+"}", "beside the locked key")
 
-	var read, txn error
-	waittest.Until(t, "the router answers before the client gives up", func() bool {
-		_, read = b.KV.Get(livetest.Within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte(b.to)})
-		_, txn = b.KV.Txn(livetest.Within(t, 200*time.Millisecond), transferOf(livetest.KeysOfStores(b.Fixture, 3)[2], b.to))
-		return kvpb.DetailOf(read) != nil && kvpb.DetailOf(txn) != nil
-	})
-	for _, err := range []error{read, txn} {
-		if d := kvpb.DetailOf(err); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Lock != nil {
-			t.Errorf("%v", d)
+		_, read := b.KV.Get(livetest.Within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte(b.to)})
+		_, txn := b.KV.Txn(livetest.Within(t, 200*time.Millisecond), transferOf(livetest.KeysOfStores(b.Fixture, 3)[2], b.to))
+		for _, err := range []error{read, txn} {
+			if d := kvpb.DetailOf(err); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Lock != nil {
+				t.Errorf("%v", d)
+			}
 		}
-	}
-	b.Lead(b.ShardOf(b.from), 2)
-	if got := b.Get(t, b.to); got != "1" {
-		t.Errorf("read %q", got)
-	}
+		b.Lead(b.ShardOf(b.from), 2)
+		if got := b.Get(t, b.to); got != "1" {
+			t.Errorf("read %q", got)
+		}
+	})
 }
 
 func TestAStoppingRouterLeavesNoOpenTransaction(t *testing.T) {

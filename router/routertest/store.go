@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -48,7 +49,7 @@ func newStore(t testing.TB, c *Cluster, id ident.StoreID) *Store {
 // Start makes the store listen. After Kill it listens on the same address as before.
 func (s *Store) Start() {
 	s.t.Helper()
-	listener, err := net.Listen("tcp", s.Addr)
+	listener, err := nettest.Listen(s.Addr)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -75,6 +76,7 @@ func TestADelayedCallLeavesAtAFlushOrBeforeTheNextCall(t *testing.T) {
 		s := start(t, callstream.Config{Open: far.open, MaxQueueDelay: time.Millisecond})
 		wire := far.accept(t)
 		delay := func(key string) {
+			synctest.Wait() // A writer that is still awake takes a delayed call along.
 			c := newCall(key, time.Minute)
 			c.Delay = time.Second
 			if err := s.Send(&c.Call); err != nil {

@@ -2,12 +2,15 @@ package redistest
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"io"
 	"net"
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 )
 
 // Conn is a connection that returns replies as raw bytes.
@@ -23,7 +26,7 @@ const Timeout = 20 * time.Second
 // Dial connects, and closes the connection at the end of the test.
 func Dial(t testing.TB, addr string) *Conn {
 	t.Helper()
-	nc, err := net.Dial("tcp", addr)
+	nc, err := nettest.Dial(context.Background(), addr)
 	if err != nil {
 		t.Fatal(err)
 	}

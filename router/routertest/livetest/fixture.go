@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -40,6 +41,7 @@ func Open(t testing.TB, shards int, c router.Config) *Fixture {
 func (h *Fixture) Serve(t testing.TB, c router.Config) {
 	t.Helper()
 	c.Addr, c.RedisAddr, c.HTTPAddr, c.MetricsAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	c.Listen, c.Dial = nettest.Listen, nettest.Dial
 	r, err := router.New(c)
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +58,7 @@ func (h *Fixture) Serve(t testing.TB, c router.Config) {
 		stopped = true
 		return <-ended
 	}
-	conn, err := grpc.NewClient(r.Addr(), callstream.DialOptions(insecure.NewCredentials())...)
+	conn, err := grpc.NewClient("passthrough:///"+r.Addr(), append(callstream.DialOptions(insecure.NewCredentials()), c.Dial.Option())...)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -14,8 +16,7 @@ import (
 // StatusPage returns the status and the body of a page of the metrics listener.
 func StatusPage(t *testing.T, h *Fixture, path string) (int, string) {
 	t.Helper()
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + h.Router.MetricsAddr() + path)
+	resp, err := nettest.HTTPClient().Get("http://" + h.Router.MetricsAddr() + path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,8 +71,7 @@ func (h *Fixture) HTTP(t testing.TB, method, path, body string) (int, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	answer, err := client.Do(r)
+	answer, err := nettest.HTTPClient().Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +86,7 @@ func (h *Fixture) HTTP(t testing.TB, method, path, body string) (int, string) {
 // Client opens a Go client, which is closed when the test ends.
 func (h *Fixture) Client(t *testing.T, o client.Options) *client.Client {
 	t.Helper()
-	c, err := client.Open(t.Context(), h.Router.Addr(), o)
+	c, err := client.Open(dial.NewContext(t.Context(), nettest.Dial), h.Router.Addr(), o)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
@@ -82,6 +83,7 @@ type Config struct {
 	// Memory makes the server's memory budgets count towards the router's overall memory limit. The zero value means
 	// that there is no overall limit.
 	Memory memory.Accounts
+	Listen listen.Func
 	// Metrics receives request and connection metrics. It may be nil.
 	Metrics prometheus.Registerer
 	// Log receives connection errors. It may be nil.

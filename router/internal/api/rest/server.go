@@ -26,7 +26,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := listen.TCP(addr, "http-addr")
+	l, err := c.Listen.On(addr, "http-addr")
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -39,7 +40,7 @@ func ServeOver(t testing.TB, store resp.Store, change func(*resp.Config), kind f
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -89,11 +90,11 @@ func NewMesh(t *testing.T, n int) (peers []MeshPeer) {
 	for range n {
 		m := pubsub.NewMesh(resp.NewHub(0), pubsub.Config{
 			Dial: func(addr string) (*grpc.ClientConn, error) {
-				return grpc.NewClient(addr, callstream.DialOptions(insecure.NewCredentials())...)
+				return grpc.NewClient("passthrough:///"+addr, append(callstream.DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(nettest.Dial))...)
 			},
 			IsNode: func(context.Context) bool { return true }, MaxWait: time.Minute, Log: slog.New(slog.DiscardHandler),
 		})
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := nettest.Listen("127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
 		}
