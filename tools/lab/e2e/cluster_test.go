@@ -24,7 +24,6 @@ import (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if os.Getenv("MIRUVOR_BIN") == "" {
-		fmt.Println("The end-to-end tests are left out, because they need the built binaries: make e2e")
 		flag.Set("test.skip", strings.TrimSuffix("^TestEndToEnd|"+flag.Lookup("test.skip").Value.String(), "|"))
 	}
 	goleak.VerifyTestMain(m)

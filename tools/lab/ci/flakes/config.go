@@ -15,6 +15,8 @@ const (
 	processesPerCore = 6
 	// batchTime is about how long the tests of one process should take without pauses. Starting it then costs little.
 	batchTime = 2 * time.Second
+	// maxBatchTime divides the tests of a large package over several processes.
+	maxBatchTime = 10 * batchTime
 	// maxBatchRepeats limits the repetitions in one process, so that each test meets several values of GOMAXPROCS.
 	maxBatchRepeats = 30
 	// hangTime ends a test process, which then prints its goroutines.

@@ -33,6 +33,11 @@ func (t *test) cost() time.Duration {
 
 func (t *test) spent() time.Duration { return t.cost() * time.Duration(t.started) }
 
+// fitsWith reports whether t can join the batch of a test that has had the least CPU.
+func (t *test) fitsWith(first *test) bool {
+	return t.binary == first.binary && t.costClass() == first.costClass() && t.spent() <= 2*first.spent()
+}
+
 // costClass is the same for tests whose costs are within a factor of four. All below a millisecond are alike.
 func (t *test) costClass() int {
 	return int(math.Log2(max(float64(t.cost())/float64(time.Millisecond), 1)) / 2)
@@ -73,7 +78,7 @@ func (p *plan) next() (_ batch, ok bool) {
 	b := batch{binary: first.binary, repeats: maxBatchRepeats, cores: coreCounts[first.batches%len(coreCounts)]}
 	var once time.Duration
 	for _, t := range p.tests {
-		if t.binary == first.binary && p.needsRuns(t) && t.costClass() == first.costClass() {
+		if t == first || (once < maxBatchTime && p.needsRuns(t) && t.fitsWith(first)) {
 			b.tests = append(b.tests, t)
 			b.repeats = min(b.repeats, p.repeats-t.started)
 			once += max(t.fastest, t.cost())
@@ -116,7 +121,11 @@ func (p *plan) record(b batch, result *batchResult) (failed []*test) {
 	}
 	process := p.processes[b.binary]
 	process.runs++
-	if (result.Outcome != testevents.Pass || len(runs) == 0) && len(failed) == 0 {
+	if result.Outcome == testevents.Pass {
+		for _, t := range b.tests {
+			t.skipped = t.skipped || t.runs == 0 // TestMain can leave tests out
+		}
+	} else if len(failed) == 0 {
 		process.failures++
 		failed = append(failed, process)
 		for _, t := range b.tests {
