@@ -106,8 +106,16 @@ func writeInfo(w *wire.Writer, c *command) {
 	w.Int(int64(c.Keys.Last))
 	w.Int(int64(c.Keys.Step))
 	w.Words(c.aclCategories())
-	w.Texts(strings.Fields(c.Tips))
+	tips := strings.Fields(c.Tips)
+	w.Set(len(tips))
+	for _, tip := range tips {
+		w.Text(tip)
+	}
 	writeKeySpecs(w, c)
+	if len(c.subs) == 0 {
+		w.Set(0) // Redis writes an array only if there are subcommands
+		return
+	}
 	w.Array(len(c.subs))
 	for i := range c.subs {
 		writeInfo(w, &c.subs[i])

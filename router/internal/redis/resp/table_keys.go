@@ -39,7 +39,7 @@ func writeKeySpecs(w *wire.Writer, c *command) {
 	if k.GeoStoreFrom > 0 { // the geo options STORE and STOREDIST each need their own key specification
 		specs++
 	}
-	w.Array(specs)
+	w.Set(specs)
 	if k.Step > 0 {
 		last := k.Last
 		if last > 0 {
