@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
+	"regexp"
 	"strconv"
 	"sync"
 	"testing"
@@ -13,20 +14,44 @@ import (
 	"github.com/miruvor/miruvor/internal/net/listen"
 )
 
+// A test that lacks its server is skipped with one of these messages. The summary of `make test` counts skipped tests
+// by their message, so they contain nothing that varies.
+const (
+	// NeedsRedis is for a test that Debian's redis-server satisfies.
+	NeedsRedis = "needs redis-server 7.0: run scripts/redis-tools"
+	// NeedsNewer is for a test of what Redis 7.0 lacks.
+	NeedsNewer = "needs Redis 8.8 or Valkey 9.1 as redis-server: install redis-server or valkey-server from conda-forge"
+)
+
+const redis70 = "Redis 7.0"
+
 // Redis70 is like Redis, but also skips the test unless the server is Redis 7.0. A test needs it to compare whole
 // replies, because other releases word errors, print numbers and flag commands differently.
 func Redis70(t testing.TB) string {
 	t.Helper()
-	addr := Redis(t)
-	if !isRedis70() {
-		t.Skip("this comparison needs Redis 7.0, as in Debian 12, and the redis-server in PATH is another release")
-	}
-	return addr
+	needRelease(t, redis70)
+	return Redis(t)
 }
 
-var isRedis70 = sync.OnceValue(func() bool {
-	version, _ := exec.Command("redis-server", "--version").Output() // the program has already run once
-	return bytes.Contains(version, []byte(" v=7.0."))
+func needRelease(t testing.TB, name string) {
+	t.Helper()
+	switch {
+	case name == release():
+	case name == redis70:
+		t.Skip(NeedsRedis)
+	default:
+		t.Skip(NeedsNewer)
+	}
+}
+
+// release names the redis-server in PATH, as in "Redis 7.0" or "Valkey 9.1". It returns "" if there is none.
+var release = sync.OnceValue(func() string {
+	version, _ := exec.Command("redis-server", "--version").Output() // a missing program prints nothing
+	m := regexp.MustCompile(`^(\w+) server v=(\d+\.\d+)\.`).FindStringSubmatch(string(version))
+	if m == nil {
+		return ""
+	}
+	return m[1] + " " + m[2]
 })
 
 // Redis starts an empty redis-server, and returns its address. The test is skipped if redis-server is not installed.
@@ -35,7 +60,7 @@ func Redis(t testing.TB, flags ...string) string {
 	t.Helper()
 	path, err := exec.LookPath("redis-server")
 	if err != nil {
-		t.Skip("redis-server is not installed: scripts/redis-tools installs it (Debian: apt-get install redis-server redis-tools)")
+		t.Skip(NeedsRedis)
 	}
 	ports, err := listen.FreePorts(1)
 	if err != nil {

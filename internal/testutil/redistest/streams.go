@@ -48,7 +48,8 @@ func sameStreamReplies(name, redis, ours string) bool {
 	case "xpending":
 		return withoutTimes(theirs).equal(withoutTimes(mine))
 	case "xinfo":
-		return comparableInfo(theirs, isRedis70()).equal(comparableInfo(mine, isRedis70()))
+		old := release() == redis70
+		return comparableInfo(theirs, old).equal(comparableInfo(mine, old))
 	}
 	return false
 }

@@ -250,7 +250,7 @@ func (c agedCluster) Dump(ctx context.Context, key []byte, from client.Source) i
 func TestFieldsMayExpireWhileTheirHashIsWritten(t *testing.T) {
 	s := newScene(t)
 	if !s.target.hasFieldExpiry {
-		t.Skip("the redis-server on PATH is older than Redis 7.4 or Valkey 9")
+		t.Skip(redistest.NeedsNewer)
 	}
 	fullPiece := strings.Repeat("v", 1<<20)
 	s.do(s.cluster.Redis, "hset gone f "+fullPiece, "hset stays f "+fullPiece+" last 1", "expireat stays 9000000000")

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/tools/internal/clustertest"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
@@ -14,7 +15,7 @@ func TestFieldsKeepTheirExpiries(t *testing.T) {
 	t.Run("from Redis", func(t *testing.T) {
 		s := startRedis(t)
 		if s.admin.HTTL(t.Context(), "h", "f").Err() != nil {
-			t.Skip("the redis-server in PATH is older than 7.4")
+			t.Skip(redistest.NeedsNewer)
 		}
 		importExpiringFields(t, s.admin)
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -33,7 +34,7 @@ type redisServer struct {
 func startRedis(t *testing.T, flags ...string) redisServer {
 	t.Helper()
 	if _, err := exec.LookPath("redis-server"); err != nil {
-		t.Skip("redis-server is not installed: scripts/redis-tools installs it")
+		t.Skip(redistest.NeedsRedis)
 	}
 	ports, authority := check[[]int](t)(listen.FreePorts(3)), tlstest.NewAuthority(t)
 	node, s := authority.Node(t), redisServer{t: t, dir: t.TempDir()}

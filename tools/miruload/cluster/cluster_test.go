@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/target"
@@ -25,16 +26,17 @@ func TestThePeersReplicateAndStop(t *testing.T) {
 	for name, c := range map[string]struct {
 		binary string
 		target string
+		needs  string
 		start  func(context.Context) (*cluster.Cluster, error)
 	}{
-		"etcd": {etcd, "etcd", func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Etcd(ctx, etcd) }},
-		"redis": {redis, "redis", func(ctx context.Context) (*cluster.Cluster, error) {
+		"etcd": {etcd, "etcd", "needs etcd in PATH or in .cache/bin", func(ctx context.Context) (*cluster.Cluster, error) { return cluster.Etcd(ctx, etcd) }},
+		"redis": {redis, "redis", redistest.NeedsRedis, func(ctx context.Context) (*cluster.Cluster, error) {
 			return cluster.Redis(ctx, redis, "everysec")
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if c.binary == "" {
-				t.Skipf("no server of %s here", name)
+				t.Skip(c.needs)
 			}
 			running, err := c.start(t.Context())
 			if err != nil {

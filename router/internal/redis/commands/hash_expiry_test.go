@@ -14,7 +14,7 @@ import (
 func TestExpiryOfFieldsEqualsThatOfRedis(t *testing.T) {
 	redis := redistest.Redis(t)
 	if !strings.Contains(redistest.Dial(t, redis).Do("httl", "h", "fields", "2", "f"), "`numfields`") {
-		t.Skip("the redis-server in PATH is not Redis 7.4 or newer") // Valkey words its errors differently
+		t.Skip(redistest.NeedsNewer) // Valkey words its errors differently
 	}
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	keys := []string{"h1", "h2", "{t}h"}

@@ -130,7 +130,7 @@ func TestScriptsHaveTheClockOfRedis74(t *testing.T) {
 func TestRandomRecentCommandsMatchRedis(t *testing.T) {
 	theirs := redistest.Dial(t, redistest.Redis(t))
 	if theirs.Do("msetex", "0", "k", "v") != "-ERR invalid numkeys value\r\n" {
-		t.Skip("the redis-server in PATH is not Redis 8.4 or newer")
+		t.Skip(redistest.NeedsNewer)
 	}
 	ours, keys := resptest.Dial(t, resptest.NewStore(), nil), []string{"k1", "k2", "{t}1", "{t}2"}
 	draw := formsOf(`msetex 1 K N; msetex 2 K N K N OPTION; msetex N K N K N OPTION...; pexpiretime K; del K K

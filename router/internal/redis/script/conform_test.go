@@ -26,9 +26,7 @@ type comparison struct {
 func newComparison(t *testing.T) comparison {
 	addr := redistest.Redis70(t)
 	c := comparison{t, script.NewEngine(script.Config{Timeout: never}), map[int]*redistest.Conn{2: redistest.Dial(t, addr), 3: redistest.Dial(t, addr)}}
-	if !strings.Contains(c.redis[3].Do("HELLO", "3"), "\n7.0.") {
-		t.Skip("the error texts are those of Redis 7.0")
-	}
+	c.redis[3].Do("HELLO", "3")
 	return c
 }
 
