@@ -9,8 +9,18 @@
 // transaction in the router, such as a script (package eval). A full key is a client's key with the prefix of
 // its namespace and database. Commands on a connection or the server, such as CLIENT and INFO, are in package resp.
 //
-// To add a command, add a row and a plan to the file of its group, and a row to docs/reference/redis.md.
-// A new group is listed in Rows.
+// To add a command, add a row and a plan to the file of its group. A new group is listed in Rows. The command
+// also needs an entry in each of these files, or a test or the linter fails:
+//
+//	docs/reference/redis.md                           how it differs from Redis
+//	a transcript in testdata                          a line for each option; go test -run Transcripts -record adds the replies
+//	a generator in the tests of its group             a form, if it works on collections
+//	router/testdata/layouts.txt                       a case, which runs in each layout of keys
+//	tools/lab/simulator/daemons/costs_cases_test.go   what it costs
+//	tools/miructl/importer/redis_commands.txt         its name, from make reference
+//	tools/lab/e2e/testdata/interfaces.txt             its name, from make interfaces
+//
+// Other changes belong in these files:
 //
 //	to change                                   edit
 //	a limit or default                          limits.go

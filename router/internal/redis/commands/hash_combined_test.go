@@ -2,8 +2,6 @@ package commands_test
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,39 +15,11 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
-func TestCombinedHashCommandsReplyAsValkeyDoes(t *testing.T) {
-	recorded, err := os.ReadFile("testdata/hash_combined.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	lengths := regexp.MustCompile(`(?m)^\$\d+\r\n`)
-	for _, way := range []struct{ form, before string }{
-		{"%s", ""}, {"multi; %s; exec", "*1 "}, {"eval return(redis.pcall(unpack(ARGV))) 0 %s", ""},
-	} {
-		for proto, null := range map[string]string{"2": "$-1", "3": "_"} {
-			for _, place := range []func(*resp.Config){nil, resptest.InShop} {
-				c := resptest.Dial(t, resptest.NewStore(), place)
-				c.Do("hello", proto)
-				for line := range strings.Lines(string(recorded)) {
-					command, want, isCommand := strings.Cut(strings.TrimSpace(line), " => ")
-					if !isCommand {
-						continue
-					}
-					command, want = fmt.Sprintf(way.form, command), way.before+strings.ReplaceAll(want, "$-1", null)
-					if got := strings.Join(strings.Fields(lengths.ReplaceAllString(resptest.Run(c, command), "")), " "); got != want {
-						t.Errorf("RESP%s, %s: got %q, want %q", proto, command, got, want)
-					}
-				}
-			}
-		}
-	}
-}
-
 // The times are absolute or zero, so that no reply depends on a clock.
 func TestRandomCombinedHashCommandsEqualThoseOfValkey(t *testing.T) {
 	valkey := redistest.Redis(t)
 	if redistest.Dial(t, valkey).Do("hsetex", "h", "xx", "fields", "1", "f", "v") != ":0\r\n" {
-		t.Skip("the redis-server in PATH is not Valkey 9.1 or newer")
+		t.Skip(redistest.NeedsNewer)
 	}
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	keys := []string{"h1", "h2", "{t}h"}
