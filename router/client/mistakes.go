@@ -11,6 +11,7 @@ const (
 	warnLimit    warning = "DeleteRange ignores Limit and deletes the whole range: use DeletePrefix, DeleteBetween or DeleteFrom"
 	warnExpiry   warning = "only Put and Expire change an expiry; other writes ignore it"
 	warnPrevious warning = "only Put, Delete and Expire obey ReturnPrevious; other writes ignore it"
+	warnVersion0 warning = "no record has version 0, so the condition never holds: use IfAbsent for a key that does not exist"
 )
 
 // refusal is the error message for a write with options that it cannot honour, such as a TTL on an increment. The
@@ -19,7 +20,6 @@ type refusal string
 
 const (
 	refuseConditions refusal = "a write takes one condition, and this one has several: use Txn"
-	refuseVersion0   refusal = "no record has version 0, so the condition could never hold: use IfAbsent for a key that does not exist"
 	refuseOnlyWhen   refusal = "only Expire takes OnlyWhen: use IfAbsent, IfPresent, IfVersion or IfValue"
 	refuseExpiry     refusal = "only Put and Expire set an expiry: add an ExpireOp, and apply both with Atomically"
 )

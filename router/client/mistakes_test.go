@@ -46,6 +46,11 @@ func TestProbableMistakesAreLoggedOnce(t *testing.T) {
 		{"a TTL of 0", func(c *client.Client) { c.Txn(ctx, client.Txn{Else: []client.Op{client.PutOp(k, k, client.TTL(0))}}) }},
 		{"change an expiry", func(c *client.Client) { c.Delete(ctx, k, client.TTL(time.Second)) }},
 		{"ReturnPrevious", func(c *client.Client) { c.Append(ctx, k, k, client.ReturnPrevious()) }},
+		{"use IfAbsent", func(c *client.Client) { c.Delete(ctx, k, client.IfVersion(0)) }},
+		{"use IfAbsent", func(c *client.Client) { c.BatchWrite(ctx, client.PutOp(k, k, client.IfVersion(0))) }},
+		{"use IfAbsent", func(c *client.Client) {
+			c.Txn(ctx, client.Txn{If: []client.Comparison{client.Compare(k, client.IfVersion(0))}})
+		}},
 	} {
 		var log strings.Builder
 		f := start(t, newData())
@@ -56,6 +61,23 @@ func TestProbableMistakesAreLoggedOnce(t *testing.T) {
 		kv.Close()
 		if strings.Count(log.String(), "level=WARN") != min(1, len(c.warning)) || !strings.Contains(log.String(), c.warning) {
 			t.Errorf("call %d logs %q, want %q", i, &log, c.warning)
+		}
+	}
+}
+
+func TestVersionZeroIsAFailedCondition(t *testing.T) {
+	ctx := t.Context()
+	kv := open(t, client.Options{}, start(t, newData()))
+	if _, err := kv.Put(ctx, []byte("present"), nil); err != nil {
+		t.Fatal(err)
+	}
+	for _, k := range [][]byte{[]byte("present"), []byte("absent")} {
+		if put, err := kv.Put(ctx, k, k, client.IfVersion(0)); err != nil || put.Applied {
+			t.Errorf("Put of %s: %+v, %v", k, put, err)
+		}
+		txn := client.Txn{If: []client.Comparison{client.Compare(k, client.IfVersion(0))}, Else: []client.Op{client.GetOp(k)}}
+		if result, err := kv.Txn(ctx, txn); err != nil || result.Succeeded || len(result.Outcomes) != 1 {
+			t.Errorf("Txn on %s: %+v, %v", k, result, err)
 		}
 	}
 }

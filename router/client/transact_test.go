@@ -176,14 +176,3 @@ func TestTxnResultErrExplainsARollback(t *testing.T) {
 		}
 	}
 }
-
-func TestVersionZeroIsRefused(t *testing.T) {
-	kv := open(t, client.Options{}, start(t, newData()))
-	_, inPut := kv.Put(t.Context(), hot, nil, client.IfVersion(0))
-	_, inTxn := kv.Txn(t.Context(), client.Txn{If: []client.Comparison{client.Compare(hot, client.IfVersion(0))}})
-	for _, err := range []error{inPut, inTxn} {
-		if !errors.Is(err, client.ErrRefused) || !strings.Contains(err.Error(), "IfAbsent") {
-			t.Error(err)
-		}
-	}
-}

@@ -23,14 +23,14 @@ type Txn struct {
 // Comparison is one condition of a [Txn].
 type Comparison struct {
 	compare *kvpb.Compare
-	refusal refusal
+	warning warning
 }
 
 // Compare tests a key with [IfAbsent], [IfPresent], [IfVersion] or [IfValue].
 func Compare(key []byte, condition WriteOption) Comparison {
 	var o writeOptions
 	condition(&o)
-	return Comparison{compare: &kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}, refusal: o.refusal}
+	return Comparison{compare: &kvpb.Compare{Key: bytes.Clone(key), Condition: o.condition}, warning: o.warning}
 }
 
 // CompareRange tests that a scan of r would yield exactly these keys and versions: none has changed or gone, and no
@@ -132,9 +132,7 @@ func (c *Client) sendTxn(ctx context.Context, t Txn, quiet bool) (*kvpb.TxnRespo
 	}
 	r := &kvpb.TxnRequest{ThenOps: txnOps(t.Then), ElseOps: txnOps(t.Else), Quiet: quiet}
 	for _, comparison := range t.If {
-		if err := c.checkMistakes(mistakes{refusal: comparison.refusal}); err != nil {
-			return nil, err
-		}
+		c.warn(comparison.warning)
 		r.Compare = append(r.Compare, comparison.compare)
 	}
 	writes := slices.ContainsFunc(t.Then, Op.isWrite) || slices.ContainsFunc(t.Else, Op.isWrite)

@@ -89,13 +89,17 @@ func IfPresent() WriteOption {
 	return when(&kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}})
 }
 
-// IfVersion applies the write only to this version of the record. No record has version 0, so the client refuses it:
-// use [IfAbsent] for a key that a read did not find.
+// IfVersion applies the write only to this version of the record. No record has version 0, so that condition fails,
+// and the client logs a warning: use [IfAbsent] for a key that a read did not find.
 func IfVersion(version uint64) WriteOption {
-	if version == 0 {
-		return func(o *writeOptions) { o.refusal = refuseVersion0 }
+	condition := when(&kvpb.Condition{Is: &kvpb.Condition_Version{Version: version}})
+	if version != 0 {
+		return condition
 	}
-	return when(&kvpb.Condition{Is: &kvpb.Condition_Version{Version: version}})
+	return func(o *writeOptions) {
+		condition(o)
+		o.warning = warnVersion0
+	}
 }
 
 // IfValue applies the write only if the key holds this value.

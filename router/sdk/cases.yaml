@@ -41,6 +41,18 @@
     - {call: delete, key: "@k", when: "value ", want: {applied: false}}
     - {call: delete, key: "@k", when: value b, want: {applied: true}}
 
+- name: a condition on version 0 fails, whether or not the key exists
+  steps:
+    - {call: put, key: "@k", value: a, when: version 0, want: {applied: false}}
+    - {call: txn, compare: {"@k": version 0}, failure: [{call: put, key: "@k", value: b}], want: {succeeded: false, applied: true}}
+    - {call: put, key: "@k", value: c, when: version 0, want: {applied: false, previous: b}}
+    - {call: delete, key: "@k", when: version 0, want: {applied: false}}
+    - call: batch_write
+      ops: [{call: put, key: "@k", value: c, when: version 0}, {call: put, key: "@other", value: c}]
+      want: {outcomes: [{applied: false}, {applied: true}]}
+    - {call: txn, success: [{call: delete, key: "@other"}, {call: delete, key: "@k", when: version 0}], want: {succeeded: true, applied: false}}
+    - {call: batch_get, keys: ["@k", "@other"], want: {values: [b, c]}}
+
 - name: TTLs
   steps:
     - {call: put, key: "@k", value: a, ttl_ms: 600000}
@@ -535,11 +547,6 @@
     - {call: snapshot, in: s, prefix: "@"}
     - {call: count, in: s, want: {size: 1}}
     - {call: close, in: s}
-
-- name: version 0 is refused, and the error names the condition for absence
-  steps:
-    - {call: put, key: "@k", value: a, when: version 0, want: &noVersion {error: refused INVALID_ARGUMENT, message: "(?i)absent"}}
-    - {call: txn, compare: {"@k": version 0}, success: [{call: put, key: "@k", value: a}], want: *noVersion}
 
 - name: a prefix is paged and counted
   everywhere: true

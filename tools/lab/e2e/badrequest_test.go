@@ -109,6 +109,16 @@ func TestEndToEndBadRequestsAreExplained(t *testing.T) {
 	}
 }
 
+func TestEndToEndVersion0IsAFailedConditionWithAdvice(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, 1, fewReplicas)
+	c.ctl("kv", "put", "kept", "v")
+	failed := badRequest{code: 6, says: []string{"never holds", "--if-absent"}}
+	for _, line := range []string{"kv put absent v --if-version 0", "kv del kept --if-version 0", "kv txn if-version absent 0 del kept"} {
+		failed.check(t, miructl(t, "", c.router.addr, strings.Fields(line)...))
+	}
+}
+
 func (c badRequest) check(t *testing.T, got answer) {
 	t.Helper()
 	t.Logf("exit code %d: %.300s", got.code, strings.TrimSpace(got.err))

@@ -127,7 +127,7 @@ func newKVDel(e *env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var options []client.WriteOption
 			if cmd.Flags().Changed("if-version") {
-				options = append(options, client.IfVersion(version))
+				options = append(options, ifVersion(cmd, version))
 			}
 			return e.WithKV(cmd.Context(), func(ctx context.Context, kv *client.Client) error {
 				w, err := kv.Delete(ctx, []byte(args[0]), options...)

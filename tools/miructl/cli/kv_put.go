@@ -32,7 +32,7 @@ Exit code 6: the condition does not hold.`,
 				options = append(options, client.IfAbsent())
 			}
 			if cmd.Flags().Changed("if-version") {
-				options = append(options, client.IfVersion(version))
+				options = append(options, ifVersion(cmd, version))
 			}
 			return e.put(cmd, &p, args[0], args[1], options...)
 		},
@@ -42,6 +42,15 @@ Exit code 6: the condition does not hold.`,
 	cmd.Flags().Uint64Var(&version, "if-version", 0, "only if the record has this version")
 	cmd.MarkFlagsMutuallyExclusive("if-absent", "if-version")
 	return cmd
+}
+
+// ifVersion returns the condition on a version, and warns of the one that never holds.
+func ifVersion(cmd *cobra.Command, version uint64) client.WriteOption {
+	if version == 0 {
+		cmd.PrintErrln("warning: no record has version 0, so the condition never holds: " +
+			"for a key that does not exist, use kv put --if-absent, or if-absent in kv txn")
+	}
+	return client.IfVersion(version)
 }
 
 func newKVCas(e *env) *cobra.Command {

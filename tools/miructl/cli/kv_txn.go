@@ -52,7 +52,7 @@ Exit code 6: a comparison does not hold.`,
 
 // valuesInTxn checks the arguments of a transaction, and returns the values of its puts.
 func valuesInTxn(args []string) (values []string, err error) {
-	_, err = parseTxn(args, func(_ []byte, value string) client.Op {
+	_, err = parseTxn(args, client.IfVersion, func(_ []byte, value string) client.Op {
 		values = append(values, value)
 		return client.Op{}
 	})
@@ -69,7 +69,9 @@ func buildTxn(cmd *cobra.Command, p *putFlags, args []string) (client.Txn, error
 	if err != nil {
 		return client.Txn{}, err
 	}
-	return parseTxn(args, func(key []byte, value string) client.Op { return client.PutOp(key, values[value], expiry...) })
+	return parseTxn(args,
+		func(version uint64) client.WriteOption { return ifVersion(cmd, version) },
+		func(key []byte, value string) client.Op { return client.PutOp(key, values[value], expiry...) })
 }
 
 // txnOperands maps each keyword of a transaction to the number of arguments that follow it.
@@ -77,7 +79,7 @@ var txnOperands = map[string]int{
 	"if-absent": 1, "if-present": 1, "if-value": 2, "if-version": 2, "if-prefix": 1, "if-range": 2, "has": 2, "get": 1, "put": 2, "del": 1,
 }
 
-func parseTxn(args []string, put func(key []byte, value string) client.Op) (txn client.Txn, err error) {
+func parseTxn(args []string, hasVersion func(uint64) client.WriteOption, put func(key []byte, value string) client.Op) (txn client.Txn, err error) {
 	branch := &txn.Then
 	var n int // the operands of the current word
 	for ; len(args) > 0; args = args[1+n:] {
@@ -115,7 +117,7 @@ func parseTxn(args []string, put func(key []byte, value string) client.Op) (txn 
 			txn.If = append(txn.If, client.CompareRange(r, records))
 			n += 3 * len(records)
 		default:
-			condition, err := parseCondition(word, args[n])
+			condition, err := parseCondition(word, args[n], hasVersion)
 			if err != nil {
 				return txn, err
 			}
@@ -125,7 +127,7 @@ func parseTxn(args []string, put func(key []byte, value string) client.Op) (txn 
 	return txn, nil
 }
 
-func parseCondition(word, operand string) (client.WriteOption, error) {
+func parseCondition(word, operand string, hasVersion func(uint64) client.WriteOption) (client.WriteOption, error) {
 	switch word {
 	case "if-absent":
 		return client.IfAbsent(), nil
@@ -135,7 +137,7 @@ func parseCondition(word, operand string) (client.WriteOption, error) {
 		return client.IfValue([]byte(operand)), nil
 	}
 	version, err := parseTxnVersion(operand)
-	return client.IfVersion(version), err
+	return hasVersion(version), err
 }
 
 // parseRecords parses each "has KEY VERSION" at the start of the arguments.

@@ -23,7 +23,7 @@ func TestTheWordsOfATransactionAreParsedOrRefused(t *testing.T) {
 		{"else if-absent a", "comparisons first"},
 		{"if-version a x", "not a version"},
 	} {
-		txn, err := parseTxn(strings.Fields(c[0]), func([]byte, string) client.Op { return client.Op{} })
+		txn, err := parseTxn(strings.Fields(c[0]), client.IfVersion, func([]byte, string) client.Op { return client.Op{} })
 		if got := fmt.Sprint(len(txn.If), len(txn.Then), len(txn.Else), err); !strings.Contains(got, c[1]) {
 			t.Errorf("%s: %s, want %s", c[0], got, c[1])
 		}

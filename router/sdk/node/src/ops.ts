@@ -1,8 +1,8 @@
 // Conditions and operations, and their messages.
 
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { RefusedError } from "./errors.js";
 import type * as pb from "./kv_pb.js";
+import { warnOnce } from "./warnings.js";
 
 /** Text is stored as UTF-8. */
 export type Bytes = string | Uint8Array;
@@ -26,7 +26,7 @@ export interface KeyRange {
 
 /**
  * To replace what get has returned, give `record ?? "absent"`. For no condition, leave `when` out. No key has the
- * version 0, so that is refused.
+ * version 0, so that condition fails, with a warning.
  */
 export type Condition = "absent" | "present" | { version: bigint } | { value: Bytes };
 
@@ -93,7 +93,8 @@ export function encodeCondition(when: Condition | undefined): MessageInitShape<t
     // A record has both, and its version is the stricter one.
     const version = "version" in when ? when.version : undefined;
     if (version === 0n) {
-      throw new RefusedError("INVALID_ARGUMENT", 'no key has the version 0: to test for absence, give "absent"');
+      const advice = 'to test for absence, give "absent"';
+      warnOnce("MIRUVOR_VERSION_0", `no key has the version 0, so the condition never holds: ${advice}`);
     }
     if (typeof version === "bigint") return { is: { case: "version", value: version } };
     if (version === undefined && "value" in when) return { is: { case: "value", value: toBytes(when.value) } };

@@ -4,8 +4,8 @@
 // a wrong result without it. Any other gets one warning, because a program may pass an object with fields of
 // its own. The words of the name tell them apart; the lists have those that Redis, etcd and similar clients use.
 
-import * as limits from "./limits.js";
 import { type Comparison, type Get, isOfRange, type RangeComparison, type Txn, type Write } from "./ops.js";
+import { warnOnce } from "./warnings.js";
 
 /** What an option can ask for, and the words that say so. */
 interface Topic {
@@ -79,8 +79,6 @@ const calls = {
   "the op expire": call("op key ttlMs when", condition, ttl, severalKeys),
 };
 
-const warned = new Set<string>();
-
 /** Throws a TypeError for an option that the call must not ignore, and warns of other unknown ones. */
 export function checkOptions(where: keyof typeof calls, options: unknown): void {
   const { known, refused } = calls[where];
@@ -97,7 +95,7 @@ export function checkOptions(where: keyof typeof calls, options: unknown): void 
     if (asked && !isData && !isTurnedOff(name, options[name])) {
       throw new TypeError(`${where} has no option "${name}", and would ignore ${asked.name}; ${listOptions(known)}`);
     }
-    warnOnce(`miruvor: ${where} ignores the unknown option "${name}"; ${listOptions(known)}`);
+    warnOnce("MIRUVOR_UNKNOWN_OPTION", `${where} ignores the unknown option "${name}"; ${listOptions(known)}`);
   }
 }
 
@@ -176,10 +174,4 @@ function wordsOf(name: string): string[] {
 /** `ssl: false` and `NX: false` ask for nothing, but `overwrite: false` is a condition. */
 function isTurnedOff(name: string, given: unknown): boolean {
   return given === null || (given === false && !/^(overwrite|present|(prev)?exists?|when|if)$/i.test(name));
-}
-
-function warnOnce(message: string): void {
-  if (warned.has(message) || warned.size >= limits.maxWarnings) return;
-  warned.add(message);
-  process.emitWarning(message, { code: "MIRUVOR_UNKNOWN_OPTION" });
 }

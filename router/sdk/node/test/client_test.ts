@@ -95,6 +95,13 @@ onACluster("an option is refused if ignoring it would give a wrong result", asyn
   assert.equal(await kv.get(key), undefined);
 });
 
+onACluster("the version 0 gets one warning", async (kv, key) => {
+  const warnings: string[] = [];
+  process.on("warning", ({ message }) => warnings.push(message));
+  for (const value of ["a", "b"]) assert.equal((await kv.put(key, value, { when: { version: 0n } })).applied, false);
+  assert.equal(warnings.filter((message) => message.includes('give "absent"')).length, 1);
+});
+
 onACluster("any other unknown option gets one warning", async (kv, key) => {
   const warnings: string[] = [];
   process.on("warning", ({ message }) => warnings.push(message.split('"')[1] ?? message));

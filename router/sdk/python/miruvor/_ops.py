@@ -1,12 +1,15 @@
 """Conditions and operations, and their messages."""
 
+import functools
+import logging
 import math
 from collections.abc import Iterable
 from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
 
 from . import kv_pb2 as pb
-from ._errors import RefusedError
+
+log = logging.getLogger("miruvor")
 
 # Text is stored as UTF-8.
 Bytes = str | bytes | bytearray | memoryview
@@ -55,7 +58,7 @@ class Present:
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """Holds if the key has this version. No key has the version 0, so that is refused: use Absent."""
+    """Holds if the key has this version. No key has the version 0, so that fails and logs a warning: use Absent."""
 
     version: int
 
@@ -76,13 +79,19 @@ def encode_condition(condition: Condition) -> pb.Condition:
             return pb.Condition(absent=True)
         case Present():
             return pb.Condition(present=True)
-        case Version(0):
-            raise RefusedError("INVALID_ARGUMENT", "no key has the version 0: to test for absence, give Absent()")
         case Version(int(version)):
+            if version == 0:
+                warn_once("no key has the version 0, so the condition never holds: to test for absence, give Absent()")
             return pb.Condition(version=version)
         case Value(value):
             return pb.Condition(value=to_bytes(value))
     raise TypeError(f"{condition!r} is no condition: give Absent(), Present(), Version(number) or Value(value)")
+
+
+@functools.cache
+def warn_once(message: str) -> None:
+    """Logs, because the module warnings would raise an exception in a program that runs with -W error."""
+    log.warning(message)
 
 
 @dataclass(frozen=True, slots=True)

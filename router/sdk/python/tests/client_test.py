@@ -23,7 +23,7 @@ from unittest.mock import Mock, patch
 import grpc
 
 import miruvor
-from miruvor import _background, _calls, kv_pb2 as pb
+from miruvor import _background, _calls, _ops, kv_pb2 as pb
 from miruvor._connection import Call
 
 
@@ -51,6 +51,13 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
         key, value = self.key.encode() + b"\xff\x00", bytes(range(256))
         await self.kv.put(bytearray(key), memoryview(value))
         self.assertEqual([(r.key, r.value) async for r in self.kv.scan(self.key)], [(key, value)])
+
+    async def test_version_0_gets_one_warning(self) -> None:
+        _ops.warn_once.cache_clear()
+        with self.assertLogs("miruvor") as logs:
+            for _ in range(2):
+                self.assertFalse((await self.kv.put(self.key, "v", when=miruvor.Version(0))).applied)
+        self.assertEqual(sum("give Absent()" in line for line in logs.output), 1)
 
     async def test_mistakes_are_refused_before_anything_is_sent(self) -> None:
         number: Any = 5

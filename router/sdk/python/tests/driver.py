@@ -46,7 +46,7 @@ def write(step: Json) -> miruvor.Write:
         return miruvor.Put(step["key"], step["value"], when=when(step))
     if step["call"] == "increment":
         return miruvor.Increment(step["key"], int(step["delta"]))
-    return miruvor.Delete(step["key"])
+    return miruvor.Delete(step["key"], when=when(step))
 
 
 def branch(steps: list[Json]) -> list[miruvor.Get | miruvor.Write]:
