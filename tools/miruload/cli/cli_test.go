@@ -88,10 +88,44 @@ func TestAnOpenLoopFromTheCommandLine(t *testing.T) {
 	}
 }
 
+// keepKeys runs a load that leaves its keys, and returns their prefix.
+func keepKeys(t *testing.T, r *targettest.Router, more ...string) string {
+	t.Helper()
+	code, _, errOut := miruload(short(r, append(more, "--keep")...)...)
+	if code != 0 {
+		t.Fatalf("exit code %d: %s", code, errOut)
+	}
+	return regexp.MustCompile(`under (\S+)`).FindStringSubmatch(errOut)[1]
+}
+
+func TestSkipFillFillsUnlessKeysAreReused(t *testing.T) {
+	r := targettest.NewRouter(t)
+	code, _, errOut := miruload(short(r, "--skip-fill")...)
+	if code != 0 || !strings.Contains(errOut, "filling in spite of --skip-fill") || !strings.Contains(errOut, "deleted 50 keys") {
+		t.Errorf("exit code %d: %s", code, errOut)
+	}
+	code, _, errOut = miruload(short(r, "--skip-fill", "--reuse", keepKeys(t, r))...)
+	if code != 0 || strings.Contains(errOut, "fill") {
+		t.Errorf("with --reuse: exit code %d: %s", code, errOut)
+	}
+}
+
+func TestKeysOfEverySizeStayUnderThePrefixAndAreDeleted(t *testing.T) {
+	for _, size := range []string{"2", "4079", "4096"} {
+		r := targettest.NewRouter(t)
+		prefix := keepKeys(t, r, "--key-size", size, "--prefix", "app/")
+		code, _, errOut := miruload("clean", "--endpoints", r.Addr, prefix)
+		if code != 0 || !strings.Contains(errOut, "deleted 50 keys") || r.Keys() > 0 {
+			t.Errorf("size %s: exit code %d, and %d keys are left: %s", size, code, r.Keys(), errOut)
+		}
+	}
+}
+
 func TestAStoreThatRefusesEverythingIsReported(t *testing.T) {
 	r := targettest.NewRouter(t)
+	prefix := keepKeys(t, r)
 	r.Refuse(kvpb.Reason_REASON_TOO_LARGE)
-	code, out, errOut := miruload(short(r, "--skip-fill", "--mix", "put")...)
+	code, out, errOut := miruload(short(r, "--reuse", prefix, "--mix", "put")...)
 	if code != 0 || !strings.Contains(out, "failed: refused TOO_LARGE") {
 		t.Errorf("exit code %d: %s%s", code, out, errOut)
 	}
@@ -113,7 +147,8 @@ func TestUsageErrorsAreExplained(t *testing.T) {
 		{short(r, "--reuse", "miruload-5f0c91ab/", "--prefix", "app/"), 2, "leave --prefix out"},
 		{short(r, "--reuse", "miruload-5f0c91ab/"), 1, "is missing"},
 		{short(r, "--prefix", "a\nb"), 2, "control characters"},
-		{short(r, "--key-size", "4096"), 1, "room for the prefix"},
+		{short(r, "--reuse", strings.Repeat("a", 4096)+"miruload-5f0c91ab/"), 2, "not the prefix of a run"},
+		{short(r, "--key-size", "4097"), 1, "1 to 4096"},
 		{short(r, "--target", "etcd", "--namespace", "shop"), 1, "only for Miruvor"},
 		{short(r, "--target", "miruvor-unary", "--mix", "ranges"), 1, "choose miruvor or etcd"},
 		{short(r, "--target", "miruvor-redis"), 1, "by default 7401"},

@@ -82,10 +82,10 @@ func (f *runFlags) add(s *pflag.FlagSet) {
 	s.StringVar(&c.Mix, "mix", "get", "get, put, ranges, ycsb-a to ycsb-f, or `weights` such as read=9,update=1 (read, update, insert, scan, rmw, range)")
 	s.StringVar(&c.Distribution, "distribution", "", "which keys: uniform, zipfian or latest (default that of the mix)")
 	s.Uint64Var(&c.Keys, "keys", 100_000, "number of keys to preload")
-	s.IntVar(&c.KeyBytes, "key-size", 16, "`bytes` of a key, without the prefix")
+	s.IntVar(&c.KeyBytes, "key-size", 16, "`bytes` of a key, without the prefix; sizes near the limit of 4096 include it")
 	s.IntVar(&c.ValueBytes, "value-size", 100, "`bytes` of a value")
 	s.Uint64Var(&c.Seed, "seed", 1, "random seed for keys and operations")
-	s.BoolVar(&f.skipFill, "skip-fill", false, "do not write the keys first; for those of an earlier run, see --reuse")
+	s.BoolVar(&f.skipFill, "skip-fill", false, "has no effect: only --reuse skips writing the keys")
 
 	s.IntVar(&c.Callers, "callers", 64, "number of concurrent callers")
 	s.Float64Var(&c.Rate, "rate", 0, "`operations` due per second; 0 is a closed loop")
@@ -191,11 +191,11 @@ func outliveTerminal(ctx context.Context) (_ context.Context, stop func()) {
 
 // measure writes the keys, runs the load, and reports the result.
 func (f *runFlags) measure(ctx context.Context, l *load.Load, out, errOut io.Writer) error {
-	switch {
-	case f.reuse != "":
-	case f.skipFill:
-		fmt.Fprintln(errOut, "warning: with --skip-fill the run begins without keys; to read those of an earlier run, give it --keep, and this one --reuse")
-	default:
+	if f.reuse == "" {
+		if f.skipFill {
+			fmt.Fprintln(errOut, "warning: filling in spite of --skip-fill, because a new prefix has no keys; "+
+				"to use those of an earlier run, give it --keep, and this one --reuse")
+		}
 		begin := time.Now()
 		if err := l.Fill(ctx); err != nil {
 			return err

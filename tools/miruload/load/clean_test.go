@@ -69,6 +69,20 @@ func loadOn(t *testing.T, s *remoteStore) *load.Load {
 	return l
 }
 
+func TestThePrefixDoesNotPushAKeyOverTheLimit(t *testing.T) {
+	for size, want := range map[int]int{4: 4 + len(runPrefix), 3960: 3968, 4079: 4079, 4096: 4096} {
+		c := config(newStore(0), "get")
+		c.Prefix, c.KeyBytes = runPrefix, size
+		l, err := load.New(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if key := string(l.Key(1)); len(key) != want || !strings.HasPrefix(key, runPrefix) || key == string(l.Key(2)) {
+			t.Errorf("size %d gives %.50q of %d bytes, want %d", size, key, len(key), want)
+		}
+	}
+}
+
 func TestWritesInFlightAtAnInterruptLeaveNoKeys(t *testing.T) {
 	phases := map[string]func(context.Context, *load.Load) error{
 		"fill": func(ctx context.Context, l *load.Load) error { return l.Fill(ctx) },

@@ -36,7 +36,8 @@ type Config struct {
 	Keys uint64
 	// Prefix comes before each key. A load on a cluster that others use needs one from [NewPrefix].
 	Prefix string
-	// KeyBytes is the size of a key, without the prefix and the tag of its range. Default 16.
+	// KeyBytes is the size of a key, without the prefix and the tag of its range. Default 16. Near Miruvor's
+	// limit for a key, they take the place of padding.
 	KeyBytes int
 	// OrderedKeys generates the keys so that key number n sorts before key number n+1. Load.Fill then writes in key
 	// order, which causes few compactions.
@@ -110,8 +111,6 @@ func (c Config) Validate() error {
 		return err
 	}
 	switch {
-	case c.Prefix != "" && len(c.Prefix)+c.KeyBytes > command.MaxKey:
-		return fmt.Errorf("key size %d: choose at most %d bytes, to leave room for the prefix", c.KeyBytes, command.MaxKey-len(c.Prefix))
 	case c.Callers < 1 || c.Callers > maxCallers:
 		return fmt.Errorf("%d callers: choose 1 to %d", c.Callers, maxCallers)
 	case c.ValueBytes < 1 || c.ValueBytes > command.MaxValue:

@@ -9,12 +9,16 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/tools/internal/workload"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
 
-// maxParent bounds the part of a prefix that the user chooses.
+// maxParent bounds the part of a prefix that the user chooses. It leaves room for a tag and for all digits of a name.
 const maxParent = 1024
+
+// maxGrown is a size of key that fits into any namespace, whose own prefix counts towards the limit.
+const maxGrown = command.MaxKey - 128
 
 var (
 	// runPrefix matches the end of a prefix from NewPrefix.
@@ -37,7 +41,7 @@ func NewPrefix(parent string) (string, error) {
 // ParsePrefix accepts only a prefix that [NewPrefix] can have returned. It adds the final slash if that is missing.
 func ParsePrefix(text string) (string, error) {
 	prefix := strings.TrimSuffix(text, "/") + "/"
-	if !runPrefix.MatchString(prefix) {
+	if name := runPrefix.FindStringIndex(prefix); name == nil || name[0] > maxParent {
 		return "", fmt.Errorf("%q is not the prefix of a run: give the one that miruload run has printed, which ends like miruload-5f0c91ab/", text)
 	}
 	return prefix, nil
@@ -52,11 +56,17 @@ type layout struct {
 	ranges bool
 }
 
+// key lets the prefix and the tag lengthen a key only up to [maxGrown], so that every size works that the cluster
+// accepts. The cut removes only padding, so keys stay distinct and under the prefix.
 func (l layout) key(index uint64) []byte {
+	var key []byte
 	if l.ranges {
-		return l.names.Append(l.rangeOf(index), index)
+		key = l.rangeOf(index)
+	} else {
+		key = append(make([]byte, 0, len(l.prefix)+l.size), l.prefix...)
 	}
-	return l.names.Append(append(make([]byte, 0, len(l.prefix)+l.size), l.prefix...), index)
+	key = l.names.Append(key, index)
+	return key[:min(len(key), max(l.size, maxGrown))]
 }
 
 // rangeOf returns what the keys in the range of the given key begin with.

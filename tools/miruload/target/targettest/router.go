@@ -16,6 +16,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
@@ -84,6 +85,9 @@ func (r *Router) Put(_ context.Context, q *kvpb.PutRequest) (*kvpb.PutResponse, 
 	defer r.mu.Unlock()
 	if r.refuse != 0 {
 		return nil, kvpb.Errorf(r.refuse, "as the test wants it")
+	}
+	if len(q.Key) > command.MaxKey {
+		return nil, kvpb.Errorf(kvpb.Reason_REASON_TOO_LARGE, "the key has %d bytes", len(q.Key))
 	}
 	r.rows[string(q.Key)] = bytes.Clone(q.Value)
 	return &kvpb.PutResponse{Applied: true}, nil
