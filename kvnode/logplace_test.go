@@ -13,7 +13,8 @@ func TestALogMovesToTheDiskUnlessThereIsNone(t *testing.T) {
 	disk := t.TempDir()
 	memory, err := os.MkdirTemp("/dev/shm", "miruvor-test-")
 	if err != nil || segment.CheckDisk(disk) != nil {
-		t.Skipf("needs a tmpfs at /dev/shm, and TMPDIR on a disk: %v", err)
+		t.Log(err)
+		t.Skip("needs a tmpfs at /dev/shm, and TMPDIR on a disk")
 	}
 	defer os.RemoveAll(memory)
 	plan := metapb.FirstPlan(&metapb.Durability{RaftLog: metapb.RaftLog_RAFT_LOG_DISK})

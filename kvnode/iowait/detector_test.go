@@ -14,7 +14,7 @@ func TestDiskBoundReadsRunInParallel(t *testing.T) {
 	stat := openThreadStat()
 	defer stat.close()
 	if stat.read() == (threadTimes{}) {
-		t.Skip("this kernel does not count the times of threads")
+		t.Skip("needs a kernel that counts the times of threads (CONFIG_SCHED_INFO)")
 	}
 	const limit = 128
 	d, before := ForReads(nil, true), runtime.GOMAXPROCS(0)

@@ -123,7 +123,7 @@ func TestTheBallastGrowsWithTheDataAndMakesRoomOnAFullDisk(t *testing.T) {
 		}
 		b.adjust(ballastFromBytes)
 		if b.mustWrite {
-			t.Skip("the file system cannot allocate space in advance")
+			t.Skip("needs TMPDIR on a file system with fallocate, such as ext4 or XFS")
 		}
 		disk.capacity.Store(usedIn(c.Dir))
 		b.adjust(ballastFromBytes)

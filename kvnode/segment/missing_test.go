@@ -140,6 +140,6 @@ func otherFileSystem(t testing.TB, dir string) string {
 		t.Cleanup(func() { os.RemoveAll(other) })
 		return other
 	}
-	t.Skip("this machine has no second file system")
+	t.Skip("needs a tmpfs at /dev/shm, and TMPDIR on a disk")
 	return ""
 }

@@ -19,7 +19,8 @@ func smallTmpfs(t *testing.T, size string) string {
 	t.Helper()
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size="+size); err != nil {
-		t.Skipf("this test mounts a tmpfs, which takes root: %v", err)
+		t.Log(err)
+		t.Skip("needs root, with the right to mount")
 	}
 	t.Cleanup(func() {
 		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {
@@ -140,7 +141,8 @@ func TestAFileSystemTooSmallIsRefusedAtTheStart(t *testing.T) {
 func TestDiskLogRefusesAnInMemoryFileSystem(t *testing.T) {
 	shm, err := os.MkdirTemp("/dev/shm", "miruvor-test-")
 	if err != nil {
-		t.Skipf("this test needs memory at /dev/shm: %v", err)
+		t.Log(err)
+		t.Skip("needs a tmpfs at /dev/shm")
 	}
 	t.Cleanup(func() { os.RemoveAll(shm) })
 	link := filepath.Join(t.TempDir(), "link")

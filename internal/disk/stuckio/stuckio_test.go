@@ -13,7 +13,8 @@ import (
 // startReader has one thread read a pipe in dir, which stands in for a disk. Each call of answer completes one read.
 func startReader(t *testing.T, dir string) (answer func()) {
 	if _, err := os.ReadFile("/proc/self/syscall"); err != nil {
-		t.Skip(err)
+		t.Log(err)
+		t.Skip("needs a kernel that provides /proc/self/syscall")
 	}
 	file := filepath.Join(dir, "table")
 	if err := unix.Mkfifo(file, 0o600); err != nil {

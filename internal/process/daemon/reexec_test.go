@@ -35,7 +35,8 @@ func TestMain(m *testing.M) {
 func TestEachRuntimeSettingHasAFlag(t *testing.T) {
 	inherited, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 	if err != nil {
-		t.Skipf("this kernel has no timer slack: %v", err)
+		t.Log(err)
+		t.Skip("needs a kernel with timer slack (PR_GET_TIMERSLACK)")
 	}
 	for flags, want := range map[string]string{
 		"":                         "again=true slack=5000000",

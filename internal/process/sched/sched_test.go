@@ -51,7 +51,8 @@ func TestTheTimerSlackIsRestored(t *testing.T) {
 	slack := func() time.Duration {
 		ns, err := unix.PrctlRetInt(unix.PR_GET_TIMERSLACK, 0, 0, 0, 0)
 		if err != nil {
-			t.Skipf("this kernel has no timer slack: %v", err)
+			t.Log(err)
+			t.Skip("needs a kernel with timer slack (PR_GET_TIMERSLACK)")
 		}
 		return time.Duration(ns)
 	}

@@ -105,7 +105,8 @@ func TestStuckBackgroundWorkIsAHungDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.ReadFile("/proc/self/syscall"); err != nil {
-		t.Skip(err)
+		t.Log(err)
+		t.Skip("needs a kernel that provides /proc/self/syscall")
 	}
 	fd, err := syscall.Open(file, syscall.O_RDWR, 0)
 	if err != nil {

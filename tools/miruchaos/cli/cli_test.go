@@ -97,7 +97,8 @@ func TestEndToEndFaultsOfStorageLoseNothing(t *testing.T) {
 				"--in-order", "--faults", c.faults, fmt.Sprint("--rounds=", strings.Count(c.faults, ",")+1))
 			t.Log(out)
 			if strings.Contains(said, disk.ErrNoFUSE.Error()) {
-				t.Skip(said)
+				t.Log(said)
+				t.Skip("needs /dev/fuse, and root or fusermount3 (apt-get install fuse3)")
 			}
 			expectSuccess(t, code, said)
 		})
@@ -117,7 +118,8 @@ func TestEndToEndAStoreWithABadDiskHeals(t *testing.T) {
 				"--passes=1", "--only", fault+":leader:memory")
 			t.Log(out)
 			if strings.Contains(said, disk.ErrNoFUSE.Error()) {
-				t.Skip(said)
+				t.Log(said)
+				t.Skip("needs /dev/fuse, and root or fusermount3 (apt-get install fuse3)")
 			}
 			expectSuccess(t, code, said)
 		})

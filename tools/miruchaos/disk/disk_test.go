@@ -37,7 +37,8 @@ func mount(t *testing.T) scene {
 	server.Env = append(os.Environ(), "DISK_TEST_SERVE="+s.dir)
 	var err error
 	if s.disk, err = disk.Mount(s.dir, server); errors.Is(err, disk.ErrNoFUSE) {
-		t.Skip(err)
+		t.Log(err)
+		t.Skip("needs /dev/fuse, and root or fusermount3 (apt-get install fuse3)")
 	}
 	s.must(err)
 	t.Cleanup(func() { s.must(s.disk.Close()) })
@@ -196,7 +197,8 @@ func TestPowerReturnsWhileAnotherMountNamespaceHasTheDisk(t *testing.T) {
 	container := exec.Command("sleep", "600")
 	container.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
 	if err := container.Start(); err != nil {
-		t.Skip("cannot create a mount namespace:", err)
+		t.Log(err)
+		t.Skip("needs root, with the right to mount")
 	}
 	defer container.Wait()
 	defer container.Process.Kill()
