@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/disk/durable"
+	"github.com/miruvor/miruvor/internal/testutil/fsynctest"
 )
 
 func TestWriteFileReplacesAFileAndLeavesNoOther(t *testing.T) {
@@ -30,4 +31,26 @@ func TestWriteFileReplacesAFileAndLeavesNoOther(t *testing.T) {
 			t.Errorf("%s holds %v, %v; want one entry", d, entries, err)
 		}
 	}
+}
+
+func TestMkdirAllSyncsEveryNameOfThePath(t *testing.T) {
+	fsynctest.Run(t, func(disk *fsynctest.Disk) {
+		if err := os.Mkdir(disk.Path("unsynced"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := durable.MkdirAll(disk.Path("unsynced/a/b"), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		disk.WantNames("unsynced/a/b")
+	})
+}
+
+func TestWriteFileSyncsTheContentsBeforeTheName(t *testing.T) {
+	fsynctest.Run(t, func(disk *fsynctest.Disk) {
+		if err := durable.WriteFile(disk.Path("file"), []byte("text"), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		disk.WantDurable("file")
+		disk.WantSyncs("file.tmp", ".: file")
+	})
 }
