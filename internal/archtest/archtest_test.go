@@ -18,6 +18,7 @@ var rules = map[string]func([]Package) []Violation{
 	"mains":      Mains,
 	"sleeps":     Sleeps,
 	"dials":      Dials,
+	"syncs":      Syncs,
 	"conditions": Conditions,
 	"wording":    Wording,
 }
