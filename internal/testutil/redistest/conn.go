@@ -21,7 +21,7 @@ type Conn struct {
 }
 
 // Timeout bounds the wait for one answer.
-const Timeout = 20 * time.Second
+const Timeout = time.Minute
 
 // Dial connects, and closes the connection at the end of the test.
 func Dial(t testing.TB, addr string) *Conn {

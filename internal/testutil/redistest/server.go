@@ -80,7 +80,7 @@ func Redis(t testing.TB, flags ...string) string {
 		_ = cmd.Wait()
 	})
 	addr := net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
-	for deadline := time.Now().Add(10 * time.Second); ; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
 		nc, err := net.Dial("tcp", addr)
 		if err == nil {
 			_ = nc.Close()

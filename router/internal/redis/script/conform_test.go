@@ -20,14 +20,21 @@ var programs = flag.Int("programs", 300, "random scripts of each kind to compare
 type comparison struct {
 	*testing.T
 	engine *script.Engine
-	redis  map[int]*redistest.Conn // by RESP version
+	redis  server
 }
 
-func newComparison(t *testing.T) comparison {
+// server answers a command in a version of RESP.
+type server func(proto int, args ...string) string
+
+func newComparison(t *testing.T, redis server) comparison {
+	return comparison{t, script.NewEngine(script.Config{Timeout: never}), redis}
+}
+
+func realRedis(t *testing.T) server {
 	addr := redistest.Redis70(t)
-	c := comparison{t, script.NewEngine(script.Config{Timeout: never}), map[int]*redistest.Conn{2: redistest.Dial(t, addr), 3: redistest.Dial(t, addr)}}
-	c.redis[3].Do("HELLO", "3")
-	return c
+	conns := map[int]*redistest.Conn{2: redistest.Dial(t, addr), 3: redistest.Dial(t, addr)}
+	conns[3].Do("HELLO", "3")
+	return func(proto int, args ...string) string { return conns[proto].Do(args...) }
 }
 
 func (c comparison) call(args [][]byte, proto int) ([]byte, error) {
@@ -35,7 +42,7 @@ func (c comparison) call(args [][]byte, proto int) ([]byte, error) {
 	for _, a := range args {
 		words = append(words, string(a))
 	}
-	return []byte(c.redis[proto].Do(words...)), nil
+	return []byte(c.redis(proto, words...)), nil
 }
 
 func (c comparison) compare(source string, proto int) (reply string) {
@@ -49,7 +56,7 @@ func (c comparison) compare(source string, proto int) (reply string) {
 	if err != nil {
 		got = fmt.Appendf(nil, "-%s\r\n", err)
 	}
-	want := c.redis[proto].Do("EVAL", source, "1", "key", "5", "\x00\xff")
+	want := c.redis(proto, "EVAL", source, "1", "key", "5", "\x00\xff")
 	if string(got) != want {
 		c.Errorf("RESP%d: %s\n here: %q\nRedis: %q", proto, source, got, want)
 	}
@@ -58,8 +65,10 @@ func (c comparison) compare(source string, proto int) (reply string) {
 
 const show = `local function show(...) local t = {...} for i = 1, select('#', ...) do t[i] = type(t[i]) .. ' ' .. tostring(t[i]) end return t end `
 
-func TestScriptsGetTheRepliesOfRedis(t *testing.T) {
-	c := newComparison(t)
+func TestScriptsGetTheRepliesOfRedis(t *testing.T) { compareListedScripts(t, recordedRedis(t)) }
+
+func compareListedScripts(t *testing.T, redis server) {
+	c := newComparison(t, redis)
 	text, err := os.ReadFile("testdata/same.txt")
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +77,7 @@ func TestScriptsGetTheRepliesOfRedis(t *testing.T) {
 		if values, ok := strings.CutPrefix(line, "="); ok {
 			line = show + "return show(" + values + ")"
 		}
-		for proto := range c.redis {
+		for _, proto := range []int{2, 3} {
 			c.compare(strings.ReplaceAll(line, "¶", "\n"), proto)
 		}
 	}
@@ -132,7 +141,7 @@ func TestRandomScriptsGetTheRepliesOfRedis(t *testing.T) {
 	}
 	for i, template := range templates {
 		t.Run(strconv.Itoa(i), func(t *testing.T) {
-			c := newComparison(t)
+			c := newComparison(t, realRedis(t))
 			for seed := 0; seed < *programs && !t.Failed(); seed++ {
 				source := generate(rand.New(rand.NewPCG(uint64(seed), 0)), template, 4+seed%5)
 				if reply := c.compare(source, 2); reply[0] != '*' {
