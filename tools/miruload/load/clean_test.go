@@ -70,7 +70,7 @@ func loadOn(t *testing.T, s *remoteStore) *load.Load {
 }
 
 func TestThePrefixDoesNotPushAKeyOverTheLimit(t *testing.T) {
-	for size, want := range map[int]int{4: 4 + len(runPrefix), 3960: 3968, 4079: 4079, 4096: 4096} {
+	for size, want := range map[int]int{4: 4 + len(runPrefix), 4078: 4096, 4079: 4096, 4096: 4096} {
 		c := config(newStore(0), "get")
 		c.Prefix, c.KeyBytes = runPrefix, size
 		l, err := load.New(c)

@@ -17,9 +17,6 @@ import (
 // maxParent bounds the part of a prefix that the user chooses. It leaves room for a tag and for all digits of a name.
 const maxParent = 1024
 
-// maxGrown is a size of key that fits into any namespace, whose own prefix counts towards the limit.
-const maxGrown = command.MaxKey - 128
-
 var (
 	// runPrefix matches the end of a prefix from NewPrefix.
 	runPrefix = regexp.MustCompile(`miruload-[0-9a-f]{8}/$`)
@@ -56,8 +53,8 @@ type layout struct {
 	ranges bool
 }
 
-// key lets the prefix and the tag lengthen a key only up to [maxGrown], so that every size works that the cluster
-// accepts. The cut removes only padding, so keys stay distinct and under the prefix.
+// key lets the prefix and the tag lengthen a key only up to the limit of a key, so that every size works that the
+// cluster accepts. The cut removes only padding, so keys stay distinct and under the prefix.
 func (l layout) key(index uint64) []byte {
 	var key []byte
 	if l.ranges {
@@ -66,7 +63,7 @@ func (l layout) key(index uint64) []byte {
 		key = append(make([]byte, 0, len(l.prefix)+l.size), l.prefix...)
 	}
 	key = l.names.Append(key, index)
-	return key[:min(len(key), max(l.size, maxGrown))]
+	return key[:min(len(key), command.MaxKey)]
 }
 
 // rangeOf returns what the keys in the range of the given key begin with.
