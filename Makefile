@@ -286,7 +286,8 @@ test-all: deps ## Run every package's tests at their full size, but not the end-
 flakes: REPEATS ?= 300
 flakes: FLAKE_TIME ?= 3h
 flakes: deps ## Find flaky tests: run the quick ones of PKG that match RUN REPEATS (300) times, on busy cores and with pauses, for at most FLAKE_TIME (3h).
-	$(WITH_ROCKSDB) $(GO) run ./tools/lab/ci/flakes -count $(REPEATS) -time $(FLAKE_TIME) -run '$(RUN)' $(PKG)
+	$(GO) build -o $(TOOLS)/ ./tools/lab/ci/flakes
+	$(WITH_ROCKSDB) $(TOOLS)/flakes -count $(REPEATS) -time $(FLAKE_TIME) -run '$(RUN)' $(PKG)
 
 test-rocksdb: deps ## Run only the tests that use RocksDB; ROCKSDB selects another than the system's.
 	$(WITH_ROCKSDB) $(GOTEST) $(SHORT) ./kvnode/rocks/... ./kvnode/cmd/...

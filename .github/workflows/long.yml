@@ -39,6 +39,7 @@ jobs:
       artifact: ${{ matrix.step }}
       keep: |
         .cache/steps
+        .cache/flakes/failures
         bench
         **/testdata/fuzz
 

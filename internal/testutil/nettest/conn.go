@@ -21,10 +21,12 @@ type conn struct {
 	addr netip.AddrPort
 	// changed has the lock of both ends, and wakes their readers and writers.
 	changed *sync.Cond
+	// writing keeps concurrent writes apart. Unlike a mutex, it lets virtual time pass.
+	writing chan struct{}
 
-	received    bytes.Buffer
-	closed      bool
-	read, write deadline
+	received      bytes.Buffer
+	closed, reset bool
+	read, write   deadline
 }
 
 type deadline struct {
@@ -36,7 +38,8 @@ func (d *deadline) passed() bool { return !d.at.IsZero() && !time.Now().Before(d
 
 func connect(from, to netip.AddrPort) (near, far *conn) {
 	changed := sync.NewCond(new(sync.Mutex))
-	near, far = &conn{addr: from, changed: changed}, &conn{addr: to, changed: changed}
+	near = &conn{addr: from, changed: changed, writing: make(chan struct{}, 1)}
+	far = &conn{addr: to, changed: changed, writing: make(chan struct{}, 1)}
 	near.peer, far.peer = far, near
 	return near, far
 }
@@ -58,6 +61,8 @@ func (c *conn) Read(p []byte) (int, error) {
 }
 
 func (c *conn) Write(p []byte) (written int, _ error) {
+	c.writing <- struct{}{}
+	defer func() { <-c.writing }()
 	defer c.lock()()
 	for ; ; c.changed.Wait() {
 		switch {
@@ -65,7 +70,14 @@ func (c *conn) Write(p []byte) (written int, _ error) {
 			return written, c.failure("write", net.ErrClosed)
 		case c.write.passed():
 			return written, c.failure("write", os.ErrDeadlineExceeded)
+		case c.reset:
+			return written, c.failure("write", syscall.EPIPE)
 		case c.peer.closed:
+			// A socket learns that its peer has closed only from the answer to a write.
+			c.reset = true
+			if written == 0 && len(p) <= bufferBytes {
+				return len(p), nil
+			}
 			return written, c.failure("write", syscall.EPIPE)
 		}
 		n := min(len(p)-written, bufferBytes-c.peer.received.Len())

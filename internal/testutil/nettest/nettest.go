@@ -4,6 +4,7 @@
 package nettest
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"net/http"
@@ -63,7 +64,7 @@ func Dial(ctx context.Context, addr string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}
 	to, err := netip.ParseAddrPort(addr)
-	if err != nil {
+	if err = cmp.Or(err, ctx.Err()); err != nil {
 		return nil, err
 	}
 	ports.Lock()

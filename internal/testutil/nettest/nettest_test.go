@@ -56,6 +56,8 @@ func behave(t *testing.T) {
 	if got := must(io.ReadAll(near)); !bytes.Equal(got, sent) {
 		t.Errorf("%d of %d bytes have arrived", len(got), len(sent))
 	}
+	_, err = near.Write([]byte("late"))
+	want("the first write after the peer has closed", err, nil)
 	near.Close()
 	_, err = near.Write(sent)
 	want("a write after Close", err, net.ErrClosed)

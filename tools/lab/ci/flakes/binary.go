@@ -73,6 +73,6 @@ func output(ctx context.Context, dir, program string, args ...string) (string, e
 
 // testEnvironment returns the environment of `make test`. The properties get a new seed in each run, and leave no
 // file in the checkout when they fail.
-func testEnvironment(cores int) []string {
-	return append(os.Environ(), "MIRUVOR_BIN=", "MIRUVOR_SLOW_TESTS=", "RAPID_SEED=0", "RAPID_NOFAILFILE=true", fmt.Sprint("GOMAXPROCS=", cores))
+func testEnvironment(maxProcs int) []string {
+	return append(os.Environ(), "MIRUVOR_BIN=", "MIRUVOR_SLOW_TESTS=", "RAPID_SEED=0", "RAPID_NOFAILFILE=true", fmt.Sprint("GOMAXPROCS=", maxProcs))
 }

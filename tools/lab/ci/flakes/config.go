@@ -21,6 +21,8 @@ const (
 	maxBatchRepeats = 30
 	// hangTime ends a test process, which then prints its goroutines.
 	hangTime = 10 * time.Minute
+	// maxOutputBytes ends a test process that logs without end.
+	maxOutputBytes = 64 << 20
 	// quickTest divides the tests in the summary.
 	quickTest = time.Second
 	// logsPerTest is the number of failures of one test whose output is kept.
@@ -29,8 +31,8 @@ const (
 	progressInterval = time.Minute
 )
 
-// coreCounts are the values of GOMAXPROCS, which the batches of a test get in turn.
-var coreCounts = []int{2, 1, 16, 4}
+// maxProcs are the values of GOMAXPROCS, which the batches of a test get in turn.
+var maxProcs = []int{2, 1, 16, 4}
 
 type config struct {
 	packages []string
@@ -49,7 +51,7 @@ func parseFlags(args []string, out io.Writer) (config, error) {
 	flags.SetOutput(out)
 	tests := flags.String("run", "", "repeat only the top-level tests that match this regular expression")
 	flags.IntVar(&c.repeats, "count", 300, "how often to run each test")
-	flags.DurationVar(&c.limit, "time", 40*time.Minute, "start no further repetition after this time, which does not include the build")
+	flags.DurationVar(&c.limit, "time", 3*time.Hour, "start no further repetition after this time, which does not include the build")
 	flags.DurationVar(&c.longestPause, "pause", 2*time.Second, "the longest pause of a test process; 0 for none")
 	flags.IntVar(&c.processes, "p", processesPerCore*runtime.NumCPU(), "how many test processes to run at once")
 	flags.StringVar(&c.dir, "dir", ".cache/flakes", "where to keep the test binaries, and the output of failures")

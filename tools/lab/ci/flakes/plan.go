@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -48,15 +49,15 @@ func (t *test) costClass() int {
 type plan struct {
 	repeats int
 	tests   []*test
-	// processes has an entry for each package. It counts the package's test processes, and the failures outside any
+	// testMains has an entry for each package. It counts the package's test processes, and the failures outside any
 	// test, such as leaked goroutines.
-	processes map[*binary]*test
+	testMains map[*binary]*test
 }
 
 func newPlan(binaries []*binary, repeats int) *plan {
-	p := &plan{repeats: repeats, processes: map[*binary]*test{}}
+	p := &plan{repeats: repeats, testMains: map[*binary]*test{}}
 	for _, b := range binaries {
-		p.processes[b] = &test{binary: b, name: "TestMain"}
+		p.testMains[b] = &test{binary: b, name: "TestMain"}
 		for _, name := range b.tests {
 			p.tests = append(p.tests, &test{binary: b, name: name})
 		}
@@ -75,7 +76,7 @@ func (p *plan) next() (_ batch, ok bool) {
 	if first == nil {
 		return batch{}, false
 	}
-	b := batch{binary: first.binary, repeats: maxBatchRepeats, cores: coreCounts[first.batches%len(coreCounts)]}
+	b := batch{binary: first.binary, repeats: maxBatchRepeats, maxProcs: maxProcs[first.batches%len(maxProcs)]}
 	var once time.Duration
 	for _, t := range p.tests {
 		if t == first || (once < maxBatchTime && p.needsRuns(t) && t.fitsWith(first)) {
@@ -101,7 +102,8 @@ func (p *plan) record(b batch, result *batchResult) (failed []*test) {
 		byName[t.name] = t
 		t.started -= b.repeats
 	}
-	// A panic fails its own test, and leaves those beside it unfinished. After a timeout, none has failed.
+	// A panic fails its own test, and leaves those beside it unfinished. After a timeout or a panic in another goroutine,
+	// none has failed, so all that were running are suspects.
 	blameUnfinished := len(result.With(testevents.Fail)) == 0
 	runs := topLevelRuns(result.Tests)
 	var elapsed time.Duration
@@ -110,7 +112,7 @@ func (p *plan) record(b batch, result *batchResult) (failed []*test) {
 	}
 	for _, r := range runs {
 		t := byName[r.Test]
-		if t == nil || (r.Outcome == testevents.Unfinished && !blameUnfinished) {
+		if t == nil || r.Outcome == testevents.Waiting || (r.Outcome == testevents.Unfinished && !blameUnfinished) {
 			continue
 		}
 		t.add(r, time.Duration(float64(result.cpu)*float64(r.Elapsed)/float64(elapsed)))
@@ -119,19 +121,22 @@ func (p *plan) record(b batch, result *batchResult) (failed []*test) {
 			failed = append(failed, t)
 		}
 	}
-	process := p.processes[b.binary]
-	process.runs++
+	testMain := p.testMains[b.binary]
+	testMain.runs++
 	if result.Outcome == testevents.Pass {
 		for _, t := range b.tests {
 			t.skipped = t.skipped || t.runs == 0 // TestMain can leave tests out
 		}
 	} else if len(failed) == 0 {
-		process.failures++
-		failed = append(failed, process)
+		testMain.failures++
+		failed = append(failed, testMain)
+	}
+	if len(runs) == 0 { // A process that always fails before its first test must not be repeated for ever.
 		for _, t := range b.tests {
-			t.started++ // A process that always fails before its first test must not be repeated for ever.
+			t.started = p.repeats
 		}
 	}
+	slices.SortFunc(failed, func(a, b *test) int { return cmp.Compare(a.name, b.name) })
 	return slices.Compact(failed)
 }
 

@@ -25,6 +25,8 @@ func report(out io.Writer, p *plan, logs map[*test][]string) error {
 		return errors.New("some tests failed: docs/internals/testing.md#flaky-tests lists the usual causes")
 	case !slices.ContainsFunc(p.tests, func(t *test) bool { return t.runs > 0 && !t.skipped }):
 		return errors.New("no test has run: check the packages and -run")
+	case slices.ContainsFunc(p.tests, func(t *test) bool { return t.runs == 0 && !t.skipped }):
+		return errors.New("some tests have not run even once: allow more time")
 	}
 	return nil
 }

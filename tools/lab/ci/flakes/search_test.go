@@ -14,7 +14,7 @@ func TestEachKindOfFlakyTestIsFound(t *testing.T) {
 	slowtest.Skip(t)
 	var out strings.Builder
 	// A batch has at most 30 runs, so each test gets every value of GOMAXPROCS.
-	err := run(t.Context(), []string{"-count=120", "-p=1", "-pause=20ms", "-dir", t.TempDir(), "./testdata/planted", "./testdata/leak"}, &out)
+	err := run(t.Context(), []string{"-count=120", "-p=1", "-pause=20ms", "-dir", t.TempDir(), "./testdata/planted", "./testdata/leak", "./testdata/panics"}, &out)
 	if err == nil {
 		t.Error("the search has passed")
 	}
@@ -26,7 +26,11 @@ func TestEachKindOfFlakyTestIsFound(t *testing.T) {
 		}
 	}
 	slices.Sort(found)
-	if want := []string{"leak TestMain", "planted TestFailsInAPause", "planted TestNeedsSeveralCores", "planted TestRunsOnlyOnce"}; !slices.Equal(found, want) {
+	want := []string{
+		"leak TestMain", "panics TestPanics", "panics TestPanicsInASubtest",
+		"planted TestFailsInAPause", "planted TestNeedsSeveralCores", "planted TestRunsOnlyOnce",
+	}
+	if !slices.Equal(found, want) {
 		t.Errorf("found %q, want %q", found, want)
 	}
 	for _, want := range []string{"FAILED in 120 of 120 runs", "Skipped: 1. Not run: 0."} {

@@ -4,6 +4,7 @@ package testevents
 
 import (
 	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +17,8 @@ const (
 	Skip = "skip"
 	// Unfinished is the outcome of a test that is running, or whose process ended before it did.
 	Unfinished = ""
+	// Waiting is the outcome of a parallel test that has not had its turn.
+	Waiting = "pause"
 )
 
 // Event is one line of that output. `go doc cmd/test2json` describes the fields.
@@ -37,7 +40,11 @@ type Result struct {
 	Elapsed       time.Duration
 	// Output leaves out the lines that only tell which test is running.
 	Output []string
+	// ended is set once the output has the line with which the test passed or was skipped.
+	ended bool
 }
+
+var endsWell = regexp.MustCompile(`^\s*--- (PASS|SKIP): `)
 
 // Root returns the name of the top-level test.
 func (r *Result) Root() string {
@@ -61,10 +68,20 @@ func (p *Package) Add(e Event) (ended bool) {
 	case Pass, Fail, Skip:
 		r.Outcome = e.Action
 		r.Elapsed = time.Duration(e.Elapsed * float64(time.Second))
+	case Waiting:
+		r.Outcome = Waiting
+	case "cont":
+		r.Outcome = Unfinished
 	case "output":
+		// Go names no test between the end of one and the next event, so a panic can arrive under the name of a test
+		// that has passed.
+		if r.ended {
+			r = &p.Result
+		}
 		if !strings.HasPrefix(e.Output, "=== ") {
 			r.Output = append(r.Output, e.Output)
 		}
+		r.ended = r.Test != "" && endsWell.MatchString(e.Output)
 	}
 	return p.Outcome != Unfinished
 }

@@ -59,6 +59,18 @@ fail|q|TestB|
 output|q||FAIL q
 fail|q||
 `, want: "(cached)\n    b_test.go:1: wrong\nFAIL q\n"},
+		"prints a panic that follows a test that has passed": {input: passing + `run|q|TestHangs|
+run|q|TestWaits|
+pause|q|TestWaits|
+output|q|TestB|--- PASS: TestB (0.00s)
+output|q|TestB|panic: test timed out
+output|q|TestB|goroutine 1
+pass|q|TestB|
+fail|q||
+`, want: "panic: test timed out\ngoroutine 1\n\n== 2 tests and subtests passed in N s. The results of 1 packages came from Go's cache.\nFAILED: q TestHangs\n"},
+		"counts a test and its package once, if a later step runs them again": {
+			passes: true, required: "TestB", input: "skip|q|TestB|\npass|q||\npass|q|TestB|\npass|q||\n", want: "cache.\npackages: 1 passed, 0 failed\n",
+		},
 		"names failed and unfinished tests": {
 			input: passing + "fail|q|TestB/sub|\nfail|q|TestB|\nrun|q|TestC|\nfail|q||\n", want: "FAILED: q TestB TestC\npackages: 1 passed, 1 failed\n",
 		},

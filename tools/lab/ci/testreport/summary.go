@@ -22,9 +22,10 @@ var message = regexp.MustCompile(`^\s*\S+\.go:\d+: ?(.*)`)
 
 // summary counts the results of the packages that have ended.
 type summary struct {
-	began                                  time.Time
-	passedPackages, cachedPackages, passes int
-	slow, failed                           []string
+	began                  time.Time
+	passedPackages         map[string]bool
+	cachedPackages, passes int
+	slow, failed           []string
 	// skips counts the skipped tests and subtests by their reason.
 	skips map[string]int
 	// awaited has the required tests that have not passed yet.
@@ -32,7 +33,7 @@ type summary struct {
 }
 
 func newSummary(required []string) *summary {
-	return &summary{began: time.Now(), skips: map[string]int{}, awaited: slices.Clone(required)}
+	return &summary{began: time.Now(), passedPackages: map[string]bool{}, skips: map[string]int{}, awaited: slices.Clone(required)}
 }
 
 func (s *summary) add(p *testevents.Package) {
@@ -41,7 +42,7 @@ func (s *summary) add(p *testevents.Package) {
 	case testevents.Skip:
 		return
 	case testevents.Pass:
-		s.passedPackages++
+		s.passedPackages[name] = true
 	default:
 		s.failed = append(s.failed, strings.Join(append([]string{name}, failedRoots(p)...), " "))
 	}
@@ -56,7 +57,9 @@ func (s *summary) add(p *testevents.Package) {
 		s.awaited = slices.DeleteFunc(s.awaited, func(name string) bool { return name == test.Test })
 	}
 	for _, test := range p.With(testevents.Skip) {
-		s.skips[skipReason(test)]++
+		if !slices.Contains(s.awaited, test.Test) { // A later step runs it, or the summary names it as failed.
+			s.skips[skipReason(test)]++
+		}
 	}
 }
 
@@ -80,7 +83,7 @@ func skipReason(test *testevents.Result) string {
 }
 
 func (s *summary) passed() bool {
-	return s.passedPackages > 0 && len(s.failed) == 0 && len(s.awaited) == 0
+	return len(s.passedPackages) > 0 && len(s.failed) == 0 && len(s.awaited) == 0
 }
 
 func (s *summary) print(out io.Writer) {
@@ -99,5 +102,5 @@ func (s *summary) print(out io.Writer) {
 	for _, test := range s.awaited {
 		fmt.Fprintf(out, "FAILED: %s must run and pass\n", test)
 	}
-	fmt.Fprintf(out, "packages: %d passed, %d failed\n", s.passedPackages, len(s.failed))
+	fmt.Fprintf(out, "packages: %d passed, %d failed\n", len(s.passedPackages), len(s.failed))
 }
