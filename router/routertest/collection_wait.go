@@ -39,7 +39,7 @@ func (s *Store) serveWait(ctx context.Context, r *kvpb.Request, send func(*kvpb.
 	until := time.Now().Add(time.Duration(min(r.GetWait().WaitMs, r.TimeoutMs/2)) * time.Millisecond)
 	answer := s.cluster.Answer(s.ID, r)
 	for answer.GetWait() != nil && !answer.GetWait().Changed && ctx.Err() == nil && time.Now().Before(until) {
-		time.Sleep(2 * time.Millisecond)
+		awaitNextPoll(ctx)
 		answer = s.cluster.Answer(s.ID, r)
 	}
 	s.cluster.endWait(r.GetWait().Id)

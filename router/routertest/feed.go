@@ -24,9 +24,17 @@ func (c *Cluster) awaitPage(ctx context.Context, s *Store, r *kvpb.Request) *kvp
 		if page := answer.GetFeedPage(); page == nil || ask.After == nil || page.Reached.Version > ask.After.Version || time.Now().After(until) {
 			return answer
 		}
-		time.Sleep(2 * time.Millisecond)
+		awaitNextPoll(ctx)
 	}
 	return nil
+}
+
+// awaitNextPoll ends early with ctx, because no goroutine may still sleep at the end of a test in virtual time.
+func awaitNextPoll(ctx context.Context) {
+	select {
+	case <-time.After(2 * time.Millisecond):
+	case <-ctx.Done():
+	}
 }
 
 // ForgetHistory erases the history of changes in the shard that owns the key. It then writes the given value to the

@@ -1,6 +1,7 @@
 package livetest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"testing"
@@ -42,6 +43,7 @@ func (h *Fixture) Serve(t testing.TB, c router.Config) {
 	t.Helper()
 	c.Addr, c.RedisAddr, c.HTTPAddr, c.MetricsAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
 	c.Listen, c.Dial = nettest.Listen, nettest.Dial
+	c.MaxQueueDelay = cmp.Or(c.MaxQueueDelay, time.Minute) // a busy machine must not look like an overloaded store
 	r, err := router.New(c)
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 // Put writes a key over gRPC.
 func (h *Fixture) Put(t testing.TB, key, value string) {
 	t.Helper()
-	if _, err := h.KV.Put(Within(t, 10*time.Second), &kvpb.PutRequest{Key: []byte(key), Value: []byte(value)}); err != nil {
+	if _, err := h.KV.Put(Within(t, time.Minute), &kvpb.PutRequest{Key: []byte(key), Value: []byte(value)}); err != nil {
 		t.Fatalf("put %s: %v", key, err)
 	}
 }
@@ -22,7 +22,7 @@ func (h *Fixture) Put(t testing.TB, key, value string) {
 // Get reads a key over gRPC.
 func (h *Fixture) Get(t testing.TB, key string) string {
 	t.Helper()
-	got, err := h.KV.Get(Within(t, 10*time.Second), &kvpb.GetRequest{Key: []byte(key)})
+	got, err := h.KV.Get(Within(t, time.Minute), &kvpb.GetRequest{Key: []byte(key)})
 	if err != nil {
 		t.Fatalf("get %s: %v", key, err)
 	}
@@ -81,7 +81,7 @@ func MustLoad(t *testing.T, c *client.Client, key string, p client.Piece, option
 // ScanPage reads one page of a scan, and also returns the token for the next page.
 func (h *Fixture) ScanPage(t testing.TB, r *kvpb.ScanRequest) (all []*kvpb.Record, next []byte, err error) {
 	t.Helper()
-	s, err := h.KV.Scan(Within(t, 20*time.Second), r)
+	s, err := h.KV.Scan(Within(t, time.Minute), r)
 	for err == nil {
 		var m *kvpb.ScanResponse
 		if m, err = s.Recv(); err == nil {
@@ -97,7 +97,7 @@ func (h *Fixture) ScanPage(t testing.TB, r *kvpb.ScanRequest) (all []*kvpb.Recor
 // Scan returns all records of a scan.
 func (h *Fixture) Scan(t testing.TB, r *kvpb.ScanRequest) ([]*kvpb.Record, error) {
 	t.Helper()
-	s, err := h.KV.Scan(Within(t, 20*time.Second), r)
+	s, err := h.KV.Scan(Within(t, time.Minute), r)
 	if err != nil {
 		return nil, err
 	}

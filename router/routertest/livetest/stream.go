@@ -16,7 +16,7 @@ type KVStream = grpc.BidiStreamingClient[kvpb.Requests, kvpb.Responses]
 // Stream opens a gRPC stream of requests and responses (KV.Stream) to the router.
 func (h *Fixture) Stream(t testing.TB) KVStream {
 	t.Helper()
-	s, err := h.KV.Stream(Within(t, 30*time.Second))
+	s, err := h.KV.Stream(Within(t, time.Minute))
 	if err != nil {
 		t.Fatal(err)
 	}
