@@ -81,7 +81,11 @@ func explain(ctx context.Context, err error) *Error {
 	if d := kvpb.DetailOf(err); d != nil {
 		return fromDetail(d)
 	}
-	if cause := ctx.Err(); cause != nil {
+	cause := ctx.Err()
+	if at, ok := ctx.Deadline(); cause == nil && ok && !time.Now().Before(at) {
+		cause = context.DeadlineExceeded // gRPC can end the call before the context's timer has fired
+	}
+	if cause != nil {
 		return failure(cause, kvpb.Reason_REASON_DEADLINE, "the context ended during the call: %v", cause)
 	}
 	if isOldRouter(err) {
