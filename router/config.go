@@ -216,7 +216,7 @@ type Config struct {
 	Placement Placement
 	// LocalStore is the store in this process, or nil.
 	LocalStore LocalStore
-	// Listen and Dial let the simulator and tests supply their own network for clients, metrics, stores, placement drivers and other routers.
+	// Listen and Dial let the simulator and tests supply their own network for all of the router's connections.
 	Listen listen.Func
 	Dial   dial.Func
 }

@@ -245,7 +245,7 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 
 func (r *Router) openTracer(registry *prometheus.Registry) error {
 	var err error
-	r.tracer, err = tracing.New(tracing.Config{Endpoint: r.config.OTLPEndpoint, Log: r.config.Log, Metrics: registry})
+	r.tracer, err = tracing.New(tracing.Config{Endpoint: r.config.OTLPEndpoint, Dial: r.config.Dial, Log: r.config.Log, Metrics: registry})
 	return err
 }
 

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
 )
 
 // Config configures a Tracer.
@@ -12,8 +14,10 @@ type Config struct {
 	// Endpoint is the address of the OpenTelemetry collector, in the format that address.Collector describes. An
 	// empty string turns tracing off.
 	Endpoint string
-	Log      *slog.Logger
-	Metrics  prometheus.Registerer
+	// Dial, if not nil, opens connections in place of the TCP dialer.
+	Dial    dial.Func
+	Log     *slog.Logger
+	Metrics prometheus.Registerer
 }
 
 const (

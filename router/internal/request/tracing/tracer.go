@@ -46,7 +46,7 @@ func New(c Config) (*Tracer, error) {
 	if c.Endpoint == "" {
 		return nil, nil //nolint:nilnil // a nil Tracer is valid
 	}
-	if err := t.openExporter(c.Endpoint); err != nil {
+	if err := t.openExporter(c.Endpoint, c.Dial); err != nil {
 		return nil, fmt.Errorf("--otlp-endpoint: %w", err)
 	}
 	t.queue = make(chan record, maxQueuedSpans)
@@ -56,7 +56,7 @@ func New(c Config) (*Tracer, error) {
 
 // openExporter creates the exporter with a connection of our own, so that OTEL_* environment variables cannot change
 // the address or the TLS settings.
-func (t *Tracer) openExporter(endpoint string) error {
+func (t *Tracer) openExporter(endpoint string, connect dial.Func) error {
 	addr, secure, err := address.SplitCollector(endpoint)
 	if err != nil {
 		return err
@@ -65,7 +65,7 @@ func (t *Tracer) openExporter(endpoint string) error {
 	if secure {
 		creds = credentials.NewTLS(&tls.Config{MinVersion: tls.VersionTLS12})
 	}
-	t.conn, err = dial.GRPC("dns:///"+addr, grpc.WithTransportCredentials(creds), dial.Reconnect(firstReconnectPause, maxReconnectPause))
+	t.conn, err = dial.GRPC("dns:///"+addr, grpc.WithTransportCredentials(creds), dial.Reconnect(firstReconnectPause, maxReconnectPause), connect.Option())
 	if err != nil {
 		return err
 	}
