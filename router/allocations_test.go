@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"net"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
@@ -40,54 +40,58 @@ func checkAllocations(t *testing.T, what string, most int, sendBulk func()) {
 }
 
 func TestAllocationsOfStreamedGets(t *testing.T) {
-	stream, err := openAnswering(t).KV.Stream(livetest.Within(t, time.Minute))
-	if err != nil {
-		t.Fatal(err)
-	}
-	gets := &kvpb.Requests{}
-	for i := range bulk {
-		get := &kvpb.GetRequest{Key: fmt.Appendf(nil, "key%d", i)}
-		gets.Requests = append(gets.Requests, &kvpb.Request{Id: uint64(i + 1), Call: &kvpb.Request_Get{Get: get}})
-	}
-	checkAllocations(t, "a get", 22, func() {
-		if err := stream.Send(gets); err != nil {
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		stream, err := openAnswering(t).KV.Stream(livetest.Within(t, time.Minute))
+		if err != nil {
 			t.Fatal(err)
 		}
-		for left := bulk; left > 0; {
-			message, err := stream.Recv()
-			if err != nil || !message.Responses[0].GetGet().GetFound() {
-				t.Fatal(message, err)
-			}
-			left -= len(message.Responses)
+		gets := &kvpb.Requests{}
+		for i := range bulk {
+			get := &kvpb.GetRequest{Key: fmt.Appendf(nil, "key%d", i)}
+			gets.Requests = append(gets.Requests, &kvpb.Request{Id: uint64(i + 1), Call: &kvpb.Request_Get{Get: get}})
 		}
+		checkAllocations(t, "a get", 22, func() {
+			if err := stream.Send(gets); err != nil {
+				t.Fatal(err)
+			}
+			for left := bulk; left > 0; {
+				message, err := stream.Recv()
+				if err != nil || !message.Responses[0].GetGet().GetFound() {
+					t.Fatal(message, err)
+				}
+				left -= len(message.Responses)
+			}
+		})
 	})
 }
 
 func TestAllocationsOfRedisCommands(t *testing.T) {
-	nc, err := net.Dial("tcp", openAnswering(t).Router.RedisAddr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	nc.SetDeadline(time.Now().Add(time.Minute))
-	for _, c := range []struct {
-		name, command, reply string
-		most                 int
-	}{
-		{"GET", "*2\r\n$3\r\nGET\r\n$4\r\n%04d\r\n", "$1\r\nv\r\n", 17},
-		{"SET", "*3\r\n$3\r\nSET\r\n$4\r\n%04d\r\n$1\r\nv\r\n", "+OK\r\n", 20},
-	} {
-		var pipeline []byte
-		for i := range bulk {
-			pipeline = fmt.Appendf(pipeline, c.command, i)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		nc, err := nettest.Dial(t.Context(), openAnswering(t).Router.RedisAddr())
+		if err != nil {
+			t.Fatal(err)
 		}
-		want := bytes.Repeat([]byte(c.reply), bulk)
-		got := make([]byte, len(want))
-		checkAllocations(t, c.name, c.most, func() {
-			nc.Write(pipeline)
-			if _, err := io.ReadFull(nc, got); err != nil || !bytes.Equal(got, want) {
-				t.Fatalf("%s: %.40q, %v", c.name, got, err)
+		defer nc.Close()
+		nc.SetDeadline(time.Now().Add(time.Minute))
+		for _, c := range []struct {
+			name, command, reply string
+			most                 int
+		}{
+			{"GET", "*2\r\n$3\r\nGET\r\n$4\r\n%04d\r\n", "$1\r\nv\r\n", 17},
+			{"SET", "*3\r\n$3\r\nSET\r\n$4\r\n%04d\r\n$1\r\nv\r\n", "+OK\r\n", 20},
+		} {
+			var pipeline []byte
+			for i := range bulk {
+				pipeline = fmt.Appendf(pipeline, c.command, i)
 			}
-		})
-	}
+			want := bytes.Repeat([]byte(c.reply), bulk)
+			got := make([]byte, len(want))
+			checkAllocations(t, c.name, c.most, func() {
+				nc.Write(pipeline)
+				if _, err := io.ReadFull(nc, got); err != nil || !bytes.Equal(got, want) {
+					t.Fatalf("%s: %.40q, %v", c.name, got, err)
+				}
+			})
+		}
+	})
 }

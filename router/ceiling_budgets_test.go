@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	plans "github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
@@ -140,7 +141,7 @@ func holdersOf(nodes []ast.Node) []*ast.Ident {
 }
 
 func TestTheReservesServeTheLargestValuesWhileTheCeilingIsFull(t *testing.T) {
-	var c router.Config
+	c := router.Config{DefaultTimeout: time.Minute}
 	c.DivideMemory(512 * plans.MiB)
 	h := livetest.Open(t, 1, c)
 	h.Router.HoldResponses(512 * plans.MiB)

@@ -15,25 +15,27 @@ import (
 )
 
 func TestAGoClientBeyondTheShareOfConnectionsGetsBusy(t *testing.T) {
-	const maxClients = 8
-	token, secret := access.NewToken("t")
-	policy := &pdpb.AccessPolicy{
-		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
-		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2}},
-		Users:      []*pdpb.User{{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}, Tokens: []*pdpb.Secret{secret}}},
-	}
-	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
-	h.Serve(t, router.Config{MaxClients: maxClients, Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}})
-	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
-	for range maxClients {
-		_, err := h.Client(t, client.Options{Token: token, Timeout: time.Second}).Put(livetest.Within(t, 2*time.Second), []byte(ownKey), nil)
-		if err == nil {
-			continue
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		const maxClients = 8
+		token, secret := access.NewToken("t")
+		policy := &pdpb.AccessPolicy{
+			Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
+			Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2}},
+			Users:      []*pdpb.User{{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}, Tokens: []*pdpb.Secret{secret}}},
 		}
-		if !strings.Contains(err.Error(), "refused BUSY: namespace shop has its share") {
-			t.Fatal(err)
+		h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
+		h.Serve(t, router.Config{MaxClients: maxClients, Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}})
+		waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
+		for range maxClients {
+			_, err := h.Client(t, client.Options{Token: token, Timeout: time.Second}).Put(livetest.Within(t, 2*time.Second), []byte(ownKey), nil)
+			if err == nil {
+				continue
+			}
+			if !strings.Contains(err.Error(), "refused BUSY: namespace shop has its share") {
+				t.Fatal(err)
+			}
+			return
 		}
-		return
-	}
-	t.Fatal("no client was refused")
+		t.Fatal("no client was refused")
+	})
 }

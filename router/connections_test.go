@@ -2,14 +2,15 @@ package router_test
 
 import (
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"runtime"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
@@ -23,7 +24,7 @@ const preface = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x0
 func idlers(t *testing.T, addr, says string, n int) {
 	t.Helper()
 	for range n {
-		c, err := net.Dial("tcp", addr)
+		c, err := nettest.Dial(t.Context(), addr)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -81,7 +82,7 @@ func TestIdleConnectionsCostLittle(t *testing.T) {
 	if testing.Short() {
 		n = 500
 	}
-	h := livetest.Open(t, 4, router.Config{})
+	h := livetest.Open(t, 4, router.Config{DefaultTimeout: time.Minute})
 	plain := plainConnection(t)
 	for _, frontend := range []struct {
 		name, addr, says, gauge string
@@ -109,15 +110,21 @@ func TestIdleConnectionsCostLittle(t *testing.T) {
 
 // An incomplete request blocks no other client.
 func TestPartialRequestsBlockNoOtherClient(t *testing.T) {
-	h := livetest.Open(t, 4, router.Config{})
-	for addr, half := range map[string][]string{
-		h.Router.RedisAddr(): {"*3\r\n$3\r\nset\r\n$1\r\na\r\n$4194304\r\nhalf", "*2147483647\r\n$1", "PIN"},
-		h.Router.HTTPAddr():  {"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 4194304\r\n\r\nhalf", "GET /v1/kv/a HT", ""},
-		h.Router.Addr():      {"PRI * HT", preface[:28], preface + "\x00\xff\xff\x01\x04\x00\x00\x00\x01half"},
-	} {
-		for _, says := range half {
-			idlers(t, addr, says, 100)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 4, router.Config{})
+		for addr, half := range map[string][]string{
+			h.Router.RedisAddr(): {"*3\r\n$3\r\nset\r\n$1\r\na\r\n$4194304\r\nhalf", "*2147483647\r\n$1", "PIN"},
+			h.Router.HTTPAddr():  {"PUT /v1/kv/a HTTP/1.1\r\nHost: x\r\nContent-Length: 4194304\r\n\r\nhalf", "GET /v1/kv/a HT", ""},
+			h.Router.Addr():      {"PRI * HT", preface[:28], preface + "\x00\xff\xff\x01\x04\x00\x00\x00\x01half"},
+		} {
+			for _, says := range half {
+				idlers(t, addr, says, 100)
+			}
 		}
-	}
-	h.WantServed(t)
+		began := time.Now()
+		h.WantServed(t)
+		if took := time.Since(began); took > time.Second {
+			t.Errorf("the other clients have waited %v", took)
+		}
+	})
 }

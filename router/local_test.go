@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -58,6 +59,8 @@ func (h *combined) Connect(ctx context.Context) (callstream.Wire, error) {
 		for _, r := range calls {
 			if r.GetFeedPage() == nil {
 				h.streamed.Add(1)
+			} else {
+				time.Sleep(time.Millisecond) // a real store holds the poll, so that the router does not spin
 			}
 			response := h.Answer(1, r)
 			response.Id = r.Id
@@ -123,6 +126,7 @@ func (h *combined) redis(t *testing.T, command string) string {
 
 // records returns what the metrics, the slow log and the hot keys say of the requests so far.
 func (h *combined) records(t *testing.T, log *journal) string {
+	synctest.Wait()
 	var b strings.Builder
 	_, metrics := livetest.StatusPage(t, h.Fixture, "/metrics")
 	for line := range strings.Lines(metrics) {
@@ -151,35 +155,41 @@ func (h *combined) records(t *testing.T, log *journal) string {
 func TestALocalReadIsCheckedAndRecordedLikeARemoteOne(t *testing.T) {
 	for _, kind := range kindsOfReads {
 		t.Run(kind.name, func(t *testing.T) {
-			observe := func(cluster ident.ClusterID) (*combined, string) {
-				var log journal
-				h := openCombined(t, cluster, nil, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&log, nil))})
-				h.redis(t, kind.write)
-				denied := kind.read(t, h, "foreign")
-				if h.reader.Load() != nil {
-					t.Errorf("a read without permission has reached the store: %s", denied)
+			livetest.InVirtualTime(t, func(t *testing.T) {
+				observe := func(cluster ident.ClusterID) (*combined, string) {
+					var log journal
+					h := openCombined(t, cluster, nil, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&log, nil))})
+					h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+						time.Sleep(time.Millisecond) // in virtual time, a request would otherwise take no time and not be slow
+						return nil, false
+					})
+					h.redis(t, kind.write)
+					denied := kind.read(t, h, "foreign")
+					if h.reader.Load() != nil {
+						t.Errorf("a read without permission has reached the store: %s", denied)
+					}
+					allowed := kind.read(t, h, "own")
+					return h, fmt.Sprintln(denied, allowed, h.records(t, &log))
 				}
-				allowed := kind.read(t, h, "own")
-				return h, fmt.Sprintln(denied, allowed, h.records(t, &log))
-			}
-			remote, want := observe(ownCluster + 1)
-			if remote.reader.Load() != nil || remote.streamed.Load() > 0 {
-				t.Error("the router has used the store of another cluster")
-			}
-			local, got := observe(ownCluster)
-			if got != want || !strings.Contains(got, "value") || !strings.Contains(got, "hot:") {
-				t.Errorf("local: %s\nremote: %s", got, want)
-			}
-			if local.Messages() != 0 || local.streamed.Load() != 1 {
-				t.Fatalf("%d messages took a socket and %d calls the stream; want only the write there", local.Messages(), local.streamed.Load())
-			}
-			if stack := *local.reader.Load(); !strings.Contains(stack, kind.goroutine) {
-				t.Errorf("the read ran on %s", stack)
-			}
-			local.noLease.Store(true)
-			if got := kind.read(t, local, "own"); !strings.Contains(got, "value") || local.streamed.Load() == 1 {
-				t.Errorf("a declined read has returned %s", got)
-			}
+				remote, want := observe(ownCluster + 1)
+				if remote.reader.Load() != nil || remote.streamed.Load() > 0 {
+					t.Error("the router has used the store of another cluster")
+				}
+				local, got := observe(ownCluster)
+				if got != want || !strings.Contains(got, "value") || !strings.Contains(got, "hot:") {
+					t.Errorf("local: %s\nremote: %s", got, want)
+				}
+				if local.Messages() != 0 || local.streamed.Load() != 1 {
+					t.Fatalf("%d messages took a socket and %d calls the stream; want only the write there", local.Messages(), local.streamed.Load())
+				}
+				if stack := *local.reader.Load(); !strings.Contains(stack, kind.goroutine) {
+					t.Errorf("the read ran on %s", stack)
+				}
+				local.noLease.Store(true)
+				if got := kind.read(t, local, "own"); !strings.Contains(got, "value") || local.streamed.Load() == 1 {
+					t.Errorf("a declined read has returned %s", got)
+				}
+			})
 		})
 	}
 }
@@ -187,41 +197,48 @@ func TestALocalReadIsCheckedAndRecordedLikeARemoteOne(t *testing.T) {
 func TestLocalReadsUseUpAQuota(t *testing.T) {
 	for _, kind := range kindsOfReads {
 		t.Run(kind.name, func(t *testing.T) {
-			h := openCombined(t, ownCluster, &pdpb.Quota{BytesPerSecond: 60_000}, router.Config{})
-			h.redis(t, kind.write+strings.Repeat("x", 30_000))
-			// Only the responses are large enough.
-			waittest.Until(t, "a read is refused after local ones", func() bool {
-				return strings.Contains(kind.read(t, h, "own"), "quota") && h.reader.Load() != nil
+			livetest.InVirtualTime(t, func(t *testing.T) {
+				h := openCombined(t, ownCluster, &pdpb.Quota{BytesPerSecond: 60_000}, router.Config{})
+				h.redis(t, kind.write+strings.Repeat("x", 30_000))
+				// Only the responses are large enough.
+				waittest.Until(t, "a read is refused after local ones", func() bool {
+					return strings.Contains(kind.read(t, h, "own"), "quota") && h.reader.Load() != nil
+				})
 			})
 		})
 	}
 }
 
 func TestALocalReadIsTracedAndTracked(t *testing.T) {
-	_, spans := openTraced(t, 1)
-	h := openCombined(t, ownCluster, nil, router.Config{OTLPEndpoint: spans.addr})
-	h.KV.Get(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), &kvpb.GetRequest{Key: []byte("own")})
-	spans.await(t, parentID, "get")
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		_, spans := openTraced(t, 1)
+		h := openCombined(t, ownCluster, nil, router.Config{OTLPEndpoint: spans.addr})
+		h.KV.Get(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), &kvpb.GetRequest{Key: []byte("own")})
+		spans.await(t, parentID, "get")
 
-	c := redistest.Dial(t, h.Router.RedisAddr())
-	resptest.Run(c, "hello 3; client tracking on; get own")
-	if n := h.Metric(t, "miruvor_router_local_reads_total"); n != 2 {
-		t.Errorf("%v reads were local", n)
-	}
-	h.Put(t, "own", "changed")
-	resptest.ExpectPushes(t, c, ">2 invalidate *1 own")
+		c := redistest.Dial(t, h.Router.RedisAddr())
+		resptest.Run(c, "hello 3; client tracking on; get own")
+		synctest.Wait()
+		if n := h.Metric(t, "miruvor_router_local_reads_total"); n != 2 {
+			t.Errorf("%v reads were local", n)
+		}
+		h.Put(t, "own", "changed")
+		resptest.ExpectPushes(t, c, ">2 invalidate *1 own")
+	})
 }
 
 func TestReadsLeaveALocalStoreThatNoLongerLeads(t *testing.T) {
-	h := openCombined(t, ownCluster, nil, router.Config{})
-	h.Put(t, "own", "value")
-	h.Lead(1, 2)
-	if got := h.Get(t, "own"); got != "value" {
-		t.Fatal(got)
-	}
-	asked := h.Asked(1)
-	h.Get(t, "own")
-	if h.Asked(1) != asked {
-		t.Error("the former leader is still asked")
-	}
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := openCombined(t, ownCluster, nil, router.Config{})
+		h.Put(t, "own", "value")
+		h.Lead(1, 2)
+		if got := h.Get(t, "own"); got != "value" {
+			t.Fatal(got)
+		}
+		asked := h.Asked(1)
+		h.Get(t, "own")
+		if h.Asked(1) != asked {
+			t.Error("the former leader is still asked")
+		}
+	})
 }

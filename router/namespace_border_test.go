@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	pd "github.com/miruvor/miruvor/pd/client"
@@ -41,8 +42,10 @@ func openTenants(t *testing.T) (h *livetest.Fixture, tenant, admin string) {
 func withAndWithoutAuthentication(t *testing.T, test func(t *testing.T, h *livetest.Fixture, tenant, admin string)) {
 	for _, enabled := range []bool{true, false} {
 		t.Run(fmt.Sprint("authentication=", enabled), func(t *testing.T) {
-			h, tenant, admin := openTenantsWith(t, enabled)
-			test(t, h, tenant, admin)
+			livetest.InVirtualTime(t, func(t *testing.T) {
+				h, tenant, admin := openTenantsWith(t, enabled)
+				test(t, h, tenant, admin)
+			})
 		})
 	}
 }
@@ -200,8 +203,7 @@ func checkBorderRoutes(t *testing.T, h *livetest.Fixture, tenant, _ string) {
 	send := func(method, target, body string) *http.Response {
 		request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, "http://"+h.Router.HTTPAddr()+target, strings.NewReader(body))
 		request.Header.Set("Authorization", "Bearer "+tenant)
-		request.Close = true
-		response, err := (&http.Client{Transport: &http.Transport{}}).Do(request)
+		response, err := nettest.HTTPClient().Do(request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -233,63 +235,69 @@ func checkBorderRoutes(t *testing.T, h *livetest.Fixture, tenant, _ string) {
 }
 
 func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
-	h, tenant, admin := openTenants(t)
-	for key, token := range map[string]string{
-		ownKey: tenant, "{__ns:shop__}0:a": admin, "{__ns:shop__}other": admin, "{__ns:wiki__}0:secret": admin, "secret": admin,
-	} {
-		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(key), Value: []byte("12345")}); err != nil {
-			t.Fatal(err)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, tenant, admin := openTenants(t)
+		for key, token := range map[string]string{
+			ownKey: tenant, "{__ns:shop__}0:a": admin, "{__ns:shop__}other": admin, "{__ns:wiki__}0:secret": admin, "secret": admin,
+		} {
+			if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(key), Value: []byte("12345")}); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	router := loadpb.NewLoadClient(h.Conn)
-	load, err := router.GetLoad(withToken(t, tenant), &loadpb.GetLoadRequest{})
-	if text := prototext.Format(load); err != nil || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") || strings.Contains(text, "admin") {
-		t.Errorf("the tenant sees %s, %v", text, err)
-	}
-	if !isDenied(withToken(t, tenant), t, h, loadpb.Load_CountNamespace_FullMethodName, `name: "wiki"`) {
-		t.Error("the tenant may count the keys of wiki")
-	}
-	waittest.UntilNil(t, "the keys are counted", func() error {
-		size, err := router.CountNamespace(withToken(t, tenant), &loadpb.CountNamespaceRequest{Name: "shop"})
-		want := &loadpb.DatabaseSize{Database: 3, Keys: 1, StorageBytes: uint64(len(ownKey) + 5)}
-		if size.GetKeys() != 3 || len(size.Databases) != 2 || !proto.Equal(size.Databases[1], want) {
-			return cmp.Or(err, fmt.Errorf("%v", size))
+		router := loadpb.NewLoadClient(h.Conn)
+		load, err := router.GetLoad(withToken(t, tenant), &loadpb.GetLoadRequest{})
+		if text := prototext.Format(load); err != nil || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") || strings.Contains(text, "admin") {
+			t.Errorf("the tenant sees %s, %v", text, err)
 		}
-		return nil
+		if !isDenied(withToken(t, tenant), t, h, loadpb.Load_CountNamespace_FullMethodName, `name: "wiki"`) {
+			t.Error("the tenant may count the keys of wiki")
+		}
+		waittest.UntilNil(t, "the keys are counted", func() error {
+			size, err := router.CountNamespace(withToken(t, tenant), &loadpb.CountNamespaceRequest{Name: "shop"})
+			want := &loadpb.DatabaseSize{Database: 3, Keys: 1, StorageBytes: uint64(len(ownKey) + 5)}
+			if size.GetKeys() != 3 || len(size.Databases) != 2 || !proto.Equal(size.Databases[1], want) {
+				return cmp.Or(err, fmt.Errorf("%v", size))
+			}
+			return nil
+		})
 	})
 }
 
 func TestATenantOfAnOpenClusterSeesTheLoadButNotTheKeysOfOthers(t *testing.T) {
-	h, tenant, _ := openTenantsWith(t, false)
-	h.Put(t, "secret", "1")
-	h.Put(t, ownKey, "1")
-	load, err := loadpb.NewLoadClient(h.Conn).GetLoad(withToken(t, tenant), &loadpb.GetLoadRequest{})
-	if text := prototext.Format(load); err != nil || len(load.Shards) == 0 || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") {
-		t.Errorf("the tenant sees %s, %v", text, err)
-	}
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, tenant, _ := openTenantsWith(t, false)
+		h.Put(t, "secret", "1")
+		h.Put(t, ownKey, "1")
+		load, err := loadpb.NewLoadClient(h.Conn).GetLoad(withToken(t, tenant), &loadpb.GetLoadRequest{})
+		if text := prototext.Format(load); err != nil || len(load.Shards) == 0 || !strings.Contains(text, ownKey) || strings.Contains(text, "secret") {
+			t.Errorf("the tenant sees %s, %v", text, err)
+		}
+	})
 }
 
 func TestAFailedLoginToANamespaceDoesNotEndInTheRoot(t *testing.T) {
-	h, tenant, _ := openTenantsWith(t, false)
-	revoked, _ := access.NewToken("t")
-	for _, login := range []string{"auth " + revoked, "auth default " + revoked, "hello 2 auth default " + revoked, "auth tenant wrong"} {
-		c := redistest.Dial(t, h.Router.RedisAddr())
-		if got := c.Do(strings.Fields(login)...) + c.Do("set", "k", "1"); !strings.HasPrefix(got, "-WRONGPASS") || !strings.Contains(got, "\n-NOAUTH") {
-			t.Errorf("%s, and a write: %q", login, got)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, tenant, _ := openTenantsWith(t, false)
+		revoked, _ := access.NewToken("t")
+		for _, login := range []string{"auth " + revoked, "auth default " + revoked, "hello 2 auth default " + revoked, "auth tenant wrong"} {
+			c := redistest.Dial(t, h.Router.RedisAddr())
+			if got := c.Do(strings.Fields(login)...) + c.Do("set", "k", "1"); !strings.HasPrefix(got, "-WRONGPASS") || !strings.Contains(got, "\n-NOAUTH") {
+				t.Errorf("%s, and a write: %q", login, got)
+			}
 		}
-	}
-	if _, err := h.KV.Put(withToken(t, revoked), &kvpb.PutRequest{Key: []byte("k")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
-		t.Errorf("a put with a revoked token: %v", err)
-	}
-	if got, err := h.KV.Get(withToken(t, "meant-for-a-proxy"), &kvpb.GetRequest{Key: []byte("k")}); err != nil || got.Found {
-		t.Errorf("a get with credentials of another kind: %v, %v", got, err)
-	}
+		if _, err := h.KV.Put(withToken(t, revoked), &kvpb.PutRequest{Key: []byte("k")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
+			t.Errorf("a put with a revoked token: %v", err)
+		}
+		if got, err := h.KV.Get(withToken(t, "meant-for-a-proxy"), &kvpb.GetRequest{Key: []byte("k")}); err != nil || got.Found {
+			t.Errorf("a get with credentials of another kind: %v, %v", got, err)
+		}
 
-	c := redistest.Dial(t, h.Router.RedisAddr())
-	for _, token := range []string{revoked, tenant, revoked} {
-		c.Do("auth", token)
-	}
-	if got := c.Do("set", "k", "1") + c.Do("script", "flush"); got != "+OK\r\n+OK\r\n" || h.Get(t, "{__ns:shop__}0:k") != "1" {
-		t.Errorf("after one login of three has succeeded: %q", got)
-	}
+		c := redistest.Dial(t, h.Router.RedisAddr())
+		for _, token := range []string{revoked, tenant, revoked} {
+			c.Do("auth", token)
+		}
+		if got := c.Do("set", "k", "1") + c.Do("script", "flush"); got != "+OK\r\n+OK\r\n" || h.Get(t, "{__ns:shop__}0:k") != "1" {
+			t.Errorf("after one login of three has succeeded: %q", got)
+		}
+	})
 }

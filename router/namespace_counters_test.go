@@ -56,48 +56,52 @@ func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
 	} {
 		for _, spread := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", spread ", spread), func(t *testing.T) {
-				h, connect := openNamespace(t, &pdpb.Namespace{Spread: spread})
-				pages, c := countScans(h, refusal), connect()
-				for i := range 20 {
-					c.Do("set", fmt.Sprint(i), "v")
-				}
-				c.Do("expire", "7", "1000")
-				splitAndLead(h, 1) // the router learns of it from the refusal of its read
-				if got := c.Do("dbsize"); got != ":20\r\n" {
-					t.Errorf("DBSIZE: %q", got)
-				}
-				c.Do("select", "3")
-				if got := c.Do("dbsize"); got != ":0\r\n" {
-					t.Errorf("DBSIZE of another database: %q", got)
-				}
-				if got := c.Do("info", "keyspace"); refusal == nil && !strings.Contains(got, "db0:keys=20,expires=1,avg_ttl=") {
-					t.Errorf("INFO: %q", got)
-				}
-				if scanned := pages.Load() > 0; scanned != (refusal != nil) {
-					t.Errorf("it has scanned %d pages", pages.Load())
-				}
+				livetest.InVirtualTime(t, func(t *testing.T) {
+					h, connect := openNamespace(t, &pdpb.Namespace{Spread: spread})
+					pages, c := countScans(h, refusal), connect()
+					for i := range 20 {
+						c.Do("set", fmt.Sprint(i), "v")
+					}
+					c.Do("expire", "7", "1000")
+					splitAndLead(h, 1) // the router learns of it from the refusal of its read
+					if got := c.Do("dbsize"); got != ":20\r\n" {
+						t.Errorf("DBSIZE: %q", got)
+					}
+					c.Do("select", "3")
+					if got := c.Do("dbsize"); got != ":0\r\n" {
+						t.Errorf("DBSIZE of another database: %q", got)
+					}
+					if got := c.Do("info", "keyspace"); refusal == nil && !strings.Contains(got, "db0:keys=20,expires=1,avg_ttl=") {
+						t.Errorf("INFO: %q", got)
+					}
+					if scanned := pages.Load() > 0; scanned != (refusal != nil) {
+						t.Errorf("it has scanned %d pages", pages.Load())
+					}
+				})
 			})
 		}
 	}
 }
 
 func TestANamespaceAtItsQuotaTakesWritesRightAfterAFlush(t *testing.T) {
-	h, connect := openNamespace(t, &pdpb.Namespace{Spread: true, Quota: &pdpb.Quota{StorageBytes: 100 << 10}})
-	pages, c, value := countScans(h, nil), connect(), strings.Repeat("x", 10<<10)
-	for i := range 200 {
-		if got := c.Do("set", fmt.Sprint(i%9), value); got != "+OK\r\n" {
-			t.Fatalf("overwrite %d below the quota: %q", i, got)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, connect := openNamespace(t, &pdpb.Namespace{Spread: true, Quota: &pdpb.Quota{StorageBytes: 100 << 10}})
+		pages, c, value := countScans(h, nil), connect(), strings.Repeat("x", 10<<10)
+		for i := range 200 {
+			if got := c.Do("set", fmt.Sprint(i%9), value); got != "+OK\r\n" {
+				t.Fatalf("overwrite %d below the quota: %q", i, got)
+			}
 		}
-	}
-	for i := 9; !strings.HasPrefix(c.Do("set", fmt.Sprint(i), value), "-OOM"); i++ {
-		if i > 12 {
-			t.Fatalf("it has stored %d values", i)
+		for i := 9; !strings.HasPrefix(c.Do("set", fmt.Sprint(i), value), "-OOM"); i++ {
+			if i > 12 {
+				t.Fatalf("it has stored %d values", i)
+			}
 		}
-	}
-	c.Do("flushdb")
-	if got := c.Do("set", "new", value); got != "+OK\r\n" || pages.Load() > 0 {
-		t.Errorf("after the flush: %q; %d pages were scanned", got, pages.Load())
-	}
+		c.Do("flushdb")
+		if got := c.Do("set", "new", value); got != "+OK\r\n" || pages.Load() > 0 {
+			t.Errorf("after the flush: %q; %d pages were scanned", got, pages.Load())
+		}
+	})
 }
 
 // slowRoutes is a placement driver whose routes arrive well after its access policy.
@@ -110,14 +114,16 @@ func (p slowRoutes) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.R
 }
 
 func TestARouterAcceptsWritesBelowAQuotaAsSoonAsItIsReady(t *testing.T) {
-	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
-	policy := &pdpb.AccessPolicy{Quota: &pdpb.Quota{StorageBytes: 100 << 10}}
-	h.Serve(t, router.Config{Placement: slowRoutes{livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}}})
-	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
-	c := redistest.Dial(t, h.Router.RedisAddr())
-	for i := range 5 {
-		if got := c.Do("set", fmt.Sprint(i), strings.Repeat("x", 10<<10)); got != "+OK\r\n" {
-			t.Fatalf("write %d: %q", i, got)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
+		policy := &pdpb.AccessPolicy{Quota: &pdpb.Quota{StorageBytes: 100 << 10}}
+		h.Serve(t, router.Config{Placement: slowRoutes{livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}}})
+		waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
+		c := redistest.Dial(t, h.Router.RedisAddr())
+		for i := range 5 {
+			if got := c.Do("set", fmt.Sprint(i), strings.Repeat("x", 10<<10)); got != "+OK\r\n" {
+				t.Fatalf("write %d: %q", i, got)
+			}
 		}
-	}
+	})
 }

@@ -69,51 +69,55 @@ func (s *tenancy) write(ctx context.Context, value string) {
 }
 
 func TestANamespaceCannotWatchTheHistoryOfItsPredecessor(t *testing.T) {
-	s := openTenancy(t)
-	resume := func(ctx context.Context, token []byte) *livetest.Watch {
-		return s.BeginWatch(ctx, t, &kvpb.WatchRequest{Prefix: []byte("{__ns:shop__}"), ResumeToken: token})
-	}
-	var tokens [][]byte
-	var tenant context.Context
-	for id, value := range []string{"old", "new"} {
-		tenant = s.create(uint64(id + 1))
-		w := resume(tenant, nil)
-		w.AwaitToken()
-		tokens = append(tokens, w.Token)
-		s.write(tenant, value)
-	}
-	resume(tenant, tokens[1]).Want(ownKey + "=new")
-
-	const head, checksum = 13, 4
-	rewound := slices.Concat(tokens[1][:head], tokens[0][head:len(tokens[0])-checksum])
-	rewound = binary.BigEndian.AppendUint32(rewound, crc32.ChecksumIEEE(rewound))
-	for _, token := range [][]byte{tokens[0], rewound} {
-		if m, err := resume(tenant, token).Receive(); kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_HISTORY_GONE {
-			t.Errorf("a position of the predecessor gets %v, %v", m, err)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		s := openTenancy(t)
+		resume := func(ctx context.Context, token []byte) *livetest.Watch {
+			return s.BeginWatch(ctx, t, &kvpb.WatchRequest{Prefix: []byte("{__ns:shop__}"), ResumeToken: token})
 		}
-	}
+		var tokens [][]byte
+		var tenant context.Context
+		for id, value := range []string{"old", "new"} {
+			tenant = s.create(uint64(id + 1))
+			w := resume(tenant, nil)
+			w.AwaitToken()
+			tokens = append(tokens, w.Token)
+			s.write(tenant, value)
+		}
+		resume(tenant, tokens[1]).Want(ownKey + "=new")
+
+		const head, checksum = 13, 4
+		rewound := slices.Concat(tokens[1][:head], tokens[0][head:len(tokens[0])-checksum])
+		rewound = binary.BigEndian.AppendUint32(rewound, crc32.ChecksumIEEE(rewound))
+		for _, token := range [][]byte{tokens[0], rewound} {
+			if m, err := resume(tenant, token).Receive(); kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_HISTORY_GONE {
+				t.Errorf("a position of the predecessor gets %v, %v", m, err)
+			}
+		}
+	})
 }
 
 func TestARouterConfirmsARemovalAfterTheRequestsInFlight(t *testing.T) {
-	s := openTenancy(t)
-	tenant := s.create(1)
-	arrived, proceed := make(chan struct{}), make(chan struct{})
-	arrive := sync.OnceFunc(func() { close(arrived) })
-	s.Fixture.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetPut() != nil {
-			arrive()
-			<-proceed
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		s := openTenancy(t)
+		tenant := s.create(1)
+		arrived, proceed := make(chan struct{}), make(chan struct{})
+		arrive := sync.OnceFunc(func() { close(arrived) })
+		s.Fixture.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			if r.GetPut() != nil {
+				arrive()
+				<-proceed
+			}
+			return nil, false
+		})
+		var writing sync.WaitGroup
+		writing.Go(func() { s.write(tenant, "late") })
+		<-arrived
+		s.create(2)
+		if got := s.confirmed(); got != 1 {
+			t.Errorf("the router confirms revision %d while a write of revision 1 is in flight", got)
 		}
-		return nil, false
+		close(proceed)
+		writing.Wait()
+		waittest.Until(t, "the removal is confirmed", func() bool { return s.confirmed() == 2 })
 	})
-	var writing sync.WaitGroup
-	writing.Go(func() { s.write(tenant, "late") })
-	<-arrived
-	s.create(2)
-	if got := s.confirmed(); got != 1 {
-		t.Errorf("the router confirms revision %d while a write of revision 1 is in flight", got)
-	}
-	close(proceed)
-	writing.Wait()
-	waittest.Until(t, "the removal is confirmed", func() bool { return s.confirmed() == 2 })
 }

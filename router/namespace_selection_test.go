@@ -20,6 +20,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -48,36 +49,38 @@ func scannedKeys(t *testing.T, c *client.Client, r client.Range) (keys []string)
 
 // The tenant has no rights outside its namespace, so a key that is not translated is denied.
 func TestEveryCallUsesPlainKeys(t *testing.T) {
-	h, tenant, admin := openTenants(t)
-	put := &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("1")}
-	if _, err := h.KV.Put(withToken(t, admin), put); err != nil {
-		t.Fatal(err)
-	}
-	cut, err := h.KV.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	snapshot, err := h.KV.CreateSnapshot(selecting(withToken(t, tenant), "shop", "3"), &kvpb.CreateSnapshotRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	methods := kvpb.File_kvpb_kv_proto.Services().ByName("KV").Methods()
-	for i := range methods.Len() {
-		name := string(methods.Get(i).Name())
-		token, wantDenied := tenant, !strings.Contains(borderCalls[name], "KEY") && name != "ReleaseSnapshot"
-		if name == "CutChanges" || name == "StandbyWrite" || name == "SetGate" { // they have keys, and not even an administrator may select
-			token = admin
-		}
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, tenant, admin := openTenants(t)
+		put := &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("1")}
 		if _, err := h.KV.Put(withToken(t, admin), put); err != nil {
 			t.Fatal(err)
 		}
-		text := strings.NewReplacer("KEY", "k", ownKey, "k", "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(borderCalls[name])
-		text = strings.Replace(text, "token: SNAPSHOT", "token: "+protoText(snapshot.Token), 1)
-		got := firstPlainResponse(selecting(withToken(t, token), "shop", "3"), t, h, name, text)
-		if strings.Contains(got, "PERMISSION_DENIED") != wantDenied || strings.Contains(got, `key:"{`) {
-			t.Errorf("%s: %s", name, got)
+		cut, err := h.KV.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		snapshot, err := h.KV.CreateSnapshot(selecting(withToken(t, tenant), "shop", "3"), &kvpb.CreateSnapshotRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		methods := kvpb.File_kvpb_kv_proto.Services().ByName("KV").Methods()
+		for i := range methods.Len() {
+			name := string(methods.Get(i).Name())
+			token, wantDenied := tenant, !strings.Contains(borderCalls[name], "KEY") && name != "ReleaseSnapshot"
+			if name == "CutChanges" || name == "StandbyWrite" || name == "SetGate" { // they have keys, and not even an administrator may select
+				token = admin
+			}
+			if _, err := h.KV.Put(withToken(t, admin), put); err != nil {
+				t.Fatal(err)
+			}
+			text := strings.NewReplacer("KEY", "k", ownKey, "k", "CUT", fmt.Sprintf("%+q", cut.Token)).Replace(borderCalls[name])
+			text = strings.Replace(text, "token: SNAPSHOT", "token: "+protoText(snapshot.Token), 1)
+			got := firstPlainResponse(selecting(withToken(t, token), "shop", "3"), t, h, name, text)
+			if strings.Contains(got, "PERMISSION_DENIED") != wantDenied || strings.Contains(got, `key:"{`) {
+				t.Errorf("%s: %s", name, got)
+			}
+		}
+	})
 }
 
 func TestTheCredentialsOfANamespaceAloneSelectIt(t *testing.T) {
@@ -143,194 +146,208 @@ func firstPlainResponse(ctx context.Context, t *testing.T, h *livetest.Fixture, 
 }
 
 func TestEveryRouteUsesPlainKeys(t *testing.T) {
-	h, tenant, _ := openTenants(t)
-	for route, example := range borderRoutes {
-		method, _, _ := strings.Cut(route, " ")
-		target := strings.ReplaceAll(example[0], "KEY", "k")
-		if !strings.Contains(target, "?") {
-			target += "?"
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, tenant, _ := openTenants(t)
+		for route, example := range borderRoutes {
+			method, _, _ := strings.Cut(route, " ")
+			target := strings.ReplaceAll(example[0], "KEY", "k")
+			if !strings.Contains(target, "?") {
+				target += "?"
+			}
+			for selection, denied := range map[string]bool{"": false, "&namespace=wiki": true, "&namespace=shop&database=3": false, "&database=3": false} {
+				url, body := "http://"+h.Router.HTTPAddr()+target+selection, strings.NewReader(strings.ReplaceAll(example[1], "KEY", "k"))
+				request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, url, body)
+				request.Header.Set("Authorization", "Bearer "+tenant)
+				response, err := nettest.HTTPClient().Do(request)
+				if err != nil {
+					t.Fatal(err)
+				}
+				var text []byte
+				if route != "GET /v1/watch" || response.StatusCode != http.StatusOK {
+					text, _ = io.ReadAll(response.Body)
+				}
+				response.Body.Close()
+				if (response.StatusCode == http.StatusForbidden) != denied || (!denied && strings.Contains(string(text), "__ns:")) ||
+					strings.Contains(string(text), "unknown parameter") || (denied && !strings.Contains(string(text), "belong to namespace shop")) {
+					t.Errorf("%s with %q: %s %s", route, selection, response.Status, text)
+				}
+			}
 		}
-		for selection, denied := range map[string]bool{"": false, "&namespace=wiki": true, "&namespace=shop&database=3": false, "&database=3": false} {
-			url, body := "http://"+h.Router.HTTPAddr()+target+selection, strings.NewReader(strings.ReplaceAll(example[1], "KEY", "k"))
-			request, _ := http.NewRequestWithContext(livetest.Within(t, time.Minute), method, url, body)
-			request.Header.Set("Authorization", "Bearer "+tenant)
-			response, err := (&http.Client{Transport: &http.Transport{DisableKeepAlives: true}}).Do(request)
-			if err != nil {
-				t.Fatal(err)
-			}
-			var text []byte
-			if route != "GET /v1/watch" || response.StatusCode != http.StatusOK {
-				text, _ = io.ReadAll(response.Body)
-			}
-			response.Body.Close()
-			if (response.StatusCode == http.StatusForbidden) != denied || (!denied && strings.Contains(string(text), "__ns:")) ||
-				strings.Contains(string(text), "unknown parameter") || (denied && !strings.Contains(string(text), "belong to namespace shop")) {
-				t.Errorf("%s with %q: %s %s", route, selection, response.Status, text)
-			}
-		}
-	}
+	})
 }
 
 func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
-	root, rootSecret := access.NewToken("t")
-	tenant, tenantSecret := access.NewToken("t")
-	grants := []*pdpb.Grant{{Prefix: []byte("app/"), Read: true}}
-	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
-		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Spread: true}},
-		Users: []*pdpb.User{
-			{Name: "root", Grants: grants, Tokens: []*pdpb.Secret{rootSecret}},
-			{Name: "tenant", Namespace: "shop", Grants: grants, Tokens: []*pdpb.Secret{tenantSecret}},
-		},
-	})
-	for _, c := range []struct{ token, namespace, key, refusal string }{
-		{root, "", "app/k", ""},
-		{root, "shop", "app/k", `needs read on key "app/k"`},
-		{root, "none", "app/k", "namespace none does not exist"},
-		{tenant, "shop", "app/k", ""},
-		{tenant, "shop", "k", `needs read on key "k"`},
-	} {
-		_, err := h.KV.Get(selecting(withToken(t, c.token), c.namespace, "2"), &kvpb.GetRequest{Key: []byte(c.key)})
-		if (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
-			t.Errorf("%q in %q: got %v, want %q", c.key, c.namespace, err, c.refusal)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		root, rootSecret := access.NewToken("t")
+		tenant, tenantSecret := access.NewToken("t")
+		grants := []*pdpb.Grant{{Prefix: []byte("app/"), Read: true}}
+		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
+			Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Spread: true}},
+			Users: []*pdpb.User{
+				{Name: "root", Grants: grants, Tokens: []*pdpb.Secret{rootSecret}},
+				{Name: "tenant", Namespace: "shop", Grants: grants, Tokens: []*pdpb.Secret{tenantSecret}},
+			},
+		})
+		for _, c := range []struct{ token, namespace, key, refusal string }{
+			{root, "", "app/k", ""},
+			{root, "shop", "app/k", `needs read on key "app/k"`},
+			{root, "none", "app/k", "namespace none does not exist"},
+			{tenant, "shop", "app/k", ""},
+			{tenant, "shop", "k", `needs read on key "k"`},
+		} {
+			_, err := h.KV.Get(selecting(withToken(t, c.token), c.namespace, "2"), &kvpb.GetRequest{Key: []byte(c.key)})
+			if (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+				t.Errorf("%q in %q: got %v, want %q", c.key, c.namespace, err, c.refusal)
+			}
 		}
-	}
-	got := firstPlainResponse(selecting(withToken(t, tenant), "shop", "2"), t, h, "Scan", `start: "b"`)
-	if !strings.Contains(got, `onallkeysfrom\"b\""`) {
-		t.Errorf("a scan: %s", got)
-	}
-	if got := firstPlainResponse(withToken(t, root), t, h, "Get", `key: "app/k"`); !strings.Contains(got, "INVALID_ARGUMENT") {
-		t.Errorf("without the metadata: %s", got)
-	}
+		got := firstPlainResponse(selecting(withToken(t, tenant), "shop", "2"), t, h, "Scan", `start: "b"`)
+		if !strings.Contains(got, `onallkeysfrom\"b\""`) {
+			t.Errorf("a scan: %s", got)
+		}
+		if got := firstPlainResponse(withToken(t, root), t, h, "Get", `key: "app/k"`); !strings.Contains(got, "INVALID_ARGUMENT") {
+			t.Errorf("without the metadata: %s", got)
+		}
+	})
 }
 
 func TestAUserOfANamespaceNeedsNoRoleForItsOwnKeysWhileAuthenticationIsOff(t *testing.T) {
-	token, secret := access.NewToken("t")
-	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
-		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
-		Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		token, secret := access.NewToken("t")
+		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
+			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
+			Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
+		})
+		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("__db:1__:k")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
+			t.Errorf("a key of the root: %v", err)
+		}
+		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
+			t.Errorf("a full key: %v", err)
+		}
+		if got := scannedKeys(t, h.Client(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {
+			t.Errorf("database 3 has %q", got)
+		}
+		if got := scannedKeys(t, h.Client(t, client.Options{}), client.Range{}); !slices.Equal(got, []string{ownKey}) {
+			t.Errorf("the cluster has %q", got)
+		}
 	})
-	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("__db:1__:k")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
-		t.Errorf("a key of the root: %v", err)
-	}
-	if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
-		t.Errorf("a full key: %v", err)
-	}
-	if got := scannedKeys(t, h.Client(t, client.Options{Token: token, Database: 3}), client.Range{}); !slices.Equal(got, []string{"k"}) {
-		t.Errorf("database 3 has %q", got)
-	}
-	if got := scannedKeys(t, h.Client(t, client.Options{}), client.Range{}); !slices.Equal(got, []string{ownKey}) {
-		t.Errorf("the cluster has %q", got)
-	}
 }
 
 func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T) {
-	removed, _ := access.NewToken("t")
-	root, secret := access.NewToken("t")
-	for _, namespaces := range [][]*pdpb.Namespace{{{Name: "shop", Id: 1}}, nil} {
-		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
-			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: namespaces,
-			Users: []*pdpb.User{{Name: "root", Tokens: []*pdpb.Secret{secret}}},
-		})
-		get := &kvpb.GetRequest{Key: []byte("k")}
-		if _, err := h.KV.Get(selecting(withToken(t, removed), "", "0"), get); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
-			t.Errorf("a wrong token and a database: %v", err)
-		}
-		allowed := map[string]context.Context{
-			"a right token and a database": selecting(withToken(t, root), "", "0"),
-			"only a database":              selecting(t.Context(), "", "0"),
-		}
-		if namespaces != nil {
-			allowed["a wrong token and a namespace"] = selecting(withToken(t, removed), "shop", "0")
-		} else {
-			allowed["only a wrong token"] = withToken(t, removed)
-		}
-		for name, ctx := range allowed {
-			if _, err := h.KV.Get(ctx, get); err != nil {
-				t.Errorf("%s: %v", name, err)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		removed, _ := access.NewToken("t")
+		root, secret := access.NewToken("t")
+		for _, namespaces := range [][]*pdpb.Namespace{{{Name: "shop", Id: 1}}, nil} {
+			h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
+				Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: namespaces,
+				Users: []*pdpb.User{{Name: "root", Tokens: []*pdpb.Secret{secret}}},
+			})
+			get := &kvpb.GetRequest{Key: []byte("k")}
+			if _, err := h.KV.Get(selecting(withToken(t, removed), "", "0"), get); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
+				t.Errorf("a wrong token and a database: %v", err)
+			}
+			allowed := map[string]context.Context{
+				"a right token and a database": selecting(withToken(t, root), "", "0"),
+				"only a database":              selecting(t.Context(), "", "0"),
+			}
+			if namespaces != nil {
+				allowed["a wrong token and a namespace"] = selecting(withToken(t, removed), "shop", "0")
+			} else {
+				allowed["only a wrong token"] = withToken(t, removed)
+			}
+			for name, ctx := range allowed {
+				if _, err := h.KV.Get(ctx, get); err != nil {
+					t.Errorf("%s: %v", name, err)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestACompleteScanOfTheRootHasNoPageToken(t *testing.T) {
-	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
-	h.Put(t, "a", "v")
-	h.Put(t, "b", "v")
-	for _, query := range []string{"", "&reverse", "&limit=3"} {
-		if p := getPage(t, h, "/v1/scan?database=0"+query); len(p.Records) != 2 || p.Token != "" {
-			t.Errorf("%q: %+v", query, p)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
+		h.Put(t, "a", "v")
+		h.Put(t, "b", "v")
+		for _, query := range []string{"", "&reverse", "&limit=3"} {
+			if p := getPage(t, h, "/v1/scan?database=0"+query); len(p.Records) != 2 || p.Token != "" {
+				t.Errorf("%q: %+v", query, p)
+			}
 		}
-	}
-	if got := scannedKeys(t, h.Client(t, client.Options{PlainKeys: true}), client.Range{}); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("by gRPC: %q", got)
-	}
+		if got := scannedKeys(t, h.Client(t, client.Options{PlainKeys: true}), client.Range{}); !slices.Equal(got, []string{"a", "b"}) {
+			t.Errorf("by gRPC: %q", got)
+		}
+	})
 }
 
 func TestAWatchOfTheRootReadsNoKeyOfANamespace(t *testing.T) {
-	h := livetest.OpenWithPolicy(t,
-		&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
-	large := strings.Repeat("v", 100_000) // a watch reads such a value with a get
-	h.Put(t, ownKey, large)
-	h.Put(t, "a", "v")
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		page := r.GetScanPage()
-		scanned := page != nil && keyspace.Range{Start: page.Start, End: page.End}.Contains([]byte(ownKey))
-		if scanned || string(r.GetGet().GetKey()) == ownKey {
-			t.Errorf("the router has sent %v", r)
-		}
-		return nil, false
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.OpenWithPolicy(t,
+			&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
+		large := strings.Repeat("v", 100_000) // a watch reads such a value with a get
+		h.Put(t, ownKey, large)
+		h.Put(t, "a", "v")
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			page := r.GetScanPage()
+			scanned := page != nil && keyspace.Range{Start: page.Start, End: page.End}.Contains([]byte(ownKey))
+			if scanned || string(r.GetGet().GetKey()) == ownKey {
+				t.Errorf("the router has sent %v", r)
+			}
+			return nil, false
+		})
+		ctx := selecting(t.Context(), "", "0")
+		live := h.BeginWatch(ctx, t, &kvpb.WatchRequest{WithState: true})
+		live.Want("a=v")
+		live.AwaitToken()
+		token := live.Token
+		h.Put(t, ownKey, large)
+		neighbour := "x" + ownKey // it has the same tag, so its change follows in the same shard
+		h.Put(t, neighbour, "v")
+		live.Want(neighbour + "=v")
+		h.BeginWatch(ctx, t, &kvpb.WatchRequest{ResumeToken: token}).Want(neighbour + "=v")
 	})
-	ctx := selecting(t.Context(), "", "0")
-	live := h.BeginWatch(ctx, t, &kvpb.WatchRequest{WithState: true})
-	live.Want("a=v")
-	live.AwaitToken()
-	token := live.Token
-	h.Put(t, ownKey, large)
-	neighbour := "x" + ownKey // it has the same tag, so its change follows in the same shard
-	h.Put(t, neighbour, "v")
-	live.Want(neighbour + "=v")
-	h.BeginWatch(ctx, t, &kvpb.WatchRequest{ResumeToken: token}).Want(neighbour + "=v")
 }
 
 func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {
-	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
-		Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "one", Id: 1}, {Name: "many", Id: 2, Spread: true}},
-	})
-	keys := []string{"A", "B", "__e", "a", "b", "~"} // on all sides of the reserved prefixes
-	var clients []*client.Client
-	for _, o := range []client.Options{
-		{PlainKeys: true}, {Database: 1}, {Database: 10}, {Namespace: "one"}, {Namespace: "one", Database: 1}, {Namespace: "many"},
-	} {
-		c := h.Client(t, o)
-		clients = append(clients, c)
-		for _, key := range keys {
-			if _, err := c.Put(t.Context(), []byte(key), nil); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	for i, c := range clients {
-		for want, r := range map[string]client.Range{
-			"A B __e a b ~": {}, "~ b a __e": {Reverse: true, Limit: 4}, "a b ~": {Start: []byte("a")}, "A B __e": {End: []byte("a")}, "__e": {Prefix: []byte("_")},
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
+			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "one", Id: 1}, {Name: "many", Id: 2, Spread: true}},
+		})
+		keys := []string{"A", "B", "__e", "a", "b", "~"} // on all sides of the reserved prefixes
+		var clients []*client.Client
+		for _, o := range []client.Options{
+			{PlainKeys: true}, {Database: 1}, {Database: 10}, {Namespace: "one"}, {Namespace: "one", Database: 1}, {Namespace: "many"},
 		} {
-			if got := strings.Join(scannedKeys(t, c, r), " "); got != want {
-				t.Errorf("client %d: got %q, want %q", i, got, want)
+			c := h.Client(t, o)
+			clients = append(clients, c)
+			for _, key := range keys {
+				if _, err := c.Put(t.Context(), []byte(key), nil); err != nil {
+					t.Fatal(err)
+				}
 			}
 		}
-		if got := watchedState(t, c); !slices.Equal(got, keys) {
-			t.Errorf("client %d watches %q", i, got)
+		for i, c := range clients {
+			for want, r := range map[string]client.Range{
+				"A B __e a b ~": {}, "~ b a __e": {Reverse: true, Limit: 4}, "a b ~": {Start: []byte("a")}, "A B __e": {End: []byte("a")}, "__e": {Prefix: []byte("_")},
+			} {
+				if got := strings.Join(scannedKeys(t, c, r), " "); got != want {
+					t.Errorf("client %d: got %q, want %q", i, got, want)
+				}
+			}
+			if got := watchedState(t, c); !slices.Equal(got, keys) {
+				t.Errorf("client %d watches %q", i, got)
+			}
 		}
-	}
-	if got := pagedKeys(t, h, "database=0"); !slices.Equal(got, keys) {
-		t.Errorf("page by page: %q", got)
-	}
-	all := h.Client(t, client.Options{})
-	for i, c := range clients {
-		deleted, err := c.DeleteFrom(t.Context(), []byte{0}, nil)
-		if left := len(scannedKeys(t, all, client.Range{})); err != nil || int(deleted) != len(keys) || left != (len(clients)-i-1)*len(keys) {
-			t.Fatalf("client %d has deleted %d keys, and left %d: %v", i, deleted, left, err)
+		if got := pagedKeys(t, h, "database=0"); !slices.Equal(got, keys) {
+			t.Errorf("page by page: %q", got)
 		}
-	}
+		all := h.Client(t, client.Options{})
+		for i, c := range clients {
+			deleted, err := c.DeleteFrom(t.Context(), []byte{0}, nil)
+			if left := len(scannedKeys(t, all, client.Range{})); err != nil || int(deleted) != len(keys) || left != (len(clients)-i-1)*len(keys) {
+				t.Fatalf("client %d has deleted %d keys, and left %d: %v", i, deleted, left, err)
+			}
+		}
+	})
 }
 
 func watchedState(t *testing.T, c *client.Client) (keys []string) {
@@ -377,39 +394,41 @@ func pagedKeys(t *testing.T, h *livetest.Fixture, selection string) (keys []stri
 }
 
 func TestHTTPReadsCollections(t *testing.T) {
-	h := livetest.Open(t, 2, router.Config{})
-	c := h.Client(t, client.Options{})
-	for _, one := range []struct {
-		kind           client.Type
-		elements, want string
-	}{
-		{client.TypeHash, "f \xff 4102444800000", `{"field":"f","value_base64":"/w==","expires":"2100-01-01T00:00:00Z"}`},
-		{client.TypeSet, "m", `{"member":"m"}`},
-		{client.TypeSortedSet, "m -inf", `{"member":"m","score":"-inf"}`},
-		{client.TypeList, "b,", `{"value":"b"},{"value":""}`},
-		{client.TypeStream, "stream 1-0 1 0-0,entry 1-0 f v,group g 0-0 0", `{"id":"1-0","fields":[{"field":"f","value":"v"}]}`},
-	} {
-		piece := client.Piece{Type: one.kind, Last: true}
-		for words := range strings.SplitSeq(one.elements, ",") {
-			piece.Elements = append(piece.Elements, bytes.Split([]byte(words), []byte(" ")))
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		c := h.Client(t, client.Options{})
+		for _, one := range []struct {
+			kind           client.Type
+			elements, want string
+		}{
+			{client.TypeHash, "f \xff 4102444800000", `{"field":"f","value_base64":"/w==","expires":"2100-01-01T00:00:00Z"}`},
+			{client.TypeSet, "m", `{"member":"m"}`},
+			{client.TypeSortedSet, "m -inf", `{"member":"m","score":"-inf"}`},
+			{client.TypeList, "b,", `{"value":"b"},{"value":""}`},
+			{client.TypeStream, "stream 1-0 1 0-0,entry 1-0 f v,group g 0-0 0", `{"id":"1-0","fields":[{"field":"f","value":"v"}]}`},
+		} {
+			piece := client.Piece{Type: one.kind, Last: true}
+			for words := range strings.SplitSeq(one.elements, ",") {
+				piece.Elements = append(piece.Elements, bytes.Split([]byte(words), []byte(" ")))
+			}
+			livetest.MustLoad(t, c, "k", piece)
+			if status, body := h.HTTP(t, "GET", "/v1/collection/k", ""); status != http.StatusOK || !strings.Contains(body, `"elements":[`+one.want+`]}`) {
+				t.Errorf("%v: %d %s", one.kind, status, body)
+			}
 		}
-		livetest.MustLoad(t, c, "k", piece)
-		if status, body := h.HTTP(t, "GET", "/v1/collection/k", ""); status != http.StatusOK || !strings.Contains(body, `"elements":[`+one.want+`]}`) {
-			t.Errorf("%v: %d %s", one.kind, status, body)
+		livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 2000, false))
+		livetest.MustLoad(t, c, "k", livetest.HashPiece(2000, 3000, true))
+		first := getPage(t, h, "/v1/collection/k")
+		second := getPage(t, h, "/v1/collection/k?page_token="+first.Token)
+		if len(first.Elements)+len(second.Elements) != 3000 || second.Token != "" {
+			t.Errorf("the pieces have %d and %d elements", len(first.Elements), len(second.Elements))
 		}
-	}
-	livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 2000, false))
-	livetest.MustLoad(t, c, "k", livetest.HashPiece(2000, 3000, true))
-	first := getPage(t, h, "/v1/collection/k")
-	second := getPage(t, h, "/v1/collection/k?page_token="+first.Token)
-	if len(first.Elements)+len(second.Elements) != 3000 || second.Token != "" {
-		t.Errorf("the pieces have %d and %d elements", len(first.Elements), len(second.Elements))
-	}
-	livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 1, true))
-	h.Put(t, "s", "v")
-	for path, want := range map[string]int{"k?page_token=" + first.Token: 412, "k?page_token=AA": 400, "s": 400, "none": 404} {
-		if status, body := h.HTTP(t, "GET", "/v1/collection/"+path, ""); status != want {
-			t.Errorf("%s: %d %s", path, status, body)
+		livetest.MustLoad(t, c, "k", livetest.HashPiece(0, 1, true))
+		h.Put(t, "s", "v")
+		for path, want := range map[string]int{"k?page_token=" + first.Token: 412, "k?page_token=AA": 400, "s": 400, "none": 404} {
+			if status, body := h.HTTP(t, "GET", "/v1/collection/"+path, ""); status != want {
+				t.Errorf("%s: %d %s", path, status, body)
+			}
 		}
-	}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -57,56 +58,59 @@ func TestConcurrentWritesExceedAQuotaOfStorageByLittle(t *testing.T) {
 		"scripts":  {"eval", fmt.Sprintf("return redis.call('hset', KEYS[1], ARGV[1], string.rep('x', %d))", size), "1", "eve", ":N"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			two := openWithStorageQuota(t)
-			var clients sync.WaitGroup
-			var written [8]int
-			for i := range written {
-				c := two.Redis(two.A, "eve")
-				clients.Go(func() { written[i] = fill(t, c, i, command) })
-			}
-			clients.Wait()
-			total := 0
-			for _, n := range written {
-				total += n * size
-			}
-			if total < storageQuota-size || total > storageQuota+storageQuota/8+size {
-				t.Errorf("%d bytes were written under a quota of %d", total, storageQuota)
-			}
+			livetest.InVirtualTime(t, func(t *testing.T) {
+				two := openWithStorageQuota(t)
+				var clients sync.WaitGroup
+				var written [8]int
+				for i := range written {
+					c := two.Redis(two.A, "eve")
+					clients.Go(func() { written[i] = fill(t, c, i, command) })
+				}
+				clients.Wait()
+				total := 0
+				for _, n := range written {
+					total += n * size
+				}
+				if total < storageQuota-size || total > storageQuota+storageQuota/8+size {
+					t.Errorf("%d bytes were written under a quota of %d", total, storageQuota)
+				}
+			})
 		})
 	}
 }
 
 func TestAQuotaOfStorageRefusesOnEveryProtocolUntilDataIsDeleted(t *testing.T) {
-	two := openWithStorageQuota(t)
-	admin, eve := two.Redis(two.A, "admin"), two.Redis(two.B, "eve")
-	admin.Do("set", "other", strings.Repeat("x", storageQuota))
-	admin.Do("set", "eve:string", strings.Repeat("x", storageQuota/2))
-	admin.Do("rpush", "eve:list", "small", strings.Repeat("x", storageQuota/2))
-	for _, h := range []*livetest.Fixture{two.A, two.B} {
-		waittest.Until(t, "gRPC refuses a put", func() bool {
-			_, err := h.KV.Put(two.As("eve"), &kvpb.PutRequest{Key: []byte("eve:new")})
-			return err != nil && livetest.ReasonOf(t, err) == kvpb.Reason_REASON_QUOTA_EXCEEDED
-		})
-	}
-	if got := eve.Do("set", "eve:string", "x", "xx"); !strings.HasPrefix(got, "-OOM user eve has reached its quota of 1048576 stored bytes") {
-		t.Errorf("Redis: %q", got)
-	}
-	put, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+two.A.Router.HTTPAddr()+"/v1/kv/eve:new", http.NoBody)
-	put.Header.Set("Authorization", "Bearer "+two.Tokens["eve"])
-	put.Close = true
-	response, err := new(http.Client).Do(put)
-	if err != nil {
-		t.Fatal(err)
-	}
-	_ = response.Body.Close()
-	if response.StatusCode != http.StatusInsufficientStorage {
-		t.Errorf("HTTP: %s", response.Status)
-	}
-	if u := two.Load("eve").Users[0]; u.QuotaStorageBytes != storageQuota || u.StorageBytes < storageQuota || u.StorageBytes > storageQuota+100 {
-		t.Errorf("the usage is %v", u)
-	}
-	waittest.Until(t, "the audit log has a refusal", func() bool { return strings.Contains(two.Audited(), "stored bytes") })
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		two := openWithStorageQuota(t)
+		admin, eve := two.Redis(two.A, "admin"), two.Redis(two.B, "eve")
+		admin.Do("set", "other", strings.Repeat("x", storageQuota))
+		admin.Do("set", "eve:string", strings.Repeat("x", storageQuota/2))
+		admin.Do("rpush", "eve:list", "small", strings.Repeat("x", storageQuota/2))
+		for _, h := range []*livetest.Fixture{two.A, two.B} {
+			waittest.Until(t, "gRPC refuses a put", func() bool {
+				_, err := h.KV.Put(two.As("eve"), &kvpb.PutRequest{Key: []byte("eve:new")})
+				return err != nil && livetest.ReasonOf(t, err) == kvpb.Reason_REASON_QUOTA_EXCEEDED
+			})
+		}
+		if got := eve.Do("set", "eve:string", "x", "xx"); !strings.HasPrefix(got, "-OOM user eve has reached its quota of 1048576 stored bytes") {
+			t.Errorf("Redis: %q", got)
+		}
+		put, _ := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+two.A.Router.HTTPAddr()+"/v1/kv/eve:new", http.NoBody)
+		put.Header.Set("Authorization", "Bearer "+two.Tokens["eve"])
+		response, err := nettest.HTTPClient().Do(put)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_ = response.Body.Close()
+		if response.StatusCode != http.StatusInsufficientStorage {
+			t.Errorf("HTTP: %s", response.Status)
+		}
+		if u := two.Load("eve").Users[0]; u.QuotaStorageBytes != storageQuota || u.StorageBytes < storageQuota || u.StorageBytes > storageQuota+100 {
+			t.Errorf("the usage is %v", u)
+		}
+		waittest.Until(t, "the audit log has a refusal", func() bool { return strings.Contains(two.Audited(), "stored bytes") })
 
-	eve.Do("rpop", "eve:list")
-	waittest.Until(t, "a write passes", func() bool { return eve.Do("set", "eve:new", "x") == "+OK\r\n" })
+		eve.Do("rpop", "eve:list")
+		waittest.Until(t, "a write passes", func() bool { return eve.Do("set", "eve:new", "x") == "+OK\r\n" })
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -17,7 +18,10 @@ import (
 
 // addRouterWithoutRedis starts a third router, which serves only gRPC.
 func addRouterWithoutRedis(t *testing.T, two *livetest.TwoRouters) kvpb.KVClient {
-	r, err := router.New(router.Config{Placement: two.Placement, Addr: "127.0.0.1:0", MetricsAddr: "127.0.0.1:0", RedisAddr: router.Off, HTTPAddr: router.Off})
+	r, err := router.New(router.Config{
+		Placement: two.Placement, Addr: "127.0.0.1:0", MetricsAddr: "127.0.0.1:0", RedisAddr: router.Off, HTTPAddr: router.Off,
+		DefaultTimeout: time.Minute, MaxQueueDelay: time.Minute,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +40,7 @@ func addRouterWithoutRedis(t *testing.T, two *livetest.TwoRouters) kvpb.KVClient
 
 func TestAScriptCommitsBesideGRPCWritesThroughAnyRouter(t *testing.T) {
 	const slowIncrement = "redis.call('incr', KEYS[1]) local began = os.clock() while os.clock() < began + 0.1 do end return 1"
-	two := livetest.OpenTwo(t, router.Config{})
+	two := livetest.OpenTwo(t, router.Config{DefaultTimeout: time.Minute})
 	c := two.Redis(two.A, "ann")
 	for name, kv := range map[string]kvpb.KVClient{"the same router": two.A.KV, "another": two.B.KV, "one without Redis": addRouterWithoutRedis(t, two)} {
 		var writer sync.WaitGroup

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
@@ -20,9 +21,9 @@ import (
 
 // twoRedisRouters returns the Redis addresses of two routers of one cluster.
 func twoRedisRouters(t *testing.T) (first, second string) {
-	a := livetest.Open(t, 4, router.Config{})
+	a := livetest.Open(t, 4, router.Config{DefaultTimeout: time.Minute})
 	b := &livetest.Fixture{Cluster: a.Cluster}
-	b.Serve(t, router.Config{Placement: routertest.Placement{Cluster: a.Cluster}})
+	b.Serve(t, router.Config{Placement: routertest.Placement{Cluster: a.Cluster}, DefaultTimeout: time.Minute})
 	waittest.Until(t, "the second router is ready", func() bool { return b.Router.Ready() == nil })
 	return a.Router.RedisAddr(), b.Router.RedisAddr()
 }
@@ -237,33 +238,35 @@ func (c *cachingClient) fill(keys []string, read string) {
 }
 
 func TestNoCacheStaysStaleUnderWritesOfAnotherRouter(t *testing.T) {
-	first, second := twoRedisRouters(t)
-	var keys []string
-	for i := range 8 {
-		keys = append(keys, fmt.Sprint("key", i))
-	}
-	writer := redistest.Dial(t, second)
-	for _, test := range []struct{ options, read string }{{"", "get"}, {"bcast", "get"}, {"", "eval return(redis.call([[get]],ARGV[1])) 0"}} {
-		c := &cachingClient{redistest.Dial(t, first), map[string]string{}}
-		converse(c.Conn, "hello 3\nclient tracking on "+test.options)
-		for range 40 {
-			var writing sync.WaitGroup
-			writing.Go(func() {
-				for _, key := range keys {
-					writer.Send("incr " + key + "\nincr " + key + "\n")
-				}
-			})
-			c.fill(keys, test.read)
-			c.fill(keys, test.read)
-			writing.Wait()
-			for range 2 * len(keys) {
-				writer.Answer()
-			}
-			want := writer.Do("get", keys[0])
-			waittest.Until(t, "the cache has the last writes", func() bool {
-				c.fill(keys, test.read)
-				return !slices.ContainsFunc(keys, func(key string) bool { return c.cache[key] != want })
-			})
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		first, second := twoRedisRouters(t)
+		var keys []string
+		for i := range 8 {
+			keys = append(keys, fmt.Sprint("key", i))
 		}
-	}
+		writer := redistest.Dial(t, second)
+		for _, test := range []struct{ options, read string }{{"", "get"}, {"bcast", "get"}, {"", "eval return(redis.call([[get]],ARGV[1])) 0"}} {
+			c := &cachingClient{redistest.Dial(t, first), map[string]string{}}
+			converse(c.Conn, "hello 3\nclient tracking on "+test.options)
+			for range 40 {
+				var writing sync.WaitGroup
+				writing.Go(func() {
+					for _, key := range keys {
+						writer.Send("incr " + key + "\nincr " + key + "\n")
+					}
+				})
+				c.fill(keys, test.read)
+				c.fill(keys, test.read)
+				writing.Wait()
+				for range 2 * len(keys) {
+					writer.Answer()
+				}
+				want := writer.Do("get", keys[0])
+				waittest.Until(t, "the cache has the last writes", func() bool {
+					c.fill(keys, test.read)
+					return !slices.ContainsFunc(keys, func(key string) bool { return c.cache[key] != want })
+				})
+			}
+		}
+	})
 }

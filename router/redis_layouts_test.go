@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
@@ -51,14 +52,15 @@ const (
 
 // X44. The format of the cases is described at the top of their file.
 func TestRedisRepliesAreTheSameInEveryLayout(t *testing.T) {
-	addr, listed := serveLayouts(t), listedDifferences(t)
+	listed := listedDifferences(t)
 	for _, c := range readLayoutCases(t) {
 		differs := listed[c.name]
 		delete(listed, c.name)
 		t.Run(c.name, func(t *testing.T) {
-			if c.slow && testing.Short() {
-				t.Skip("too long for -short")
+			if c.slow {
+				slowtest.Skip(t)
 			}
+			addr := serveLayouts(t)
 			want := c.run(t, addr, layouts[0], oneByOne)
 			for i, s := range c.steps {
 				if strings.HasPrefix(want[i], "-") != s.fails {
@@ -86,17 +88,19 @@ func TestRedisRepliesAreTheSameInEveryLayout(t *testing.T) {
 }
 
 func TestEveryRedisCommandHasACaseForTheLayouts(t *testing.T) {
-	used := map[string]bool{}
-	for _, c := range readLayoutCases(t) {
-		for _, s := range c.steps {
-			used[s.args[0]], used[strings.Join(s.args[:min(2, len(s.args))], "|")] = true, true
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		used := map[string]bool{}
+		for _, c := range readLayoutCases(t) {
+			for _, s := range c.steps {
+				used[s.args[0]], used[strings.Join(s.args[:min(2, len(s.args))], "|")] = true, true
+			}
 		}
-	}
-	c := redistest.Dial(t, livetest.Open(t, 1, router.Config{}).Router.RedisAddr())
-	names := regexp.MustCompile(`(?m)^[a-z][^\r]*`).FindAllString(c.Do("command", "list"), -1)
-	if missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return used[name] }); len(missing) > 0 || len(names) == 0 {
-		t.Errorf("of %d commands, %s has no case with %v", len(names), layoutCasesFile, missing)
-	}
+		c := redistest.Dial(t, livetest.Open(t, 1, router.Config{}).Router.RedisAddr())
+		names := regexp.MustCompile(`(?m)^[a-z][^\r]*`).FindAllString(c.Do("command", "list"), -1)
+		if missing := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return used[name] }); len(missing) > 0 || len(names) == 0 {
+			t.Errorf("of %d commands, %s has no case with %v", len(names), layoutCasesFile, missing)
+		}
+	})
 }
 
 // serveLayouts starts a router with an administrator for each layout, and returns its Redis address.

@@ -40,14 +40,16 @@ func underSplits(t *testing.T, keys []string, test func(*testing.T, *livetest.Fi
 	splits := 0
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			h := livetest.Open(t, int(1+seed%2), router.Config{ScanWindowBytes: 1, RedisAllowFlush: true})
-			putAll(t, h, keys)
-			s := &splitter{Fixture: h, random: rand.New(rand.NewPCG(seed, 1)), pending: map[ident.ShardID][2]ident.ShardID{}, left: splitsPerSeed}
-			h.Play(s.play)
-			test(t, h)
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			splits += splitsPerSeed - s.left
+			livetest.InVirtualTime(t, func(t *testing.T) {
+				h := livetest.Open(t, int(1+seed%2), router.Config{ScanWindowBytes: 1, RedisAllowFlush: true})
+				putAll(t, h, keys)
+				s := &splitter{Fixture: h, random: rand.New(rand.NewPCG(seed, 1)), pending: map[ident.ShardID][2]ident.ShardID{}, left: splitsPerSeed}
+				h.Play(s.play)
+				test(t, h)
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				splits += splitsPerSeed - s.left
+			})
 		})
 	}
 	if splits == 0 {
@@ -138,11 +140,7 @@ func numberedKeys(n int) (keys []string) {
 
 func TestWritesTakeEffectOnceAcrossSplits(t *testing.T) {
 	underSplits(t, nil, func(t *testing.T, h *livetest.Fixture) {
-		kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer kv.Close()
+		kv := h.Client(t, client.Options{})
 		ctx, version := livetest.Within(t, 20*time.Second), uint64(0)
 		var ops []client.Op // in the client's session
 		plain := &kvpb.BatchWriteRequest{}
@@ -232,39 +230,41 @@ func TestARangeDeletionCountsEachKeyOnceAcrossSplits(t *testing.T) {
 
 // A token of a first shard starts the deletion over, and one of a child resumes at its key.
 func TestARangeDeletionResumesAfterItsShardHasSplit(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	keys := numberedKeys(2000)
-	for _, startsOver := range []bool{true, false} {
-		putAll(t, h, keys)
-		r := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
-		reports, err := deleteRange(t, h, r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		putAll(t, h, keys)
-		for _, id := range h.Shards() {
-			splitAndLead(h, id)
-		}
-		h.Publish()
-		waittest.Until(t, "the router has the children", func() bool { return int(h.Metric(t, "miruvor_router_shards")) == len(h.Shards()) })
-		r.PageToken = reports[0].NextPageToken
-		if _, err := deleteRange(t, h, r); err != nil {
-			t.Fatal(err)
-		}
-		want := int(reports[0].Deleted) // written again behind the deletion
-		if startsOver {
-			want = 0
-		}
-		if left, err := h.Scan(t, &kvpb.ScanRequest{}); err != nil || len(left) != want {
-			t.Fatalf("%d keys are left, want %d; %v", len(left), want, err)
-		}
-		for _, damaged := range [][]byte{r.PageToken[:7], bytes.ReplaceAll(r.PageToken, []byte("k0"), []byte("a0"))} {
-			r.PageToken = damaged
-			if _, err := deleteRange(t, h, r); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
-				t.Errorf("the token %q: %v", damaged, err)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		keys := numberedKeys(2000)
+		for _, startsOver := range []bool{true, false} {
+			putAll(t, h, keys)
+			r := &kvpb.DeleteRangeRequest{Prefix: []byte("k")}
+			reports, err := deleteRange(t, h, r)
+			if err != nil {
+				t.Fatal(err)
+			}
+			putAll(t, h, keys)
+			for _, id := range h.Shards() {
+				splitAndLead(h, id)
+			}
+			h.Publish()
+			waittest.Until(t, "the router has the children", func() bool { return int(h.Metric(t, "miruvor_router_shards")) == len(h.Shards()) })
+			r.PageToken = reports[0].NextPageToken
+			if _, err := deleteRange(t, h, r); err != nil {
+				t.Fatal(err)
+			}
+			want := int(reports[0].Deleted) // written again behind the deletion
+			if startsOver {
+				want = 0
+			}
+			if left, err := h.Scan(t, &kvpb.ScanRequest{}); err != nil || len(left) != want {
+				t.Fatalf("%d keys are left, want %d; %v", len(left), want, err)
+			}
+			for _, damaged := range [][]byte{r.PageToken[:7], bytes.ReplaceAll(r.PageToken, []byte("k0"), []byte("a0"))} {
+				r.PageToken = damaged
+				if _, err := deleteRange(t, h, r); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+					t.Errorf("the token %q: %v", damaged, err)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestRedisCommandsGoOnAcrossSplits(t *testing.T) {
@@ -353,12 +353,14 @@ func TestFlushAllLeavesNoKeyAcrossSplits(t *testing.T) {
 }
 
 func TestAtomicBatchesOfSeveralHashesAreCounted(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	c := redistest.Dial(t, h.Router.RedisAddr())
-	c.Do("msetnx", "{t}a", "1", "{t}b", "1")
-	c.Do("msetnx", "a", "1", "b", "1")
-	putAll(t, h, []string{"c", "d"})
-	if n := h.Metric(t, "miruvor_router_multi_hash_atomic_batches_total"); n != 1 {
-		t.Errorf("%v were counted", n)
-	}
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		c := redistest.Dial(t, h.Router.RedisAddr())
+		c.Do("msetnx", "{t}a", "1", "{t}b", "1")
+		c.Do("msetnx", "a", "1", "b", "1")
+		putAll(t, h, []string{"c", "d"})
+		if n := h.Metric(t, "miruvor_router_multi_hash_atomic_batches_total"); n != 1 {
+			t.Errorf("%v were counted", n)
+		}
+	})
 }

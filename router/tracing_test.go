@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/hex"
 	"fmt"
-	"net"
 	"net/http"
 	"slices"
 	"strings"
@@ -24,6 +23,7 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
@@ -50,7 +50,7 @@ type collector struct {
 
 func openTraced(t *testing.T, shards int) (*livetest.Fixture, *collector) {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,127 +116,131 @@ func openTracedClient(t *testing.T, h *livetest.Fixture) (*client.Client, *trace
 	recorder, previous := tracetest.NewSpanRecorder(), otel.GetTracerProvider()
 	otel.SetTracerProvider(sdktrace.NewTracerProvider(sdktrace.WithSpanProcessor(recorder), sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.AlwaysSample()))))
 	t.Cleanup(func() { otel.SetTracerProvider(previous) })
-	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{Timeout: time.Minute})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { kv.Close() })
-	return kv, recorder
+	return h.Client(t, client.Options{Timeout: time.Minute}), recorder
 }
 
 func TestTraceOfARetriedPutShowsBothAttempts(t *testing.T) {
-	h, spans := openTraced(t, 1)
-	kv, recorder := openTracedClient(t, h)
-	var refused atomic.Bool
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetPut() == nil || refused.Swap(true) {
-			return nil, false
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, spans := openTraced(t, 1)
+		kv, recorder := openTracedClient(t, h)
+		var refused atomic.Bool
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			if r.GetPut() == nil || refused.Swap(true) {
+				return nil, false
+			}
+			h.Lead(h.ShardOf("secret"), 2)
+			d := kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "another store leads the key secret")
+			d.Leader = &kvpb.LeaderHint{Store: 2, Term: 100}
+			return kvpb.ErrorResponse(d), true
+		})
+		if _, err := kv.Put(t.Context(), []byte("secret"), []byte("secret")); err != nil {
+			t.Fatal(err)
 		}
-		h.Lead(h.ShardOf("secret"), 2)
-		d := kvpb.Detail(kvpb.Reason_REASON_NOT_LEADER, "another store leads the key secret")
-		d.Leader = &kvpb.LeaderHint{Store: 2, Term: 100}
-		return kvpb.ErrorResponse(d), true
+		put := recorder.Ended()[0]
+		attributes := []attribute.KeyValue{attribute.String("db.system.name", "miruvor"), attribute.String("db.operation.name", "put")}
+		if put.Name() != "put" || put.SpanKind() != trace.SpanKindClient || !slices.Equal(put.Attributes(), attributes) {
+			t.Errorf("the client's span is %s, %v, %v", put.Name(), put.SpanKind(), put.Attributes())
+		}
+		call, children := spans.await(t, put.SpanContext().SpanID().String(), "put")
+		var got []string
+		at := call.StartTimeUnixNano
+		for _, s := range children {
+			got = append(got, describe(s, "miruvor.attempt", "miruvor.shard", "miruvor.store", "error.type"))
+			if trace.TraceID(s.TraceId) != put.SpanContext().TraceID() || s.StartTimeUnixNano < at {
+				t.Errorf("a span is in another trace, or out of order: %v", s)
+			}
+			at = s.StartTimeUnixNano
+		}
+		if want := []string{"queue", "attempt 1 1 1 NOT_LEADER", "queue", "attempt 2 1 2"}; !slices.Equal(got, want) {
+			t.Errorf("the children are %q, want %q", got, want)
+		}
 	})
-	if _, err := kv.Put(t.Context(), []byte("secret"), []byte("secret")); err != nil {
-		t.Fatal(err)
-	}
-	put := recorder.Ended()[0]
-	attributes := []attribute.KeyValue{attribute.String("db.system.name", "miruvor"), attribute.String("db.operation.name", "put")}
-	if put.Name() != "put" || put.SpanKind() != trace.SpanKindClient || !slices.Equal(put.Attributes(), attributes) {
-		t.Errorf("the client's span is %s, %v, %v", put.Name(), put.SpanKind(), put.Attributes())
-	}
-	call, children := spans.await(t, put.SpanContext().SpanID().String(), "put")
-	var got []string
-	at := call.StartTimeUnixNano
-	for _, s := range children {
-		got = append(got, describe(s, "miruvor.attempt", "miruvor.shard", "miruvor.store", "error.type"))
-		if trace.TraceID(s.TraceId) != put.SpanContext().TraceID() || s.StartTimeUnixNano < at {
-			t.Errorf("a span is in another trace, or out of order: %v", s)
-		}
-		at = s.StartTimeUnixNano
-	}
-	if want := []string{"queue", "attempt 1 1 1 NOT_LEADER", "queue", "attempt 2 1 2"}; !slices.Equal(got, want) {
-		t.Errorf("the children are %q, want %q", got, want)
-	}
 }
 
 func TestTracesContinueInScansTransactionsAndUnaryCalls(t *testing.T) {
-	h, spans := openTraced(t, 3)
-	kv, recorder := openTracedClient(t, h)
-	for _, err := range kv.Scan(t.Context(), client.Range{Prefix: []byte("secret")}) {
-		t.Fatal("the scan is not empty:", err)
-	}
-	if _, err := kv.DeletePrefix(t.Context(), []byte("secret"), nil); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := kv.BatchDump(t.Context(), [][]byte{[]byte("secret")}); err != nil {
-		t.Fatal(err)
-	}
-	for i, name := range []string{"scan", "delete_range", "batch_get"} {
-		spans.await(t, recorder.Ended()[i].SpanContext().SpanID().String(), name)
-	}
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, spans := openTraced(t, 3)
+		kv, recorder := openTracedClient(t, h)
+		for _, err := range kv.Scan(t.Context(), client.Range{Prefix: []byte("secret")}) {
+			t.Fatal("the scan is not empty:", err)
+		}
+		if _, err := kv.DeletePrefix(t.Context(), []byte("secret"), nil); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := kv.BatchDump(t.Context(), [][]byte{[]byte("secret")}); err != nil {
+			t.Fatal(err)
+		}
+		for i, name := range []string{"scan", "delete_range", "batch_get"} {
+			spans.await(t, recorder.Ended()[i].SpanContext().SpanID().String(), name)
+		}
 
-	batch := &kvpb.BatchWriteRequest{Atomic: true}
-	for _, key := range livetest.KeysOfStores(h, 2) {
-		batch.Writes = append(batch.Writes, &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(key)}}})
-	}
-	if _, err := h.KV.BatchWrite(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), batch); err != nil {
-		t.Fatal(err)
-	}
-	if _, steps := spans.await(t, parentID, "batch_write"); !strings.Contains(fmt.Sprint(steps), "txn_prepare") {
-		t.Errorf("the transaction shows no prepare: %v", steps)
-	}
+		batch := &kvpb.BatchWriteRequest{Atomic: true}
+		for _, key := range livetest.KeysOfStores(h, 2) {
+			batch.Writes = append(batch.Writes, &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte(key)}}})
+		}
+		if _, err := h.KV.BatchWrite(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), batch); err != nil {
+			t.Fatal(err)
+		}
+		if _, steps := spans.await(t, parentID, "batch_write"); !strings.Contains(fmt.Sprint(steps), "txn_prepare") {
+			t.Errorf("the transaction shows no prepare: %v", steps)
+		}
+	})
 }
 
 func TestTracesOfFailuresHaveTheReasonOnly(t *testing.T) {
-	h, spans := openTraced(t, 1)
-	kv, recorder := openTracedClient(t, h)
-	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
-		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the key secret is wrong")), true
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, spans := openTraced(t, 1)
+		kv, recorder := openTracedClient(t, h)
+		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+			return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the key secret is wrong")), true
+		})
+		if _, err := kv.Put(t.Context(), []byte("secret"), nil); err == nil {
+			t.Fatal("the put succeeded")
+		}
+		put := recorder.Ended()[0]
+		if !slices.Contains(put.Attributes(), attribute.String("error.type", "INVALID_ARGUMENT")) || put.Status().Description != "INVALID_ARGUMENT" {
+			t.Errorf("the client's span has %v, %v", put.Attributes(), put.Status())
+		}
+		if call, _ := spans.await(t, put.SpanContext().SpanID().String(), "put"); describe(call, "error.type") != "put INVALID_ARGUMENT" {
+			t.Errorf("the router's span is %v", call)
+		}
 	})
-	if _, err := kv.Put(t.Context(), []byte("secret"), nil); err == nil {
-		t.Fatal("the put succeeded")
-	}
-	put := recorder.Ended()[0]
-	if !slices.Contains(put.Attributes(), attribute.String("error.type", "INVALID_ARGUMENT")) || put.Status().Description != "INVALID_ARGUMENT" {
-		t.Errorf("the client's span has %v, %v", put.Attributes(), put.Status())
-	}
-	if call, _ := spans.await(t, put.SpanContext().SpanID().String(), "put"); describe(call, "error.type") != "put INVALID_ARGUMENT" {
-		t.Errorf("the router's span is %v", call)
-	}
 }
 
 func TestTraceContinuesOverHTTP(t *testing.T) {
-	h, spans := openTraced(t, 1)
-	request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+h.Router.HTTPAddr()+"/v1/kv/secret", strings.NewReader("secret"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	request.Header.Set("Traceparent", sampledParent)
-	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Do(request)
-	if err != nil {
-		t.Fatal(err)
-	}
-	response.Body.Close()
-	spans.await(t, parentID, "PUT /v1/kv/{key...}")
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, spans := openTraced(t, 1)
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+h.Router.HTTPAddr()+"/v1/kv/secret", strings.NewReader("secret"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		request.Header.Set("Traceparent", sampledParent)
+		response, err := nettest.HTTPClient().Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		spans.await(t, parentID, "PUT /v1/kv/{key...}")
+	})
 }
 
 func TestTracesAreDroppedAndRequestsGoOnWithoutACollector(t *testing.T) {
-	h, spans := openTraced(t, 1)
-	kv, _ := openTracedClient(t, h)
-	spans.silent.Store(true)
-	waittest.Until(t, "an export hangs", func() bool {
-		if _, err := h.KV.Get(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), &kvpb.GetRequest{Key: []byte("k")}); err != nil {
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		h, spans := openTraced(t, 1)
+		kv, _ := openTracedClient(t, h)
+		spans.silent.Store(true)
+		waittest.Until(t, "an export hangs", func() bool {
+			if _, err := h.KV.Get(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), &kvpb.GetRequest{Key: []byte("k")}); err != nil {
+				t.Fatal(err)
+			}
+			return len(spans.childrenOf(parentID)) > 0
+		})
+		if _, err := kv.Put(t.Context(), []byte("k"), nil); err != nil {
 			t.Fatal(err)
 		}
-		return len(spans.childrenOf(parentID)) > 0
-	})
-	if _, err := kv.Put(t.Context(), []byte("k"), nil); err != nil {
-		t.Fatal(err)
-	}
-	spans.server.Stop()
-	waittest.Until(t, "the drops are counted", func() bool {
-		return h.Metric(t, `miruvor_router_spans_dropped_total{cause="export_failed"}`) > 0
+		spans.server.Stop()
+		waittest.Until(t, "the drops are counted", func() bool {
+			return h.Metric(t, `miruvor_router_spans_dropped_total{cause="export_failed"}`) > 0
+		})
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/metadata"
@@ -79,54 +80,59 @@ func (b *bank) abandon(t *testing.T, before request.Kind) {
 }
 
 func TestATransactionOverShardsCountsAsOneRequest(t *testing.T) {
-	b := openBank(t, router.Config{})
-	got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to))
-	if err != nil || !got.Applied || got.Answers[1].GetWrite().GetIncrement().GetVersion() == 0 {
-		t.Fatalf("%v, %v", got, err)
-	}
-	awaitNoOpenTxn(t, b.Fixture)
-	for name, want := range map[string]float64{
-		`miruvor_router_requests_total{call="txn",outcome="ok"}`: 1,
-		`miruvor_router_transactions_total{outcome="committed"}`: 1,
-		`miruvor_router_transaction_attempts_total`:              1,
-		`miruvor_router_inflight_requests`:                       0,
-		`miruvor_router_inflight_bytes`:                          0,
-	} {
-		if got := b.Metric(t, name); got != want {
-			t.Errorf("%s is %v", name, got)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{})
+		got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to))
+		if err != nil || !got.Applied || got.Answers[1].GetWrite().GetIncrement().GetVersion() == 0 {
+			t.Fatalf("%v, %v", got, err)
 		}
-	}
+		awaitNoOpenTxn(t, b.Fixture)
+		synctest.Wait()
+		for name, want := range map[string]float64{
+			`miruvor_router_requests_total{call="txn",outcome="ok"}`: 1,
+			`miruvor_router_transactions_total{outcome="committed"}`: 1,
+			`miruvor_router_transaction_attempts_total`:              1,
+			`miruvor_router_inflight_requests`:                       0,
+			`miruvor_router_inflight_bytes`:                          0,
+		} {
+			if got := b.Metric(t, name); got != want {
+				t.Errorf("%s is %v", name, got)
+			}
+		}
+	})
 }
 
 // X24.
 func TestStepsAreSentAlthoughManyOtherTransactionsAreNeverAnswered(t *testing.T) {
-	b := openBank(t, router.Config{StopTimeout: time.Millisecond})
-	const stuck = 40
-	var reached atomic.Int32
-	b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		ops := r.GetTxnPrepare().GetPart().GetTxn().GetThenOps()
-		if len(ops) == 0 || string(ops[0].GetWrite().GetIncrement().Key) == b.to {
-			return nil, false
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{StopTimeout: time.Millisecond})
+		const stuck = 40
+		var reached atomic.Int32
+		b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			ops := r.GetTxnPrepare().GetPart().GetTxn().GetThenOps()
+			if len(ops) == 0 || string(ops[0].GetWrite().GetIncrement().Key) == b.to {
+				return nil, false
+			}
+			reached.Add(1)
+			return nil, true
+		})
+		ctx, cancel := context.WithCancel(t.Context())
+		var callers sync.WaitGroup
+		defer callers.Wait()
+		defer cancel()
+		for i := range stuck {
+			callers.Go(func() { b.KV.Txn(ctx, transferOf(fmt.Sprintf("{%s}%d", b.from, i), fmt.Sprintf("{%s}%d", b.to, i))) })
 		}
-		reached.Add(1)
-		return nil, true
+		waittest.Until(t, "all prepares have arrived", func() bool { return reached.Load() >= stuck })
+		if got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil || !got.Applied {
+			t.Errorf("%v, %v", got, err)
+		}
 	})
-	ctx, cancel := context.WithCancel(t.Context())
-	var callers sync.WaitGroup
-	defer callers.Wait()
-	defer cancel()
-	for i := range stuck {
-		callers.Go(func() { b.KV.Txn(ctx, transferOf(fmt.Sprintf("{%s}%d", b.from, i), fmt.Sprintf("{%s}%d", b.to, i))) })
-	}
-	waittest.Until(t, "all prepares have arrived", func() bool { return reached.Load() >= stuck })
-	if got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil || !got.Applied {
-		t.Errorf("%v, %v", got, err)
-	}
 }
 
-// X24. A step may leave early with a message that is just being written, so this tries several times.
+// X24.
 func TestTheSixteenthTransactionWaitsForTheOthers(t *testing.T) {
-	waits := func(t *testing.T) bool {
+	livetest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{StopTimeout: time.Millisecond})
 		arrived := make(chan time.Time, 1)
 		b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -145,40 +151,39 @@ func TestTheSixteenthTransactionWaitsForTheOthers(t *testing.T) {
 		defer cancel()
 		var took time.Duration
 		for range 16 {
+			synctest.Wait() // a step would leave early with a message that is just being written
 			began := time.Now()
 			callers.Go(func() { b.KV.Txn(ctx, transferOf(b.from, b.to)) })
 			took = (<-arrived).Sub(began)
 		}
-		return took >= 5*time.Millisecond
-	}
-	for range 5 {
-		if waits(t) {
-			return
+		if took < 5*time.Millisecond {
+			t.Errorf("its step has left after %v", took)
 		}
-	}
-	t.Error("its step has left at once")
+	})
 }
 
 func TestBatchGetReadsAtOneMoment(t *testing.T) {
-	b := openBank(t, router.Config{})
-	var once sync.Once
-	b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetFetch() == nil || string(r.GetFetch().Keys[0]) != b.from {
-			return nil, false
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{})
+		var once sync.Once
+		b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+			if r.GetFetch() == nil || string(r.GetFetch().Keys[0]) != b.from {
+				return nil, false
+			}
+			response := apply()
+			once.Do(func() { b.Put(t, b.to, "changed") }) // at another store
+			return response, true
+		})
+		keys := [][]byte{[]byte(b.from), []byte(b.to)}
+		got, err := b.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true})
+		if err != nil || !got.OneMoment || string(got.Answers[1].GetValue().GetValue()) != "changed" {
+			t.Errorf("%v, %v", got, err)
 		}
-		response := apply()
-		once.Do(func() { b.Put(t, b.to, "changed") }) // at another store
-		return response, true
+		_, err = b.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true, Stale: &kvpb.Stale{}})
+		if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+			t.Error(err)
+		}
 	})
-	keys := [][]byte{[]byte(b.from), []byte(b.to)}
-	got, err := b.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true})
-	if err != nil || !got.OneMoment || string(got.Answers[1].GetValue().GetValue()) != "changed" {
-		t.Errorf("%v, %v", got, err)
-	}
-	_, err = b.KV.BatchGet(t.Context(), &kvpb.BatchGetRequest{Keys: keys, OneMoment: true, Stale: &kvpb.Stale{}})
-	if livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
-		t.Error(err)
-	}
 }
 
 func TestARequestAtALockCompletesTheTransactionOfADeadRouter(t *testing.T) {
@@ -186,38 +191,41 @@ func TestARequestAtALockCompletesTheTransactionOfADeadRouter(t *testing.T) {
 		request.TxnDecide: {"", "aborted"}, request.TxnFinish: {"1", "committed"},
 	} {
 		t.Run(want.outcome, func(t *testing.T) {
-			t.Parallel()
-			b := openBank(t, router.Config{})
-			b.abandon(t, before)
-			if got := b.Get(t, b.to); got != want.value {
-				t.Errorf("read %q", got)
-			}
-			waittest.Until(t, "it is counted", func() bool {
-				return b.Metric(t, `miruvor_router_transactions_resolved_total{cause="lock",outcome="`+want.outcome+`"}`) == 1
+			livetest.InVirtualTime(t, func(t *testing.T) {
+				b := openBank(t, router.Config{})
+				b.abandon(t, before)
+				if got := b.Get(t, b.to); got != want.value {
+					t.Errorf("read %q", got)
+				}
+				waittest.Until(t, "it is counted", func() bool {
+					return b.Metric(t, `miruvor_router_transactions_resolved_total{cause="lock",outcome="`+want.outcome+`"}`) == 1
+				})
 			})
 		})
 	}
 }
 
 func TestListedTransactionsAreCompletedWithoutARequest(t *testing.T) {
-	for before, want := range map[request.Kind]int{request.TxnDecide: 0, request.TxnFinish: 1} {
-		b := openBank(t, router.Config{})
-		b.abandon(t, before)
-		waittest.Until(t, "no part is left", func() bool {
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		for before, want := range map[request.Kind]int{request.TxnDecide: 0, request.TxnFinish: 1} {
+			b := openBank(t, router.Config{})
+			b.abandon(t, before)
+			waittest.Until(t, "no part is left", func() bool {
+				b.ListAbandoned()
+				parts, _ := b.OpenTxns()
+				return parts == 0
+			})
 			b.ListAbandoned()
-			parts, _ := b.OpenTxns()
-			return parts == 0
-		})
-		b.ListAbandoned()
-		awaitNoOpenTxn(t, b.Fixture)
-		if from, to := b.Applied(b.from), b.Applied(b.to); from != want || to != want {
-			t.Errorf("the writes were applied %d and %d times, want %d", from, to, want)
+			awaitNoOpenTxn(t, b.Fixture)
+			if from, to := b.Applied(b.from), b.Applied(b.to); from != want || to != want {
+				t.Errorf("the writes were applied %d and %d times, want %d", from, to, want)
+			}
 		}
-	}
+	})
 }
 
 func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) {
-	waittest.InVirtualTime(t, func(t *testing.T) {
+	livetest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		b.abandon(t, request.TxnFinish)
 		b.Lead(b.ShardOf(b.from), 0)
@@ -238,105 +246,114 @@ func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) 
 }
 
 func TestAStoppingRouterLeavesNoOpenTransaction(t *testing.T) {
-	b := openBank(t, router.Config{})
-	if _, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil {
-		t.Fatal(err)
-	}
-	b.client.Close()
-	b.Stop()
-	if parts, commits := b.OpenTxns(); parts+commits > 0 {
-		t.Errorf("%d parts and %d commits", parts, commits)
-	}
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{})
+		if _, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil {
+			t.Fatal(err)
+		}
+		b.client.Close()
+		b.Stop()
+		if parts, commits := b.OpenTxns(); parts+commits > 0 {
+			t.Errorf("%d parts and %d commits", parts, commits)
+		}
+	})
 }
 
 func TestBelowLevel6ATransactionNeedsOneTag(t *testing.T) {
-	b := openBank(t, router.Config{})
-	b.WithoutTransactions()
-	for _, to := range []string{b.to, "{" + b.from + "}"} {
-		_, err := b.KV.Txn(t.Context(), transferOf(b.from, to))
-		if apart := to == b.to; apart != (kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_CROSS_SHARD) || apart == (b.Applied(to) == 1) {
-			t.Errorf("to %s: %v", to, err)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{})
+		b.WithoutTransactions()
+		for _, to := range []string{b.to, "{" + b.from + "}"} {
+			_, err := b.KV.Txn(t.Context(), transferOf(b.from, to))
+			if apart := to == b.to; apart != (kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_CROSS_SHARD) || apart == (b.Applied(to) == 1) {
+				t.Errorf("to %s: %v", to, err)
+			}
 		}
-	}
+	})
 }
 
 func TestRightsAreCheckedForAllKeysBeforeTheFirstStep(t *testing.T) {
-	token, secret := access.NewToken("ci")
-	ann := &pdpb.User{Name: "ann", Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("key"), Read: true, Write: true}}}
-	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 3)}
-	h.Serve(t, router.Config{Placement: livetest.FixedPolicy{
-		Placement: routertest.Placement{Cluster: h.Cluster}, Policy: &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{ann}},
-	}})
-	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
-	ctx, keys := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token), livetest.KeysOfStores(h, 2)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		token, secret := access.NewToken("ci")
+		ann := &pdpb.User{Name: "ann", Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("key"), Read: true, Write: true}}}
+		h := &livetest.Fixture{Cluster: routertest.New(t, 3, 3)}
+		h.Serve(t, router.Config{Placement: livetest.FixedPolicy{
+			Placement: routertest.Placement{Cluster: h.Cluster}, Policy: &pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{ann}},
+		}})
+		waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
+		ctx, keys := metadata.AppendToOutgoingContext(t.Context(), "authorization", "Bearer "+token), livetest.KeysOfStores(h, 2)
 
-	txn := transferOf(keys[0], keys[1])
-	txn.ElseOps = []*kvpb.TxnOp{incrementOf("other", 1)}
-	if _, err := h.KV.Txn(ctx, txn); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || h.Messages() > 0 {
-		t.Errorf("%v after %d messages", err, h.Messages())
-	}
-	if _, err := h.KV.Txn(ctx, transferOf(keys[0], keys[1])); err != nil {
-		t.Errorf("the steps need rights of their own: %v", err)
-	}
+		txn := transferOf(keys[0], keys[1])
+		txn.ElseOps = []*kvpb.TxnOp{incrementOf("other", 1)}
+		if _, err := h.KV.Txn(ctx, txn); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED || h.Messages() > 0 {
+			t.Errorf("%v after %d messages", err, h.Messages())
+		}
+		if _, err := h.KV.Txn(ctx, transferOf(keys[0], keys[1])); err != nil {
+			t.Errorf("the steps need rights of their own: %v", err)
+		}
+	})
 }
 
 // Stores restart, leaders move, shards split, and responses are lost. Each transfer also counts
 // itself in a key of its own, so the test can tell how often it was applied.
 func TestTransfersAreAtomicUnderRandomFaults(t *testing.T) {
-	b := openBank(t, router.Config{})
-	var lost atomic.Int64
-	b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		if !request.NeedsSync(r) || rand.N(20) > 0 {
-			return nil, false
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{})
+		var lost atomic.Int64
+		b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+			time.Sleep(100 * time.Microsecond) // virtual time advances only while the callers wait
+			if !request.NeedsSync(r) || rand.N(20) > 0 {
+				return nil, false
+			}
+			apply()
+			lost.Add(1)
+			return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "deposed")), true
+		})
+		running, stop := context.WithCancel(t.Context())
+		var accounts [][]byte
+		for i := range 12 {
+			accounts = append(accounts, fmt.Appendf(nil, "account/%d", i))
 		}
-		apply()
-		lost.Add(1)
-		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "deposed")), true
-	})
-	running, stop := context.WithCancel(t.Context())
-	var accounts [][]byte
-	for i := range 12 {
-		accounts = append(accounts, fmt.Appendf(nil, "account/%d", i))
-	}
-	var callers sync.WaitGroup
-	var outcomes sync.Map // by receipt, the error
-	var acknowledged, read atomic.Int64
-	for caller := range 4 {
+		var callers sync.WaitGroup
+		var outcomes sync.Map // by receipt, the error
+		var acknowledged, read atomic.Int64
+		for caller := range 4 {
+			callers.Go(func() {
+				for i := 0; running.Err() == nil; i++ {
+					receipt := fmt.Sprint("receipt/", caller, "/", i)
+					_, err := b.client.Txn(t.Context(), client.Txn{Then: []client.Op{
+						client.IncrementOp(accounts[rand.N(12)], -1), client.IncrementOp(accounts[rand.N(12)], 1), client.IncrementOp([]byte(receipt), 1),
+					}})
+					if outcomes.Store(receipt, err); err == nil {
+						acknowledged.Add(1)
+					}
+				}
+			})
+		}
 		callers.Go(func() {
-			for i := 0; running.Err() == nil; i++ {
-				receipt := fmt.Sprint("receipt/", caller, "/", i)
-				_, err := b.client.Txn(t.Context(), client.Txn{Then: []client.Op{
-					client.IncrementOp(accounts[rand.N(12)], -1), client.IncrementOp(accounts[rand.N(12)], 1), client.IncrementOp([]byte(receipt), 1),
-				}})
-				if outcomes.Store(receipt, err); err == nil {
-					acknowledged.Add(1)
+			for running.Err() == nil {
+				if checkSum(t, b.client.BatchGet(t.Context(), accounts, client.OneMoment())) {
+					read.Add(1)
 				}
 			}
 		})
-	}
-	callers.Go(func() {
-		for running.Err() == nil {
-			if checkSum(t, b.client.BatchGet(t.Context(), accounts, client.OneMoment())) {
-				read.Add(1)
-			}
+		for round := range int64(8) {
+			waittest.Until(t, "there is progress", func() bool { return acknowledged.Load() > 20*round && read.Load() > round && lost.Load() > round })
+			disturb(b.Fixture, round%2 == 0)
 		}
-	})
-	for round := range int64(8) {
-		waittest.Until(t, "there is progress", func() bool { return acknowledged.Load() > 20*round && read.Load() > round && lost.Load() > round })
-		disturb(b.Fixture, round%2 == 0)
-	}
-	stop()
-	callers.Wait()
+		stop()
+		callers.Wait()
 
-	if !checkSum(t, b.client.BatchGet(t.Context(), accounts, client.OneMoment())) {
-		t.Error("the last read failed")
-	}
-	outcomes.Range(func(receipt, outcome any) bool {
-		err, _ := outcome.(error)
-		if n := b.Get(t, receipt.(string)); (err == nil && n != "1") || (errors.Is(err, client.ErrRefused) && n != "") || (n != "" && n != "1") {
-			t.Errorf("safety violation: %s ended with %v and was applied %q times", receipt, err, n)
+		if !checkSum(t, b.client.BatchGet(t.Context(), accounts, client.OneMoment())) {
+			t.Error("the last read failed")
 		}
-		return true
+		outcomes.Range(func(receipt, outcome any) bool {
+			err, _ := outcome.(error)
+			if n := b.Get(t, receipt.(string)); (err == nil && n != "1") || (errors.Is(err, client.ErrRefused) && n != "") || (n != "" && n != "1") {
+				t.Errorf("safety violation: %s ended with %v and was applied %q times", receipt, err, n)
+			}
+			return true
+		})
 	})
 }
 

@@ -35,60 +35,61 @@ func watchWithoutMemory(ctx context.Context, h *livetest.Fixture, r *kvpb.WatchR
 }
 
 func TestSmallChangesFlowWhileOtherClientsDoNotRead(t *testing.T) {
-	const keys = 500
-	h := livetest.Open(t, 1, router.Config{})
-	token := h.Watch(t, &kvpb.WatchRequest{}).Token
-	h.PutMany(t, "k", keys, strings.Repeat("v", 100))
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	got := 0
-	err := watchWithoutMemory(ctx, h, &kvpb.WatchRequest{ResumeToken: token}, func(m *kvpb.WatchResponse) bool {
-		got += len(m.Changes)
-		return got < keys
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		const keys = 500
+		h := livetest.Open(t, 1, router.Config{})
+		token := h.Watch(t, &kvpb.WatchRequest{}).Token
+		h.PutMany(t, "k", keys, strings.Repeat("v", 100))
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		got := 0
+		err := watchWithoutMemory(ctx, h, &kvpb.WatchRequest{ResumeToken: token}, func(m *kvpb.WatchResponse) bool {
+			got += len(m.Changes)
+			return got < keys
+		})
+		if !errors.Is(err, errEnough) {
+			t.Errorf("after %d changes: %v", got, err)
+		}
 	})
-	if !errors.Is(err, errEnough) {
-		t.Errorf("after %d changes: %v", got, err)
-	}
 }
 
 func TestWatchesOfALargeKeyDoNotHoldItsStateWhileTheyWaitForMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("under the race detector the values can occupy the store's stream for so long that the watches end")
-	}
-	const watches, size = 32, 1 << 20
-	h := livetest.Open(t, 1, router.Config{})
-	large := strings.Repeat("v", size)
-	h.Put(t, "k", large)
-	request := &kvpb.WatchRequest{Key: []byte("k"), WithState: true}
-	h.Watch(t, request).Want("k=" + large)
+	livetest.InVirtualTime(t, func(t *testing.T) {
+		const watches, size = 32, 1 << 20
+		h := livetest.Open(t, 1, router.Config{})
+		large := strings.Repeat("v", size)
+		h.Put(t, "k", large)
+		request := &kvpb.WatchRequest{Key: []byte("k"), WithState: true}
+		h.Watch(t, request).Want("k=" + large)
 
-	heap := func() int64 {
-		runtime.GC()
-		var m runtime.MemStats
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
-	before := heap()
-	var reads atomic.Int64
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetGet() == nil {
-			return nil, false
+		heap := func() int64 {
+			runtime.GC()
+			var m runtime.MemStats
+			runtime.ReadMemStats(&m)
+			return int64(m.HeapAlloc)
 		}
-		response := apply()
-		if len(response.GetGet().GetValue()) == size {
-			reads.Add(1)
+		before := heap()
+		var reads atomic.Int64
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+			if r.GetGet() == nil {
+				return nil, false
+			}
+			response := apply()
+			if len(response.GetGet().GetValue()) == size {
+				reads.Add(1)
+			}
+			return response, true
+		})
+		for range watches {
+			go func() {
+				_ = watchWithoutMemory(t.Context(), h, request, func(*kvpb.WatchResponse) bool { return false })
+			}()
 		}
-		return response, true
+		waittest.Until(t, "all have read the value", func() bool { return reads.Load() >= watches })
+		h.Put(t, "other", "follows the values on their stream")
+		waittest.Until(t, "they have dropped it", func() bool { return heap()-before < watches*size/4 })
+		if n := h.Metric(t, "miruvor_router_watches"); n != watches+1 {
+			t.Errorf("%v watches are left", n)
+		}
 	})
-	for range watches {
-		go func() {
-			_ = watchWithoutMemory(t.Context(), h, request, func(*kvpb.WatchResponse) bool { return false })
-		}()
-	}
-	waittest.Until(t, "all have read the value", func() bool { return reads.Load() >= watches })
-	h.Put(t, "other", "follows the values on their stream")
-	waittest.Until(t, "they have dropped it", func() bool { return heap()-before < watches*size/4 })
-	if n := h.Metric(t, "miruvor_router_watches"); n != watches+1 {
-		t.Errorf("%v watches are left", n)
-	}
 }

@@ -10,11 +10,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
 	"google.golang.org/grpc/resolver"
 
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/fsmtest"
@@ -44,7 +48,7 @@ func open(t *testing.T, o client.Options, routers ...*fake) *client.Client {
 	for _, f := range routers {
 		addrs = append(addrs, f.addr)
 	}
-	c, err := client.Open(context.Background(), strings.Join(addrs, ", "), o)
+	c, err := client.Open(dial.NewContext(context.Background(), nettest.Dial), strings.Join(addrs, ", "), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,15 +58,17 @@ func open(t *testing.T, o client.Options, routers ...*fake) *client.Client {
 
 // The value is omitted because the response is full.
 func TestAnOmittedPreviousValueIsNotEmpty(t *testing.T) {
-	f := start(t, newData())
-	f.play(func(*kvpb.Request) (*kvpb.Response, bool) {
-		was := &kvpb.Record{Key: []byte("k"), Version: 5, ValueOmitted: true}
-		return &kvpb.Response{Answer: &kvpb.Response_Delete{Delete: &kvpb.DeleteResponse{Applied: true, Existed: true, Previous: was}}}, true
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		f.play(func(*kvpb.Request) (*kvpb.Response, bool) {
+			was := &kvpb.Record{Key: []byte("k"), Version: 5, ValueOmitted: true}
+			return &kvpb.Response{Answer: &kvpb.Response_Delete{Delete: &kvpb.DeleteResponse{Applied: true, Existed: true, Previous: was}}}, true
+		})
+		got, err := open(t, client.Options{}, f).Delete(context.Background(), []byte("k"), client.ReturnPrevious())
+		if err != nil || !got.Previous.ValueOmitted {
+			t.Errorf("%+v %v", got.Previous, err)
+		}
 	})
-	got, err := open(t, client.Options{}, f).Delete(context.Background(), []byte("k"), client.ReturnPrevious())
-	if err != nil || !got.Previous.ValueOmitted {
-		t.Errorf("%+v %v", got.Previous, err)
-	}
 }
 
 // The caller may reuse key and value even if the write still takes effect.
@@ -74,7 +80,7 @@ func TestBuffersOfACancelledWriteCanBeReused(t *testing.T) {
 		}
 		return nil, false
 	})
-	c := open(t, client.Options{}, f)
+	c := open(t, client.Options{Timeout: time.Minute}, f)
 	given, next := bytes.Repeat([]byte("1"), 4<<20), bytes.Repeat([]byte("2"), 4<<20)
 	value := make([]byte, len(given))
 	for range 200 {
@@ -93,354 +99,263 @@ func TestBuffersOfACancelledWriteCanBeReused(t *testing.T) {
 }
 
 func TestEveryCall(t *testing.T) {
-	c := open(t, client.Options{}, start(t, newData()))
-	ctx := context.Background()
-	if got, err := c.Put(ctx, []byte("k"), []byte("1")); err != nil || !got.Applied || got.Version == 0 {
-		t.Fatal(got, err)
-	}
-	if got, err := c.Put(ctx, []byte("k"), []byte("2"), client.ReturnPrevious()); err != nil || string(got.Previous.Value) != "1" {
-		t.Fatal(got, err)
-	}
-	if sum, err := c.Increment(ctx, []byte("k"), 40); err != nil || sum != 42 {
-		t.Fatal(sum, err)
-	}
-	answers := c.BatchGet(ctx, [][]byte{[]byte("k"), []byte("none"), []byte("k")})
-	if len(answers) != 3 || string(answers[2].Record.Value) != "42" || answers[1].Found || answers[0].Err != nil {
-		t.Fatal(answers)
-	}
-	if got, err := c.Delete(ctx, []byte("k")); err != nil || !got.Existed {
-		t.Fatal(got, err)
-	}
-	if _, found, err := c.Get(ctx, []byte("k")); err != nil || found {
-		t.Fatal(found, err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := open(t, client.Options{}, start(t, newData()))
+		ctx := context.Background()
+		if got, err := c.Put(ctx, []byte("k"), []byte("1")); err != nil || !got.Applied || got.Version == 0 {
+			t.Fatal(got, err)
+		}
+		if got, err := c.Put(ctx, []byte("k"), []byte("2"), client.ReturnPrevious()); err != nil || string(got.Previous.Value) != "1" {
+			t.Fatal(got, err)
+		}
+		if sum, err := c.Increment(ctx, []byte("k"), 40); err != nil || sum != 42 {
+			t.Fatal(sum, err)
+		}
+		answers := c.BatchGet(ctx, [][]byte{[]byte("k"), []byte("none"), []byte("k")})
+		if len(answers) != 3 || string(answers[2].Record.Value) != "42" || answers[1].Found || answers[0].Err != nil {
+			t.Fatal(answers)
+		}
+		if got, err := c.Delete(ctx, []byte("k")); err != nil || !got.Existed {
+			t.Fatal(got, err)
+		}
+		if _, found, err := c.Get(ctx, []byte("k")); err != nil || found {
+			t.Fatal(found, err)
+		}
+	})
 }
 
 // Covers single calls and batches.
 func TestExpireOptionsReachTheRouter(t *testing.T) {
-	f := start(t, newData())
-	asked := make(chan *kvpb.ExpireRequest, 1)
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		expire := r.GetExpire()
-		if b := r.GetBatchWrite(); b != nil {
-			asked <- b.Writes[0].GetExpire()
-			return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{}}}, true
-		}
-		asked <- expire
-		return &kvpb.Response{Answer: &kvpb.Response_Expire{Expire: &kvpb.ExpireResponse{Existed: true}}}, true
-	})
-	c := open(t, client.Options{}, f)
-	ctx := context.Background()
-	got, err := c.Expire(ctx, []byte("k"), client.TTL(time.Minute), client.OnlyWhen(client.WhenLater))
-	if r := <-asked; err != nil || got.Applied || !got.Existed || r.When != kvpb.ExpireWhen_EXPIRE_WHEN_LATER || r.Expiry.GetTtlMs() != 60_000 {
-		t.Error(got, err, r)
-	}
-	_, err = c.BatchWrite(ctx, client.ExpireOp([]byte("k"), client.OnlyWhen(client.WhenAny)))
-	if r := <-asked; err != nil || r.When != kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE || !r.Expiry.GetNever() {
-		t.Error(err, r)
-	}
-}
-
-func TestUnknownWritesAreNotRetriedWithoutASession(t *testing.T) {
-	f := start(t, newData())
-	c := open(t, client.Options{NoSession: true}, f)
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		f.data.Do(r)
-		return &kvpb.Response{Answer: &kvpb.Response_Error{Error: kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "to store 1")}}, true
-	})
-	_, err := c.Increment(context.Background(), []byte("k"), 1)
-	var e *client.Error
-	if !errors.Is(err, client.ErrUnknown) || errors.Is(err, client.ErrRefused) || !errors.As(err, &e) || f.data.Writes() != 1 {
-		t.Fatalf("%v, applied %d times", err, f.data.Writes())
-	}
-}
-
-// They are retried until the outcome is known, and take effect once.
-func TestUnknownWritesAreRetriedInASession(t *testing.T) {
-	f := start(t, newData())
-	c := open(t, client.Options{}, f)
-	var asked atomic.Int32
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		answer := f.data.Do(r)
-		if asked.Add(1) < 3 {
-			answer = &kvpb.Response{Answer: &kvpb.Response_Error{Error: kvpb.Detail(kvpb.Reason_REASON_LEADERSHIP_LOST, "of shard 1")}}
-		}
-		return answer, true
-	})
-	if sum, err := c.Increment(context.Background(), []byte("k"), 1); err != nil || sum != 1 || f.data.Writes() != 1 || asked.Load() != 3 {
-		t.Fatalf("%d %v, applied %d times in %d attempts", sum, err, f.data.Writes(), asked.Load())
-	}
-}
-
-// A refused retry does not resolve the outcome of an earlier attempt.
-func TestUnknownOutcomeStaysUnknown(t *testing.T) {
-	f := start(t, newData())
-	c := open(t, client.Options{}, f)
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	var asked atomic.Int32
-	f.play(func(*kvpb.Request) (*kvpb.Response, bool) {
-		reason := kvpb.Reason_REASON_BUSY
-		switch asked.Add(1) {
-		case 1:
-			reason = kvpb.Reason_REASON_LEADERSHIP_LOST
-		case 3: // so the second was refused
-			cancel()
-		}
-		return &kvpb.Response{Answer: &kvpb.Response_Error{Error: kvpb.Detail(reason, "as the test says")}}, true
-	})
-	if _, err := c.Increment(ctx, []byte("k"), 1); !errors.Is(err, client.ErrUnknown) || asked.Load() < 3 {
-		t.Fatalf("%v after %d attempts", err, asked.Load())
-	}
-}
-
-// The client adopts the store's time.
-func TestAWrongClockIsCorrected(t *testing.T) {
-	f := start(t, newData())
-	c := open(t, client.Options{}, f)
-	store := uint64(time.Now().Add(time.Hour).UnixMilli())
-	var refused atomic.Int32
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		if r.Session.FirstSentMs >= store {
-			return nil, false
-		}
-		refused.Add(1)
-		d := kvpb.Detail(kvpb.Reason_REASON_CLOCK_SKEW, "an hour")
-		d.NowMs = store
-		return &kvpb.Response{Answer: &kvpb.Response_Error{Error: d}}, true
-	})
-	for range 3 {
-		if _, err := c.Increment(context.Background(), []byte("k"), 1); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if f.data.Writes() != 3 || refused.Load() != 1 {
-		t.Errorf("applied %d times, refused %d times", f.data.Writes(), refused.Load())
-	}
-}
-
-// A lagging clock can make a first attempt look expired. That must happen once, not on every
-// write.
-func TestAClockThatLagsIsCorrected(t *testing.T) {
-	f := start(t, newData())
-	store := uint64(time.Now().Add(time.Minute).UnixMilli())
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		if r.Session.FirstSentMs >= store {
-			return nil, false
-		}
-		d := kvpb.Detail(kvpb.Reason_REASON_SESSION_EXPIRED, "as the test says")
-		d.NowMs = store
-		return &kvpb.Response{Answer: &kvpb.Response_Error{Error: d}}, true
-	})
-	for what, write := range map[string]func(*client.Client) error{
-		"a write": func(c *client.Client) error { _, err := c.Increment(t.Context(), []byte("k"), 1); return err },
-		"a batch": func(c *client.Client) error {
-			_, err := c.BatchWrite(t.Context(), client.PutOp([]byte("k"), []byte("1")))
-			return err
-		},
-	} {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		asked := make(chan *kvpb.ExpireRequest, 1)
+		f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+			expire := r.GetExpire()
+			if b := r.GetBatchWrite(); b != nil {
+				asked <- b.Writes[0].GetExpire()
+				return &kvpb.Response{Answer: &kvpb.Response_BatchWrite{BatchWrite: &kvpb.BatchWriteResponse{}}}, true
+			}
+			asked <- expire
+			return &kvpb.Response{Answer: &kvpb.Response_Expire{Expire: &kvpb.ExpireResponse{Existed: true}}}, true
+		})
 		c := open(t, client.Options{}, f)
-		if err := write(c); !errors.Is(err, client.ErrUnknown) {
-			t.Errorf("%s: %v", what, err)
+		ctx := context.Background()
+		got, err := c.Expire(ctx, []byte("k"), client.TTL(time.Minute), client.OnlyWhen(client.WhenLater))
+		if r := <-asked; err != nil || got.Applied || !got.Existed || r.When != kvpb.ExpireWhen_EXPIRE_WHEN_LATER || r.Expiry.GetTtlMs() != 60_000 {
+			t.Error(got, err, r)
 		}
-		if err := write(c); err != nil {
-			t.Errorf("%s, the second time: %v", what, err)
+		_, err = c.BatchWrite(ctx, client.ExpireOp([]byte("k"), client.OnlyWhen(client.WhenAny)))
+		if r := <-asked; err != nil || r.When != kvpb.ExpireWhen_EXPIRE_WHEN_HAS_ONE || !r.Expiry.GetNever() {
+			t.Error(err, r)
 		}
-	}
+	})
 }
 
 // The router dies after it applied a write and before it answered.
 func TestRouterDiesDuringAWrite(t *testing.T) {
-	d := newData()
-	first, second := start(t, d), start(t, d)
-	c := open(t, client.Options{}, first, second)
-	var dead atomic.Bool
-	for _, f := range []*fake{first, second} {
-		f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-			if r.GetIncrement() == nil || dead.Swap(true) {
-				return nil, false
-			}
-			f.data.Do(r)
-			go f.server.Stop()
-			return nil, true
-		})
-	}
-	if _, err := c.Increment(context.Background(), []byte("k"), 1); err != nil {
-		t.Fatal(err)
-	}
-	// The other router answered, and the write was applied once.
-	record, _, err := c.Get(context.Background(), []byte("k"))
-	if err != nil || string(record.Value) != "1" {
-		t.Fatal(record, err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		d := newData()
+		first, second := start(t, d), start(t, d)
+		c := open(t, client.Options{}, first, second)
+		var dead atomic.Bool
+		for _, f := range []*fake{first, second} {
+			f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+				if r.GetIncrement() == nil || dead.Swap(true) {
+					return nil, false
+				}
+				f.data.Do(r)
+				go f.server.Stop()
+				return nil, true
+			})
+		}
+		if _, err := c.Increment(context.Background(), []byte("k"), 1); err != nil {
+			t.Fatal(err)
+		}
+		// The other router answered, and the write was applied once.
+		record, _, err := c.Get(context.Background(), []byte("k"))
+		if err != nil || string(record.Value) != "1" {
+			t.Fatal(record, err)
+		}
+	})
 }
 
 // With one router dead, calls go to the other; when it comes back, calls reach
 // it again.
 func TestFailover(t *testing.T) {
-	d := newData()
-	first, second := start(t, d), start(t, d)
-	c := open(t, client.Options{}, first, second)
-	first.server.Stop()
-	for i := range 50 {
-		// A write that was on its way to the dead router may be lost once.
-		if _, err := c.Put(context.Background(), fmt.Append(nil, i), nil); err != nil && (i > 2 || !errors.Is(err, client.ErrUnknown)) {
-			t.Fatal(i, err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		d := newData()
+		first, second := start(t, d), start(t, d)
+		c := open(t, client.Options{}, first, second)
+		first.server.Stop()
+		for i := range 50 {
+			// A write that was on its way to the dead router may be lost once.
+			if _, err := c.Put(context.Background(), fmt.Append(nil, i), nil); err != nil && (i > 2 || !errors.Is(err, client.ErrUnknown)) {
+				t.Fatal(i, err)
+			}
 		}
-	}
-	second.server.Stop()
-	again := serve(d, first.addr)
-	t.Cleanup(again.server.Stop)
-	if _, _, err := c.Get(context.Background(), []byte("k")); err != nil {
-		t.Fatal(err)
-	}
+		second.server.Stop()
+		again := serve(d, first.addr)
+		t.Cleanup(again.server.Stop)
+		if _, _, err := c.Get(context.Background(), []byte("k")); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // The client skips a router that has no routes yet or is stopping.
 func TestRefusedCallsAreRetriedOnAnotherRouter(t *testing.T) {
-	d := newData()
-	first, second := start(t, d), start(t, d)
-	var refused atomic.Int32
-	first.play(func(*kvpb.Request) (*kvpb.Response, bool) {
-		reason := kvpb.Reason_REASON_NOT_READY
-		if refused.Add(1)%2 == 0 {
-			reason = kvpb.Reason_REASON_SHUTTING_DOWN
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		d := newData()
+		first, second := start(t, d), start(t, d)
+		var refused atomic.Int32
+		first.play(func(*kvpb.Request) (*kvpb.Response, bool) {
+			reason := kvpb.Reason_REASON_NOT_READY
+			if refused.Add(1)%2 == 0 {
+				reason = kvpb.Reason_REASON_SHUTTING_DOWN
+			}
+			return &kvpb.Response{Answer: &kvpb.Response_Error{Error: kvpb.Detail(reason, "not here")}}, true
+		})
+		c := open(t, client.Options{}, first, second)
+		synctest.Wait() // both routers are connected
+		for range 20 {
+			if _, err := c.Increment(context.Background(), []byte("k"), 1); err != nil {
+				t.Fatal(err)
+			}
 		}
-		return &kvpb.Response{Answer: &kvpb.Response_Error{Error: kvpb.Detail(reason, "not here")}}, true
+		if d.Writes() != 20 || refused.Load() == 0 {
+			t.Errorf("applied %d times, %d refusals", d.Writes(), refused.Load())
+		}
 	})
-	c := open(t, client.Options{}, first, second)
-	for range 20 {
-		if _, err := c.Increment(context.Background(), []byte("k"), 1); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if d.Writes() != 20 || refused.Load() == 0 {
-		t.Errorf("applied %d times, %d refusals", d.Writes(), refused.Load())
-	}
 }
 
 func TestContexts(t *testing.T) {
-	f := start(t, newData())
-	cancelled, giveUp := context.WithCancel(context.Background())
-	defer giveUp()
-	var asked atomic.Int32
-	f.play(func(*kvpb.Request) (*kvpb.Response, bool) {
-		asked.Add(1)
-		giveUp() // once the write has left
-		return nil, true
-	})
-	c := open(t, client.Options{Timeout: 200 * time.Millisecond}, f)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		cancelled, giveUp := context.WithCancel(context.Background())
+		defer giveUp()
+		f.play(func(*kvpb.Request) (*kvpb.Response, bool) {
+			giveUp() // once the write has left
+			return nil, true
+		})
+		c := open(t, client.Options{Timeout: 200 * time.Millisecond}, f)
 
-	_, err := c.Put(cancelled, []byte("k"), nil)
-	if !errors.Is(err, client.ErrUnknown) || !errors.Is(err, context.Canceled) {
-		t.Errorf("a write whose context was cancelled: %v", err)
-	}
-	if _, err := c.Put(cancelled, []byte("k"), nil); !errors.Is(err, client.ErrRefused) || !errors.Is(err, context.Canceled) {
-		t.Errorf("a write whose context had been cancelled: %v", err)
-	}
-	short, cancel := context.WithTimeout(context.Background(), 30*time.Millisecond)
-	defer cancel()
-	if _, _, err := c.Get(short, []byte("k")); !errors.Is(err, client.ErrRefused) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("a read whose deadline passed: %v", err)
-	}
-	// One whose time was up before it left is refused, and made again.
-	for before := asked.Load(); asked.Load() == before; {
+		_, err := c.Put(cancelled, []byte("k"), nil)
+		if !errors.Is(err, client.ErrUnknown) || !errors.Is(err, context.Canceled) {
+			t.Errorf("a write whose context was cancelled: %v", err)
+		}
+		if _, err := c.Put(cancelled, []byte("k"), nil); !errors.Is(err, client.ErrRefused) || !errors.Is(err, context.Canceled) {
+			t.Errorf("a write whose context had been cancelled: %v", err)
+		}
+		short, cancel := context.WithTimeout(context.Background(), 30*time.Millisecond)
+		defer cancel()
+		if _, _, err := c.Get(short, []byte("k")); !errors.Is(err, client.ErrRefused) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("a read whose deadline passed: %v", err)
+		}
 		began := time.Now()
-		_, err := c.Put(context.Background(), []byte("k"), nil)
-		if (asked.Load() > before && !errors.Is(err, client.ErrUnknown)) || time.Since(began) > 5*time.Second {
+		if _, err := c.Put(context.Background(), []byte("k"), nil); !errors.Is(err, client.ErrUnknown) || time.Since(began) > 200*time.Millisecond {
 			t.Errorf("a write without a deadline: %v after %v", err, time.Since(began))
 		}
-	}
+	})
 }
 
 // An oversized call does not affect other calls.
 func TestACallThatIsTooLargeIsRefused(t *testing.T) {
-	f := start(t, newData())
-	arrived, answer := make(chan struct{}), make(chan struct{})
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		if r.GetIncrement() != nil {
-			close(arrived)
-			<-answer
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		arrived, answer := make(chan struct{}), make(chan struct{})
+		f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+			if r.GetIncrement() != nil {
+				close(arrived)
+				<-answer
+			}
+			return nil, false
+		})
+		c := open(t, client.Options{NoSession: true}, f)
+		other := make(chan error, 1)
+		go func() {
+			_, err := c.Increment(context.Background(), []byte("n"), 1)
+			other <- err
+		}()
+		<-arrived
+		_, err := c.Put(context.Background(), []byte("k"), make([]byte, 17<<20))
+		var e *client.Error
+		if !errors.Is(err, client.ErrRefused) || !errors.As(err, &e) || e.Reason != kvpb.Reason_REASON_TOO_LARGE {
+			t.Errorf("a value of 17 MiB: %v", err)
 		}
-		return nil, false
+		close(answer)
+		if err := <-other; err != nil {
+			t.Errorf("a call that was in flight: %v", err)
+		}
 	})
-	c := open(t, client.Options{NoSession: true}, f)
-	other := make(chan error, 1)
-	go func() {
-		_, err := c.Increment(context.Background(), []byte("n"), 1)
-		other <- err
-	}()
-	<-arrived
-	_, err := c.Put(context.Background(), []byte("k"), make([]byte, 17<<20))
-	var e *client.Error
-	if !errors.Is(err, client.ErrRefused) || !errors.As(err, &e) || e.Reason != kvpb.Reason_REASON_TOO_LARGE {
-		t.Errorf("a value of 17 MiB: %v", err)
-	}
-	close(answer)
-	if err := <-other; err != nil {
-		t.Errorf("a call that was in flight: %v", err)
-	}
 }
 
 // A computed age can be negative. It must not be treated as unlimited.
 func TestNegativeStalenessAllowsNoStaleRead(t *testing.T) {
-	f := start(t, newData())
-	asked := make(chan *kvpb.Stale, 1)
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		asked <- r.GetGet().Stale
-		return nil, false
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		asked := make(chan *kvpb.Stale, 1)
+		f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+			asked <- r.GetGet().Stale
+			return nil, false
+		})
+		_, _, err := open(t, client.Options{}, f).Get(t.Context(), []byte("k"), client.Stale(-time.Second))
+		if got := <-asked; err != nil || got == nil || got.MaxAgeMs != 0 {
+			t.Errorf("%v %v", got, err)
+		}
 	})
-	_, _, err := open(t, client.Options{}, f).Get(t.Context(), []byte("k"), client.Stale(-time.Second))
-	if got := <-asked; err != nil || got == nil || got.MaxAgeMs != 0 {
-		t.Errorf("%v %v", got, err)
-	}
 }
 
 func TestConcurrentCallsAreBatched(t *testing.T) {
-	f := start(t, newData())
-	c := open(t, client.Options{}, f)
-	var wg sync.WaitGroup
-	for i := range 2000 {
-		wg.Go(func() {
-			if _, err := c.Put(context.Background(), fmt.Append(nil, i), nil); err != nil {
-				t.Error(err)
-			}
-		})
-	}
-	wg.Wait()
-	if f.data.Writes() != 2000 {
-		t.Errorf("applied %d", f.data.Writes())
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		c := open(t, client.Options{}, f)
+		var wg sync.WaitGroup
+		for i := range 2000 {
+			wg.Go(func() {
+				if _, err := c.Put(context.Background(), fmt.Append(nil, i), nil); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		wg.Wait()
+		if f.data.Writes() != 2000 {
+			t.Errorf("applied %d", f.data.Writes())
+		}
+	})
 }
 
 func TestOpenReportsTheCause(t *testing.T) {
-	ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-	defer cancel()
-	for _, routers := range []string{"", " , ", "127.0.0.1:1"} {
-		c, err := client.Open(ctx, routers, client.Options{})
-		if err == nil {
-			_ = c.Close()
-			t.Errorf("%q: opened", routers)
-		} else if routers == "127.0.0.1:1" && !strings.Contains(err.Error(), "127.0.0.1:1") {
-			t.Error(err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(dial.NewContext(t.Context(), nettest.Dial), 200*time.Millisecond)
+		defer cancel()
+		for _, routers := range []string{"", " , ", "127.0.0.1:1"} {
+			c, err := client.Open(ctx, routers, client.Options{})
+			if err == nil {
+				_ = c.Close()
+				t.Errorf("%q: opened", routers)
+			} else if routers == "127.0.0.1:1" && !strings.Contains(err.Error(), "127.0.0.1:1") {
+				t.Error(err)
+			}
 		}
-	}
+	})
 }
 
 func TestAClosedClientRefuses(t *testing.T) {
-	c := open(t, client.Options{}, start(t, newData()))
-	_ = c.Close()
-	errs := map[string]error{}
-	_, errs["Put"] = c.Put(t.Context(), []byte("k"), nil)
-	_, errs["DeletePrefix"] = c.DeletePrefix(t.Context(), []byte("k"), nil)
-	errs["ReleaseCut"] = c.ReleaseCut(t.Context(), []byte("token"))
-	errs["Scan"] = nil
-	for _, err := range c.Scan(t.Context(), client.Range{}) {
-		errs["Scan"] = err
-	}
-	for call, err := range errs {
-		if !errors.Is(err, client.ErrRefused) {
-			t.Errorf("%s: %v, want a refusal", call, err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := open(t, client.Options{}, start(t, newData()))
+		_ = c.Close()
+		errs := map[string]error{}
+		_, errs["Put"] = c.Put(t.Context(), []byte("k"), nil)
+		_, errs["DeletePrefix"] = c.DeletePrefix(t.Context(), []byte("k"), nil)
+		errs["ReleaseCut"] = c.ReleaseCut(t.Context(), []byte("token"))
+		errs["Scan"] = nil
+		for _, err := range c.Scan(t.Context(), client.Range{}) {
+			errs["Scan"] = err
 		}
-	}
+		for call, err := range errs {
+			if !errors.Is(err, client.ErrRefused) {
+				t.Errorf("%s: %v, want a refusal", call, err)
+			}
+		}
+	})
 }

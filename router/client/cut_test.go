@@ -4,22 +4,25 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/client"
 )
 
 // The fake router knows no cuts, as those of releases 0.1 and 0.2.
 func TestAnOldRouterRefusesACutAndReturnsNoPresentKeysForIt(t *testing.T) {
-	d := newData()
-	d.Put("k", "present")
-	c := open(t, client.Options{}, start(t, d), start(t, d))
-	_, err := c.CreateCut(t.Context())
-	failures := []error{err}
-	for _, err := range c.Scan(t.Context(), client.Range{Cut: []byte("token")}) {
-		failures = append(failures, err)
-	}
-	for _, err := range failures {
-		if len(failures) != 2 || err == nil || !strings.Contains(err.Error(), "refused UNIMPLEMENTED: the router is too old") {
-			t.Errorf("got %v", failures)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		d := newData()
+		d.Put("k", "present")
+		c := open(t, client.Options{}, start(t, d), start(t, d))
+		_, err := c.CreateCut(t.Context())
+		failures := []error{err}
+		for _, err := range c.Scan(t.Context(), client.Range{Cut: []byte("token")}) {
+			failures = append(failures, err)
 		}
-	}
+		for _, err := range failures {
+			if len(failures) != 2 || err == nil || !strings.Contains(err.Error(), "refused UNIMPLEMENTED: the router is too old") {
+				t.Errorf("got %v", failures)
+			}
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/resolver/manual"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/client"
 )
 
@@ -29,19 +30,21 @@ func (r portsResolver) Build(target resolver.Target, conn resolver.ClientConn, o
 }
 
 func TestClientsSpreadOverTheAddressesOfAHostName(t *testing.T) {
-	routers := []*fake{start(t, newData()), start(t, newData())}
-	name := "ports"
-	for _, f := range routers {
-		name += "-" + strings.TrimPrefix(f.addr, "127.0.0.1:")
-	}
-	for range 40 {
-		if _, err := open(t, client.Options{}, &fake{addr: name + ":1"}).Increment(t.Context(), hot, 1); err != nil {
-			t.Fatal(err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		routers := []*fake{start(t, newData()), start(t, newData())}
+		name := "ports"
+		for _, f := range routers {
+			name += "-" + strings.TrimPrefix(f.addr, "127.0.0.1:")
 		}
-	}
-	for _, f := range routers {
-		if _, found, err := open(t, client.Options{}, f).Get(t.Context(), hot); !found {
-			t.Errorf("no client has used %s: %v", f.addr, err)
+		for range 40 {
+			if _, err := open(t, client.Options{}, &fake{addr: name + ":1"}).Increment(t.Context(), hot, 1); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
+		for _, f := range routers {
+			if _, found, err := open(t, client.Options{}, f).Get(t.Context(), hot); !found {
+				t.Errorf("no client has used %s: %v", f.addr, err)
+			}
+		}
+	})
 }

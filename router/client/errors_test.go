@@ -18,6 +18,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -32,15 +33,17 @@ func TestTemporaryErrorsAreThoseThatRedisClientsRetry(t *testing.T) {
 }
 
 func TestCancellationAndCloseAreNotTemporary(t *testing.T) {
-	c := open(t, client.Options{}, start(t, newData()))
-	c.Close()
-	cancelled, cancel := context.WithCancel(t.Context())
-	cancel()
-	for _, ctx := range []context.Context{cancelled, t.Context()} {
-		if _, _, err := c.Get(ctx, []byte("k")); !errors.Is(err, client.ErrRefused) || errors.Is(err, client.ErrTemporary) {
-			t.Error(err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := open(t, client.Options{}, start(t, newData()))
+		c.Close()
+		cancelled, cancel := context.WithCancel(t.Context())
+		cancel()
+		for _, ctx := range []context.Context{cancelled, t.Context()} {
+			if _, _, err := c.Get(ctx, []byte("k")); !errors.Is(err, client.ErrRefused) || errors.Is(err, client.ErrTemporary) {
+				t.Error(err)
+			}
 		}
-	}
+	})
 }
 
 // An Open that waits for its timeout does not end within the test.

@@ -16,7 +16,7 @@ func Example() {
 	router := serve(newData(), "") // in your program: "localhost:7400"
 	defer router.server.Stop()
 
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	kv, err := client.Open(ctx, router.addr, client.Options{})
 	if err != nil {

@@ -15,37 +15,38 @@ import (
 
 // The router never answers large writes. Those that were not sent are known to have had no effect.
 func TestLargeWritesWaitInTheClient(t *testing.T) {
-	const callers, room = 60, 16
-	f, value := start(t, newData()), make([]byte, 1000<<10)
-	var arrived, unknown atomic.Int64
-	f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
-		large := r.SizeVT() > len(value)
-		if large {
-			arrived.Add(1)
-		}
-		return nil, large
-	})
-	c, began := open(t, client.Options{Timeout: time.Minute}, f), time.Now()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var writers sync.WaitGroup
-	for range callers {
-		writers.Go(func() {
-			if _, err := c.Put(ctx, []byte("large"), value); errors.Is(err, client.ErrUnknown) {
-				unknown.Add(1)
-			} else if !errors.Is(err, context.Canceled) {
-				t.Errorf("a canceled write: %v", err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const callers, room = 60, 16
+		f, value := start(t, newData()), make([]byte, 1000<<10)
+		var arrived, unknown atomic.Int64
+		f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+			large := r.SizeVT() > len(value)
+			if large {
+				arrived.Add(1)
 			}
+			return nil, large
 		})
-	}
-	waittest.Until(t, "the window is full", func() bool { return arrived.Load() >= room })
-	if _, err := c.Put(ctx, []byte("small"), nil); err != nil {
-		t.Error(err)
-	}
-	cancel()
-	writers.Wait()
-	// A write gives up its room after 2 s.
-	if n, most := unknown.Load(), room*int64(1+time.Since(began)/(2*time.Second)); n < arrived.Load() || n > most {
-		t.Errorf("%d writes arrived and %d have an unknown outcome, at most %d should", arrived.Load(), n, most)
-	}
+		c := open(t, client.Options{Timeout: time.Minute}, f)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var writers sync.WaitGroup
+		for range callers {
+			writers.Go(func() {
+				if _, err := c.Put(ctx, []byte("large"), value); errors.Is(err, client.ErrUnknown) {
+					unknown.Add(1)
+				} else if !errors.Is(err, context.Canceled) {
+					t.Errorf("a canceled write: %v", err)
+				}
+			})
+		}
+		waittest.Until(t, "the window is full", func() bool { return arrived.Load() >= room })
+		if _, err := c.Put(ctx, []byte("small"), nil); err != nil {
+			t.Error(err)
+		}
+		cancel()
+		writers.Wait()
+		if arrived.Load() != room || unknown.Load() != room {
+			t.Errorf("%d writes arrived and %d have an unknown outcome, want %d", arrived.Load(), unknown.Load(), room)
+		}
+	})
 }

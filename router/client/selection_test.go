@@ -50,46 +50,47 @@ func (o *oldRouter) DeleteRange(*kvpb.DeleteRangeRequest, kvpb.KV_DeleteRangeSer
 }
 
 func TestCallsWithASelectionWaitForANewRouterBesideAnOldOne(t *testing.T) {
-	t.Parallel()
-	data, refused := newData(), &oldRouter{}
-	old := serveWith(data, "", func(f *fake) { registerPlainKV(f, refused) })
-	t.Cleanup(old.server.Stop)
-	startNew := func(addr string) *fake {
-		f := serveWith(data, addr, func(f *fake) { registerPlainKV(f, newRouter{f}) })
-		t.Cleanup(f.server.Stop)
-		return f
-	}
-	current := startNew("")
-	c := open(t, client.Options{PlainKeys: true, Timeout: time.Minute}, current, old)
-	current.server.Stop()
-
-	calls := map[*atomic.Int32]func() error{
-		&refused.watches: func() error {
-			for _, err := range c.Watch(t.Context(), client.Watch{}) {
-				return err
-			}
-			return nil
-		},
-		&refused.scans: func() error {
-			for _, err := range c.Scan(t.Context(), client.Range{}) {
-				return err
-			}
-			return nil
-		},
-		&refused.deletions: func() error {
-			_, err := c.DeletePrefix(t.Context(), []byte("k"), nil)
-			return err
-		},
-	}
-	ended := make(chan error, len(calls))
-	for refusals, call := range calls {
-		go func() { ended <- call() }()
-		waittest.Until(t, "the old router has refused the call three times", func() bool { return refusals.Load() >= 3 || len(ended) > 0 })
-	}
-	startNew(current.addr)
-	for range calls {
-		if err := <-ended; err != nil {
-			t.Error(err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		data, refused := newData(), &oldRouter{}
+		old := serveWith(data, "", func(f *fake) { registerPlainKV(f, refused) })
+		t.Cleanup(old.server.Stop)
+		startNew := func(addr string) *fake {
+			f := serveWith(data, addr, func(f *fake) { registerPlainKV(f, newRouter{f}) })
+			t.Cleanup(f.server.Stop)
+			return f
 		}
-	}
+		current := startNew("")
+		c := open(t, client.Options{PlainKeys: true, Timeout: time.Minute}, current, old)
+		current.server.Stop()
+
+		calls := map[*atomic.Int32]func() error{
+			&refused.watches: func() error {
+				for _, err := range c.Watch(t.Context(), client.Watch{}) {
+					return err
+				}
+				return nil
+			},
+			&refused.scans: func() error {
+				for _, err := range c.Scan(t.Context(), client.Range{}) {
+					return err
+				}
+				return nil
+			},
+			&refused.deletions: func() error {
+				_, err := c.DeletePrefix(t.Context(), []byte("k"), nil)
+				return err
+			},
+		}
+		ended := make(chan error, len(calls))
+		for refusals, call := range calls {
+			go func() { ended <- call() }()
+			waittest.Until(t, "the old router has refused the call three times", func() bool { return refusals.Load() >= 3 || len(ended) > 0 })
+		}
+		startNew(current.addr)
+		for range calls {
+			if err := <-ended; err != nil {
+				t.Error(err)
+			}
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/client"
 )
 
@@ -100,77 +101,83 @@ func (s txStep) runOn(state map[string]string) (seen []string) {
 // Another writer changes keys between the steps. A transaction that commits must have seen just what it would have
 // seen alone at the moment of its commit.
 func TestACommittedTransactionEqualsItsSerialExecution(t *testing.T) {
-	kv := open(t, client.Options{}, start(t, newData()))
-	r := rand.New(rand.NewPCG(1, 2))
-	state := map[string]string{}
-	meddle := func() {
-		key, value := randomKey(r), fmt.Sprint(r.Uint32())
-		state[key] = value
-		op := client.PutOp([]byte(key), []byte(value))
-		if r.IntN(3) == 0 {
-			delete(state, key)
-			op = client.DeleteOp([]byte(key))
-		}
-		if _, err := kv.BatchWrite(t.Context(), op); err != nil {
-			t.Fatal(err)
-		}
-	}
-	disturbedCommits := 0
-	for round := range 1500 {
-		meddle()
-		tx, disturbed := kv.Begin(t.Context()), false
-		steps, seen := make([]txStep, 2+r.IntN(3)), map[int][]string{}
-		for i := range steps {
-			steps[i] = randomStep(r)
-			seen[i], _ = steps[i].runIn(tx) // Commit returns the error
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		kv := open(t, client.Options{}, start(t, newData()))
+		r := rand.New(rand.NewPCG(1, 2))
+		state := map[string]string{}
+		meddle := func() {
+			key, value := randomKey(r), fmt.Sprint(r.Uint32())
+			state[key] = value
+			op := client.PutOp([]byte(key), []byte(value))
 			if r.IntN(3) == 0 {
-				disturbed = true
-				meddle()
+				delete(state, key)
+				op = client.DeleteOp([]byte(key))
+			}
+			if _, err := kv.BatchWrite(t.Context(), op); err != nil {
+				t.Fatal(err)
 			}
 		}
-		tx.Put([]byte("{u}"), nil)
-		if err := tx.Commit(); disturbed && errors.Is(err, client.ErrConflict) {
-			continue
-		} else if err != nil {
-			t.Fatalf("round %d: %v", round, err)
-		}
-		for i, step := range steps {
-			if want := step.runOn(state); !slices.Equal(seen[i], want) {
-				t.Fatalf("round %d: step %d of %+v saw %q, want %q", round, i, steps, seen[i], want)
+		disturbedCommits := 0
+		for round := range 1500 {
+			meddle()
+			tx, disturbed := kv.Begin(t.Context()), false
+			steps, seen := make([]txStep, 2+r.IntN(3)), map[int][]string{}
+			for i := range steps {
+				steps[i] = randomStep(r)
+				seen[i], _ = steps[i].runIn(tx) // Commit returns the error
+				if r.IntN(3) == 0 {
+					disturbed = true
+					meddle()
+				}
+			}
+			tx.Put([]byte("{u}"), nil)
+			if err := tx.Commit(); disturbed && errors.Is(err, client.ErrConflict) {
+				continue
+			} else if err != nil {
+				t.Fatalf("round %d: %v", round, err)
+			}
+			for i, step := range steps {
+				if want := step.runOn(state); !slices.Equal(seen[i], want) {
+					t.Fatalf("round %d: step %d of %+v saw %q, want %q", round, i, steps, seen[i], want)
+				}
+			}
+			if disturbed {
+				disturbedCommits++
 			}
 		}
-		if disturbed {
-			disturbedCommits++
+		if disturbedCommits < 100 {
+			t.Errorf("only %d transactions committed beside other writes", disturbedCommits)
 		}
-	}
-	if disturbedCommits < 100 {
-		t.Errorf("only %d transactions committed beside other writes", disturbedCommits)
-	}
+	})
 }
 
 func TestTransactNamesTheRangeThatKeptChanging(t *testing.T) {
-	kv := open(t, client.Options{Timeout: 500 * time.Millisecond}, start(t, newData()))
-	err := kv.Transact(t.Context(), func(tx *client.Tx) error {
-		tx.DeleteRange(client.Range{Prefix: []byte("calm/")})
-		tx.DeleteRange(client.Range{Prefix: []byte("hot/")})
-		_, err := kv.Put(t.Context(), []byte("hot/k"), nil)
-		return err
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		kv := open(t, client.Options{Timeout: 500 * time.Millisecond}, start(t, newData()))
+		err := kv.Transact(t.Context(), func(tx *client.Tx) error {
+			tx.DeleteRange(client.Range{Prefix: []byte("calm/")})
+			tx.DeleteRange(client.Range{Prefix: []byte("hot/")})
+			_, err := kv.Put(t.Context(), []byte("hot/k"), nil)
+			return err
+		})
+		if err == nil || !strings.Contains(err.Error(), `["hot/", "hot0")`) || !strings.Contains(err.Error(), "snapshot") {
+			t.Error(err)
+		}
 	})
-	if err == nil || !strings.Contains(err.Error(), `["hot/", "hot0")`) || !strings.Contains(err.Error(), "snapshot") {
-		t.Error(err)
-	}
 }
 
 // The key exists at the commit just as the get saw it, so only the scan can notice that it has missed the key.
 func TestAScanConflictsWithAGetThatFindsANewKeyAheadOfIt(t *testing.T) {
-	kv := open(t, client.Options{}, start(t, newData()))
-	kv.Put(t.Context(), []byte("a"), nil)
-	tx := kv.Begin(t.Context())
-	for range tx.Scan(client.Range{}) {
-		kv.Put(t.Context(), []byte("b"), nil, client.IfAbsent())
-		tx.Get([]byte("b"))
-	}
-	if err := tx.Commit(); !errors.Is(err, client.ErrConflict) {
-		t.Errorf("the commit returned %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		kv := open(t, client.Options{}, start(t, newData()))
+		kv.Put(t.Context(), []byte("a"), nil)
+		tx := kv.Begin(t.Context())
+		for range tx.Scan(client.Range{}) {
+			kv.Put(t.Context(), []byte("b"), nil, client.IfAbsent())
+			tx.Get([]byte("b"))
+		}
+		if err := tx.Commit(); !errors.Is(err, client.ErrConflict) {
+			t.Errorf("the commit returned %v", err)
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -53,80 +54,85 @@ func (f *fake) watchCalls() []string {
 }
 
 func TestStartWatchReturnsAnEstablishedWatchThatRunsOnce(t *testing.T) {
-	f := start(t, newData())
-	events, err := open(t, client.Options{}, f).StartWatch(t.Context(), client.Watch{})
-	if err != nil || len(f.watchCalls()) != 1 {
-		t.Fatalf("%d calls before the loop: %v", len(f.watchCalls()), err)
-	}
-	for e, err := range events {
-		if err != nil || e.Kind != client.EventReady || len(f.watchCalls()) != 1 {
-			t.Errorf("%v after %d calls: %v", e.Kind, len(f.watchCalls()), err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		events, err := open(t, client.Options{}, f).StartWatch(t.Context(), client.Watch{})
+		if err != nil || len(f.watchCalls()) != 1 {
+			t.Fatalf("%d calls before the loop: %v", len(f.watchCalls()), err)
 		}
-		break
-	}
-	for _, err = range events {
-		break
-	}
-	if !errors.Is(err, client.ErrRefused) {
-		t.Errorf("a second loop got %v", err)
-	}
+		for e, err := range events {
+			if err != nil || e.Kind != client.EventReady || len(f.watchCalls()) != 1 {
+				t.Errorf("%v after %d calls: %v", e.Kind, len(f.watchCalls()), err)
+			}
+			break
+		}
+		for _, err = range events {
+			break
+		}
+		if !errors.Is(err, client.ErrRefused) {
+			t.Errorf("a second loop got %v", err)
+		}
+	})
 }
 
 func TestWatchCommitsYieldsNoPartOfACommit(t *testing.T) {
-	puts := func(keys string) (changes []*kvpb.Change) {
-		for key := range strings.FieldsSeq(keys) {
-			changes = append(changes, &kvpb.Change{Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Key: []byte(key)})
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		puts := func(keys string) (changes []*kvpb.Change) {
+			for key := range strings.FieldsSeq(keys) {
+				changes = append(changes, &kvpb.Change{Kind: kvpb.ChangeKind_CHANGE_KIND_PUT, Key: []byte(key)})
+			}
+			return changes
 		}
-		return changes
-	}
-	f := start(t, newData())
-	f.watches = [][]*kvpb.WatchResponse{
-		{{WholeCommits: true, StateBegins: true, Changes: puts("a")}, {Changes: puts("b"), ResumeToken: []byte("1")}, {Changes: puts("c")}},
-		{{WholeCommits: true, Changes: puts("c")}, {Changes: puts("d"), ResumeToken: []byte("2")}},
-	}
-	batches, err := open(t, client.Options{}, f).WatchCommits(t.Context(), client.Watch{WithState: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var got string
-	for batch, failed := range batches {
-		for _, e := range batch.Events {
-			got += e.Kind.String() + string(e.Key) + " "
+		f := start(t, newData())
+		f.watches = [][]*kvpb.WatchResponse{
+			{{WholeCommits: true, StateBegins: true, Changes: puts("a")}, {Changes: puts("b"), ResumeToken: []byte("1")}, {Changes: puts("c")}},
+			{{WholeCommits: true, Changes: puts("c")}, {Changes: puts("d"), ResumeToken: []byte("2")}},
 		}
-		got += string(batch.ResumeToken) + ";"
-		err = failed
-	}
-	if want := "reset puta putb 1;putc putd 2;;"; got != want || !slices.Equal(f.watchCalls(), []string{"", "1", "2"}) {
-		t.Errorf("got %q from the tokens %q, want %q", got, f.watchCalls(), want)
-	}
-	if !errors.Is(err, client.ErrRefused) || !strings.Contains(err.Error(), "too old") {
-		t.Errorf("the third call did not confirm whole commits, and the watch ended with %v", err)
-	}
-}
-
-func TestAWatchLeavesAnUnresponsiveRouterBeforeTheKeepalive(t *testing.T) {
-	t.Parallel()
-	a, b := start(t, newData()), start(t, newData())
-	routers := map[string]*fake{a.addr: a, b.addr: b}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	var kinds []client.EventKind
-	for e, err := range open(t, client.Options{}, a, b).Watch(ctx, client.Watch{ReportOutages: true}) {
+		batches, err := open(t, client.Options{}, f).WatchCommits(t.Context(), client.Watch{WithState: true})
 		if err != nil {
 			t.Fatal(err)
 		}
-		kinds = append(kinds, e.Kind)
-		if e.Kind == client.EventReady {
-			routers[string(e.ResumeToken)].stop(t)
+		var got string
+		for batch, failed := range batches {
+			for _, e := range batch.Events {
+				got += e.Kind.String() + string(e.Key) + " "
+			}
+			got += string(batch.ResumeToken) + ";"
+			err = failed
 		}
-		if e.Kind == client.EventInterrupted && !strings.Contains(e.Cause.Error(), "unresponsive") {
-			t.Errorf("the cause is not the health check, but %v", e.Cause)
+		if want := "reset puta putb 1;putc putd 2;;"; got != want || !slices.Equal(f.watchCalls(), []string{"", "1", "2"}) {
+			t.Errorf("got %q from the tokens %q, want %q", got, f.watchCalls(), want)
 		}
-		if e.Kind == client.EventCaughtUp {
-			break
+		if !errors.Is(err, client.ErrRefused) || !strings.Contains(err.Error(), "too old") {
+			t.Errorf("the third call did not confirm whole commits, and the watch ended with %v", err)
 		}
-	}
-	if want := []client.EventKind{client.EventReady, client.EventInterrupted, client.EventProgress, client.EventCaughtUp}; !slices.Equal(kinds, want) {
-		t.Errorf("events %v, want %v", kinds, want)
-	}
+	})
+}
+
+func TestAWatchLeavesAnUnresponsiveRouterBeforeTheKeepalive(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := start(t, newData()), start(t, newData())
+		routers := map[string]*fake{a.addr: a, b.addr: b}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var kinds []client.EventKind
+		for e, err := range open(t, client.Options{}, a, b).Watch(ctx, client.Watch{ReportOutages: true}) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			kinds = append(kinds, e.Kind)
+			if e.Kind == client.EventReady {
+				routers[string(e.ResumeToken)].stop(t)
+			}
+			if e.Kind == client.EventInterrupted && !strings.Contains(e.Cause.Error(), "unresponsive") {
+				t.Errorf("the cause is not the health check, but %v", e.Cause)
+			}
+			if e.Kind == client.EventCaughtUp {
+				break
+			}
+		}
+		if want := []client.EventKind{client.EventReady, client.EventInterrupted, client.EventProgress, client.EventCaughtUp}; !slices.Equal(kinds, want) {
+			t.Errorf("events %v, want %v", kinds, want)
+		}
+	})
 }

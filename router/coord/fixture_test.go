@@ -11,6 +11,8 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
@@ -37,10 +39,12 @@ type fixture struct {
 }
 
 func open(t *testing.T, o client.Options) *fixture {
-	t.Parallel()
 	f := &fixture{Cluster: routertest.New(t, 1, 1), t: t}
 	const free = "127.0.0.1:0"
-	r, err := router.New(router.Config{Placement: routertest.Placement{Cluster: f.Cluster}, Addr: free, RedisAddr: free, HTTPAddr: free, MetricsAddr: free})
+	r, err := router.New(router.Config{
+		Placement: routertest.Placement{Cluster: f.Cluster}, Addr: free, RedisAddr: free, HTTPAddr: free, MetricsAddr: free,
+		Listen: nettest.Listen, Dial: nettest.Dial,
+	})
 	f.must(err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
@@ -48,7 +52,7 @@ func open(t *testing.T, o client.Options) *fixture {
 	t.Cleanup(running.Wait)
 	t.Cleanup(cancel)
 	waittest.UntilNil(t, "the router is ready", r.Ready)
-	f.kv, err = client.Open(ctx, r.Addr(), o)
+	f.kv, err = client.Open(dial.NewContext(ctx, nettest.Dial), r.Addr(), o)
 	f.must(err)
 	t.Cleanup(func() { f.kv.Close() })
 	return f

@@ -18,28 +18,30 @@ import (
 )
 
 func TestHoldersTakeTurnsWithRisingFences(t *testing.T) {
-	f := open(t, client.Options{})
-	plain, fair := coord.NewMutex(f.kv, "lock", lasting), coord.NewFairMutex(f.kv, "lock", lasting)
-	var holder atomic.Pointer[coord.Claim]
-	var group sync.WaitGroup
-	for _, mutex := range []*coord.Mutex{plain, plain, plain, fair, fair, fair} {
-		group.Go(func() {
-			for range 10 {
-				claim, err := mutex.Lock(t.Context())
-				if err != nil {
-					t.Error(err)
-					return
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		plain, fair := coord.NewMutex(f.kv, "lock", lasting), coord.NewFairMutex(f.kv, "lock", lasting)
+		var holder atomic.Pointer[coord.Claim]
+		var group sync.WaitGroup
+		for _, mutex := range []*coord.Mutex{plain, plain, plain, fair, fair, fair} {
+			group.Go(func() {
+				for range 10 {
+					claim, err := mutex.Lock(t.Context())
+					if err != nil {
+						t.Error(err)
+						return
+					}
+					if last := holder.Swap(claim); last != nil && (last.Err() != coord.ErrReleased || last.Fence() >= claim.Fence()) {
+						t.Errorf("safety violation: fence %d follows %d, whose error is %v", claim.Fence(), last.Fence(), last.Err())
+					}
+					if err := claim.Release(t.Context()); err != nil {
+						t.Error(err)
+					}
 				}
-				if last := holder.Swap(claim); last != nil && (last.Err() != coord.ErrReleased || last.Fence() >= claim.Fence()) {
-					t.Errorf("safety violation: fence %d follows %d, whose error is %v", claim.Fence(), last.Fence(), last.Err())
-				}
-				if err := claim.Release(t.Context()); err != nil {
-					t.Error(err)
-				}
-			}
-		})
-	}
-	group.Wait()
+			})
+		}
+		group.Wait()
+	})
 }
 
 // waiter starts a Lock of a held mutex, and returns once it watches. puts counts its attempts.
@@ -66,194 +68,218 @@ func (f *fixture) waiter(mutex *coord.Mutex) (won <-chan *coord.Claim, puts *ato
 }
 
 func TestAWaiterSendsNothingWhileTheHolderRenews(t *testing.T) {
-	f := open(t, client.Options{})
-	mutex := coord.NewMutex(f.kv, "lock", brief)
-	first := f.claimed(mutex.Lock(t.Context()))
-	fence := first.Fence()
-	won, puts := f.waiter(mutex)
-	f.awaitWrites("lock", 6) // longer than a claim lasts without renewals
-	if first.Err() != nil || first.Fence() != fence || puts.Load() != 1 {
-		t.Fatalf("error %v, fence %d after %d, %d attempts", first.Err(), first.Fence(), fence, puts.Load())
-	}
-	f.must(first.Release(t.Context()))
-	if second := f.claimed(receive(t, won), nil); second.Fence() <= fence || puts.Load() != 2 {
-		t.Errorf("fence %d after %d, %d attempts", second.Fence(), fence, puts.Load())
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		mutex := coord.NewMutex(f.kv, "lock", brief)
+		first := f.claimed(mutex.Lock(t.Context()))
+		fence := first.Fence()
+		won, puts := f.waiter(mutex)
+		f.awaitWrites("lock", 6) // longer than a claim lasts without renewals
+		if first.Err() != nil || first.Fence() != fence || puts.Load() != 1 {
+			t.Fatalf("error %v, fence %d after %d, %d attempts", first.Err(), first.Fence(), fence, puts.Load())
+		}
+		f.must(first.Release(t.Context()))
+		if second := f.claimed(receive(t, won), nil); second.Fence() <= fence || puts.Load() != 2 {
+			t.Errorf("fence %d after %d, %d attempts", second.Fence(), fence, puts.Load())
+		}
+	})
 }
 
 func TestAWaiterWinsAlthoughTheReleaseIsLostWithTheHistory(t *testing.T) {
-	f := open(t, client.Options{})
-	mutex := coord.NewMutex(f.kv, "lock", lasting)
-	first := f.claimed(mutex.Lock(t.Context()))
-	won, _ := f.waiter(mutex)
-	f.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "planted")), r.GetFeedPage() != nil
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		mutex := coord.NewMutex(f.kv, "lock", lasting)
+		first := f.claimed(mutex.Lock(t.Context()))
+		won, _ := f.waiter(mutex)
+		f.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "planted")), r.GetFeedPage() != nil
+		})
+		f.must(first.Release(t.Context()))
+		f.ForgetHistory("other", "")
+		f.Play(nil)
+		f.claimed(receive(t, won), nil)
 	})
-	f.must(first.Release(t.Context()))
-	f.ForgetHistory("other", "")
-	f.Play(nil)
-	f.claimed(receive(t, won), nil)
 }
 
 func TestTryLockAndAnEndedContextLeaveTheHolderAlone(t *testing.T) {
-	f := open(t, client.Options{})
-	mutex := coord.NewMutex(f.kv, "lock", lasting)
-	ctx, cancel := context.WithCancel(t.Context())
-	claim := f.claimed(mutex.TryLock(ctx))
-	cancel()
-	if _, err := mutex.TryLock(t.Context()); err != coord.ErrHeld {
-		t.Errorf("TryLock: %v", err)
-	}
-	ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	if _, err := mutex.Lock(ctx); !errors.Is(err, context.DeadlineExceeded) {
-		t.Errorf("Lock: %v", err)
-	}
-	if claim.Err() != nil || f.Applied("lock") != 1 {
-		t.Errorf("the claim has the error %v after %d writes", claim.Err(), f.Applied("lock"))
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		mutex := coord.NewMutex(f.kv, "lock", lasting)
+		ctx, cancel := context.WithCancel(t.Context())
+		claim := f.claimed(mutex.TryLock(ctx))
+		cancel()
+		if _, err := mutex.TryLock(t.Context()); err != coord.ErrHeld {
+			t.Errorf("TryLock: %v", err)
+		}
+		ctx, cancel = context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		if _, err := mutex.Lock(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Lock: %v", err)
+		}
+		if claim.Err() != nil || f.Applied("lock") != 1 {
+			t.Errorf("the claim has the error %v after %d writes", claim.Err(), f.Applied("lock"))
+		}
+	})
 }
 
 // The stores apply the renewals and never answer. Such a renewal must not count.
 func TestAClaimWithoutResponsesEndsAMarginBeforeItsKey(t *testing.T) {
-	f := open(t, client.Options{})
-	claim := f.claimed(coord.NewMutex(f.kv, "lock", brief).Lock(t.Context()))
-	f.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		apply()
-		return nil, true
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		claim := f.claimed(coord.NewMutex(f.kv, "lock", brief).Lock(t.Context()))
+		f.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+			apply()
+			return nil, true
+		})
+		f.awaitLoss(claim)
+		f.Play(nil)
+		if f.value("lock") == "" {
+			t.Error("safety violation: the key was gone before the holder was told")
+		}
+		f.must(claim.Release(t.Context()))
+		if f.value("lock") != "" || !errors.Is(claim.Err(), coord.ErrLost) {
+			t.Errorf("after the release the key is %q and the error %v", f.value("lock"), claim.Err())
+		}
 	})
-	f.awaitLoss(claim)
-	f.Play(nil)
-	if f.value("lock") == "" {
-		t.Error("safety violation: the key was gone before the holder was told")
-	}
-	f.must(claim.Release(t.Context()))
-	if f.value("lock") != "" || !errors.Is(claim.Err(), coord.ErrLost) {
-		t.Errorf("after the release the key is %q and the error %v", f.value("lock"), claim.Err())
-	}
 }
 
 func TestASlowResponseDoesNotLengthenAClaim(t *testing.T) {
 	for name, isSlow := range map[string]func(*kvpb.Request) bool{"put": isPut, "renewal": isRenewal} {
 		t.Run(name, func(t *testing.T) {
-			f := open(t, client.Options{})
-			received := make(chan time.Time, 1)
-			var once atomic.Bool
-			f.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-				if !isSlow(r) || once.Swap(true) {
-					return nil, isRenewal(r) // no other renewal succeeds
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				f := open(t, client.Options{})
+				received := make(chan time.Time, 1)
+				var once atomic.Bool
+				f.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+					if !isSlow(r) || once.Swap(true) {
+						return nil, isRenewal(r) // no other renewal succeeds
+					}
+					received <- time.Now()
+					response := apply()
+					time.Sleep(200 * time.Millisecond) // the delay under test
+					return response, true
+				})
+				claim := f.claimed(coord.NewMutex(f.kv, "lock", brief).Lock(t.Context()))
+				time.Sleep(time.Until(receive(t, received).Add(brief.TTL - brief.Margin))) // the latest end that is safe
+				if claim.Err() == nil {
+					t.Error("safety violation: the claim is valid within the margin of its key's expiry")
 				}
-				received <- time.Now()
-				response := apply()
-				time.Sleep(200 * time.Millisecond) // the delay under test
-				return response, true
 			})
-			claim := f.claimed(coord.NewMutex(f.kv, "lock", brief).Lock(t.Context()))
-			time.Sleep(time.Until(receive(t, received).Add(brief.TTL - brief.Margin))) // the latest end that is safe
-			if claim.Err() == nil {
-				t.Error("safety violation: the claim is valid within the margin of its key's expiry")
-			}
 		})
 	}
 }
 
 func TestAnEarlierHolderCannotTouchItsSuccessor(t *testing.T) {
-	f := open(t, client.Options{})
-	guarded := func(c *coord.Claim) bool {
-		result, err := f.kv.Txn(t.Context(), client.Txn{If: []client.Comparison{c.Held()}, Then: []client.Op{client.PutOp([]byte("{a}data"), nil)}})
-		f.must(err)
-		return result.Succeeded
-	}
-	first := f.claimed(coord.NewMutex(f.kv, "{a}lock", brief).Lock(t.Context()))
-	f.awaitWrites("{a}lock", 2)
-	if !guarded(first) {
-		t.Error("Held fails after a renewal")
-	}
-	f.remove("{a}lock")
-	second := f.claimed(coord.NewMutex(f.kv, "{a}lock", lasting).Lock(t.Context()))
-	writes := f.Applied("{a}lock")
-	f.awaitLoss(first)
-	f.must(first.Release(t.Context()))
-	if guarded(first) || !guarded(second) || f.Applied("{a}lock") != writes {
-		t.Error("safety violation: the first holder has changed a key")
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		guarded := func(c *coord.Claim) bool {
+			result, err := f.kv.Txn(t.Context(), client.Txn{If: []client.Comparison{c.Held()}, Then: []client.Op{client.PutOp([]byte("{a}data"), nil)}})
+			f.must(err)
+			return result.Succeeded
+		}
+		first := f.claimed(coord.NewMutex(f.kv, "{a}lock", brief).Lock(t.Context()))
+		f.awaitWrites("{a}lock", 2)
+		if !guarded(first) {
+			t.Error("Held fails after a renewal")
+		}
+		f.remove("{a}lock")
+		second := f.claimed(coord.NewMutex(f.kv, "{a}lock", lasting).Lock(t.Context()))
+		writes := f.Applied("{a}lock")
+		f.awaitLoss(first)
+		f.must(first.Release(t.Context()))
+		if guarded(first) || !guarded(second) || f.Applied("{a}lock") != writes {
+			t.Error("safety violation: the first holder has changed a key")
+		}
+	})
 }
 
 func TestUnknownOutcomesDoNotCostTheLock(t *testing.T) {
-	f := open(t, client.Options{})
-	f.loseResponse(isPut)
-	claim := f.claimed(coord.NewMutex(f.kv, "lock", brief).Lock(t.Context())) // it would wait for its own key
-	f.loseResponse(isRenewal)
-	f.awaitWrites("lock", 5)
-	f.must(claim.Err())
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		f.loseResponse(isPut)
+		claim := f.claimed(coord.NewMutex(f.kv, "lock", brief).Lock(t.Context())) // it would wait for its own key
+		f.loseResponse(isRenewal)
+		f.awaitWrites("lock", 5)
+		f.must(claim.Err())
+	})
 }
 
 func TestAFailedAttemptRemovesTheKeyThatItMayHaveCreated(t *testing.T) {
-	f := open(t, client.Options{})
-	f.loseResponse(isPut)
-	if _, err := coord.NewMutex(f.kv, "lock", lasting).TryLock(t.Context()); !errors.Is(err, client.ErrUnknown) {
-		t.Errorf("TryLock: %v", err)
-	}
-	if f.Applied("lock") != 2 || f.value("lock") != "" {
-		t.Errorf("the key is %q after %d writes", f.value("lock"), f.Applied("lock"))
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		f.loseResponse(isPut)
+		if _, err := coord.NewMutex(f.kv, "lock", lasting).TryLock(t.Context()); !errors.Is(err, client.ErrUnknown) {
+			t.Errorf("TryLock: %v", err)
+		}
+		if f.Applied("lock") != 2 || f.value("lock") != "" {
+			t.Errorf("the key is %q after %d writes", f.value("lock"), f.Applied("lock"))
+		}
+	})
 }
 
 func TestReleaseRemovesTheKeyAlthoughItsContextHasEnded(t *testing.T) {
 	for name, isLate := range map[string]bool{"before the call": false, "during the call": true} {
 		t.Run(name, func(t *testing.T) {
-			f := open(t, client.Options{})
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			claim := f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
-			if !isLate {
-				cancel()
-			}
-			f.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
-				f.Play(nil)
-				cancel()
-				return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "planted")), true
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				f := open(t, client.Options{})
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				claim := f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
+				if !isLate {
+					cancel()
+				}
+				f.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+					f.Play(nil)
+					cancel()
+					return routertest.Refuse(kvpb.Detail(kvpb.Reason_REASON_BUSY, "planted")), true
+				})
+				if err := claim.Release(ctx); err != nil || f.value("lock") != "" {
+					t.Errorf("the release ended with %v and left %q", err, f.value("lock"))
+				}
 			})
-			if err := claim.Release(ctx); err != nil || f.value("lock") != "" {
-				t.Errorf("the release ended with %v and left %q", err, f.value("lock"))
-			}
 		})
 	}
 }
 
 func TestReleaseGivesUpOnASilentStore(t *testing.T) {
-	f := open(t, client.Options{Timeout: time.Hour})
-	ctx, cancel := context.WithCancel(t.Context())
-	claim := f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
-	f.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
-	cancel()
-	if err := claim.Release(ctx); !errors.Is(err, context.Canceled) {
-		t.Errorf("the release ended with %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{Timeout: time.Hour})
+		ctx, cancel := context.WithCancel(t.Context())
+		claim := f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
+		f.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
+		cancel()
+		if err := claim.Release(ctx); !errors.Is(err, context.Canceled) {
+			t.Errorf("the release ended with %v", err)
+		}
+	})
 }
 
 func TestAWaiterWinsAtTheExpiryWithoutAnEvent(t *testing.T) {
-	f := open(t, client.Options{})
-	dead, err := f.kv.Put(t.Context(), []byte("lock"), []byte("dead"), client.TTL(time.Second))
-	f.must(err)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
-	if early := time.Until(dead.Expiry); early > 0 {
-		t.Errorf("safety violation: the waiter won %v before the expiry", early)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		dead, err := f.kv.Put(t.Context(), []byte("lock"), []byte("dead"), client.TTL(time.Second))
+		f.must(err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		f.claimed(coord.NewMutex(f.kv, "lock", lasting).Lock(ctx))
+		if early := time.Until(dead.Expiry); early > 0 {
+			t.Errorf("safety violation: the waiter won %v before the expiry", early)
+		}
+	})
 }
 
 func TestAWaiterEndsWithItsClient(t *testing.T) {
-	f := open(t, client.Options{})
-	mutex := coord.NewMutex(f.kv, "lock", lasting)
-	f.claimed(mutex.Lock(t.Context()))
-	won, _ := f.waiter(mutex)
-	first, second := f.enqueue(t.Context(), lasting), f.enqueue(t.Context(), lasting)
-	f.kv.Close()
-	if receive(t, won) != nil || receive(t, first) != nil || receive(t, second) != nil {
-		t.Error("the waiter has a claim")
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := open(t, client.Options{})
+		mutex := coord.NewMutex(f.kv, "lock", lasting)
+		f.claimed(mutex.Lock(t.Context()))
+		won, _ := f.waiter(mutex)
+		first, second := f.enqueue(t.Context(), lasting), f.enqueue(t.Context(), lasting)
+		f.kv.Close()
+		if receive(t, won) != nil || receive(t, first) != nil || receive(t, second) != nil {
+			t.Error("the waiter has a claim")
+		}
+	})
 }
 
 func TestBadOptionsAndKeysAreRefused(t *testing.T) {

@@ -261,7 +261,7 @@ func TestWatchRestartsAfterAnInvalidDelta(t *testing.T) {
 		if again.Shard(1).Term != 2 {
 			t.Errorf("term %d", again.Shard(1).Term)
 		}
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the watch did not begin again")
 	}
 	cancel()

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -98,23 +99,25 @@ func (p punctual) BatchWrite(ctx context.Context, r *kvpb.BatchWriteRequest) (*k
 }
 
 func TestUploadTimeDoesNotCountTowardABatchTimeout(t *testing.T) {
-	const timeout = 500 * time.Millisecond
-	h := open(t, Config{DefaultTimeout: timeout})
-	h.server.http.Handler.(*handler).config.KV = punctual{h.store}
-	const body = `{"operations":[{"op":"put","key":"a","value":"1"}]}`
-	line := dial(t, h, fmt.Sprintf("POST /v1/batch HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body[:10]))
-	<-time.After(timeout + 100*time.Millisecond) // it is slow on purpose
-	if _, err := io.WriteString(line, body[10:]); err != nil {
-		t.Fatal(err)
-	}
-	answer, err := http.ReadResponse(bufio.NewReader(line), nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		t.Error(answer.Status)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const timeout = 500 * time.Millisecond
+		h := open(t, Config{DefaultTimeout: timeout})
+		h.server.http.Handler.(*handler).config.KV = punctual{h.store}
+		const body = `{"operations":[{"op":"put","key":"a","value":"1"}]}`
+		line := dial(t, h, fmt.Sprintf("POST /v1/batch HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", len(body), body[:10]))
+		<-time.After(timeout + 100*time.Millisecond) // it is slow on purpose
+		if _, err := io.WriteString(line, body[10:]); err != nil {
+			t.Fatal(err)
+		}
+		answer, err := http.ReadResponse(bufio.NewReader(line), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer answer.Body.Close()
+		if answer.StatusCode != http.StatusOK {
+			t.Error(answer.Status)
+		}
+	})
 }
 
 func TestInvalidBatchesAreRefused(t *testing.T) {

@@ -5,56 +5,63 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestAnHTTPBatchGetsACollectionOnlyWithTypesOrASelection(t *testing.T) {
-	h := livetest.Open(t, 2, router.Config{})
-	livetest.MustLoad(t, h.Client(t, client.Options{}), "h", livetest.HashPiece(0, 1, true))
-	for _, c := range []struct{ query, field, want string }{
-		{"", "", `"wrong_type":true`},
-		{"", `"with_types":true,`, `"type":"hash"`},
-		{"?database=0", "", `"type":"hash"`},
-		{"?database=0", `"with_types":false,`, `"wrong_type":true`},
-	} {
-		status, body := h.HTTP(t, "POST", "/v1/batch"+c.query, `{`+c.field+`"operations":[{"op":"get","key":"h"}]}`)
-		if status != http.StatusOK || !strings.Contains(body, c.want) {
-			t.Errorf("%+v: %d %s", c, status, body)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		livetest.MustLoad(t, h.Client(t, client.Options{}), "h", livetest.HashPiece(0, 1, true))
+		for _, c := range []struct{ query, field, want string }{
+			{"", "", `"wrong_type":true`},
+			{"", `"with_types":true,`, `"type":"hash"`},
+			{"?database=0", "", `"type":"hash"`},
+			{"?database=0", `"with_types":false,`, `"wrong_type":true`},
+		} {
+			status, body := h.HTTP(t, "POST", "/v1/batch"+c.query, `{`+c.field+`"operations":[{"op":"get","key":"h"}]}`)
+			if status != http.StatusOK || !strings.Contains(body, c.want) {
+				t.Errorf("%+v: %d %s", c, status, body)
+			}
 		}
-	}
+	})
 }
 
 func TestHTTPShowsTheTypeOfACollection(t *testing.T) {
-	h := livetest.Open(t, 2, router.Config{})
-	livetest.MustLoad(t, h.Client(t, client.Options{}), "h", livetest.HashPiece(0, 1, true))
-	for _, step := range []struct {
-		method, path string
-		status       int
-		body         string
-	}{
-		{"GET", "/v1/kv/h", http.StatusBadRequest, `"wrong_type":true`},
-		{"GET", "/v1/kv/h?with_types", http.StatusOK, ""},
-		{"HEAD", "/v1/kv/h", http.StatusOK, ""},
-		{"GET", "/v1/scan?with_types=false", http.StatusBadRequest, "with_types"},
-		{"GET", "/v1/scan", http.StatusOK, `"type":"hash"`},
-		{"DELETE", "/v1/kv/h", http.StatusOK, `"existed":true`},
-	} {
-		if status, body := h.HTTP(t, step.method, step.path, ""); status != step.status || !strings.Contains(body, step.body) || strings.Contains(body, `"value"`) {
-			t.Errorf("%s %s: %d %s", step.method, step.path, status, body)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		livetest.MustLoad(t, h.Client(t, client.Options{}), "h", livetest.HashPiece(0, 1, true))
+		for _, step := range []struct {
+			method, path string
+			status       int
+			body         string
+		}{
+			{"GET", "/v1/kv/h", http.StatusBadRequest, `"wrong_type":true`},
+			{"GET", "/v1/kv/h?with_types", http.StatusOK, ""},
+			{"HEAD", "/v1/kv/h", http.StatusOK, ""},
+			{"GET", "/v1/scan?with_types=false", http.StatusBadRequest, "with_types"},
+			{"GET", "/v1/scan", http.StatusOK, `"type":"hash"`},
+			{"DELETE", "/v1/kv/h", http.StatusOK, `"existed":true`},
+		} {
+			if status, body := h.HTTP(t, step.method, step.path, ""); status != step.status || !strings.Contains(body, step.body) || strings.Contains(body, `"value"`) {
+				t.Errorf("%s %s: %d %s", step.method, step.path, status, body)
+			}
 		}
-	}
+	})
 }
 
 func TestAnHTTPBatchWithTypesReadsACollectionWithoutAnError(t *testing.T) {
-	h := livetest.Open(t, 2, router.Config{})
-	livetest.MustLoad(t, h.Client(t, client.Options{}), "h", livetest.HashPiece(0, 1, true))
-	h.Put(t, "s", "text")
-	for _, flags := range []string{`"with_types":true`, `"with_types":true,"one_moment":true`} {
-		status, body := h.HTTP(t, http.MethodPost, "/v1/batch", `{`+flags+`,"operations":[{"op":"get","key":"h"},{"op":"get","key":"s"}]}`)
-		if status != http.StatusOK || !strings.Contains(body, `{"found":true,"type":"hash","version"`) || !strings.Contains(body, `{"found":true,"value":"text"`) {
-			t.Errorf("%s: %d %s", flags, status, body)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		livetest.MustLoad(t, h.Client(t, client.Options{}), "h", livetest.HashPiece(0, 1, true))
+		h.Put(t, "s", "text")
+		for _, flags := range []string{`"with_types":true`, `"with_types":true,"one_moment":true`} {
+			status, body := h.HTTP(t, http.MethodPost, "/v1/batch", `{`+flags+`,"operations":[{"op":"get","key":"h"},{"op":"get","key":"s"}]}`)
+			if status != http.StatusOK || !strings.Contains(body, `{"found":true,"type":"hash","version"`) || !strings.Contains(body, `{"found":true,"value":"text"`) {
+				t.Errorf("%s: %d %s", flags, status, body)
+			}
 		}
-	}
+	})
 }

@@ -2,6 +2,7 @@ package rest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"io"
@@ -16,6 +17,8 @@ import (
 	"github.com/getkin/kin-openapi/routers"
 	"github.com/getkin/kin-openapi/routers/gorillamux"
 	"go.uber.org/goleak"
+
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -34,10 +37,12 @@ type fixture struct {
 func open(t *testing.T, c Config) *fixture {
 	t.Helper()
 	h := &fixture{store: newStore(), t: t, client: &http.Client{
-		Transport:     &http.Transport{DisableKeepAlives: true},
+		Transport:     nettest.HTTPClient().Transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
-	c.KV = h.store
+	c.KV, c.Listen = h.store, nettest.Listen
+	// Only a test that sets a timeout expects it to pass.
+	c.HeaderTimeout, c.BodyTimeout = cmp.Or(c.HeaderTimeout, time.Minute), cmp.Or(c.BodyTimeout, time.Minute)
 	server, err := Listen("127.0.0.1:0", c)
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +50,7 @@ func open(t *testing.T, c Config) *fixture {
 	ended := make(chan error, 1)
 	go func() { ended <- server.Serve() }()
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		server.Drain(ctx)
 		if err := <-ended; err != nil {

@@ -6,11 +6,14 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -19,7 +22,7 @@ import (
 // dial opens a connection and says something.
 func dial(t *testing.T, h *fixture, says string) net.Conn {
 	t.Helper()
-	c, err := net.Dial("tcp", h.server.Addr())
+	c, err := nettest.Dial(t.Context(), h.server.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,21 +38,23 @@ func (h *fixture) connections() float64 {
 }
 
 func TestExcessClientIsRejected(t *testing.T) {
-	h := open(t, Config{MaxClients: 2})
-	first := dial(t, h, "")
-	dial(t, h, "")
-	waittest.Until(t, "both are counted", func() bool { return h.connections() == 2 })
-	third := h.do("PUT", "/v1/kv/k", "v").want(t, http.StatusTooManyRequests)
-	if third.reason() != "refused BUSY" || third.header.Get("Retry-After") != "1" {
-		t.Errorf("%v %s", third.header, third.body)
-	}
-	if !strings.Contains(third.body, "2 HTTP connections, its maximum") || h.data.Len() > 0 {
-		t.Errorf("%s, and %d rows", third.body, h.data.Len())
-	}
-	waittest.Until(t, "the third was closed", func() bool { return h.connections() == 2 })
-	first.Close()
-	waittest.Until(t, "the first was closed", func() bool { return h.connections() == 1 })
-	h.do("PUT", "/v1/kv/k", "v").want(t, http.StatusOK)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, Config{MaxClients: 2})
+		first := dial(t, h, "")
+		dial(t, h, "")
+		waittest.Until(t, "both are counted", func() bool { return h.connections() == 2 })
+		third := h.do("PUT", "/v1/kv/k", "v").want(t, http.StatusTooManyRequests)
+		if third.reason() != "refused BUSY" || third.header.Get("Retry-After") != "1" {
+			t.Errorf("%v %s", third.header, third.body)
+		}
+		if !strings.Contains(third.body, "2 HTTP connections, its maximum") || h.data.Len() > 0 {
+			t.Errorf("%s, and %d rows", third.body, h.data.Len())
+		}
+		waittest.Until(t, "the third was closed", func() bool { return h.connections() == 2 })
+		first.Close()
+		waittest.Until(t, "the first was closed", func() bool { return h.connections() == 1 })
+		h.do("PUT", "/v1/kv/k", "v").want(t, http.StatusOK)
+	})
 }
 
 // A body that is announced but not sent blocks no other request.
@@ -69,90 +74,92 @@ func TestABodyReservesMemoryAsItArrives(t *testing.T) {
 
 // A stalled or very slow body times out.
 func TestStalledBodyTimesOut(t *testing.T) {
-	h := open(t, Config{BodyTimeout: 100 * time.Millisecond})
-	const head = "PUT /v1/kv/slow HTTP/1.1\r\nHost: x\r\nContent-Length: 1048576\r\n\r\n"
-	if got := raw(t, h, head+strings.Repeat("v", 200<<10)); !strings.Contains(got, "did not arrive whole") {
-		t.Errorf("%q", got)
-	}
-	trickle := dial(t, h, head)
-	go func() {
-		for {
-			if _, err := trickle.Write([]byte("v")); err != nil {
-				return
-			}
-			time.Sleep(time.Millisecond) // it is slow on purpose
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, Config{BodyTimeout: 100 * time.Millisecond})
+		const head = "PUT /v1/kv/slow HTTP/1.1\r\nHost: x\r\nContent-Length: 1048576\r\n\r\n"
+		if got := raw(t, h, head+strings.Repeat("v", 200<<10)); !strings.Contains(got, "did not arrive whole") {
+			t.Errorf("%q", got)
 		}
-	}()
-	answer := make([]byte, 1024)
-	_ = trickle.SetReadDeadline(time.Now().Add(20 * time.Second))
-	n, err := trickle.Read(answer)
-	if err != nil || !bytes.Contains(answer[:n], []byte("did not arrive whole")) {
-		t.Errorf("%q, %v", answer[:n], err)
-	}
-	trickle.Close()
-	if room := h.server.http.Handler.(*handler).budget; !room.TryAcquire(256 << 20) {
-		t.Error("what was given up still takes room")
-	}
+		trickle := dial(t, h, head)
+		var sender sync.WaitGroup
+		sender.Go(func() {
+			for {
+				if _, err := trickle.Write([]byte("v")); err != nil {
+					return
+				}
+				time.Sleep(time.Millisecond) // it is slow on purpose
+			}
+		})
+		answer := make([]byte, 1024)
+		_ = trickle.SetReadDeadline(time.Now().Add(20 * time.Second))
+		n, err := trickle.Read(answer)
+		if err != nil || !bytes.Contains(answer[:n], []byte("did not arrive whole")) {
+			t.Errorf("%q, %v", answer[:n], err)
+		}
+		trickle.Close()
+		sender.Wait()
+		if room := h.server.http.Handler.(*handler).budget; !room.TryAcquire(256 << 20) {
+			t.Error("what was given up still takes room")
+		}
+	})
 }
 
 func TestTheReadTimeoutDoesNotLimitExecution(t *testing.T) {
-	t.Parallel()
-	const arrives = 2 * time.Second
-	h := open(t, Config{HeaderTimeout: arrives, ReadTimeout: arrives})
-	h.hold = make(chan struct{})
-	answers := make(chan got, 2)
-	go func() { answers <- h.do("PUT", "/v1/kv/a", "v") }()
-	go func() { answers <- h.do("DELETE", "/v1/kv/b", "") }()
-	waittest.Until(t, "both calls are held", func() bool { return h.held.Load() == 2 })
-	<-time.After(arrives + 100*time.Millisecond) // the time to arrive passes: that is what is asked about
-	close(h.hold)
-	for range 2 {
-		(<-answers).want(t, http.StatusOK)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const arrives = 2 * time.Second
+		h := open(t, Config{HeaderTimeout: arrives, ReadTimeout: arrives})
+		h.hold = make(chan struct{})
+		answers := make(chan got, 2)
+		go func() { answers <- h.do("PUT", "/v1/kv/a", "v") }()
+		go func() { answers <- h.do("DELETE", "/v1/kv/b", "") }()
+		waittest.Until(t, "both calls are held", func() bool { return h.held.Load() == 2 })
+		<-time.After(arrives + 100*time.Millisecond) // the time to arrive passes: that is what is asked about
+		close(h.hold)
+		for range 2 {
+			(<-answers).want(t, http.StatusOK)
+		}
+	})
 }
 
 func TestAnEmptyBodySetsNoReadDeadline(t *testing.T) {
-	const timeout = 50 * time.Millisecond
-	h := open(t, Config{BodyTimeout: timeout})
-	h.hold = make(chan struct{})
-	answer := make(chan got, 1)
-	go func() { answer <- h.do("PUT", "/v1/kv/k", "") }()
-	waittest.Until(t, "the call is held", func() bool { return h.held.Load() == 1 })
-	<-time.After(4 * timeout) // that is what is asked about
-	close(h.hold)
-	(<-answer).want(t, http.StatusOK)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const timeout = 50 * time.Millisecond
+		h := open(t, Config{BodyTimeout: timeout})
+		h.hold = make(chan struct{})
+		answer := make(chan got, 1)
+		go func() { answer <- h.do("PUT", "/v1/kv/k", "") }()
+		waittest.Until(t, "the call is held", func() bool { return h.held.Load() == 1 })
+		<-time.After(4 * timeout) // that is what is asked about
+		close(h.hold)
+		(<-answer).want(t, http.StatusOK)
+	})
 }
 
 // Clients that do not read large values hold a bounded part of the memory, and
 // small values are served beside them.
 func TestUnreadValuesAreBounded(t *testing.T) {
-	const large = 12 << 20 // more than the buffers of the kernel take
-	h := open(t, Config{MaxBodyBytes: 4 * large})
-	h.data.Put("large", strings.Repeat("v", command.MaxValue))
-	h.gets = map[string]*kvpb.GetResponse{"large": {Found: true, Value: make([]byte, large)}} // more than a shard stores
-	h.data.Put("small", "v")
-	for range 8 {
-		dial(t, h, "GET /v1/kv/large HTTP/1.1\r\nHost: x\r\n\r\n")
-	}
-	room := h.server.http.Handler.(*handler).budget
-	waittest.Until(t, "there is no room left", func() bool {
-		if room.TryAcquire(large) {
-			room.Release(large)
-			return false
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const large = 12 << 20 // more than the buffers of the kernel take
+		h := open(t, Config{MaxBodyBytes: 4 * large})
+		h.data.Put("large", strings.Repeat("v", command.MaxValue))
+		h.gets = map[string]*kvpb.GetResponse{"large": {Found: true, Value: make([]byte, large)}} // more than a shard stores
+		h.data.Put("small", "v")
+		for range 8 {
+			dial(t, h, "GET /v1/kv/large HTTP/1.1\r\nHost: x\r\n\r\n")
 		}
-		return true
+		synctest.Wait() // there is no room left
+		if got := h.do("GET", "/v1/kv/large", "").want(t, http.StatusTooManyRequests); got.reason() != "refused BUSY" {
+			t.Error(got.body)
+		}
+		h.do("GET", "/read/large", "").want(t, http.StatusTooManyRequests)
+		h.do("GET", "/v1/kv/small", "").want(t, http.StatusOK)
+		got := h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"k","value":"v"},{"op":"get","key":"large"}]}`).want(t, http.StatusOK)
+		if !strings.Contains(got.body, "BUSY") || !h.data.Get("k").Found {
+			t.Errorf("%.300s", got.body)
+		}
+		h.do("PUT", "/v1/kv/large", "v", "If-None-Match: *").want(t, http.StatusPreconditionFailed).says(t,
+			`{"applied":false,"previous":{"key":"large","value_omitted":true,"version":"281474976710657"}}`)
 	})
-	if got := h.do("GET", "/v1/kv/large", "").want(t, http.StatusTooManyRequests); got.reason() != "refused BUSY" {
-		t.Error(got.body)
-	}
-	h.do("GET", "/read/large", "").want(t, http.StatusTooManyRequests)
-	h.do("GET", "/v1/kv/small", "").want(t, http.StatusOK)
-	got := h.do("POST", "/v1/batch", `{"operations":[{"op":"put","key":"k","value":"v"},{"op":"get","key":"large"}]}`).want(t, http.StatusOK)
-	if !strings.Contains(got.body, "BUSY") || !h.data.Get("k").Found {
-		t.Errorf("%.300s", got.body)
-	}
-	h.do("PUT", "/v1/kv/large", "v", "If-None-Match: *").want(t, http.StatusPreconditionFailed).says(t,
-		`{"applied":false,"previous":{"key":"large","value_omitted":true,"version":"281474976710657"}}`)
 }
 
 // A client that asks to close the connection gets the error even if its body is not read.

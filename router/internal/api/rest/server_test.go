@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -99,7 +100,7 @@ func TestBodiesAreBounded(t *testing.T) {
 // raw sends bytes and returns what comes until the other side has enough of it.
 func raw(t *testing.T, h *fixture, request string) string {
 	t.Helper()
-	conn, err := net.Dial("tcp", h.server.Addr())
+	conn, err := nettest.Dial(t.Context(), h.server.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -107,7 +108,7 @@ func raw(t *testing.T, h *fixture, request string) string {
 	if _, err := io.WriteString(conn, request); err != nil {
 		t.Fatal(err)
 	}
-	_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
+	_ = conn.SetReadDeadline(time.Now().Add(30 * time.Second)) // before the fixture's timeouts
 	answer, err := io.ReadAll(conn)
 	if ne, ok := err.(net.Error); ok && ne.Timeout() {
 		t.Fatalf("the server waits forever; so far it said %q", answer)
@@ -116,19 +117,21 @@ func raw(t *testing.T, h *fixture, request string) string {
 }
 
 func TestAPartialRequestTimesOut(t *testing.T) {
-	hurried := open(t, Config{HeaderTimeout: 50 * time.Millisecond})
-	raw(t, hurried, "GET /v1/kv/k HT")
-	raw(t, hurried, "GET /v1/kv/k HTTP/1.1\r\nHost: x\r\nX-Long: ")
-	h := open(t, Config{ReadTimeout: 100 * time.Millisecond}) // a whole head has time to arrive
-	if got := raw(t, h, "PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf"); !strings.Contains(got, " 400 ") {
-		t.Errorf("%q", got)
-	}
-	if got := raw(t, h, "GET /v1/kv/"+strings.Repeat("k", 200<<10)+" HTTP/1.1\r\nHost: x\r\n\r\n"); !strings.Contains(got, " 431 ") {
-		t.Errorf("%q", got)
-	}
-	if h.data.Len() > 0 {
-		t.Errorf("half a value was written: %v", h.data.Scan(&kvpb.ScanRequest{}))
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		hurried := open(t, Config{HeaderTimeout: 50 * time.Millisecond})
+		raw(t, hurried, "GET /v1/kv/k HT")
+		raw(t, hurried, "GET /v1/kv/k HTTP/1.1\r\nHost: x\r\nX-Long: ")
+		h := open(t, Config{ReadTimeout: 100 * time.Millisecond})
+		if got := raw(t, h, "PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\nhalf"); !strings.Contains(got, " 400 ") {
+			t.Errorf("%q", got)
+		}
+		if got := raw(t, h, "GET /v1/kv/"+strings.Repeat("k", 200<<10)+" HTTP/1.1\r\nHost: x\r\n\r\n"); !strings.Contains(got, " 431 ") {
+			t.Errorf("%q", got)
+		}
+		if h.data.Len() > 0 {
+			t.Errorf("half a value was written: %v", h.data.Scan(&kvpb.ScanRequest{}))
+		}
+	})
 }
 
 // endless sends records until the client is cut off, and says how many it sent.
@@ -151,30 +154,32 @@ func (e *endless) Records(_ context.Context, _ *kvpb.ScanRequest, send func(*kvp
 
 // Memory stays bounded until then.
 func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
-	h := open(t, Config{WriteTimeout: 100 * time.Millisecond})
-	e := &endless{store: h.store, ended: make(chan error, 1)}
-	h.server.http.Handler.(*handler).config.KV = e
-	conn, err := net.Dial("tcp", h.server.Addr())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer conn.Close()
-	fmt.Fprintf(conn, "GET /v1/scan HTTP/1.1\r\nHost: x\r\n\r\n")
-	select {
-	case <-e.ended:
-	case <-time.After(20 * time.Second):
-		t.Fatal("the scan goes on")
-	}
-	if e.sent > 1000 { // the kernel's buffers take a few MiB
-		t.Errorf("%d records were taken for sent", e.sent)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, Config{WriteTimeout: 100 * time.Millisecond})
+		e := &endless{store: h.store, ended: make(chan error, 1)}
+		h.server.http.Handler.(*handler).config.KV = e
+		conn, err := nettest.Dial(t.Context(), h.server.Addr())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		fmt.Fprintf(conn, "GET /v1/scan HTTP/1.1\r\nHost: x\r\n\r\n")
+		select {
+		case <-e.ended:
+		case <-time.After(20 * time.Second):
+			t.Fatal("the scan goes on")
+		}
+		if e.sent > 1000 { // the kernel's buffers take a few MiB
+			t.Errorf("%d records were taken for sent", e.sent)
+		}
+	})
 }
 
 // A drain completes requests in flight and accepts no new ones.
 func TestDrain(t *testing.T) {
 	h := open(t, Config{})
 	h.hold = make(chan struct{})
-	conn, err := net.Dial("tcp", h.server.Addr())
+	conn, err := nettest.Dial(t.Context(), h.server.Addr())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,7 +187,7 @@ func TestDrain(t *testing.T) {
 	fmt.Fprintf(conn, "PUT /v1/kv/k HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv")
 	meter := h.server.http.Handler.(*handler).meter
 	waittest.Until(t, "the call is held", func() bool { return h.held.Load() == 1 && testutil.ToFloat64(meter.connections) == 1 })
-	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	drained := make(chan struct{})
 	go func() {
@@ -190,7 +195,7 @@ func TestDrain(t *testing.T) {
 		close(drained)
 	}()
 	waittest.Until(t, "new connections are refused", func() bool {
-		another, err := net.Dial("tcp", h.server.Addr())
+		another, err := nettest.Dial(t.Context(), h.server.Addr())
 		if err == nil {
 			another.Close()
 		}
@@ -259,29 +264,32 @@ func TestTLS(t *testing.T) {
 // The write timeout starts with the response, not with the request.
 func TestALongRequestOverHTTP2(t *testing.T) {
 	certified := httptest.NewTLSServer(http.NotFoundHandler())
-	defer certified.Close()
-	const short = 500 * time.Millisecond
-	h := open(t, Config{
-		ReadTimeout: short, WriteTimeout: short, TLS: &tls.Config{Certificates: certified.TLS.Certificates, MinVersion: tls.VersionTLS12},
-	})
-	h.url = strings.Replace(h.url, "http", "https", 1)
-	trusting := certified.Client().Transport.(*http.Transport).Clone()
-	trusting.ForceAttemptHTTP2 = true
-	defer trusting.CloseIdleConnections()
-	h.hold = make(chan struct{})
-	answer := make(chan error, 1)
-	go func() {
-		got, err := (&http.Client{Transport: trusting}).Get(h.url + "/v1/kv/k?timeout=5m")
-		if err == nil {
-			_, err = io.ReadAll(got.Body)
-			got.Body.Close()
+	certified.Close() // only its certificate is needed
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const short = 500 * time.Millisecond
+		h := open(t, Config{
+			ReadTimeout: short, WriteTimeout: short, TLS: &tls.Config{Certificates: certified.TLS.Certificates, MinVersion: tls.VersionTLS12},
+		})
+		h.url = strings.Replace(h.url, "http", "https", 1)
+		trusting := certified.Client().Transport.(*http.Transport).Clone()
+		trusting.ForceAttemptHTTP2 = true
+		trusting.DialContext = h.client.Transport.(*http.Transport).DialContext
+		defer trusting.CloseIdleConnections()
+		h.hold = make(chan struct{})
+		answer := make(chan error, 1)
+		go func() {
+			got, err := (&http.Client{Transport: trusting}).Get(h.url + "/v1/kv/k?timeout=5m")
+			if err == nil {
+				_, err = io.ReadAll(got.Body)
+				got.Body.Close()
+			}
+			answer <- err
+		}()
+		waittest.Until(t, "the call is held", func() bool { return h.held.Load() == 1 })
+		<-time.After(2*short + 200*time.Millisecond) // that is what is asked about
+		close(h.hold)
+		if err := <-answer; err != nil {
+			t.Error(err)
 		}
-		answer <- err
-	}()
-	waittest.Until(t, "the call is held", func() bool { return h.held.Load() == 1 })
-	<-time.After(2*short + 200*time.Millisecond) // that is what is asked about
-	close(h.hold)
-	if err := <-answer; err != nil {
-		t.Error(err)
-	}
+	})
 }

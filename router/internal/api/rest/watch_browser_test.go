@@ -20,6 +20,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
@@ -28,15 +29,13 @@ import (
 // findProgram returns the first of the programs that is installed, or skips the test.
 func findProgram(t *testing.T, names ...string) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("it starts " + names[0])
-	}
+	slowtest.Skip(t)
 	for _, name := range names {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
 		}
 	}
-	t.Skip(names[0] + " is not installed: run scripts/e2e-tools")
+	t.Skip("needs " + names[0] + ": run scripts/e2e-tools")
 	return ""
 }
 

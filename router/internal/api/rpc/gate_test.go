@@ -25,6 +25,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/testutil/heaptest"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -152,7 +153,8 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 // beginCall announces the largest message and sends only its beginning. It returns the status of
 // the call, or Canceled when ctx ends.
 func beginCall(ctx context.Context, h *livetest.Fixture, method string, beginning []byte) codes.Code {
-	transport := &http.Transport{Protocols: new(http.Protocols)}
+	transport := nettest.HTTPClient().Transport.(*http.Transport)
+	transport.Protocols = new(http.Protocols)
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	defer transport.CloseIdleConnections()
 	body, sender := io.Pipe()
@@ -195,72 +197,74 @@ func TestEveryMethodIsChargedForAnUnfinishedMessage(t *testing.T) {
 }
 
 func TestKVCallsWithoutCredentialsEndAtTheirHeaders(t *testing.T) {
-	h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Enabled: true})
-	for name := range largestRequests() {
-		if name == "Stream" {
-			continue
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Enabled: true})
+		for name := range largestRequests() {
+			if name == "Stream" {
+				continue
+			}
+			if code := beginCall(t.Context(), h, kvMethods+name, nil); code != codes.Unauthenticated {
+				t.Errorf("%s: %v", name, code)
+			}
 		}
-		if code := beginCall(t.Context(), h, kvMethods+name, nil); code != codes.Unauthenticated {
-			t.Errorf("%s: %v", name, code)
+		kv := h.Client(t, client.Options{})
+		_, err := kv.Put(t.Context(), []byte("a"), make([]byte, command.MaxValue))
+		if failed, ok := errors.AsType[*client.Error](err); !ok || failed.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
+			t.Errorf("a request on a stream: %v", err)
 		}
-	}
-	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer kv.Close()
-	_, err = kv.Put(t.Context(), []byte("a"), make([]byte, command.MaxValue))
-	if failed, ok := errors.AsType[*client.Error](err); !ok || failed.Reason != kvpb.Reason_REASON_UNAUTHENTICATED {
-		t.Errorf("a request on a stream: %v", err)
-	}
+	})
 }
 
 func TestAStreamServesAMessageThatOnlyDecodesInParts(t *testing.T) {
-	const requests = 150_000
-	h := livetest.Open(t, 1, smallest)
-	stream, err := h.KV.Stream(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	stream.Send(&kvpb.Requests{Requests: slices.Repeat([]*kvpb.Request{{Id: 1}}, requests)})
-	for answered := 0; answered < requests; {
-		m, err := stream.Recv()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const requests = 150_000
+		h := livetest.Open(t, 1, smallest)
+		stream, err := h.KV.Stream(t.Context())
 		if err != nil {
-			t.Fatalf("after %d responses: %v", answered, err)
+			t.Fatal(err)
 		}
-		answered += len(m.Responses)
-	}
+		stream.Send(&kvpb.Requests{Requests: slices.Repeat([]*kvpb.Request{{Id: 1}}, requests)})
+		for answered := 0; answered < requests; {
+			m, err := stream.Recv()
+			if err != nil {
+				t.Fatalf("after %d responses: %v", answered, err)
+			}
+			answered += len(m.Responses)
+		}
+	})
 }
 
 // A scan whose client pauses keeps a record of every shard.
 func TestScansOfLargeRecordsShareABudgetAndOneAlwaysFits(t *testing.T) {
-	const shards = 6
-	h := livetest.Open(t, shards, router.Config{MaxHeldBytes: 16 << 20, DefaultTimeout: time.Minute})
-	var asked atomic.Int64
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		record := &kvpb.Record{Key: strconv.AppendInt(nil, asked.Add(1), 10), Value: make([]byte, command.MaxValue)}
-		return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{Records: []*kvpb.Record{record}}}}, true
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const shards = 6
+		h := livetest.Open(t, shards, router.Config{MaxHeldBytes: 16 << 20, DefaultTimeout: time.Minute})
+		var asked atomic.Int64
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			record := &kvpb.Record{Key: strconv.AppendInt(nil, asked.Add(1), 10), Value: make([]byte, command.MaxValue)}
+			return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{Records: []*kvpb.Record{record}}}}, true
+		})
+		begin := func(ctx context.Context) (grpc.ServerStreamingClient[kvpb.ScanResponse], error) {
+			scan, err := h.KV.Scan(ctx, &kvpb.ScanRequest{})
+			if err == nil {
+				_, err = scan.Recv()
+			}
+			return scan, err
+		}
+		for range 2 {
+			scan, err := begin(t.Context())
+			if err != nil {
+				t.Fatalf("a scan alone: %v", err)
+			}
+			if _, err := begin(t.Context()); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY {
+				t.Fatalf("a second scan: %v", err)
+			}
+			for err == nil {
+				_, err = scan.Recv()
+			}
+			if !errors.Is(err, io.EOF) {
+				t.Fatal(err)
+			}
+		}
 	})
-	begin := func(ctx context.Context) (grpc.ServerStreamingClient[kvpb.ScanResponse], error) {
-		scan, err := h.KV.Scan(ctx, &kvpb.ScanRequest{})
-		if err == nil {
-			_, err = scan.Recv()
-		}
-		return scan, err
-	}
-	for range 2 {
-		scan, err := begin(t.Context())
-		if err != nil {
-			t.Fatalf("a scan alone: %v", err)
-		}
-		if _, err := begin(t.Context()); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY {
-			t.Fatalf("a second scan: %v", err)
-		}
-		for err == nil {
-			_, err = scan.Recv()
-		}
-		if !errors.Is(err, io.EOF) {
-			t.Fatal(err)
-		}
-	}
 }

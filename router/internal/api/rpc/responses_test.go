@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
@@ -50,10 +51,10 @@ func deafen(t *testing.T, h *livetest.Fixture) (*grpc.ClientConn, *atomic.Bool) 
 	t.Helper()
 	is := &atomic.Bool{}
 	options := append(callstream.DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-		c, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
+		c, err := nettest.Dial(ctx, addr)
 		return &deaf{Conn: c, deaf: is, closed: make(chan struct{})}, err
 	}))
-	// It would not hear the reply to a keepalive ping, and hang up in a slow run.
+	// It would not hear the reply to a keepalive ping, and hang up.
 	options = append(options, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Hour}))
 	conn, err := grpc.NewClient("passthrough:///"+h.Router.Addr(), options...)
 	if err != nil {
@@ -87,53 +88,55 @@ func TestUnreadResponsesAreBounded(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := livetest.Open(t, 4, router.Config{MaxHeldBytes: bound})
-			h.Put(t, "large", strings.Repeat("v", value))
-			large := func() error {
-				_, err := h.KV.Get(livetest.Within(t, 10*time.Second), &kvpb.GetRequest{Key: []byte("large")})
-				return err
-			}
-			conn, is := deafen(t, h)
-			if _, err := kvpb.NewKVClient(conn).Get(livetest.Within(t, 10*time.Second), &kvpb.GetRequest{Key: []byte("gone")}); err != nil {
-				t.Fatal(err)
-			}
-			is.Store(true)
-			ctx, cancel := context.WithCancel(context.Background())
-			defer cancel()
-			ask(ctx, conn, "large")
-			put := &kvpb.PutRequest{Key: []byte("large"), Value: []byte(strings.Repeat("w", value)), ReturnPrevious: true}
-			waittest.Until(t, "a large answer is refused, and left out beside a write", func() bool {
-				if now := h.Metric(t, "miruvor_router_unsent_response_bytes"); now > bound {
-					t.Fatalf("%.0f bytes are held, %d may be", now, bound)
-				}
-				// Of those that were asked for at first some may have been turned
-				// away for another reason, and there is room for one more.
-				go func() { _, _ = kvpb.NewKVClient(conn).Get(ctx, &kvpb.GetRequest{Key: []byte("large")}) }()
-				err := large()
-				if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_BUSY || !strings.Contains(err.Error(), "have not read") {
-					return false
-				}
-				got, err := h.KV.Put(livetest.Within(t, 10*time.Second), put)
-				if err != nil || !got.Applied {
-					t.Fatalf("a write beside it: %.100v, %v", got, err)
-				}
-				return got.Previous.GetValueOmitted()
-			})
-			h.WantServed(t)
-			cancel()
-			conn.Close()
-			// The collector finds what a broken connection had queued, except for a message
-			// that gRPC's reused buffers still point to. Requests that were in flight
-			// can take the room once more, so the read is part of the condition.
-			waittest.UntilNil(t, "there is room again", func() error {
-				runtime.GC()
-				if err := large(); err != nil {
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				h := livetest.Open(t, 4, router.Config{MaxHeldBytes: bound})
+				h.Put(t, "large", strings.Repeat("v", value))
+				large := func() error {
+					_, err := h.KV.Get(livetest.Within(t, 10*time.Second), &kvpb.GetRequest{Key: []byte("large")})
 					return err
 				}
-				if now := h.Metric(t, "miruvor_router_untaken_bytes"); now > 4*value {
-					return fmt.Errorf("%.0f bytes are held", now)
+				conn, is := deafen(t, h)
+				if _, err := kvpb.NewKVClient(conn).Get(livetest.Within(t, 10*time.Second), &kvpb.GetRequest{Key: []byte("gone")}); err != nil {
+					t.Fatal(err)
 				}
-				return nil
+				is.Store(true)
+				ctx, cancel := context.WithCancel(context.Background())
+				defer cancel()
+				ask(ctx, conn, "large")
+				put := &kvpb.PutRequest{Key: []byte("large"), Value: []byte(strings.Repeat("w", value)), ReturnPrevious: true}
+				waittest.Until(t, "a large answer is refused, and left out beside a write", func() bool {
+					if now := h.Metric(t, "miruvor_router_unsent_response_bytes"); now > bound {
+						t.Fatalf("%.0f bytes are held, %d may be", now, bound)
+					}
+					// Of those that were asked for at first some may have been turned
+					// away for another reason, and there is room for one more.
+					go func() { _, _ = kvpb.NewKVClient(conn).Get(ctx, &kvpb.GetRequest{Key: []byte("large")}) }()
+					err := large()
+					if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_BUSY || !strings.Contains(err.Error(), "have not read") {
+						return false
+					}
+					got, err := h.KV.Put(livetest.Within(t, 10*time.Second), put)
+					if err != nil || !got.Applied {
+						t.Fatalf("a write beside it: %.100v, %v", got, err)
+					}
+					return got.Previous.GetValueOmitted()
+				})
+				h.WantServed(t)
+				cancel()
+				conn.Close()
+				// The collector finds what a broken connection had queued, except for a message
+				// that gRPC's reused buffers still point to. Requests that were in flight
+				// can take the room once more, so the read is part of the condition.
+				waittest.UntilNil(t, "there is room again", func() error {
+					runtime.GC()
+					if err := large(); err != nil {
+						return err
+					}
+					if now := h.Metric(t, "miruvor_router_untaken_bytes"); now > 4*value {
+						return fmt.Errorf("%.0f bytes are held", now)
+					}
+					return nil
+				})
 			})
 		})
 	}
