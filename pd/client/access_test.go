@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -20,27 +21,31 @@ func (p policyPD) WatchRoutes(_ *pdpb.WatchRoutesRequest, stream pdpb.PD_WatchRo
 }
 
 func TestAWatchSkipsDriversWithOlderUsersOrNone(t *testing.T) {
-	pd := policyPD{policies: make(chan *pdpb.AccessPolicy, 5)}
-	for _, p := range []*pdpb.AccessPolicy{nil, {Revision: 7, Enabled: true}, nil, {Revision: 3, Enabled: true}, {Revision: 8}} {
-		pd.policies <- p
-	}
-	close(pd.policies)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var got []uint64
-	open(t, nil, serve(t, pd)).WatchRoutesAndAccess(ctx, func(*pdpb.RouteUpdate) {}, func(p *pdpb.AccessPolicy) {
-		if got = append(got, p.Revision); len(got) == 3 {
-			cancel()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		pd := policyPD{policies: make(chan *pdpb.AccessPolicy, 5)}
+		for _, p := range []*pdpb.AccessPolicy{nil, {Revision: 7, Enabled: true}, nil, {Revision: 3, Enabled: true}, {Revision: 8}} {
+			pd.policies <- p
+		}
+		close(pd.policies)
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var got []uint64
+		open(t, nil, serve(t, pd)).WatchRoutesAndAccess(ctx, func(*pdpb.RouteUpdate) {}, func(p *pdpb.AccessPolicy) {
+			if got = append(got, p.Revision); len(got) == 3 {
+				cancel()
+			}
+		})
+		if !slices.Equal(got, []uint64{0, 7, 8}) {
+			t.Errorf("enforced the revisions %v", got)
 		}
 	})
-	if !slices.Equal(got, []uint64{0, 7, 8}) {
-		t.Errorf("enforced the revisions %v", got)
-	}
 }
 
 func TestADriverWithoutUsersIsExplained(t *testing.T) {
-	_, err := open(t, nil, serve(t, policyPD{})).GetAccess(t.Context())
-	if !Refused(err) || !strings.Contains(err.Error(), "upgrade all processes") {
-		t.Error(err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		_, err := open(t, nil, serve(t, policyPD{})).GetAccess(t.Context())
+		if !Refused(err) || !strings.Contains(err.Error(), "upgrade all processes") {
+			t.Error(err)
+		}
+	})
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +16,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -50,7 +50,7 @@ type fakePD struct {
 
 func startPD(t *testing.T, addr string) *fakePD {
 	t.Helper()
-	l, err := net.Listen("tcp", addr)
+	l, err := nettest.Listen(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -204,7 +204,7 @@ func (p *fakePD) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 // answers or is not there, and tests count the attempts.
 func open(t *testing.T, log *slog.Logger, endpoints ...string) *Client {
 	t.Helper()
-	c, err := Open(endpoints, Options{Log: log, CallTimeout: time.Minute, MaxBackoff: 50 * time.Millisecond})
+	c, err := Open(endpoints, Options{Dial: nettest.Dial, Log: log, CallTimeout: time.Minute, MaxBackoff: 50 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -213,175 +213,191 @@ func open(t *testing.T, log *slog.Logger, endpoints ...string) *Client {
 }
 
 func TestACallFollowsTheHintAndRemembersTheLeader(t *testing.T) {
-	a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
-	a.setLeads(false, b.addr)
-	b.setLeads(true, "")
-	c := open(t, nil, a.addr) // b is known from the hint alone
-	for range 3 {
-		resp, err := c.ClusterStatus(t.Context())
-		if err != nil || resp.PdLeader != b.addr {
-			t.Fatalf("%v, %v", resp, err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
+		a.setLeads(false, b.addr)
+		b.setLeads(true, "")
+		c := open(t, nil, a.addr) // b is known from the hint alone
+		for range 3 {
+			resp, err := c.ClusterStatus(t.Context())
+			if err != nil || resp.PdLeader != b.addr {
+				t.Fatalf("%v, %v", resp, err)
+			}
 		}
-	}
-	if a.count() != 1 || b.count() != 3 {
-		t.Errorf("asked the follower %d times and the leader %d times", a.count(), b.count())
-	}
+		if a.count() != 1 || b.count() != 3 {
+			t.Errorf("asked the follower %d times and the leader %d times", a.count(), b.count())
+		}
+	})
 }
 
 func TestCircularLeaderHintsDoNotLoop(t *testing.T) {
-	a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
-	a.setLeads(false, b.addr)
-	b.setLeads(false, a.addr)
-	c := open(t, nil, a.addr, b.addr)
-	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	_, err := c.ClusterStatus(ctx)
-	if err == nil || Refused(err) {
-		t.Errorf("got %v", err)
-	}
-	if n := a.count() + b.count(); n > 100 {
-		t.Errorf("asked %d times within 300 ms", n)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
+		a.setLeads(false, b.addr)
+		b.setLeads(false, a.addr)
+		c := open(t, nil, a.addr, b.addr)
+		ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		_, err := c.ClusterStatus(ctx)
+		if err == nil || Refused(err) {
+			t.Errorf("got %v", err)
+		}
+		if n := a.count() + b.count(); n > 100 {
+			t.Errorf("asked %d times within 300 ms", n)
+		}
+	})
 }
 
 func TestARefusedCallIsNotRetried(t *testing.T) {
-	a := startPD(t, "127.0.0.1:0")
-	a.refusal = status.Error(codes.FailedPrecondition, "store 5 was removed")
-	c := open(t, nil, a.addr)
-	if _, err := c.Register(t.Context(), &pdpb.RegisterRequest{}); !Refused(err) || !strings.Contains(err.Error(), "store 5 was removed") {
-		t.Errorf("got %v", err)
-	}
-	err := c.Heartbeat(t.Context(), Heartbeat{
-		Report: func(bool) *pdpb.StoreReport { return &pdpb.StoreReport{} }, Obey: func(*pdpb.Orders) {},
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := startPD(t, "127.0.0.1:0")
+		a.refusal = status.Error(codes.FailedPrecondition, "store 5 was removed")
+		c := open(t, nil, a.addr)
+		if _, err := c.Register(t.Context(), &pdpb.RegisterRequest{}); !Refused(err) || !strings.Contains(err.Error(), "store 5 was removed") {
+			t.Errorf("got %v", err)
+		}
+		err := c.Heartbeat(t.Context(), Heartbeat{
+			Report: func(bool) *pdpb.StoreReport { return &pdpb.StoreReport{} }, Obey: func(*pdpb.Orders) {},
+		})
+		if !Refused(err) {
+			t.Errorf("got %v", err)
+		}
+		if a.count() != 2 {
+			t.Errorf("asked %d times", a.count())
+		}
 	})
-	if !Refused(err) {
-		t.Errorf("got %v", err)
-	}
-	if a.count() != 2 {
-		t.Errorf("asked %d times", a.count())
-	}
 }
 
 func TestAHeartbeatRestartsWithTheNextLeader(t *testing.T) {
-	a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
-	a.setLeads(true, "")
-	c := open(t, nil, a.addr, b.addr)
-	ctx, cancel := context.WithCancel(t.Context())
-	wake := make(chan struct{}, 1)
-	var obeyed safeCount
-	ended := make(chan error, 1)
-	go func() {
-		ended <- c.Heartbeat(ctx, Heartbeat{
-			Identity: &pdpb.RegisterRequest{Store: 5}, Interval: time.Hour, Wake: wake,
-			Report: func(bool) *pdpb.StoreReport {
-				if obeyed.get() == 0 {
-					t.Error("something is reported to a driver that is not heeded yet")
-				}
-				return &pdpb.StoreReport{Stats: &pdpb.StoreStats{}}
-			},
-			Obey: func(*pdpb.Orders) { obeyed.add() },
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
+		a.setLeads(true, "")
+		c := open(t, nil, a.addr, b.addr)
+		ctx, cancel := context.WithCancel(t.Context())
+		wake := make(chan struct{}, 1)
+		var obeyed safeCount
+		ended := make(chan error, 1)
+		go func() {
+			ended <- c.Heartbeat(ctx, Heartbeat{
+				Identity: &pdpb.RegisterRequest{Store: 5}, Interval: time.Hour, Wake: wake,
+				Report: func(bool) *pdpb.StoreReport {
+					if obeyed.get() == 0 {
+						t.Error("something is reported to a driver that is not heeded yet")
+					}
+					return &pdpb.StoreReport{Stats: &pdpb.StoreStats{}}
+				},
+				Obey: func(*pdpb.Orders) { obeyed.add() },
+			})
+		}()
+		heard := func(p *fakePD) (all []*pdpb.StoreReport) {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return append(all, p.reports...)
+		}
+		waittest.Until(t, "the first report", func() bool { return len(heard(a)) == 2 })
+		wake <- struct{}{}
+		waittest.Until(t, "a report on request", func() bool { return len(heard(a)) == 3 })
+		who, first, second := heard(a)[0], heard(a)[1], heard(a)[2]
+		if who.Full || who.Identity.GetStore() != 5 || who.Stats != nil || !first.Full || first.Stats == nil || second.Full || second.Identity != nil {
+			t.Errorf("reports %v, %v, %v", who, first, second)
+		}
+		// A response that is on its way when the stream ends is lost.
+		waittest.Until(t, "all responses arrive", func() bool { return obeyed.get() == 3 })
+		b.setLeads(true, "")
+		a.setLeads(false, b.addr)
+		waittest.Until(t, "the next leader hears all again", func() bool {
+			r := heard(b)
+			return len(r) == 2 && r[1].Full && r[0].Identity.GetStore() == 5
 		})
-	}()
-	heard := func(p *fakePD) (all []*pdpb.StoreReport) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return append(all, p.reports...)
-	}
-	waittest.Until(t, "the first report", func() bool { return len(heard(a)) == 2 })
-	wake <- struct{}{}
-	waittest.Until(t, "a report on request", func() bool { return len(heard(a)) == 3 })
-	who, first, second := heard(a)[0], heard(a)[1], heard(a)[2]
-	if who.Full || who.Identity.GetStore() != 5 || who.Stats != nil || !first.Full || first.Stats == nil || second.Full || second.Identity != nil {
-		t.Errorf("reports %v, %v, %v", who, first, second)
-	}
-	// A response that is on its way when the stream ends is lost.
-	waittest.Until(t, "all responses arrive", func() bool { return obeyed.get() == 3 })
-	b.setLeads(true, "")
-	a.setLeads(false, b.addr)
-	waittest.Until(t, "the next leader hears all again", func() bool {
-		r := heard(b)
-		return len(r) == 2 && r[1].Full && r[0].Identity.GetStore() == 5
+		waittest.Until(t, "its responses arrive", func() bool { return obeyed.get() == 5 })
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("ended with %v", err)
+		}
 	})
-	waittest.Until(t, "its responses arrive", func() bool { return obeyed.get() == 5 })
-	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("ended with %v", err)
-	}
 }
 
 func TestAWatchOfRoutesResumes(t *testing.T) {
-	a := startPD(t, "127.0.0.1:0")
-	a.setLeads(true, "")
-	c := open(t, nil, a.addr)
-	ctx, cancel := context.WithCancel(t.Context())
-	updates := make(chan *pdpb.RouteUpdate, 10)
-	ended := make(chan error, 1)
-	go func() { ended <- c.WatchRoutes(ctx, func(u *pdpb.RouteUpdate) { updates <- u }) }()
-	if u := <-updates; !u.Full || u.Version.Counter != 1 {
-		t.Errorf("first %v", u)
-	}
-	a.setLeads(false, "")
-	a.setLeads(true, "")
-	if u := <-updates; u.Full || u.Version.Counter != 2 {
-		t.Errorf("then %v", u)
-	}
-	cancel()
-	if err := <-ended; !errors.Is(err, context.Canceled) {
-		t.Errorf("ended with %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := startPD(t, "127.0.0.1:0")
+		a.setLeads(true, "")
+		c := open(t, nil, a.addr)
+		ctx, cancel := context.WithCancel(t.Context())
+		updates := make(chan *pdpb.RouteUpdate, 10)
+		ended := make(chan error, 1)
+		go func() { ended <- c.WatchRoutes(ctx, func(u *pdpb.RouteUpdate) { updates <- u }) }()
+		if u := <-updates; !u.Full || u.Version.Counter != 1 {
+			t.Errorf("first %v", u)
+		}
+		a.setLeads(false, "")
+		a.setLeads(true, "")
+		if u := <-updates; u.Full || u.Version.Counter != 2 {
+			t.Errorf("then %v", u)
+		}
+		cancel()
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("ended with %v", err)
+		}
+	})
 }
 
 func TestAttachmentsAndWatchesEndWithTheClient(t *testing.T) {
-	a := startPD(t, "127.0.0.1:0")
-	a.setLeads(true, "")
-	c := open(t, nil, a.addr)
-	ended := make(chan error, 2)
-	go func() { ended <- c.AttachRouter(t.Context(), &pdpb.RouterReport{GrpcAddr: "r"}) }()
-	go func() { ended <- c.WatchRoutes(t.Context(), func(*pdpb.RouteUpdate) {}) }()
-	waittest.Until(t, "both have come", func() bool {
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		return a.routers == 1 && len(a.resumed) == 1
-	})
-	_ = c.Close()
-	for range 2 {
-		if err := <-ended; !errors.Is(err, errClosed) {
-			t.Errorf("ended with %v", err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := startPD(t, "127.0.0.1:0")
+		a.setLeads(true, "")
+		c := open(t, nil, a.addr)
+		ended := make(chan error, 2)
+		go func() { ended <- c.AttachRouter(t.Context(), &pdpb.RouterReport{GrpcAddr: "r"}) }()
+		go func() { ended <- c.WatchRoutes(t.Context(), func(*pdpb.RouteUpdate) {}) }()
+		waittest.Until(t, "both have come", func() bool {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			return a.routers == 1 && len(a.resumed) == 1
+		})
+		_ = c.Close()
+		for range 2 {
+			if err := <-ended; !errors.Is(err, errClosed) {
+				t.Errorf("ended with %v", err)
+			}
 		}
-	}
+	})
 }
 
 func TestFindWorksThroughAnyEndpoint(t *testing.T) {
-	pd, router := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
-	pd.setLeads(true, "")
-	router.hint = pd.addr // what it discovers
-	c, err := Find(t.Context(), []string{router.addr}, Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if resp, err := c.ClusterStatus(t.Context()); err != nil || resp.PdLeader != pd.addr {
-		t.Errorf("%v, %v", resp, err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		pd, router := startPD(t, "127.0.0.1:0"), startPD(t, "127.0.0.1:0")
+		pd.setLeads(true, "")
+		router.hint = pd.addr // what it discovers
+		c, err := Find(t.Context(), []string{router.addr}, Options{Dial: nettest.Dial})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if resp, err := c.ClusterStatus(t.Context()); err != nil || resp.PdLeader != pd.addr {
+			t.Errorf("%v, %v", resp, err)
+		}
+	})
 }
 
 // A server hashes a password before it answers the call that carries it.
 func TestFindSendsThePasswordOnlyAfterTheDiscovery(t *testing.T) {
-	pd := startPD(t, "127.0.0.1:0")
-	pd.setLeads(true, pd.addr)
-	c, err := Find(t.Context(), []string{pd.addr}, Options{User: "ann", Secret: "secret"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if _, err := c.Discover(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	pd.mu.Lock()
-	defer pd.mu.Unlock()
-	if pd.logins != 1 {
-		t.Errorf("%d calls had the password, want only the one after Find", pd.logins)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		pd := startPD(t, "127.0.0.1:0")
+		pd.setLeads(true, pd.addr)
+		c, err := Find(t.Context(), []string{pd.addr}, Options{Dial: nettest.Dial, User: "ann", Secret: "secret"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.Discover(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		pd.mu.Lock()
+		defer pd.mu.Unlock()
+		if pd.logins != 1 {
+			t.Errorf("%d calls had the password, want only the one after Find", pd.logins)
+		}
+	})
 }
 
 func TestEndpointsAreChecked(t *testing.T) {

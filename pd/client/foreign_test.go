@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -24,7 +24,7 @@ type olderPD struct {
 
 func serve(t *testing.T, pd pdpb.PDServer) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,49 +64,55 @@ func (p *olderPD) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 }
 
 func TestAMemberAcceptsResponsesAndRefusalsOnlyFromItsCluster(t *testing.T) {
-	addrs := []string{serve(t, &olderPD{cluster: 2}), serve(t, pdpb.UnimplementedPDServer{}), serve(t, &olderPD{cluster: 1})}
-	member := func() *Client {
-		c := open(t, nil, addrs...)
-		c.options.Member = "store"
-		c.Bind(1)
-		return c
-	}
-	_, registered := member().Register(t.Context(), &pdpb.RegisterRequest{})
-	for _, err := range []error{registered, member().Heartbeat(t.Context(), Heartbeat{})} {
-		if !Refused(err) || !strings.Contains(err.Error(), "refused by cluster 1") {
-			t.Errorf("got %v, want the refusal of cluster 1", err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		addrs := []string{serve(t, &olderPD{cluster: 2}), serve(t, pdpb.UnimplementedPDServer{}), serve(t, &olderPD{cluster: 1})}
+		member := func() *Client {
+			c := open(t, nil, addrs...)
+			c.options.Member = "store"
+			c.Bind(1)
+			return c
 		}
-	}
-	if s, err := member().ClusterStatus(t.Context()); s.GetCluster() != 1 {
-		t.Errorf("status: %v, %v", s, err)
-	}
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var from uint64
-	err := member().WatchRoutes(ctx, func(u *pdpb.RouteUpdate) {
-		from = u.Cluster
-		cancel()
+		_, registered := member().Register(t.Context(), &pdpb.RegisterRequest{})
+		for _, err := range []error{registered, member().Heartbeat(t.Context(), Heartbeat{})} {
+			if !Refused(err) || !strings.Contains(err.Error(), "refused by cluster 1") {
+				t.Errorf("got %v, want the refusal of cluster 1", err)
+			}
+		}
+		if s, err := member().ClusterStatus(t.Context()); s.GetCluster() != 1 {
+			t.Errorf("status: %v, %v", s, err)
+		}
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		var from uint64
+		err := member().WatchRoutes(ctx, func(u *pdpb.RouteUpdate) {
+			from = u.Cluster
+			cancel()
+		})
+		if from != 1 {
+			t.Errorf("got routes of cluster %d, then %v", from, err)
+		}
 	})
-	if from != 1 {
-		t.Errorf("got routes of cluster %d, then %v", from, err)
-	}
 }
 
 func TestARouterLeavesAForeignDriverOnceItKnowsItsCluster(t *testing.T) {
-	foreign, own := &olderPD{cluster: 2}, &olderPD{cluster: 1}
-	c := open(t, nil, serve(t, foreign), serve(t, own))
-	c.options.Member = "router"
-	go c.AttachRouter(t.Context(), &pdpb.RouterReport{})
-	waittest.Until(t, "the first driver lists the router", func() bool { return foreign.routers.Load() == 1 })
-	c.Bind(1)
-	waittest.Until(t, "only its own driver lists it", func() bool { return foreign.routers.Load() == 0 && own.routers.Load() == 1 })
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		foreign, own := &olderPD{cluster: 2}, &olderPD{cluster: 1}
+		c := open(t, nil, serve(t, foreign), serve(t, own))
+		c.options.Member = "router"
+		go c.AttachRouter(t.Context(), &pdpb.RouterReport{})
+		waittest.Until(t, "the first driver lists the router", func() bool { return foreign.routers.Load() == 1 })
+		c.Bind(1)
+		waittest.Until(t, "only its own driver lists it", func() bool { return foreign.routers.Load() == 0 && own.routers.Load() == 1 })
+	})
 }
 
 func TestAToolThatFindsOnlyForeignDriversIsRefused(t *testing.T) {
-	c := open(t, nil, serve(t, &olderPD{cluster: 2}))
-	c.Bind(1)
-	_, err := c.ClusterStatus(t.Context())
-	if !Refused(err) || !strings.Contains(err.Error(), "cluster 0000000000000002, not to cluster 0000000000000001") {
-		t.Errorf("got %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := open(t, nil, serve(t, &olderPD{cluster: 2}))
+		c.Bind(1)
+		_, err := c.ClusterStatus(t.Context())
+		if !Refused(err) || !strings.Contains(err.Error(), "cluster 0000000000000002, not to cluster 0000000000000001") {
+			t.Errorf("got %v", err)
+		}
+	})
 }
