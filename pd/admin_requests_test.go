@@ -119,11 +119,11 @@ func TestACancelledRequestStaysCancelled(t *testing.T) {
 	})
 	frail.dieAt(1)
 	for _, what := range []string{"cancelled", "cancelled again"} {
-		if err := m.client.Placement().CancelOperator(t.Context(), &pdpb.CancelOperatorRequest{Number: resp.Operator.Number}); err != nil {
+		if err := m.client.Placement().CancelOperator(slowCall(t), &pdpb.CancelOperatorRequest{Number: resp.Operator.Number}); err != nil {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
-	ops, err := m.client.Placement().ListOperators(t.Context(), 0)
+	ops, err := m.client.Placement().ListOperators(slowCall(t), 0)
 	if err != nil || len(ops.Running)+len(ops.Wishes) > 0 {
 		t.Errorf("left are %v: %v", ops, err)
 	}
@@ -136,7 +136,7 @@ func startObedient(t *testing.T, config Config) *moving {
 	m := startMoving(t, config.Addr, 3, 2)
 	waitRunning(t, m.client, 2)
 	for _, name := range []string{"repair", "leaders", "balance"} {
-		if err := m.client.Placement().SteerScheduler(t.Context(), &pdpb.SteerSchedulerRequest{Name: name, Pause: true}); err != nil {
+		if err := m.client.Placement().SteerScheduler(slowCall(t), &pdpb.SteerSchedulerRequest{Name: name, Pause: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -183,7 +183,7 @@ func TestTheNextDriverCompletesAPartialOperation(t *testing.T) {
 			next.stop(t)
 			continue
 		}
-		ops, err := m.client.Placement().ListOperators(t.Context(), 1)
+		ops, err := m.client.Placement().ListOperators(slowCall(t), 1)
 		if err != nil || len(ops.History) == 0 || ops.History[0].Number <= last {
 			t.Fatalf("after operation %d of another driver came %v: %v", last, ops, err)
 		}
@@ -240,7 +240,7 @@ func (m *moving) askAndDie(config Config, r *pdpb.ChangeShardRequest) {
 	deadly.mu.Lock()
 	deadly.left = 2 // the target, and then the request
 	deadly.mu.Unlock()
-	ctx, cancel := context.WithTimeout(m.t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(m.t.Context(), time.Minute)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() {

@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -39,7 +40,7 @@ var repeatedElsewhere = map[string]string{
 // from the moment of its election.
 func TestEveryAdministrativeCallCanBeRepeatedAtANewLeader(t *testing.T) {
 	t.Parallel()
-	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2}
+	config := Config{Addr: etcdtest.FreeAddrs(t, 1)[0], Shards: 2, timing: cluster.DefaultTiming}
 	first := startOn(t, member.Client(t), config)
 	m := startMoving(t, config.Addr, 0, 2)
 	for _, name := range []string{"repair", "leaders", "balance"} {

@@ -43,7 +43,7 @@ func openAs(t *testing.T, addr string, files tlsconfig.Files, user, secret strin
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, _ := client.Open([]string{addr}, client.Options{Credentials: creds, User: user, Secret: secret})
+	c, _ := client.Open([]string{addr}, client.Options{Credentials: creds, User: user, Secret: secret, CallTimeout: time.Minute})
 	t.Cleanup(func() { c.Close() })
 	return c
 }

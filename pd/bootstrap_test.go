@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -51,7 +52,7 @@ func TestThreeStoresBecomeACluster(t *testing.T) {
 		}
 		return nil
 	})
-	listed, err := c.ListStores(t.Context())
+	listed, err := c.ListStores(slowCall(t))
 	if err != nil || len(listed.Stores) != 4 {
 		t.Fatalf("stores %v: %v", listed, err)
 	}
@@ -65,7 +66,8 @@ func TestThreeStoresBecomeACluster(t *testing.T) {
 // A store registers and never returns, for example after a restart with another directory. The
 // first shards must not wait for it.
 func TestALostStoreDoesNotBlockBootstrap(t *testing.T) {
-	p := startOn(t, member.Client(t), Config{})
+	t.Parallel()
+	p := startOn(t, member.Client(t), Config{timing: cluster.DefaultTiming})
 	_, stop := startStore(t, []string{p.Addr()}, "wrong")
 	c := open(t, p.Addr())
 	waittest.UntilNil(t, "it has registered", func() error {
@@ -102,7 +104,7 @@ func TestBootstrapRespectsReplicaLimits(t *testing.T) {
 // checkShards holds the shards against what must be true of a young cluster.
 func checkShards(t *testing.T, c *client.Client, n int, stores map[string]*fakeStore) {
 	t.Helper()
-	listed, err := c.ListShards(t.Context())
+	listed, err := c.ListShards(slowCall(t))
 	if err != nil || len(listed.Shards) != n {
 		t.Fatalf("%d shards: %v", len(listed.GetShards()), err)
 	}
@@ -207,7 +209,7 @@ func TestALeaderSurvivesALostEtcdResponse(t *testing.T) {
 			}
 			c := open(t, p.Addr())
 			waitRunning(t, c, 2)
-			if stores, err := c.ListStores(t.Context()); err != nil || len(stores.Stores) != 2 {
+			if stores, err := c.ListStores(slowCall(t)); err != nil || len(stores.Stores) != 2 {
 				t.Errorf("stores %v: %v", stores, err)
 			}
 		})
@@ -232,7 +234,7 @@ func TestAStoreMayRestartBetweenReserveAndForm(t *testing.T) {
 	b.restart()
 	c := open(t, p.Addr())
 	waitRunning(t, c, 4)
-	listed, err := c.ListShards(t.Context(), 2)
+	listed, err := c.ListShards(slowCall(t), 2)
 	if err != nil || len(listed.Shards) != 1 {
 		t.Fatalf("asked for shard 2, got %v: %v", listed, err)
 	}

@@ -97,6 +97,8 @@ type Config struct {
 
 	// timing lets tests shorten the timeouts of cluster.View.
 	timing cluster.Timing
+	// reviewTimeout defaults to defaultReviewTimeout. Tests raise it, so that they never see outdated health issues.
+	reviewTimeout time.Duration
 	// iterations is the iteration count for hashing the password in AdminPasswordFile. Tests lower it to save time.
 	iterations uint32
 }
@@ -113,6 +115,7 @@ func DefaultConfig() Config { return Config{}.withDefaults() }
 func (c Config) withDefaults() Config {
 	c.Name = cmp.Or(c.Name, "pd-1")
 	c.timing = cmp.Or(c.timing, cluster.DefaultTiming)
+	c.reviewTimeout = cmp.Or(c.reviewTimeout, defaultReviewTimeout)
 	c.DataDir = cmp.Or(c.DataDir, filepath.Join("data", c.Name))
 	c.Addr = cmp.Or(c.Addr, net.JoinHostPort("127.0.0.1", strconv.Itoa(7500+10*c.number())))
 	c.EtcdClientAddr = cmp.Or(c.EtcdClientAddr, portAfter(c.Addr, 1))

@@ -17,7 +17,7 @@ func TestStoresLearnEachRevisionOfTheAccessPolicy(t *testing.T) {
 	c := open(t, addr)
 	waitRunning(t, c, 1)
 	for keys := range uint64(2) {
-		revision, err := c.EditAccess(t.Context(), func(p *pdpb.AccessPolicy) error {
+		revision, err := c.EditAccess(slowCall(t), func(p *pdpb.AccessPolicy) error {
 			p.Quota = &pdpb.Quota{Keys: keys + 1}
 			return nil
 		})

@@ -72,7 +72,7 @@ func startLimitedStore(t *testing.T, endpoint, directory string, room uint32) {
 
 func newFakeStore(t *testing.T, endpoints []string, directory string) *fakeStore {
 	t.Helper()
-	c, err := client.Open(endpoints, client.Options{CallTimeout: time.Second, MaxBackoff: 100 * time.Millisecond})
+	c, err := client.Open(endpoints, clientOptions)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,7 @@
 package pd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -35,6 +37,16 @@ type process struct {
 	kill func()
 }
 
+// longLease lets a leader keep leading while the machine stalls. It still ends within the patience of waittest,
+// because a driver that stalls while it stops may fail to revoke its lease.
+const longLease = 20 * time.Second
+
+// patient is the timing of tests in which no store or shard has to time out.
+var patient = cluster.Timing{Disconnected: time.Hour, Leaderless: time.Hour, Gone: time.Hour, Grace: time.Hour, AbandonAfter: time.Hour}
+
+// clientOptions never give up an attempt that is merely slow. Its repetition could get another answer.
+var clientOptions = client.Options{CallTimeout: time.Minute, MaxBackoff: 100 * time.Millisecond}
+
 // startOn runs a driver on an etcd client of its own, or, without one, on the
 // etcd that its configuration names.
 func startOn(t *testing.T, etcd *clientv3.Client, c Config) *process {
@@ -43,11 +55,11 @@ func startOn(t *testing.T, etcd *clientv3.Client, c Config) *process {
 	if c.Addr == "" {
 		c.Addr = "127.0.0.1:0"
 	}
-	// A leader keeps leading although the machine stalls for a while. Only
-	// where a driver dies without a word do others wait for its lease to end.
-	if !isMortal(etcd) && c.LeaseTTL == 0 {
-		c.LeaseTTL = 10 * time.Second
+	if !isMortal(etcd) { // others must wait for the lease of a driver that dies
+		c.LeaseTTL = cmp.Or(c.LeaseTTL, longLease)
 	}
+	c.timing = cmp.Or(c.timing, patient)
+	c.reviewTimeout = time.Minute
 	s, err := New(withLog(t, c))
 	if err != nil {
 		t.Fatal(err)
@@ -120,7 +132,7 @@ func (p *process) stop(t *testing.T) {
 // open returns a client of the given endpoints.
 func open(t *testing.T, endpoints ...string) *client.Client {
 	t.Helper()
-	c, err := client.Open(endpoints, client.Options{CallTimeout: time.Second, MaxBackoff: 100 * time.Millisecond})
+	c, err := client.Open(endpoints, clientOptions)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,8 +198,8 @@ func isMortal(etcd *clientv3.Client) bool {
 	if etcd == nil {
 		return false
 	}
-	_, mortal := etcd.Lease.(*mortal)
-	return mortal
+	m, ok := etcd.Lease.(*mortal)
+	return ok && !m.once
 }
 
 // doom makes a client of etcd mortal.

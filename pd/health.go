@@ -15,7 +15,7 @@ import (
 // clusterStatus returns a summary of the cluster and all its health issues. `miructl cluster health`, the metrics and
 // the alerts all get their issues from here.
 func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatusResponse {
-	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)
+	ctx, cancel := context.WithTimeout(ctx, s.config.reviewTimeout)
 	defer cancel()
 	_ = t.runOnCoordinator(ctx, func(c *coordinator) error {
 		c.refresh()

@@ -14,7 +14,7 @@ func TestTheNextQueryShowsTheEffectOfACommand(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Shards: 2, InitialStores: 3})
 	m := startMoving(t, p.Addr(), 3, 2)
 	waitRunning(t, m.client, 2)
-	ctx, admin := t.Context(), m.client.Placement()
+	ctx, admin := slowCall(t), m.client.Placement()
 	shows := func(err error, text string, want bool) {
 		t.Helper()
 		if err != nil {

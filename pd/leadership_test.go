@@ -1,6 +1,7 @@
 package pd
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -10,11 +11,13 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
@@ -92,12 +95,21 @@ func TestADeposedDriverWritesNothingAndRedirects(t *testing.T) {
 
 // The lease is longer than the test's timeout.
 func TestALeaderThatStopsHandsOverAtOnce(t *testing.T) {
-	a := startOn(t, member.Client(t), Config{Name: "a", LeaseTTL: time.Hour})
+	etcd := member.Client(t)
+	etcd.Lease = untimedRevoke{etcd.Lease}
+	a := startOn(t, etcd, Config{Name: "a", LeaseTTL: time.Hour})
 	waitLeads(t, a)
 	b := startOn(t, member.Client(t), Config{Name: "b", LeaseTTL: time.Hour})
 	waitStandsBy(t, a)
 	a.stop(t)
 	waitLeads(t, b)
+}
+
+// untimedRevoke revokes a lease however long that takes.
+type untimedRevoke struct{ clientv3.Lease }
+
+func (l untimedRevoke) Revoke(ctx context.Context, id clientv3.LeaseID) (*clientv3.LeaseRevokeResponse, error) {
+	return l.Lease.Revoke(context.WithoutCancel(ctx), id)
 }
 
 func TestThreeDriversSurviveTheLossOfTheirLeader(t *testing.T) {
@@ -155,9 +167,7 @@ func TestThreeDriversSurviveTheLossOfTheirLeader(t *testing.T) {
 // A driver that lost its directory is replaced. Then all but one are lost, the survivor
 // continues alone, and the others rejoin.
 func TestPlacementDriversAreReplaced(t *testing.T) {
-	if testing.Short() {
-		t.Skip("etcd takes its time to accept a new member")
-	}
+	slowtest.Skip(t)
 	t.Parallel()
 	addrs := etcdtest.FreeAddrs(t, 12)
 	var initial, clients []string

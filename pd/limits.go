@@ -80,9 +80,9 @@ const (
 
 // Limits for answering a request for the cluster's status (health.go).
 const (
-	// reviewTimeout is how long a status request waits for up-to-date health issues. The goroutine that computes them
-	// may be blocked on etcd. After the timeout, the response uses the previous issues.
-	reviewTimeout = 250 * time.Millisecond
+	// defaultReviewTimeout is how long a status request waits for up-to-date health issues. The goroutine that
+	// computes them may be blocked on etcd. After the timeout, the response uses the previous issues.
+	defaultReviewTimeout = 250 * time.Millisecond
 )
 
 // Limits for restarting the embedded etcd (member.go).

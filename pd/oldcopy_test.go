@@ -115,7 +115,7 @@ func TestADriverAtANewAddressWithholdsTheRecordedStores(t *testing.T) {
 			t.Fatal(err)
 		}
 		at := func(i int) string { return fmt.Sprint("127.0.0.1:", ports[i]) }
-		p := startEmbedded(t, Config{DataDir: dir, Addr: at(0), EtcdClientAddr: at(1), EtcdPeerAddr: at(2), MetricsAddr: "127.0.0.1:0"})
+		p := startEmbedded(t, Config{DataDir: dir, Addr: at(0), EtcdClientAddr: at(1), EtcdPeerAddr: at(2), MetricsAddr: "127.0.0.1:0", LeaseTTL: longLease})
 		waitReady(t, p)
 		return p
 	}

@@ -82,7 +82,7 @@ func dieWhileForming(t *testing.T, n int, takesEffect bool) (over bool) {
 	startOn(t, member.Client(t), config)
 	waittest.UntilNil(t, "every shard is recovered", func() error { return allRecovered(t.Context(), c, shards) })
 	<-done
-	listed, err := c.ListShards(t.Context())
+	listed, err := c.ListShards(slowCall(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -145,7 +145,7 @@ func TestAnAdministratorRecoversAShardAndBansAStore(t *testing.T) {
 		t.Fatalf("asked what would be lost: %v", said)
 	}
 	request.Commit, request.Generation, request.Attempt = true, said.Generation, said.Attempt+1
-	if _, err := c.RecoverShard(t.Context(), request); !client.Refused(err) {
+	if _, err := c.RecoverShard(slowCall(t), request); !client.Refused(err) {
 		t.Errorf("a word about another attempt is not refused: %v", err)
 	}
 	request.Attempt = said.Attempt
@@ -156,7 +156,7 @@ func TestAnAdministratorRecoversAShardAndBansAStore(t *testing.T) {
 		return nil
 	})
 	waittest.UntilNil(t, "the shard is formed of one store", func() error { return allRecovered(t.Context(), c, 1) })
-	status, err := c.ClusterStatus(t.Context())
+	status, err := c.ClusterStatus(slowCall(t))
 	if err != nil || !strings.Contains(strings.Join(status.Findings, "\n"), "an administrator forced the recovery") {
 		t.Errorf("status %v: %v", status, err)
 	}

@@ -49,7 +49,7 @@ func (m *moving) join() (stop func()) {
 // spread reports how many replicas and leaders each store has, and what is
 // wrong with any shard.
 func (m *moving) spread() (replicas, leaders map[uint64]int, wrong error) {
-	listed, err := m.client.ListShards(m.t.Context())
+	listed, err := m.client.ListShards(slowCall(m.t))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -117,13 +117,13 @@ func TestReplicasMoveToANewStoreAndOffADrainedOne(t *testing.T) {
 	})
 	m.join()
 	m.rests(1, 2, 3, 4)
-	plan, err := m.client.Placement().SteerStore(t.Context(), &pdpb.SteerStoreRequest{Store: 1, Action: pdpb.StoreAction_STORE_ACTION_DRAIN, DryRun: true})
+	plan, err := m.client.Placement().SteerStore(slowCall(t), &pdpb.SteerStoreRequest{Store: 1, Action: pdpb.StoreAction_STORE_ACTION_DRAIN, DryRun: true})
 	if len(plan.GetStatement()) != 1 || !strings.HasPrefix(plan.Statement[0], "store 1 will be drained") {
 		t.Errorf("the plan of a drain is %v: %v", plan, err)
 	}
 
 	change := func(store uint64, action pdpb.StoreAction) error {
-		_, err := m.client.Placement().SteerStore(t.Context(), &pdpb.SteerStoreRequest{Store: store, Action: action})
+		_, err := m.client.Placement().SteerStore(slowCall(t), &pdpb.SteerStoreRequest{Store: store, Action: action})
 		return err
 	}
 	if err := change(1, pdpb.StoreAction_STORE_ACTION_REMOVE); err == nil || !strings.Contains(err.Error(), "drain it first") {
@@ -140,7 +140,7 @@ func TestReplicasMoveToANewStoreAndOffADrainedOne(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.rests(1, 2, 3, 4)
-	ops, err := m.client.Placement().ListOperators(t.Context(), 1000)
+	ops, err := m.client.Placement().ListOperators(slowCall(t), 1000)
 	if err != nil || len(ops.History) < 12 || len(ops.Running) > 0 || len(ops.Drains) > 0 {
 		t.Errorf("operations %v: %v", ops, err)
 	}
@@ -154,9 +154,7 @@ func TestReplicasMoveToANewStoreAndOffADrainedOne(t *testing.T) {
 // The driver crashes at each of its writes while one store joins and another drains. The next
 // driver completes or rolls back the moves.
 func TestMovesSurviveADriverCrash(t *testing.T) {
-	if testing.Short() {
-		t.Skip("many drivers die")
-	}
+	slowtest.Skip(t)
 	for n := 1; n <= 9; n += 2 {
 		for _, takesEffect := range []bool{true, false} {
 			t.Run(fmt.Sprintf("write %d, takes effect %v", n, takesEffect), func(t *testing.T) {
@@ -208,13 +206,13 @@ func TestAdminChangesArePersisted(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	ok(p.SteerScheduler(t.Context(), &pdpb.SteerSchedulerRequest{Pause: true}))
-	ok(p.SetConfig(t.Context(), "placement.replicas", "5"))
-	if err := p.SetConfig(t.Context(), "placement.replicas", "many"); err == nil {
+	ok(p.SteerScheduler(slowCall(t), &pdpb.SteerSchedulerRequest{Pause: true}))
+	ok(p.SetConfig(slowCall(t), "placement.replicas", "5"))
+	if err := p.SetConfig(slowCall(t), "placement.replicas", "many"); err == nil {
 		t.Error("took a setting that makes no sense")
 	}
 	m.join()
-	_, err := p.SteerStore(t.Context(), &pdpb.SteerStoreRequest{Store: 4, Action: pdpb.StoreAction_STORE_ACTION_WEIGH, Weight: 2})
+	_, err := p.SteerStore(slowCall(t), &pdpb.SteerStoreRequest{Store: 4, Action: pdpb.StoreAction_STORE_ACTION_WEIGH, Weight: 2})
 	ok(err)
 	first.stop(t)
 	startOn(t, member.Client(t), config)
@@ -238,7 +236,7 @@ func TestAdminChangesArePersisted(t *testing.T) {
 		}
 		return nil
 	})
-	status, err := m.client.ClusterStatus(t.Context())
+	status, err := m.client.ClusterStatus(slowCall(t))
 	ok(err)
 	if len(status.Findings) == 0 {
 		t.Error("nothing reminds of the halt")
@@ -253,13 +251,13 @@ func TestADryRunOfASettingChangesNothing(t *testing.T) {
 	stopThird := m.join()
 	waitRunning(t, m.client, 2)
 	placement := m.client.Placement()
-	if err := placement.SteerScheduler(t.Context(), &pdpb.SteerSchedulerRequest{Pause: true}); err != nil {
+	if err := placement.SteerScheduler(slowCall(t), &pdpb.SteerSchedulerRequest{Pause: true}); err != nil {
 		t.Fatal(err)
 	}
 	m.join()
 	m.join()
 	suppose := func(name, value string) (*pdpb.PlanBalanceResponse, error) {
-		return placement.PlanBalance(t.Context(), &pdpb.PlanBalanceRequest{Supposed: &pdpb.SetConfigRequest{Name: name, Value: value}})
+		return placement.PlanBalance(slowCall(t), &pdpb.PlanBalanceRequest{Supposed: &pdpb.SetConfigRequest{Name: name, Value: value}})
 	}
 	waittest.UntilNil(t, "five replicas would take two more of each shard", func() error {
 		plan, err := suppose("placement.replicas", "5")
@@ -279,7 +277,7 @@ func TestADryRunOfASettingChangesNothing(t *testing.T) {
 		return nil
 	})
 
-	if err := placement.SetConfig(t.Context(), "store.disconnected-after", "2s"); err != nil {
+	if err := placement.SetConfig(slowCall(t), "store.disconnected-after", "2s"); err != nil {
 		t.Fatal(err)
 	}
 	stopThird()
@@ -297,7 +295,7 @@ func TestADryRunOfASettingChangesNothing(t *testing.T) {
 
 func TestNoPlanIsShownBeforeStoresReport(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{})
-	plan, err := open(t, p.Addr()).Placement().PlanBalance(t.Context(), &pdpb.PlanBalanceRequest{})
+	plan, err := open(t, p.Addr()).Placement().PlanBalance(slowCall(t), &pdpb.PlanBalanceRequest{})
 	if err == nil || !strings.Contains(err.Error(), "the initial shards have not been created yet") {
 		t.Errorf("%v, %v", plan, err)
 	}
@@ -307,12 +305,12 @@ func TestAnAdministratorMovesAShard(t *testing.T) {
 	p := startOn(t, member.Client(t), Config{Shards: 4})
 	m := startMoving(t, p.Addr(), 3, 4)
 	waitRunning(t, m.client, 4)
-	if err := m.client.Placement().SteerScheduler(t.Context(), &pdpb.SteerSchedulerRequest{Name: "balance", Pause: true}); err != nil {
+	if err := m.client.Placement().SteerScheduler(slowCall(t), &pdpb.SteerSchedulerRequest{Name: "balance", Pause: true}); err != nil {
 		t.Fatal(err)
 	}
 	m.join()
 	change := func(r *pdpb.ChangeShardRequest) (*pdpb.ChangeShardResponse, error) {
-		return m.client.Placement().ChangeShard(t.Context(), r)
+		return m.client.Placement().ChangeShard(slowCall(t), r)
 	}
 	move := &pdpb.ChangeShardRequest{Shard: 2, Action: pdpb.ShardAction_SHARD_ACTION_MOVE, From: 1, To: 4, DryRun: true}
 	waittest.UntilNil(t, "store 4 can take a replica", func() error { _, err := change(move); return err })
@@ -348,7 +346,7 @@ func TestAnAdministratorMovesAShard(t *testing.T) {
 			t.Errorf("want a refusal with %q, got %v", want, err)
 		}
 	}
-	why, err := m.client.Placement().Why(t.Context(), &pdpb.WhyRequest{Store: 4})
+	why, err := m.client.Placement().Why(slowCall(t), &pdpb.WhyRequest{Store: 4})
 	if err != nil || !slices.ContainsFunc(why.Remarks, func(r *pdpb.Remark) bool { return r.Scheduler == "stop" }) {
 		t.Errorf("%v, %v", why, err)
 	}

@@ -49,7 +49,7 @@ func TestAHeartbeatWithoutRegistrationIsRefused(t *testing.T) {
 }
 
 func TestPeersLearnAStoresNewAddress(t *testing.T) {
-	p := startOn(t, member.Client(t), Config{InitialStores: 2, Shards: 2})
+	p := startOn(t, member.Client(t), Config{InitialStores: 2, Shards: 2, timing: hurried})
 	a, _ := startStore(t, []string{p.Addr()}, "a")
 	b, stopB := startStore(t, []string{p.Addr()}, "b")
 	waitRunning(t, open(t, p.Addr()), 2)
@@ -180,7 +180,7 @@ func TestRoutersAreListedWhileTheyAreAttached(t *testing.T) {
 			return nil
 		})
 	}
-	tool, err := client.Find(t.Context(), []string{b.Addr()}, client.Options{})
+	tool, err := client.Find(slowCall(t), []string{b.Addr()}, clientOptions)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,7 @@ func TestSettingsStoredByAnotherReleaseAreReported(t *testing.T) {
 		all := strings.Join(status.GetFindings(), "\n")
 		return status.GetReplicasWanted() == 4 && strings.Contains(all, "future.setting=on is ignored") && strings.Contains(all, "a majority of 4 is 3")
 	})
-	got, err := c.Placement().ChangeSetting(t.Context(), &pdpb.SetConfigRequest{Name: "placement.replicas", Value: "3"})
+	got, err := c.Placement().ChangeSetting(slowCall(t), &pdpb.SetConfigRequest{Name: "placement.replicas", Value: "3"})
 	want := []string{"placement.replicas is now 3 (was 4)", "a shard with 3 replicas survives the failure of 1 store"}
 	if !slices.Equal(got.GetStatement(), want) {
 		t.Errorf("got %v, %v; want %q", got, err, want)

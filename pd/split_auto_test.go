@@ -21,11 +21,11 @@ func TestAutomaticSplitsNeedAConfirmation(t *testing.T) {
 		return err
 	})
 	on := &pdpb.SetConfigRequest{Name: "split.auto", Value: "on"}
-	if _, err := c.ChangeSetting(t.Context(), on); !client.Refused(err) || !strings.Contains(err.Error(), "MSETNX") {
+	if _, err := c.ChangeSetting(slowCall(t), on); !client.Refused(err) || !strings.Contains(err.Error(), "MSETNX") {
 		t.Errorf("without a confirmation: %v", err)
 	}
 	on.Confirmed = true
-	if got, err := c.ChangeSetting(t.Context(), on); err != nil || got.Statement[0] != "split.auto is now on (was off)" {
+	if got, err := c.ChangeSetting(slowCall(t), on); err != nil || got.Statement[0] != "split.auto is now on (was off)" {
 		t.Errorf("with one: %v, %v", got, err)
 	}
 }

@@ -26,15 +26,15 @@ func TestTxnSyncOffNeedsAConfirmationAndReachesTheStores(t *testing.T) {
 	t.Parallel()
 	c, s := startNewest(t)
 	off := &pdpb.SetConfigRequest{Name: "txn.sync", Value: "off"}
-	if _, err := c.ChangeSetting(t.Context(), off); !client.Refused(err) || !strings.Contains(err.Error(), "half of a transaction") {
+	if _, err := c.ChangeSetting(slowCall(t), off); !client.Refused(err) || !strings.Contains(err.Error(), "half of a transaction") {
 		t.Errorf("without a confirmation: %v", err)
 	}
 	off.Confirmed = true
-	if got, err := c.ChangeSetting(t.Context(), off); err != nil || got.Statement[0] != "txn.sync is now off (was on)" {
+	if got, err := c.ChangeSetting(slowCall(t), off); err != nil || got.Statement[0] != "txn.sync is now off (was on)" {
 		t.Errorf("with one: %v, %v", got, err)
 	}
 	waittest.Until(t, "the store is told", s.txnSyncOff.Load)
-	if err := c.SetConfig(t.Context(), "txn.sync", ""); err != nil {
+	if err := c.SetConfig(slowCall(t), "txn.sync", ""); err != nil {
 		t.Fatal(err)
 	}
 	waittest.Until(t, "the store syncs again", func() bool { return !s.txnSyncOff.Load() })
@@ -49,12 +49,12 @@ func TestAutomaticSplitsAreTheDefaultWithTransactions(t *testing.T) {
 			return s.Name == "split.auto" && s.Value == "on" && s.DefaultValue == "on"
 		})
 	})
-	why, err := c.Why(t.Context(), &pdpb.WhyRequest{Shard: 1})
+	why, err := c.Why(slowCall(t), &pdpb.WhyRequest{Shard: 1})
 	if err != nil || !strings.Contains(why.String(), "split.auto is on by default") {
 		t.Errorf("why: %v, %v", why, err)
 	}
 	for _, change := range [][2]string{{"off", "off (was on)"}, {"on", "on (was off)"}} {
-		got, err := c.ChangeSetting(t.Context(), &pdpb.SetConfigRequest{Name: "split.auto", Value: change[0]})
+		got, err := c.ChangeSetting(slowCall(t), &pdpb.SetConfigRequest{Name: "split.auto", Value: change[0]})
 		if err != nil || got.Statement[0] != "split.auto is now "+change[1] {
 			t.Errorf("%s: %v, %v", change[0], got, err)
 		}

@@ -24,9 +24,12 @@ var member *etcdtest.Member
 
 func TestMain(m *testing.M) { etcdtest.Main(m, &member) }
 
+// leaseTTL outlasts stalls of the machine. A deposed leader notices its loss within a third of it.
+const leaseTTL = 10 * time.Second
+
 func newTerm(t *testing.T, etcd *clientv3.Client, name string) *Term {
 	t.Helper()
-	term, err := Campaign(t.Context(), etcd, Candidate{Name: name, Addr: name + ":7510"}, 5*time.Second)
+	term, err := Campaign(t.Context(), etcd, Candidate{Name: name, Addr: name + ":7510"}, leaseTTL)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,7 +178,7 @@ func TestADeposedLeaderWritesNothing(t *testing.T) {
 	}
 	select {
 	case <-old.Done():
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("the deposed leader was not told")
 	}
 }
@@ -187,7 +190,7 @@ func TestADriverDeposesOnlyItsOwnPreviousProcess(t *testing.T) {
 	first := newTerm(t, etcd, "pd-1")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	if _, err := Campaign(ctx, etcd, Candidate{Name: "pd-1", Addr: "elsewhere:7510"}, 5*time.Second); err == nil {
+	if _, err := Campaign(ctx, etcd, Candidate{Name: "pd-1", Addr: "elsewhere:7510"}, leaseTTL); err == nil {
 		t.Error("another driver of the same name leads")
 	}
 	admit(t, first, request("x", 1, 1))
@@ -333,7 +336,7 @@ func TestARestartedCandidateDoesNotWaitForItsOldLease(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	again, err := Campaign(ctx, etcd, self, time.Hour)
 	if err != nil {
@@ -355,7 +358,7 @@ func TestFollowersLearnTheLeader(t *testing.T) {
 
 	elected := make(chan error, 1)
 	go func() {
-		_, err := Campaign(ctx, etcd, Candidate{Name: "b", Addr: "b:7510"}, 5*time.Second)
+		_, err := Campaign(ctx, etcd, Candidate{Name: "b", Addr: "b:7510"}, leaseTTL)
 		elected <- err
 	}()
 	waitFor(t, seen, func(e Election) bool {
@@ -374,7 +377,7 @@ func TestFollowersLearnTheLeader(t *testing.T) {
 
 func waitFor(t *testing.T, seen <-chan Election, want func(Election) bool) {
 	t.Helper()
-	deadline := time.After(10 * time.Second)
+	deadline := time.After(time.Minute)
 	for {
 		select {
 		case e := <-seen:
@@ -382,7 +385,7 @@ func waitFor(t *testing.T, seen <-chan Election, want func(Election) bool) {
 				return
 			}
 		case <-deadline:
-			t.Fatal("did not come within 10 s")
+			t.Fatal("did not come within a minute")
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 )
 
@@ -57,9 +58,7 @@ func TestAMemberThatCrashedInItsBootstrapFollowsALaterOne(t *testing.T) {
 }
 
 func TestABootstrapIsRepeatedIfTheVotersForgetItsToken(t *testing.T) {
-	if testing.Short() {
-		t.Skip("waits for the timeout of the first election")
-	}
+	slowtest.Skip(t)
 	t.Parallel()
 	configs := listed(t, 3)
 	stopVoting := configs[1].VoteFor(t, configs[0])

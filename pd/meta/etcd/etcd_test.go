@@ -3,6 +3,7 @@ package etcd_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
 	"github.com/miruvor/miruvor/pd/meta/etcd/etcdtest"
 )
@@ -26,7 +28,7 @@ func TestAMemberThatNeverServedStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := s.Close(ctx); err != nil {
 		t.Error(err)
@@ -50,7 +52,7 @@ func TestMembersOnWildcardAddressesFindEachOther(t *testing.T) {
 		defer s.Close(context.Background())
 		select {
 		case <-s.Ready():
-		case <-time.After(20 * time.Second):
+		case <-time.After(time.Minute):
 			t.Fatalf("%s does not serve", name)
 		}
 		if first == nil {
@@ -77,7 +79,7 @@ func wildcardAddr(addr string) string { return strings.Replace(addr, "127.0.0.1"
 func TestARemovedMemberReportsItsRemoval(t *testing.T) {
 	t.Parallel()
 	members := startAll(t, listed(t, 2)...)
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	remove(ctx, t, members[0].Client(), "b")
 	if err := members[1].Failure(ctx); err == nil {
@@ -153,18 +155,13 @@ func TestAMemberUpdatesItsAdvertisedAddress(t *testing.T) {
 		if host == "" {
 			want = "http://" + c.PeerAddr
 		}
-		var at []string
-		for deadline := time.Now().Add(10 * time.Second); at == nil || (at[0] != want && time.Now().Before(deadline)); {
+		waittest.UntilNil(t, "the member advertises "+want, func() error {
 			list, err := s.Client().MemberList(t.Context())
-			if err != nil {
-				t.Fatal(err)
+			if err == nil && list.Members[0].PeerURLs[0] != want {
+				return fmt.Errorf("with the host %q others are told %q", host, list.Members[0].PeerURLs)
 			}
-			at = list.Members[0].PeerURLs
-			time.Sleep(10 * time.Millisecond)
-		}
-		if at[0] != want {
-			t.Errorf("with the host %q others are told %q", host, at)
-		}
+			return err
+		})
 		if host == "" {
 			b := etcd.Config{Name: "b", Dir: t.TempDir(), ClientAddr: addrs[2], PeerAddr: addrs[3], Join: []string{addrs[0]}}
 			if _, err := etcd.Start(t.Context(), b); err == nil || !strings.Contains(err.Error(), "wildcard address") {
