@@ -4,11 +4,14 @@ package clustertest
 
 import (
 	"context"
+	"net"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
@@ -25,13 +28,14 @@ type Cluster struct {
 	Addr string
 }
 
-// New starts an empty cluster of two shards.
+// New starts an empty cluster of two shards. It works in real and in virtual time.
 func New(t *testing.T) Cluster {
 	t.Helper()
 	const anyPort = "127.0.0.1:0"
 	stores := routertest.New(t, 1, 2)
 	r, err := router.New(router.Config{
 		Addr: anyPort, RedisAddr: anyPort, HTTPAddr: anyPort, MetricsAddr: anyPort, Placement: routertest.Placement{Cluster: stores},
+		Listen: nettest.Listen, Dial: nettest.Dial,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -46,11 +50,15 @@ func New(t *testing.T) Cluster {
 		}
 	})
 	waittest.UntilNil(t, "the router is ready", r.Ready)
-	kv, err := client.Open(t.Context(), r.Addr(), client.Options{Timeout: time.Minute})
+	kv, err := client.Open(dial.NewContext(t.Context(), nettest.Dial), r.Addr(), client.Options{Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := Cluster{kv, redis.NewClient(&redis.Options{Addr: r.RedisAddr(), Protocol: 2, ReadTimeout: time.Minute}), stores, r.Addr()}
+	commands := redis.NewClient(&redis.Options{
+		Addr: r.RedisAddr(), Protocol: 2, ReadTimeout: time.Minute,
+		Dialer: func(ctx context.Context, _, addr string) (net.Conn, error) { return nettest.Dial(ctx, addr) },
+	})
+	c := Cluster{kv, commands, stores, r.Addr()}
 	t.Cleanup(func() {
 		kv.Close()
 		c.Redis.Close()

@@ -2,7 +2,6 @@ package cli_test
 
 import (
 	"context"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,6 +10,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -52,26 +53,28 @@ func (a *lostReplyAccess) SetPassword(context.Context, *pdpb.SetPasswordRequest)
 }
 
 func TestALostReplyDoesNotLoseTheCallersNewPassword(t *testing.T) {
-	for _, line := range []string{"user passwd", "user passwd admin"} {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		pd := twoShards()
-		pd.addr = l.Addr().String()
-		server := grpc.NewServer()
-		pdpb.RegisterPDServer(server, pd)
-		pdpb.RegisterDiscoveryServer(server, pd)
-		pdpb.RegisterAccessServer(server, &lostReplyAccess{})
-		go server.Serve(l)
-		t.Cleanup(server.Stop)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		for _, line := range []string{"user passwd", "user passwd admin"} {
+			l, err := nettest.Listen("127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			pd := twoShards()
+			pd.addr = l.Addr().String()
+			server := grpc.NewServer()
+			pdpb.RegisterPDServer(server, pd)
+			pdpb.RegisterDiscoveryServer(server, pd)
+			pdpb.RegisterAccessServer(server, &lostReplyAccess{})
+			go server.Serve(l)
+			t.Cleanup(server.Stop)
 
-		args := strings.Fields(line + " --generate-password")
-		if got := pd.run(args...); got.code != 4 || len(strings.Fields(got.out)) != 1 {
-			t.Errorf("%s: want an unknown outcome and the password, got %+v", line, got)
+			args := strings.Fields(line + " --generate-password")
+			if got := pd.run(args...); got.code != 4 || len(strings.Fields(got.out)) != 1 {
+				t.Errorf("%s: want an unknown outcome and the password, got %+v", line, got)
+			}
+			if got := pd.run(args...); got.code != 3 || got.out != "" {
+				t.Errorf("%s with the old password: want a refusal, got %+v", line, got)
+			}
 		}
-		if got := pd.run(args...); got.code != 3 || got.out != "" {
-			t.Errorf("%s with the old password: want a refusal, got %+v", line, got)
-		}
-	}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/clustertest"
@@ -50,28 +51,30 @@ func twoChains(t *testing.T) (dir string) {
 
 // The endpoint is unreachable, so a restore that begins fails there.
 func TestLessThanWasAskedForFailsUnlessItIsAccepted(t *testing.T) {
-	const begins = 5
-	dir := twoChains(t)
-	expect := func(strict, accepting int, says string, args ...string) {
-		t.Helper()
-		for flag, code := range map[string]int{"--allow-incomplete=false": strict, "--allow-incomplete": accepting} {
-			got := run(append(args, dir, flag, "--endpoints=127.0.0.1:1", "--timeout=50ms")...)
-			if got.code != code || !strings.Contains(got.err, says) {
-				t.Errorf("%s %s: %+v, want %d and %q", args, flag, got, code, says)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const begins = 5
+		dir := twoChains(t)
+		expect := func(strict, accepting int, says string, args ...string) {
+			t.Helper()
+			for flag, code := range map[string]int{"--allow-incomplete=false": strict, "--allow-incomplete": accepting} {
+				got := run(append(args, dir, flag, "--endpoints=127.0.0.1:1", "--timeout=50ms")...)
+				if got.code != code || !strings.Contains(got.err, says) {
+					t.Errorf("%s %s: %+v, want %d and %q", args, flag, got, code, says)
+				}
 			}
 		}
-	}
-	expect(0, 0, "", "backup", "ls")
-	expect(7, 0, "no delta for 1h", "backup", "ls", "--verify")
-	expect(begins, begins, "", "backup", "restore")
-	expect(7, begins, "a chain ends", "backup", "restore", "--at=2h ago")
-	expect(7, begins, "no delta in between", "backup", "restore", "--at=5m ago")
+		expect(0, 0, "", "backup", "ls")
+		expect(7, 0, "no delta for 1h", "backup", "ls", "--verify")
+		expect(begins, begins, "", "backup", "restore")
+		expect(7, begins, "a chain ends", "backup", "restore", "--at=2h ago")
+		expect(7, begins, "no delta in between", "backup", "restore", "--at=5m ago")
 
-	bases, _ := filepath.Glob(dir + "/*/base-*")
-	os.RemoveAll(bases[1])
-	expect(7, begins, "a chain ends", "backup", "restore")
-	os.RemoveAll(bases[0])
-	expect(6, 6, "nothing can be restored", "backup", "ls", "--verify")
+		bases, _ := filepath.Glob(dir + "/*/base-*")
+		os.RemoveAll(bases[1])
+		expect(7, begins, "a chain ends", "backup", "restore")
+		os.RemoveAll(bases[0])
+		expect(6, 6, "nothing can be restored", "backup", "ls", "--verify")
+	})
 }
 
 func TestAChainThatEndedBeforeItsBaseIsNotListed(t *testing.T) {
@@ -84,8 +87,10 @@ func TestAChainThatEndedBeforeItsBaseIsNotListed(t *testing.T) {
 }
 
 func TestABackupProcessTriesItsLocationBeforeTheCluster(t *testing.T) {
-	got := run("backup", "follow", t.TempDir()+"/not/mounted", "--endpoints=127.0.0.1:1")
-	if got.code != 1 || !strings.Contains(got.err, "cannot write to") {
-		t.Errorf("got %+v", got)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		got := run("backup", "follow", t.TempDir()+"/not/mounted", "--endpoints=127.0.0.1:1")
+		if got.code != 1 || !strings.Contains(got.err, "cannot write to") {
+			t.Errorf("got %+v", got)
+		}
+	})
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -95,26 +97,28 @@ func TestBackupArgumentsAreCheckedBeforeConnecting(t *testing.T) {
 
 // The endpoint is unreachable, so a confirmed command fails there.
 func TestOverwritingKeysIsConfirmedByTyping(t *testing.T) {
-	dir := backUp(t)
-	const refused, let = 2, 5
-	for _, c := range []struct {
-		options, typed string
-		code           int
-	}{
-		{"--merge --existing overwrite", "", refused},
-		{"--merge --existing overwrite", "yes\n", refused},
-		{"--merge --existing overwrite", "overwrite existing keys\n", let},
-		{"--merge --existing overwrite --yes", "", let},
-		{"--merge --existing overwrite --dry-run", "", let},
-		{"--merge", "", let},
-		{"--existing overwrite", "", let}, // the cluster must be empty
-	} {
-		args := append(strings.Fields("backup restore --endpoints 127.0.0.1:1 --timeout 100ms "+c.options), dir)
-		var out, errOut strings.Builder
-		if got := cli.Run(t.Context(), args, strings.NewReader(c.typed), &out, &errOut); got != c.code {
-			t.Errorf("%s, typed %q: exit code %d, not %d: %s", c.options, c.typed, got, c.code, errOut.String())
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		dir := backUp(t)
+		const refused, let = 2, 5
+		for _, c := range []struct {
+			options, typed string
+			code           int
+		}{
+			{"--merge --existing overwrite", "", refused},
+			{"--merge --existing overwrite", "yes\n", refused},
+			{"--merge --existing overwrite", "overwrite existing keys\n", let},
+			{"--merge --existing overwrite --yes", "", let},
+			{"--merge --existing overwrite --dry-run", "", let},
+			{"--merge", "", let},
+			{"--existing overwrite", "", let}, // the cluster must be empty
+		} {
+			args := append(strings.Fields("backup restore --endpoints 127.0.0.1:1 --timeout 100ms "+c.options), dir)
+			var out, errOut strings.Builder
+			if got := cli.RunOver(t.Context(), nettest.Dial, args, strings.NewReader(c.typed), &out, &errOut); got != c.code {
+				t.Errorf("%s, typed %q: exit code %d, not %d: %s", c.options, c.typed, got, c.code, errOut.String())
+			}
 		}
-	}
+	})
 }
 
 func TestAnEmptyLocationIsRefused(t *testing.T) {

@@ -42,7 +42,7 @@ func TestASignalEndsEveryWaitForInput(t *testing.T) {
 			defer silent.Close()
 			defer keyboard.Close()
 			stuck := time.AfterFunc(time.Minute, func() { keyboard.Close() })
-			args := append(strings.Fields(line), "--endpoints", lostShard().start(t).addr)
+			args := append(strings.Fields(line), "--timeout=1m", "--endpoints", lostShard().start(t).addr)
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
 			if prompt == "" {

@@ -3,7 +3,6 @@ package cli_test
 import (
 	"bytes"
 	"context"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/cli"
@@ -76,7 +76,7 @@ func (f *fakePD) RecoverShard(_ context.Context, r *pdpb.RecoverShardRequest) (*
 // start serves the fake for the length of the test.
 func (f *fakePD) start(t *testing.T) *fakePD {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -160,6 +160,6 @@ func (f *fakePD) run(args ...string) said {
 
 func run(args ...string) said {
 	var out, errOut bytes.Buffer
-	code := cli.Run(context.Background(), args, strings.NewReader(""), &out, &errOut)
+	code := cli.RunOver(context.Background(), nettest.Dial, args, strings.NewReader(""), &out, &errOut)
 	return said{code, out.String(), errOut.String()}
 }

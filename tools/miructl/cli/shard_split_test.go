@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/tools/miructl/cli"
@@ -59,97 +61,107 @@ func splitting(state metapb.SplitState) *fakePD {
 
 func (f *fakePD) runTyping(typed, line string) said {
 	var out, errOut bytes.Buffer
-	code := cli.Run(context.Background(), append(strings.Fields(line), "--endpoints", f.addr), strings.NewReader(typed), &out, &errOut)
+	code := cli.RunOver(context.Background(), nettest.Dial, append(strings.Fields(line), "--endpoints", f.addr), strings.NewReader(typed), &out, &errOut)
 	return said{code, out.String(), errOut.String()}
 }
 
 func TestASplitBeginsOnlyAfterItsConfirmation(t *testing.T) {
-	for _, c := range []struct {
-		line, typed string
-		code, begun int
-		want        string
-	}{
-		{"shard split 1", "", 2, 0, "MSETNX may fail."},
-		{"shard split 1", "split shard 2\n", 2, 0, "not confirmed"},
-		{"shard split 1", "split shard 1\n", 0, 1, "operation 9, shard 1 into shards 3 and 4:\n  1. copy"},
-		{"shard split 1 --yes", "", 0, 1, "it takes about 3s"},
-		{"shard split 1 --dry-run --yes --wait", "", 0, 0, "would be done, shard 1 into two:\n  1. copy\n  2. end\nMSETNX may fail."},
-		{"shard split 0 --yes", "", 2, 0, "no shard id"},
-	} {
-		f := twoShards().start(t)
-		got := f.runTyping(c.typed, c.line)
-		if got.code != c.code || f.placement.splitsBegun() != c.begun || !strings.Contains(got.out+got.err, c.want) {
-			t.Errorf("%s, typing %q: began %d, said %+v", c.line, c.typed, f.placement.splitsBegun(), got)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		for _, c := range []struct {
+			line, typed string
+			code, begun int
+			want        string
+		}{
+			{"shard split 1", "", 2, 0, "MSETNX may fail."},
+			{"shard split 1", "split shard 2\n", 2, 0, "not confirmed"},
+			{"shard split 1", "split shard 1\n", 0, 1, "operation 9, shard 1 into shards 3 and 4:\n  1. copy"},
+			{"shard split 1 --yes", "", 0, 1, "it takes about 3s"},
+			{"shard split 1 --dry-run --yes --wait", "", 0, 0, "would be done, shard 1 into two:\n  1. copy\n  2. end\nMSETNX may fail."},
+			{"shard split 0 --yes", "", 2, 0, "no shard id"},
+		} {
+			f := twoShards().start(t)
+			got := f.runTyping(c.typed, c.line)
+			if got.code != c.code || f.placement.splitsBegun() != c.begun || !strings.Contains(got.out+got.err, c.want) {
+				t.Errorf("%s, typing %q: began %d, said %+v", c.line, c.typed, f.placement.splitsBegun(), got)
+			}
 		}
-	}
+	})
 }
 
 func TestARefusedSplitAsksForNoConfirmation(t *testing.T) {
-	for code, want := range map[codes.Code]string{codes.FailedPrecondition: "no room", codes.Unimplemented: "upgrade the cluster"} {
-		f := twoShards()
-		f.placement.fails = status.Error(code, "no room")
-		got := f.start(t).run("shard", "split", "1")
-		if got.code != 3 || !strings.Contains(got.err, want) || strings.Contains(got.err, "to go on") {
-			t.Errorf("%v: %+v", code, got)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		for code, want := range map[codes.Code]string{codes.FailedPrecondition: "no room", codes.Unimplemented: "upgrade the cluster"} {
+			f := twoShards()
+			f.placement.fails = status.Error(code, "no room")
+			got := f.start(t).run("shard", "split", "1")
+			if got.code != 3 || !strings.Contains(got.err, want) || strings.Contains(got.err, "to go on") {
+				t.Errorf("%v: %+v", code, got)
+			}
 		}
-	}
+	})
 }
 
 func TestWaitingForASplitReportsItsOutcome(t *testing.T) {
-	got := splitting(metapb.SplitState_SPLIT_STATE_DONE).start(t).runTyping("", "shard split 1 --yes --wait -o json")
-	var op struct{ Children []uint64 }
-	if err := json.Unmarshal([]byte(got.out), &op); err != nil || !slices.Equal(op.Children, []uint64{3, 4}) {
-		t.Errorf("printed %s: %v", got.out, err)
-	}
-	if got.code != 0 || got.err != "done: shards 3 and 4 replace shard 1\n" {
-		t.Errorf("done: %+v", got)
-	}
-	got = splitting(metapb.SplitState_SPLIT_STATE_VOID).start(t).runTyping("", "shard split 1 --yes --wait")
-	if got.code != 1 || !strings.Contains(got.err, "store 2 lost its copy") {
-		t.Errorf("void: %+v", got)
-	}
-	later := splitting(metapb.SplitState_SPLIT_STATE_DONE)
-	later.shards[0].Shard.Split.Children = []*metapb.SplitChild{{Shard: 5}, {Shard: 6}}
-	if got := later.start(t).runTyping("", "shard split 1 --yes --wait"); got.code != 1 {
-		t.Errorf("a later attempt: %+v", got)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		got := splitting(metapb.SplitState_SPLIT_STATE_DONE).start(t).runTyping("", "shard split 1 --yes --wait -o json")
+		var op struct{ Children []uint64 }
+		if err := json.Unmarshal([]byte(got.out), &op); err != nil || !slices.Equal(op.Children, []uint64{3, 4}) {
+			t.Errorf("printed %s: %v", got.out, err)
+		}
+		if got.code != 0 || got.err != "done: shards 3 and 4 replace shard 1\n" {
+			t.Errorf("done: %+v", got)
+		}
+		got = splitting(metapb.SplitState_SPLIT_STATE_VOID).start(t).runTyping("", "shard split 1 --yes --wait")
+		if got.code != 1 || !strings.Contains(got.err, "store 2 lost its copy") {
+			t.Errorf("void: %+v", got)
+		}
+		later := splitting(metapb.SplitState_SPLIT_STATE_DONE)
+		later.shards[0].Shard.Split.Children = []*metapb.SplitChild{{Shard: 5}, {Shard: 6}}
+		if got := later.start(t).runTyping("", "shard split 1 --yes --wait"); got.code != 1 {
+			t.Errorf("a later attempt: %+v", got)
+		}
+	})
 }
 
 func TestShardsAndOperationsShowSplits(t *testing.T) {
-	for _, c := range []struct {
-		state      metapb.SplitState
-		line, want string
-	}{
-		{metapb.SplitState_SPLIT_STATE_BUILDING, "shard ls", "into shards 3 and 4, 25 %"},
-		{metapb.SplitState_SPLIT_STATE_BUILDING, "shard get 1", "(operation 9): 1/2 copy, 1.0 MiB of 4.0 MiB, 1.0 MiB/s, 3s left"},
-		{metapb.SplitState_SPLIT_STATE_BUILDING, "shard get 1 -o json", `"state": "building"`},
-		{metapb.SplitState_SPLIT_STATE_BUILDING, "op ls -o json", `"children": [`},
-		{metapb.SplitState_SPLIT_STATE_READY, "op cancel 9", "may complete first"},
-		{metapb.SplitState_SPLIT_STATE_DONE, "shard get 1", "it has split into shards 3 and 4"},
-		{metapb.SplitState_SPLIT_STATE_VOID, "shard get 1", "store 2 lost its copy"},
-	} {
-		f := splitting(c.state)
-		f.placement.operators = slices.Repeat([]*pdpb.ListOperatorsResponse{{Running: []*pdpb.Operator{splitOperation()}}}, 2)
-		if got := f.start(t).runTyping("", c.line); got.code != 0 || !strings.Contains(got.out, c.want) {
-			t.Errorf("%s in %v: %+v", c.line, c.state, got)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		for _, c := range []struct {
+			state      metapb.SplitState
+			line, want string
+		}{
+			{metapb.SplitState_SPLIT_STATE_BUILDING, "shard ls", "into shards 3 and 4, 25 %"},
+			{metapb.SplitState_SPLIT_STATE_BUILDING, "shard get 1", "(operation 9): 1/2 copy, 1.0 MiB of 4.0 MiB, 1.0 MiB/s, 3s left"},
+			{metapb.SplitState_SPLIT_STATE_BUILDING, "shard get 1 -o json", `"state": "building"`},
+			{metapb.SplitState_SPLIT_STATE_BUILDING, "op ls -o json", `"children": [`},
+			{metapb.SplitState_SPLIT_STATE_READY, "op cancel 9", "may complete first"},
+			{metapb.SplitState_SPLIT_STATE_DONE, "shard get 1", "it has split into shards 3 and 4"},
+			{metapb.SplitState_SPLIT_STATE_VOID, "shard get 1", "store 2 lost its copy"},
+		} {
+			f := splitting(c.state)
+			f.placement.operators = slices.Repeat([]*pdpb.ListOperatorsResponse{{Running: []*pdpb.Operator{splitOperation()}}}, 2)
+			if got := f.start(t).runTyping("", c.line); got.code != 0 || !strings.Contains(got.out, c.want) {
+				t.Errorf("%s in %v: %+v", c.line, c.state, got)
+			}
 		}
-	}
+	})
 }
 
 func TestAutomaticSplitsAreTurnedOnOnlyAfterAConfirmation(t *testing.T) {
-	for _, c := range []struct {
-		line, typed string
-		sent        bool
-	}{
-		{"config set split.auto on", "", false},
-		{"config set split.auto on", "split automatically\n", true},
-		{"config set split.auto on --yes", "", true},
-	} {
-		f := twoShards().start(t)
-		got := f.runTyping(c.typed, c.line)
-		sent := len(f.placement.asked) == 1 && f.placement.asked[0].(*pdpb.SetConfigRequest).Confirmed
-		if sent != c.sent || (got.code == 0) != c.sent {
-			t.Errorf("%s, typing %q: sent %v, said %+v", c.line, c.typed, f.placement.asked, got)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		for _, c := range []struct {
+			line, typed string
+			sent        bool
+		}{
+			{"config set split.auto on", "", false},
+			{"config set split.auto on", "split automatically\n", true},
+			{"config set split.auto on --yes", "", true},
+		} {
+			f := twoShards().start(t)
+			got := f.runTyping(c.typed, c.line)
+			sent := len(f.placement.asked) == 1 && f.placement.asked[0].(*pdpb.SetConfigRequest).Confirmed
+			if sent != c.sent || (got.code == 0) != c.sent {
+				t.Errorf("%s, typing %q: sent %v, said %+v", c.line, c.typed, f.placement.asked, got)
+			}
 		}
-	}
+	})
 }

@@ -35,7 +35,7 @@ func askRouter[Resp any](cmd *cobra.Command, e *env,
 	if err != nil {
 		return response, err
 	}
-	options := append(callstream.DialOptions(credentials), dial.Authorization(user.User, user.Secret, ""))
+	options := append(callstream.DialOptions(credentials), dial.Authorization(user.User, user.Secret, ""), e.Dial.Option())
 	try := func(addr string) error {
 		conn, err := hedge.New("dns:///"+addr, options...)
 		if err != nil {

@@ -3,13 +3,14 @@ package cli_test
 import (
 	"context"
 	"encoding/json"
-	"net"
 	"strings"
 	"testing"
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -26,7 +27,7 @@ type fakeRouter struct {
 
 func startRouter(t *testing.T, load *loadpb.GetLoadResponse) (run func(line string) said) {
 	f, pd := &fakeRouter{load: load}, twoShards().start(t)
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,52 +67,56 @@ func (f *fakeRouter) KillClients(_ context.Context, r *loadpb.KillClientsRequest
 var oneMissing = &loadpb.Coverage{Missing: []*loadpb.MissingRouter{{Addr: "old:7400", Why: "upgrade it"}}}
 
 func TestTopShowsKeysAsTextAndNamesMissingRouters(t *testing.T) {
-	traffic := &loadpb.Traffic{ReadsPerSecond: 400, WritesPerSecond: 0.02, BytesPerSecond: 2048}
-	key := &loadpb.Key{Prefix: []byte("a\x1b[2J\n\xff"), Length: 200}
-	run := startRouter(t, &loadpb.GetLoadResponse{
-		Coverage: oneMissing, Scope: &loadpb.Scope{Cluster: true, AllKeys: true},
-		Keys:         []*loadpb.KeyLoad{{Key: key, Shard: 3, Traffic: traffic, Users: []*loadpb.KeyUser{{User: "ann"}}}},
-		Users:        []*loadpb.Usage{{User: "ann", Traffic: traffic, QuotaRequestsPerSecond: 800, Throttled: true}},
-		SlowRequests: []*loadpb.SlowRequest{{Call: "get", Shard: 3, Outcome: "ok", TookUs: 1_500_000, StoreUs: 1_500_000}},
-	})
-	got := run("top")
-	for _, want := range []string{
-		`a\x1b[2J\n\xff... 3 400 0.1 2.0 KiB ann`, "ann 400 0.1 2.0 KiB 50% of 800 requests/s, throttled",
-		"get - - 3 ok 1500 ms 0 ms 0 ms 1500 ms", "leave out the names of other users.",
-	} {
-		if !strings.Contains(strings.Join(strings.Fields(got.out), " "), want) {
-			t.Errorf("no %q in\n%s", want, got.out)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		traffic := &loadpb.Traffic{ReadsPerSecond: 400, WritesPerSecond: 0.02, BytesPerSecond: 2048}
+		key := &loadpb.Key{Prefix: []byte("a\x1b[2J\n\xff"), Length: 200}
+		run := startRouter(t, &loadpb.GetLoadResponse{
+			Coverage: oneMissing, Scope: &loadpb.Scope{Cluster: true, AllKeys: true},
+			Keys:         []*loadpb.KeyLoad{{Key: key, Shard: 3, Traffic: traffic, Users: []*loadpb.KeyUser{{User: "ann"}}}},
+			Users:        []*loadpb.Usage{{User: "ann", Traffic: traffic, QuotaRequestsPerSecond: 800, Throttled: true}},
+			SlowRequests: []*loadpb.SlowRequest{{Call: "get", Shard: 3, Outcome: "ok", TookUs: 1_500_000, StoreUs: 1_500_000}},
+		})
+		got := run("top")
+		for _, want := range []string{
+			`a\x1b[2J\n\xff... 3 400 0.1 2.0 KiB ann`, "ann 400 0.1 2.0 KiB 50% of 800 requests/s, throttled",
+			"get - - 3 ok 1500 ms 0 ms 0 ms 1500 ms", "leave out the names of other users.",
+		} {
+			if !strings.Contains(strings.Join(strings.Fields(got.out), " "), want) {
+				t.Errorf("no %q in\n%s", want, got.out)
+			}
 		}
-	}
-	if got.code != 0 || !strings.Contains(got.err, "router old:7400 is not included: upgrade it") {
-		t.Errorf("%+v", got)
-	}
+		if got.code != 0 || !strings.Contains(got.err, "router old:7400 is not included: upgrade it") {
+			t.Errorf("%+v", got)
+		}
 
-	var view struct {
-		Keys    []struct{ Key string }
-		Missing []struct{ Addr string } `json:"missing_routers"`
-	}
-	out := run("top -o json").out
-	if err := json.Unmarshal([]byte(out), &view); err != nil || view.Keys[0].Key != `a\x1b[2J\n\xff` || len(view.Missing) != 1 || strings.Contains(out, "null") {
-		t.Errorf("%v in\n%s", err, out)
-	}
+		var view struct {
+			Keys    []struct{ Key string }
+			Missing []struct{ Addr string } `json:"missing_routers"`
+		}
+		out := run("top -o json").out
+		if err := json.Unmarshal([]byte(out), &view); err != nil || view.Keys[0].Key != `a\x1b[2J\n\xff` || len(view.Missing) != 1 || strings.Contains(out, "null") {
+			t.Errorf("%v in\n%s", err, out)
+		}
+	})
 }
 
 func TestExitCodesOfClientCommands(t *testing.T) {
-	run := startRouter(t, nil)
-	for line, want := range map[string]said{
-		"client ls":                            {0, "and 2 more", ""},
-		"client ls --limit 0":                  {2, "", "positive"},
-		"client kill --of-user ann":            {0, "closed 2 connections", ""},
-		"client kill --of-user ann --dry-run":  {0, "2.0 KiB", ""},
-		"client kill --of-user bob":            {4, "closed 1 connection", "old:7400"},
-		"client kill --of-user eve":            {6, "closed 0", "no connection matches"},
-		"client kill --of-user root":           {3, "", "no permissions"},
-		"client kill":                          {2, "", "of-user"},
-		"client kill --protocol http --from= ": {2, "", "--from is empty"},
-	} {
-		if got := run(line); got.code != want.code || !strings.Contains(got.out, want.out) || !strings.Contains(got.err, want.err) {
-			t.Errorf("%s: %+v, want %+v", line, got, want)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		run := startRouter(t, nil)
+		for line, want := range map[string]said{
+			"client ls":                            {0, "and 2 more", ""},
+			"client ls --limit 0":                  {2, "", "positive"},
+			"client kill --of-user ann":            {0, "closed 2 connections", ""},
+			"client kill --of-user ann --dry-run":  {0, "2.0 KiB", ""},
+			"client kill --of-user bob":            {4, "closed 1 connection", "old:7400"},
+			"client kill --of-user eve":            {6, "closed 0", "no connection matches"},
+			"client kill --of-user root":           {3, "", "no permissions"},
+			"client kill":                          {2, "", "of-user"},
+			"client kill --protocol http --from= ": {2, "", "--from is empty"},
+		} {
+			if got := run(line); got.code != want.code || !strings.Contains(got.out, want.out) || !strings.Contains(got.err, want.err) {
+				t.Errorf("%s: %+v, want %+v", line, got, want)
+			}
 		}
-	}
+	})
 }
