@@ -12,6 +12,9 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/miruvor/miruvor/internal/net/dial"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miruload/cli"
 	"github.com/miruvor/miruvor/tools/miruload/result"
@@ -26,6 +29,13 @@ func miruload(args ...string) (code int, out, errOut string) {
 	return code, o.String(), e.String()
 }
 
+// inMemory is miruload for virtual time, in which a load always gets its full duration.
+func inMemory(args ...string) (code int, out, errOut string) {
+	var o, e bytes.Buffer
+	code = cli.RunWithoutSignals(dial.NewContext(context.Background(), nettest.Dial), args, &o, &e)
+	return code, o.String(), e.String()
+}
+
 // short is a load that ends soon.
 func short(r *targettest.Router, more ...string) []string {
 	return append([]string{
@@ -37,38 +47,40 @@ func short(r *targettest.Router, more ...string) []string {
 func TestALoadWritesItsResultFiles(t *testing.T) {
 	for _, name := range []string{"miruvor", "miruvor-unary"} {
 		t.Run(name, func(t *testing.T) {
-			r := targettest.NewRouter(t)
-			dir := t.TempDir()
-			json, html := filepath.Join(dir, "run.json"), filepath.Join(dir, "run.html")
-			code, out, errOut := miruload(short(r, "--target", name, "--mix", "ycsb-a", "--connections", "2",
-				"--verify", "--json", json, "--html", html)...)
-			if code != 0 {
-				t.Fatalf("exit code %d: %s", code, errOut)
-			}
-			for _, part := range []string{name + ": ycsb-a over 50 keys (zipfian)", "update", "all servers", "0 wrong"} {
-				if !strings.Contains(out, part) {
-					t.Errorf("no %q in\n%s", part, out)
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				r := targettest.NewRouter(t)
+				dir := t.TempDir()
+				json, html := filepath.Join(dir, "run.json"), filepath.Join(dir, "run.html")
+				code, out, errOut := inMemory(short(r, "--target", name, "--mix", "ycsb-a", "--connections", "2",
+					"--verify", "--json", json, "--html", html)...)
+				if code != 0 {
+					t.Fatalf("exit code %d: %s", code, errOut)
 				}
-			}
-			if !strings.Contains(errOut, "deleted 50 keys") || r.Keys() > 0 {
-				t.Errorf("%d keys are left: %s", r.Keys(), errOut)
-			}
-			b, err := result.ReadFile(json)
-			if err != nil {
-				t.Fatal(err)
-			}
-			run := b.Cells[0].Rounds[0]
-			if run.Operations == 0 || run.CPUPerOp[result.Total] <= 0 || run.Verify.Reads == 0 || len(run.Errors) > 0 {
-				t.Errorf("%+v", run)
-			}
-			if page, err := os.ReadFile(html); err != nil || !bytes.Contains(page, []byte("<svg")) {
-				t.Errorf("no charts in %s: %v", html, err)
-			}
+				for _, part := range []string{name + ": ycsb-a over 50 keys (zipfian)", "update", "all servers", "0 wrong"} {
+					if !strings.Contains(out, part) {
+						t.Errorf("no %q in\n%s", part, out)
+					}
+				}
+				if !strings.Contains(errOut, "deleted 50 keys") || r.Keys() > 0 {
+					t.Errorf("%d keys are left: %s", r.Keys(), errOut)
+				}
+				b, err := result.ReadFile(json)
+				if err != nil {
+					t.Fatal(err)
+				}
+				run := b.Cells[0].Rounds[0]
+				if run.Operations == 0 || run.CPUPerOp[result.Total] <= 0 || run.Verify.Reads == 0 || len(run.Errors) > 0 {
+					t.Errorf("%+v", run)
+				}
+				if page, err := os.ReadFile(html); err != nil || !bytes.Contains(page, []byte("<svg")) {
+					t.Errorf("no charts in %s: %v", html, err)
+				}
 
-			code, out, errOut = miruload("compare", json, json)
-			if code != 0 || !strings.Contains(out, "+0.0 %") {
-				t.Errorf("exit code %d: %s%s", code, out, errOut)
-			}
+				code, out, errOut = inMemory("compare", json, json)
+				if code != 0 || !strings.Contains(out, "+0.0 %") {
+					t.Errorf("exit code %d: %s%s", code, out, errOut)
+				}
+			})
 		})
 	}
 }
@@ -81,17 +93,19 @@ func TestTheHelpLeadsWithRun(t *testing.T) {
 }
 
 func TestAnOpenLoopFromTheCommandLine(t *testing.T) {
-	r := targettest.NewRouter(t)
-	code, out, errOut := miruload(short(r, "--rate", "500")...)
-	if code != 0 || !strings.Contains(out, "500 operations due per second") {
-		t.Errorf("exit code %d: %s%s", code, out, errOut)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := targettest.NewRouter(t)
+		code, out, errOut := inMemory(short(r, "--rate", "500")...)
+		if code != 0 || !strings.Contains(out, "500 operations due per second") {
+			t.Errorf("exit code %d: %s%s", code, out, errOut)
+		}
+	})
 }
 
 // keepKeys runs a load that leaves its keys, and returns their prefix.
 func keepKeys(t *testing.T, r *targettest.Router, more ...string) string {
 	t.Helper()
-	code, _, errOut := miruload(short(r, append(more, "--keep")...)...)
+	code, _, errOut := inMemory(short(r, append(more, "--keep")...)...)
 	if code != 0 {
 		t.Fatalf("exit code %d: %s", code, errOut)
 	}
@@ -99,36 +113,42 @@ func keepKeys(t *testing.T, r *targettest.Router, more ...string) string {
 }
 
 func TestSkipFillFillsUnlessKeysAreReused(t *testing.T) {
-	r := targettest.NewRouter(t)
-	code, _, errOut := miruload(short(r, "--skip-fill")...)
-	if code != 0 || !strings.Contains(errOut, "filling in spite of --skip-fill") || !strings.Contains(errOut, "deleted 50 keys") {
-		t.Errorf("exit code %d: %s", code, errOut)
-	}
-	code, _, errOut = miruload(short(r, "--skip-fill", "--reuse", keepKeys(t, r))...)
-	if code != 0 || strings.Contains(errOut, "fill") {
-		t.Errorf("with --reuse: exit code %d: %s", code, errOut)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := targettest.NewRouter(t)
+		code, _, errOut := inMemory(short(r, "--skip-fill")...)
+		if code != 0 || !strings.Contains(errOut, "filling in spite of --skip-fill") || !strings.Contains(errOut, "deleted 50 keys") {
+			t.Errorf("exit code %d: %s", code, errOut)
+		}
+		code, _, errOut = inMemory(short(r, "--skip-fill", "--reuse", keepKeys(t, r))...)
+		if code != 0 || strings.Contains(errOut, "fill") {
+			t.Errorf("with --reuse: exit code %d: %s", code, errOut)
+		}
+	})
 }
 
 func TestKeysOfEverySizeStayUnderThePrefixAndAreDeleted(t *testing.T) {
-	for _, size := range []string{"2", "4079", "4096"} {
-		r := targettest.NewRouter(t)
-		prefix := keepKeys(t, r, "--key-size", size, "--prefix", "app/")
-		code, _, errOut := miruload("clean", "--endpoints", r.Addr, prefix)
-		if code != 0 || !strings.Contains(errOut, "deleted 50 keys") || r.Keys() > 0 {
-			t.Errorf("size %s: exit code %d, and %d keys are left: %s", size, code, r.Keys(), errOut)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		for _, size := range []string{"2", "4079", "4096"} {
+			r := targettest.NewRouter(t)
+			prefix := keepKeys(t, r, "--key-size", size, "--prefix", "app/")
+			code, _, errOut := inMemory("clean", "--endpoints", r.Addr, prefix)
+			if code != 0 || !strings.Contains(errOut, "deleted 50 keys") || r.Keys() > 0 {
+				t.Errorf("size %s: exit code %d, and %d keys are left: %s", size, code, r.Keys(), errOut)
+			}
 		}
-	}
+	})
 }
 
 func TestAStoreThatRefusesEverythingIsReported(t *testing.T) {
-	r := targettest.NewRouter(t)
-	prefix := keepKeys(t, r)
-	r.Refuse(kvpb.Reason_REASON_TOO_LARGE)
-	code, out, errOut := miruload(short(r, "--reuse", prefix, "--mix", "put")...)
-	if code != 0 || !strings.Contains(out, "failed: refused TOO_LARGE") {
-		t.Errorf("exit code %d: %s%s", code, out, errOut)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := targettest.NewRouter(t)
+		prefix := keepKeys(t, r)
+		r.Refuse(kvpb.Reason_REASON_TOO_LARGE)
+		code, out, errOut := inMemory(short(r, "--reuse", prefix, "--mix", "put")...)
+		if code != 0 || !strings.Contains(out, "failed: refused TOO_LARGE") {
+			t.Errorf("exit code %d: %s%s", code, out, errOut)
+		}
+	})
 }
 
 func TestUsageErrorsAreExplained(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 func TestEndToEndALoadOnARealClusterVerifies(t *testing.T) {
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
-		t.Skip("runs with make e2e")
+		t.Skip("needs the built binaries: make e2e")
 	}
 	running, err := cluster.Miruvor(t.Context(), bin)
 	if err != nil {
@@ -54,10 +54,10 @@ func TestEndToEndALoadOnARealClusterVerifies(t *testing.T) {
 func TestEndToEndAPutWithTLSWaitsForTheDelays(t *testing.T) {
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
-		t.Skip("runs with make e2e")
+		t.Skip("needs the built binaries: make e2e")
 	}
 	if err := delay.CheckTracer(t.Context()); err != nil {
-		t.Skip(err)
+		t.Skipf("needs strace, and the right to trace a process\n%v", err)
 	}
 	delays := cluster.Delays{RoundTrip: 10 * time.Millisecond, Sync: 5 * time.Millisecond}
 	layout := cluster.Layout{Stores: 3, Routers: 1, Shards: 1, LogOnDisk: true, TLS: true, Delays: delays}
@@ -92,7 +92,7 @@ func TestEndToEndAPutWithTLSWaitsForTheDelays(t *testing.T) {
 func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
-		t.Skip("runs with make e2e")
+		t.Skip("needs the built binaries: make e2e")
 	}
 	for name, c := range map[string]struct {
 		args []string

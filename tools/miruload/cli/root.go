@@ -24,12 +24,17 @@ func Run(ctx context.Context, args []string, out, errOut io.Writer) int {
 	defer stop()
 	context.AfterFunc(ctx, func() { time.AfterFunc(sameInterrupt, stop) })
 
-	return cmdline.Run[runner.CheckError](ctx, newRoot, args, out, errOut)
+	return execute(ctx, outliveTerminal, args, out, errOut)
+}
+
+func execute(ctx context.Context, outlive outliveFunc, args []string, out, errOut io.Writer) int {
+	root := func(began *bool) *cobra.Command { return newRoot(began, outlive) }
+	return cmdline.Run[runner.CheckError](ctx, root, args, out, errOut)
 }
 
 // newRoot builds the command tree of miruload. *began is set to true once the command line has been parsed and a
 // command is about to run.
-func newRoot(began *bool) *cobra.Command {
+func newRoot(began *bool, outlive outliveFunc) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "miruload",
 		Short: "Put load on Miruvor or its peers, and measure what it costs",
@@ -42,7 +47,7 @@ It writes only under a prefix of its own, and deletes its keys at the end.`,
 			*began = true
 		},
 	}
-	addGroup(root, &cobra.Group{ID: "load", Title: "Test your cluster:"}, newRun())
+	addGroup(root, &cobra.Group{ID: "load", Title: "Test your cluster:"}, newRun(outlive))
 	addGroup(root, &cobra.Group{ID: "after", Title: "After a run:"}, newClean(), newCompare())
 	own := []*cobra.Command{newBench(), newOverview()}
 	for _, declare := range studies {

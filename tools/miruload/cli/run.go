@@ -40,10 +40,15 @@ type runFlags struct {
 
 	serverPIDs []int
 	json, html string
+
+	outlive outliveFunc
 }
 
-func newRun() *cobra.Command {
-	var f runFlags
+// outliveFunc is [outliveTerminal], except in tests in virtual time, which cannot handle signals.
+type outliveFunc func(context.Context) (_ context.Context, stop func())
+
+func newRun(outlive outliveFunc) *cobra.Command {
+	f := runFlags{outlive: outlive}
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Put load on a cluster, and measure throughput and latency",
@@ -134,7 +139,7 @@ func (f *runFlags) run(ctx context.Context, out, errOut io.Writer) error {
 	if err != nil {
 		return err
 	}
-	ctx, stop := outliveTerminal(ctx)
+	ctx, stop := f.outlive(ctx)
 	defer stop()
 	if f.reuse != "" {
 		if err := l.CheckFilled(ctx); err != nil {

@@ -64,7 +64,7 @@ func inNamespaces(t *testing.T) string {
 		return dir
 	}
 	if os.Getenv("MIRUVOR_BIN") == "" {
-		t.Skip("runs with make e2e")
+		t.Skip("needs the built binaries: make e2e")
 	}
 	cannotRun := t.Skipf
 	if os.Getenv("SSH_STORES") != "" { // make release-check would count a skipped test as passed

@@ -66,7 +66,7 @@ func TestThePeersReplicateAndStop(t *testing.T) {
 
 func writeAndRead(t *testing.T, name string, endpoints []string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	kv, err := target.Open(ctx, name, target.Options{Endpoints: endpoints, Callers: 1, WaitReplicas: 2})
 	if err != nil {

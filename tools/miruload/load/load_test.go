@@ -286,15 +286,17 @@ func TestCancellingEndsTheLoad(t *testing.T) {
 }
 
 func TestServerCPUTimeIsMeasured(t *testing.T) {
-	c := config(newStore(100*time.Microsecond), "get")
-	c.Servers = []usage.Process{{Kind: "kvnode", PID: usage.Self().PID}, {Kind: "router", PID: usage.Self().PID}}
-	c.Warmup, c.Duration = 100*time.Millisecond, time.Second
-	r := run(t, c, false)
-	if len(r.Servers) != 2 || r.CPUPerOp["kvnode"] <= 0 {
-		t.Fatalf("servers %+v, CPU %v", r.Servers, r.CPUPerOp)
-	}
-	near(t, "total", r.CPUPerOp[result.Total], r.CPUPerOp["kvnode"]+r.CPUPerOp["router"], 1e-9)
-	near(t, "CPU of all operations", r.CPUPerOp["kvnode"]*float64(r.Operations), float64(r.Servers[0].CPUMicros), 1e-9)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := config(newStore(100*time.Microsecond), "get")
+		c.Servers = []usage.Process{{Kind: "kvnode", PID: usage.Self().PID}, {Kind: "router", PID: usage.Self().PID}}
+		c.Warmup, c.Duration = 100*time.Millisecond, time.Second
+		r := run(t, c, false)
+		if len(r.Servers) != 2 || r.CPUPerOp["kvnode"] <= 0 {
+			t.Fatalf("servers %+v, CPU %v", r.Servers, r.CPUPerOp)
+		}
+		near(t, "total", r.CPUPerOp[result.Total], r.CPUPerOp["kvnode"]+r.CPUPerOp["router"], 1e-9)
+		near(t, "CPU of all operations", r.CPUPerOp["kvnode"]*float64(r.Operations), float64(r.Servers[0].CPUMicros), 1e-9)
+	})
 }
 
 func TestBadConfigurationsAreRefused(t *testing.T) {

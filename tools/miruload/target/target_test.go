@@ -8,7 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 	"github.com/miruvor/miruvor/tools/miruload/target/targettest"
@@ -16,9 +19,9 @@ import (
 
 func open(t *testing.T, name string, o target.Options) target.KV {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	kv, err := target.Open(ctx, name, o)
+	kv, err := target.Open(dial.NewContext(ctx, nettest.Dial), name, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -29,17 +32,19 @@ func open(t *testing.T, name string, o target.Options) target.KV {
 func TestTheMiruvorTargetReadsItsWrites(t *testing.T) {
 	for _, name := range []string{"miruvor", "miruvor-unary"} {
 		t.Run(name, func(t *testing.T) {
-			r := targettest.NewRouter(t)
-			kv := open(t, name, target.Options{Endpoints: []string{r.Addr}, Callers: 1})
-			readsBack(t, kv)
-			scans(t, kv)
-			r.AddCollection()
-			scans(t, kv)
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				r := targettest.NewRouter(t)
+				kv := open(t, name, target.Options{Endpoints: []string{r.Addr}, Callers: 1})
+				readsBack(t, kv)
+				scans(t, kv)
+				r.AddCollection()
+				scans(t, kv)
 
-			r.Refuse(kvpb.Reason_REASON_TOO_LARGE)
-			explains(t, kv, target.Failure{Refused: true, Reason: "refused TOO_LARGE"})
-			r.Refuse(kvpb.Reason_REASON_LEADERSHIP_LOST)
-			explains(t, kv, target.Failure{Reason: "unknown LEADERSHIP_LOST"})
+				r.Refuse(kvpb.Reason_REASON_TOO_LARGE)
+				explains(t, kv, target.Failure{Refused: true, Reason: "refused TOO_LARGE"})
+				r.Refuse(kvpb.Reason_REASON_LEADERSHIP_LOST)
+				explains(t, kv, target.Failure{Reason: "unknown LEADERSHIP_LOST"})
+			})
 		})
 	}
 }

@@ -38,7 +38,7 @@ func openUnary(ctx context.Context, o Options) (KV, error) {
 		state.Addresses = append(state.Addresses, resolver.Address{Addr: addr, ServerName: addr})
 	}
 	routers.InitialState(state)
-	conn, err := dial.GRPC("routers:///", grpc.WithResolvers(routers),
+	conn, err := dial.GRPC("routers:///", grpc.WithResolvers(routers), dial.FromContext(ctx).Option(),
 		grpc.WithTransportCredentials(o.Credentials),
 		dial.Authorization(o.Login.User, o.Login.Secret, ""),
 		grpc.WithDefaultServiceConfig(fmt.Sprintf(`{"loadBalancingConfig": [{%q: {}}]}`, roundrobin.Name)))

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/miruload/runner"
 	"github.com/miruvor/miruvor/tools/miruload/target"
 )
@@ -49,35 +50,37 @@ func (s *store) Watch(ctx context.Context, prefix []byte, _ bool, ready func(), 
 }
 
 func TestWatchersFindPlantedLossesAndRepeats(t *testing.T) {
-	const watchers, puts = 2, 20
-	for _, c := range []struct {
-		put, copies int
-		says        string
-	}{{1, 1, ""}, {1, 0, "after put 0"}, {5, 2, "got put"}, {puts, 0, "have not arrived"}} {
-		for _, sc := range []scenario{{"own", watchers, false, 1000 * puts}, {"shared", 3, true, 1000 * puts}} {
-			kv := &store{copies: func(put int) int {
-				if put == c.put {
-					return c.copies
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const watchers, puts = 2, 20
+		for _, c := range []struct {
+			put, copies int
+			says        string
+		}{{1, 1, ""}, {1, 0, "after put 0"}, {5, 2, "got put"}, {puts, 0, "have not arrived"}} {
+			for _, sc := range []scenario{{"own", watchers, false, 1000 * puts}, {"shared", 3, true, 1000 * puts}} {
+				kv := &store{copies: func(put int) int {
+					if put == c.put {
+						return c.copies
+					}
+					return 1
+				}}
+				w := newWriter(kv, sc)
+				a := newAudience(sc, watchers, w)
+				if err := a.start(t.Context(), []target.Watcher{kv}); err != nil {
+					t.Fatal(err)
 				}
-				return 1
-			}}
-			w := newWriter(kv, sc)
-			a := newAudience(sc, watchers, w)
-			if err := a.start(t.Context(), []target.Watcher{kv}); err != nil {
-				t.Fatal(err)
-			}
-			if n, err := w.write(t.Context(), time.Millisecond); n != puts || err != nil {
-				t.Fatalf("%d puts, %v", n, err)
-			}
-			a.timeout = 20 * time.Millisecond // all events have been delivered
-			err := a.await(t.Context(), puts)
-			a.stop()
-			if c.says == "" && (err != nil || a.takeDelays().TotalCount() != a.expected) {
-				t.Errorf("%s, without a bug: %v", sc.name, err)
-			}
-			if c.says != "" && (!errors.As(err, new(runner.CheckError)) || !strings.Contains(err.Error(), c.says)) {
-				t.Errorf("%s, %d copies of put %d: got %v, want %q", sc.name, c.copies, c.put, err, c.says)
+				if n, err := w.write(t.Context(), time.Millisecond); n != puts || err != nil {
+					t.Fatalf("%d puts, %v", n, err)
+				}
+				a.timeout = 20 * time.Millisecond // all events have been delivered
+				err := a.await(t.Context(), puts)
+				a.stop()
+				if c.says == "" && (err != nil || a.takeDelays().TotalCount() != a.expected) {
+					t.Errorf("%s, without a bug: %v", sc.name, err)
+				}
+				if c.says != "" && (!errors.As(err, new(runner.CheckError)) || !strings.Contains(err.Error(), c.says)) {
+					t.Errorf("%s, %d copies of put %d: got %v, want %q", sc.name, c.copies, c.put, err, c.says)
+				}
 			}
 		}
-	}
+	})
 }

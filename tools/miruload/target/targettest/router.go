@@ -5,16 +5,17 @@ import (
 	"bytes"
 	"context"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -33,15 +34,21 @@ type Router struct {
 	collection bool
 }
 
+// latency delays each answer. Without it, virtual time would stand still during a load.
+const latency = 250 * time.Microsecond
+
 // NewRouter starts a fake router, which serves until the test ends.
 func NewRouter(t testing.TB) *Router {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &Router{rows: map[string][]byte{}, Addr: listener.Addr().String()}
-	server := grpc.NewServer()
+	server := grpc.NewServer(grpc.UnaryInterceptor(func(ctx context.Context, q any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+		<-time.After(latency)
+		return handle(ctx, q)
+	}))
 	kvpb.RegisterKVServer(server, r)
 	healthpb.RegisterHealthServer(server, health.NewServer())
 	go func() { _ = server.Serve(listener) }()
@@ -131,6 +138,7 @@ func (r *Router) Stream(wire grpc.BidiStreamingServer[kvpb.Requests, kvpb.Respon
 		if err != nil {
 			return err
 		}
+		<-time.After(latency)
 		answers := &kvpb.Responses{}
 		for _, c := range calls.Requests {
 			answers.Responses = append(answers.Responses, r.answer(wire.Context(), c))
