@@ -53,7 +53,7 @@ func TestAllBytesArriveInOrderBeforeTheConnectionCloses(t *testing.T) {
 
 func TestASyncTakesAtLeastItsDelay(t *testing.T) {
 	if err := delay.CheckTracer(t.Context()); err != nil {
-		t.Skip(err)
+		t.Skipf("needs strace, and the right to trace a process\n%v", err)
 	}
 	const want = 50 * time.Millisecond
 	log := filepath.Join(t.TempDir(), "syncs")

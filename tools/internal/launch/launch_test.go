@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 func TestThePlannerAddsOnlyWhatIsMissing(t *testing.T) {
@@ -50,18 +52,20 @@ func TestAwaitRetriesUntilSuccessOrAFatalError(t *testing.T) {
 }
 
 func TestAwaitReportsTheReasonAndNotTheDeadline(t *testing.T) {
-	noLeader, first := errors.New("no leader"), true
-	err := Await(t.Context(), 4*PollInterval, func(ctx context.Context) error {
-		if first {
-			first = false
-			return noLeader
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		noLeader, first := errors.New("no leader"), true
+		err := Await(t.Context(), 4*PollInterval, func(ctx context.Context) error {
+			if first {
+				first = false
+				return noLeader
+			}
+			<-ctx.Done()
+			return ctx.Err()
+		})
+		if !errors.Is(err, noLeader) {
+			t.Errorf("got %v", err)
 		}
-		<-ctx.Done()
-		return ctx.Err()
 	})
-	if !errors.Is(err, noLeader) {
-		t.Errorf("got %v", err)
-	}
 }
 
 // Programs that start a playground depend on the format.

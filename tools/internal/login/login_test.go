@@ -75,7 +75,7 @@ func TestATokenFileIsReadAgainUnlessItIsGoneOrAPipe(t *testing.T) {
 func terminal(t *testing.T, text string) *os.File {
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
-		t.Skipf("this machine has no pseudo-terminals: %v", err)
+		t.Skipf("needs pseudo-terminals: mount /dev/pts\n%v", err)
 	}
 	t.Cleanup(func() { keyboard.Close() })
 	unix.IoctlSetPointerInt(int(keyboard.Fd()), unix.TIOCSPTLCK, 0)

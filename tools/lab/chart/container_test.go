@@ -50,7 +50,7 @@ func startIsolated(t *testing.T, test func(*host)) (wait func()) {
 		return exec.Command("unshare", append([]string{"--mount", "--net", "--pid", "--kill-child", "--mount-proc"}, args...)...)
 	}
 	if out, err := unshare("sh", "-ec", "ip link add type bridge; ip link add type veth").CombinedOutput(); err != nil {
-		t.Skipf("needs iproute2, and root with the right to make namespaces: %v: %s", err, out)
+		t.Skipf("needs iproute2, and root with the right to make namespaces\n%v: %s", err, out)
 	}
 	cmd := unshare(os.Args[0], "-test.v", "-test.timeout=9m", "-test.run=^"+t.Name()+"$")
 	cmd.Env = append(os.Environ(), "CHART_TEST_DIR="+t.TempDir())

@@ -33,7 +33,7 @@ func TestEnduranceShrinksOnlyForASmallDisk(t *testing.T) {
 func TestEndToEndEnduranceFindsPlantedFaults(t *testing.T) {
 	config := EnduranceConfig{BinDir: os.Getenv("MIRUVOR_BIN"), ReportDir: t.TempDir(), Short: true, Out: io.Discard}
 	if config.BinDir == "" {
-		t.Skip("runs with make e2e")
+		t.Skip("needs the built binaries: make e2e")
 	}
 	t.Parallel()
 	scale := config.scale()

@@ -18,7 +18,7 @@ func openAll(t *testing.T) []protocols.Client {
 	t.Helper()
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
-		t.Skip("runs with make e2e")
+		t.Skip("needs the built binaries: make e2e")
 	}
 	c, err := start(t.Context(), Config{BinDir: bin, Stores: 1, Shards: 4, RaftLog: "memory", WALSync: "interval", Out: io.Discard})
 	if err != nil {

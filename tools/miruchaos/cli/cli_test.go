@@ -175,7 +175,7 @@ func binaries(t *testing.T) string {
 	t.Helper()
 	bin := os.Getenv("MIRUVOR_BIN")
 	if bin == "" {
-		t.Skip("runs with make e2e")
+		t.Skip("needs the built binaries: make e2e")
 	}
 	return bin
 }

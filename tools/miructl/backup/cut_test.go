@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -183,13 +184,15 @@ func TestALateRemovalHitsOnlyTheSurplusOfAnEarlierAttempt(t *testing.T) {
 }
 
 func TestABackupSaysOnceThatItWaitsForAStore(t *testing.T) {
-	from := &cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_NO_QUORUM)}
-	o := from.options(true)
-	o.Warn, o.warnAfter, o.Patience = o.Cut.Warn, time.Nanosecond, 200*time.Millisecond
-	_, err := Create(t.Context(), from, Directory(t.TempDir()), o, new(bulk.Progress))
-	if w := from.warnings; err != nil || len(w) != 2 || !strings.Contains(w[0], "waits for the cluster") || !strings.Contains(w[0], "NO_QUORUM") {
-		t.Errorf("warnings %q: %v", w, err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		from := &cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_NO_QUORUM)}
+		o := from.options(true)
+		o.Warn, o.warnAfter, o.Patience = o.Cut.Warn, time.Nanosecond, 200*time.Millisecond
+		_, err := Create(t.Context(), from, Directory(t.TempDir()), o, new(bulk.Progress))
+		if w := from.warnings; err != nil || len(w) != 2 || !strings.Contains(w[0], "waits for the cluster") || !strings.Contains(w[0], "NO_QUORUM") {
+			t.Errorf("warnings %q: %v", w, err)
+		}
+	})
 }
 
 func TestABackupRenewsItsCutWhileItsScanWaits(t *testing.T) {

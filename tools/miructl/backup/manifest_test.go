@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -82,15 +83,17 @@ func TestExistingFilesAreNotOverwritten(t *testing.T) {
 
 // 192 KiB at 256 KiB per second, with a burst of 64 KiB, take half a second.
 func TestTheRateLimitAppliesFromTheStart(t *testing.T) {
-	p, begin := newRateLimiter(256<<10), time.Now()
-	for range 3 {
-		if err := p.wait(t.Context(), 64<<10); err != nil {
-			t.Fatal(err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		p, begin := newRateLimiter(256<<10), time.Now()
+		for range 3 {
+			if err := p.wait(t.Context(), 64<<10); err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	if took := time.Since(begin); took < 490*time.Millisecond {
-		t.Errorf("192 KiB took %v", took)
-	}
+		if took := time.Since(begin); took < 490*time.Millisecond {
+			t.Errorf("192 KiB took %v", took)
+		}
+	})
 }
 
 func FuzzManifest(f *testing.F) {

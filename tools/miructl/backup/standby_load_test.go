@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -139,23 +140,25 @@ func TestAStandbyNamesALostDeltaAndPassesItWithTheNextBase(t *testing.T) {
 }
 
 func TestARecordThatExpiresDuringAReloadLeavesNoOlderValue(t *testing.T) {
-	x := newSmallPair(t)
-	x.do(words("SET", "brief", "old"))
-	x.turnOver()
-	s := x.process()
-	x.must(x.catchUp(s))
-	expiry := time.Now().Add(time.Second)
-	x.do(words("SET", "brief", "new", "PXAT", expiry.UnixMilli()))
-	x.source.options.Attach = someUsers
-	x.endChain()
-	s.options.Attached = func(ctx context.Context, _ Attachments, _ Phase, _ func() error) error {
-		sleep(ctx, time.Until(expiry))
-		return nil
-	}
-	x.must(x.catchUp(s))
-	if got, found, err := x.target.Get(t.Context(), []byte("brief")); found || err != nil {
-		t.Errorf("got %q, %v", got.Value, err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSmallPair(t)
+		x.do(words("SET", "brief", "old"))
+		x.turnOver()
+		s := x.process()
+		x.must(x.catchUp(s))
+		expiry := time.Now().Add(time.Second)
+		x.do(words("SET", "brief", "new", "PXAT", expiry.UnixMilli()))
+		x.source.options.Attach = someUsers
+		x.endChain()
+		s.options.Attached = func(ctx context.Context, _ Attachments, _ Phase, _ func() error) error {
+			sleep(ctx, time.Until(expiry))
+			return nil
+		}
+		x.must(x.catchUp(s))
+		if got, found, err := x.target.Get(t.Context(), []byte("brief")); found || err != nil {
+			t.Errorf("got %q, %v", got.Value, err)
+		}
+	})
 }
 
 func TestARecoveryBehindAnotherCauseStopsTheStandbyUntilItIsReloaded(t *testing.T) {

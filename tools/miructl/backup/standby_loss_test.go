@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/command"
@@ -64,16 +65,18 @@ func TestAStandbyThatHasLostKeysReloadsOnce(t *testing.T) {
 }
 
 func TestAPromotionRefusesWhileTheTimeIsAheadAndReloadsAfterItsReset(t *testing.T) {
-	x, s := newKeepingPair(t)
-	x.lose(s, lossMarks{}, time.Minute)
-	d := x.turnOver()
-	planned := PromoteOptions{Delta: d.Number}
-	if err := x.process().Promote(t.Context(), planned); err == nil || !strings.Contains(err.Error(), "1m0s ahead") {
-		t.Fatalf("got %v", err)
-	}
-	x.show(lossMarks{Resets: 1}, 0)
-	x.must(x.process().Promote(t.Context(), planned))
-	x.mustHold(d)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x, s := newKeepingPair(t)
+		x.lose(s, lossMarks{}, time.Minute)
+		d := x.turnOver()
+		planned := PromoteOptions{Delta: d.Number}
+		if err := x.process().Promote(t.Context(), planned); err == nil || !strings.Contains(err.Error(), "1m0s ahead") {
+			t.Fatalf("got %v", err)
+		}
+		x.show(lossMarks{Resets: 1}, 0)
+		x.must(x.process().Promote(t.Context(), planned))
+		x.mustHold(d)
+	})
 }
 
 func TestAForcedPromotionSaysThatKeysAreLost(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -192,36 +193,38 @@ func TestAnInterruptedPromotionIsFinishedWithoutAWrite(t *testing.T) {
 }
 
 func TestAPlannedSwitchWaitsForTheLastDelta(t *testing.T) {
-	x := newPair(t)
-	ctx := t.Context()
-	x.must(x.catchUp(x.process()))
-	x.source.options.AccessRevision = func() uint64 { return 5 }
-	known := x.step(x.source)
-	x.churn(200)
-	x.must(ChangeMode(ctx, x.Client, kvpb.ModeKind_MODE_KIND_READ_ONLY))
-	mustWait := func(lacking string, revision uint64) {
-		brief, cancel := context.WithTimeout(ctx, switchPoll)
-		defer cancel()
-		if d, err := AwaitDelta(brief, x.Client, x.at, known, revision); err == nil {
-			t.Fatalf("the switch accepts delta %d, which lacks %s", d.Number, lacking)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPair(t)
+		ctx := t.Context()
+		x.must(x.catchUp(x.process()))
+		x.source.options.AccessRevision = func() uint64 { return 5 }
+		known := x.step(x.source)
+		x.churn(200)
+		x.must(ChangeMode(ctx, x.Client, kvpb.ModeKind_MODE_KIND_READ_ONLY))
+		mustWait := func(lacking string, revision uint64) {
+			brief, cancel := context.WithTimeout(ctx, switchPoll)
+			defer cancel()
+			if d, err := AwaitDelta(brief, x.Client, x.at, known, revision); err == nil {
+				t.Fatalf("the switch accepts delta %d, which lacks %s", d.Number, lacking)
+			}
 		}
-	}
-	mustWait("writes", 5)
-	want := x.step(x.source)
-	mustWait("a change of users", 6)
-	last, err := AwaitDelta(ctx, x.Client, x.at, known, 5)
-	if err != nil || last.Number != want.Number {
-		t.Fatalf("awaited %+v: %v", last, err)
-	}
+		mustWait("writes", 5)
+		want := x.step(x.source)
+		mustWait("a change of users", 6)
+		last, err := AwaitDelta(ctx, x.Client, x.at, known, 5)
+		if err != nil || last.Number != want.Number {
+			t.Fatalf("awaited %+v: %v", last, err)
+		}
 
-	brief, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	if x.process().Promote(brief, PromoteOptions{Delta: last.Number + 1}) == nil {
-		t.Fatal("it was promoted without its delta")
-	}
-	x.must(x.catchUp(x.process())) // the failure has released the cluster
-	x.must(x.process().Promote(ctx, PromoteOptions{Delta: last.Number}))
-	x.mustHold(want)
+		brief, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if x.process().Promote(brief, PromoteOptions{Delta: last.Number + 1}) == nil {
+			t.Fatal("it was promoted without its delta")
+		}
+		x.must(x.catchUp(x.process())) // the failure has released the cluster
+		x.must(x.process().Promote(ctx, PromoteOptions{Delta: last.Number}))
+		x.mustHold(want)
+	})
 }
 
 func TestADeltaWithoutARevisionMustBeginAfterTheSwitch(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -66,16 +67,18 @@ func TestAPermanentErrorEndsTheLoadAndNamesTheLine(t *testing.T) {
 }
 
 func TestRetriesTimeOut(t *testing.T) {
-	c := &cluster{fails: func(int) *client.Error { return unknown }}
-	o := bulk.Options{Patience: 50 * time.Millisecond}
-	err := bulk.Load(context.Background(), c, reader("a\tb\n"), o, new(bulk.Progress))
-	if !errors.Is(err, client.ErrUnknown) {
-		t.Errorf("load: %v", err)
-	}
-	_, err = bulk.Verify(context.Background(), c, reader("a\tb\n"), o, new(bulk.Progress))
-	if !errors.Is(err, client.ErrUnknown) {
-		t.Errorf("verify: %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := &cluster{fails: func(int) *client.Error { return unknown }}
+		o := bulk.Options{Patience: 50 * time.Millisecond}
+		err := bulk.Load(context.Background(), c, reader("a\tb\n"), o, new(bulk.Progress))
+		if !errors.Is(err, client.ErrUnknown) {
+			t.Errorf("load: %v", err)
+		}
+		_, err = bulk.Verify(context.Background(), c, reader("a\tb\n"), o, new(bulk.Progress))
+		if !errors.Is(err, client.ErrUnknown) {
+			t.Errorf("verify: %v", err)
+		}
+	})
 }
 
 func TestABrokenLineEndsTheRun(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 func TestTemporaryFilesAvoidMemoryOrCauseAWarning(t *testing.T) {
 	if err := unix.Access("/var/tmp", unix.W_OK); err != nil {
-		t.Skipf("needs /var/tmp: %v", err)
+		t.Skipf("needs /var/tmp\n%v", err)
 	}
 	for variable, want := range map[string]string{"": "/var/tmp", "/dev/shm": "/dev/shm"} {
 		t.Setenv("TMPDIR", variable)

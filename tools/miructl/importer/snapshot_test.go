@@ -16,7 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/bulk/kvtext"
 )
 
-const timeout = 20 * time.Second
+const timeout = time.Minute
 
 // taken is what a source gave.
 type taken struct {

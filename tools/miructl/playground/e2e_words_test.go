@@ -86,7 +86,7 @@ func readWords(t *testing.T) (words []string, file string) {
 	binaries(t)
 	text, err := os.ReadFile(wordList)
 	if err != nil {
-		t.Skipf("needs Debian's largest word list (apt-get install wamerican-huge): %v", err)
+		t.Skipf("needs Debian's largest word list (apt-get install wamerican-huge)\n%v", err)
 	}
 	all := strings.Fields(string(text))
 	if os.Getenv("E2E_FULL") != "" {

@@ -22,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -385,9 +386,7 @@ func (c tappedConn) Write(p []byte) (int, error) {
 }
 
 func TestASpreadingNamesTheCollectionThatOutlastsTheHistory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it writes 70 MB")
-	}
+	slowtest.Skip(t)
 	withGrowingShop(t, func(s *growingShop) {
 		s.say("rpush huge"+strings.Repeat(" e", 30_000), ":")
 		s.tool.Dial = tapped(s.site.Dial(), func() { time.Sleep(150 * time.Millisecond) }) // a slow link, in virtual time
