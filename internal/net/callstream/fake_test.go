@@ -5,14 +5,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
-	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// fakeServer is the other side, played by the test.
+// fakeServer is the other side, played by the test. The methods that take a *testing.T need virtual time.
 type fakeServer struct {
 	wires chan *wire
 	seen  sync.Map // keys that arrived
@@ -99,10 +99,13 @@ func (w *wire) snap(err error) {
 	close(w.broken)
 }
 
-// awaitWriter returns once somebody is stuck in Send.
+// awaitWriter returns once the writer is blocked in Send.
 func (w *wire) awaitWriter(t *testing.T) {
 	t.Helper()
-	waittest.Until(t, "somebody writes", func() bool { return w.writing.Load() == 1 })
+	synctest.Wait() // The writer may not have returned from its previous Send yet.
+	if w.writing.Load() != 1 {
+		t.Fatal("the writer is not blocked")
+	}
 }
 
 func (w *wire) receive(t *testing.T, n int) []*kvpb.Request {

@@ -24,52 +24,57 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestResponsesAreMatchedToCalls(t *testing.T) {
-	far := newFar()
-	s := start(t, callstream.Config{Open: far.open})
-	first, second := send(t, s, "a"), send(t, s, "b")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open})
+		first, second := send(t, s, "a"), send(t, s, "b")
 
-	wire := far.accept(t)
-	got := wire.receive(t, 2)
-	wire.answer(got[1], got[0]) // out of order
+		wire := far.accept(t)
+		got := wire.receive(t, 2)
+		wire.answer(got[1], got[0]) // out of order
 
-	for key, c := range map[string]*watched{"a": first, "b": second} {
-		c.wait(t)
-		if c.Fate != callstream.Answered || string(c.Response.GetGet().GetValue()) != key {
-			t.Errorf("%s: fate %v, answer %v", key, c.Fate, c.Response)
+		for key, c := range map[string]*watched{"a": first, "b": second} {
+			c.wait(t)
+			if c.Fate != callstream.Answered || string(c.Response.GetGet().GetValue()) != key {
+				t.Errorf("%s: fate %v, answer %v", key, c.Fate, c.Response)
+			}
 		}
-	}
+	})
 }
 
 // While one message is being written, the next one fills.
 func TestCallsShareMessages(t *testing.T) {
-	far := newFar()
-	var mu sync.Mutex
-	var messages []int
-	s := start(t, callstream.Config{Open: far.open, MaxBatch: 10, Sent: func(n int) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		var mu sync.Mutex
+		var messages []int
+		s := start(t, callstream.Config{Open: far.open, MaxBatch: 10, Sent: func(n int) {
+			mu.Lock()
+			defer mu.Unlock()
+			messages = append(messages, n)
+		}})
+		wire := far.accept(t)
+		// The wire accepts nothing yet, so the first message blocks the writer.
+		send(t, s, "k0")
+		for i := range 25 {
+			send(t, s, fmt.Sprint("k", i+1))
+		}
+		wire.receive(t, 26)
+		synctest.Wait() // The last message is counted after it has arrived.
 		mu.Lock()
 		defer mu.Unlock()
-		messages = append(messages, n)
-	}})
-	wire := far.accept(t)
-	// The wire accepts nothing yet, so the first message blocks the writer.
-	send(t, s, "k0")
-	for i := range 25 {
-		send(t, s, fmt.Sprint("k", i+1))
-	}
-	wire.receive(t, 26)
-	mu.Lock()
-	defer mu.Unlock()
-	if len(messages) > 5 {
-		t.Errorf("26 calls took %d messages: %v", len(messages), messages)
-	}
-	for _, n := range messages {
-		if n > 10 {
-			t.Errorf("a message of %d calls, at most 10 are allowed", n)
+		if len(messages) > 5 {
+			t.Errorf("26 calls took %d messages: %v", len(messages), messages)
 		}
-	}
+		for _, n := range messages {
+			if n > 10 {
+				t.Errorf("a message of %d calls, at most 10 are allowed", n)
+			}
+		}
+	})
 }
 
-// In virtual time. The wait that the caller has allowed is no queue delay.
+// The wait that the caller has allowed is no queue delay.
 func TestADelayedCallLeavesAtAFlushOrBeforeTheNextCall(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		far := newFar()
@@ -108,52 +113,55 @@ func TestADelayedCallLeavesAtAFlushOrBeforeTheNextCall(t *testing.T) {
 
 // A sent call may have taken effect; a queued call has not.
 func TestBrokenStreamDistinguishesSentFromUnsent(t *testing.T) {
-	far := newFar()
-	s := start(t, callstream.Config{Open: far.open, MaxBatch: 1})
-	wire := far.accept(t)
-	one := send(t, s, "sent")
-	wire.receive(t, 1)
-	two := send(t, s, "stuck") // the writer holds it: the wire takes nothing more
-	wire.awaitWriter(t)
-	three := send(t, s, "queued")
-	wire.snap(errors.New("cable cut"))
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open, MaxBatch: 1})
+		wire := far.accept(t)
+		one := send(t, s, "sent")
+		wire.receive(t, 1)
+		two := send(t, s, "stuck") // the writer holds it: the wire takes nothing more
+		wire.awaitWriter(t)
+		three := send(t, s, "queued")
+		wire.snap(errors.New("cable cut"))
 
-	for _, c := range []struct {
-		call *watched
-		want callstream.Fate
-	}{{one, callstream.Lost}, {two, callstream.Lost}, {three, callstream.Unsent}} {
-		c.call.wait(t)
-		if c.call.Fate != c.want {
-			t.Errorf("%s: fate %v, want %v", c.call.key(), c.call.Fate, c.want)
+		for _, c := range []struct {
+			call *watched
+			want callstream.Fate
+		}{{one, callstream.Lost}, {two, callstream.Lost}, {three, callstream.Unsent}} {
+			c.call.wait(t)
+			if c.call.Fate != c.want {
+				t.Errorf("%s: fate %v, want %v", c.call.key(), c.call.Fate, c.want)
+			}
 		}
-	}
+	})
 }
 
 // Calls are refused while disconnected, so that the caller can try another server.
 func TestCallsFailFastUntilReconnected(t *testing.T) {
-	far := newFar()
-	far.refuse(errors.New("connection refused"))
-	s := start(t, callstream.Config{Open: far.open, MaxBackoff: 10 * time.Millisecond})
-	early := newCall("early", time.Minute)
-	if s.Send(&early.Call) == nil {
-		early.wait(t)
-		if early.Fate != callstream.Unsent {
-			t.Fatalf("fate %v", early.Fate)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		far.refuse(errors.New("connection refused"))
+		s := start(t, callstream.Config{Open: far.open, MaxBackoff: 10 * time.Millisecond})
+		early := newCall("early", time.Minute)
+		if s.Send(&early.Call) == nil {
+			early.wait(t)
+			if early.Fate != callstream.Unsent {
+				t.Fatalf("fate %v", early.Fate)
+			}
 		}
-	}
-	waittest.Until(t, "the store is down for some time", func() bool {
-		var down *callstream.DownError
-		return errors.As(s.Err(), &down) && time.Since(down.Since) > 30*time.Millisecond
+		waittest.Until(t, "the store is down for some time", func() bool {
+			var down *callstream.DownError
+			return errors.As(s.Err(), &down) && time.Since(down.Since) > 30*time.Millisecond
+		})
+		far.refuse(nil)
+		wire := far.accept(t)
+		waittest.Until(t, "the store is back", func() bool { return s.Err() == nil })
+		late := send(t, s, "late")
+		wire.answer(wire.receive(t, 1)...)
+		late.wait(t)
 	})
-	far.refuse(nil)
-	wire := far.accept(t)
-	waittest.Until(t, "the store is back", func() bool { return s.Err() == nil })
-	late := send(t, s, "late")
-	wire.answer(wire.receive(t, 1)...)
-	late.wait(t)
 }
 
-// In virtual time: a real pause of 30 ms would miss the deadline before anything is sent.
 func TestDeadlines(t *testing.T) { waittest.InVirtualTime(t, deadlinesHold) }
 
 func deadlinesHold(t *testing.T) {
@@ -216,100 +224,110 @@ func dropsUnresponsiveServer(t *testing.T) {
 }
 
 func TestInflightIsBounded(t *testing.T) {
-	far := newFar()
-	s := start(t, callstream.Config{Open: far.open, MaxInflight: 2})
-	wire := far.accept(t)
-	send(t, s, "a")
-	b := send(t, s, "b")
-	if err := s.Send(&newCall("c", time.Minute).Call); !errors.Is(err, callstream.ErrBusy) {
-		t.Fatalf("the third call of two: %v", err)
-	}
-	if !s.Abandon(&b.Call, context.Canceled) || s.Inflight() != 1 {
-		t.Fatal("an abandoned call keeps its place")
-	}
-	send(t, s, "c")
-	wire.receive(t, 2)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open, MaxInflight: 2})
+		wire := far.accept(t)
+		send(t, s, "a")
+		b := send(t, s, "b")
+		if err := s.Send(&newCall("c", time.Minute).Call); !errors.Is(err, callstream.ErrBusy) {
+			t.Fatalf("the third call of two: %v", err)
+		}
+		if !s.Abandon(&b.Call, context.Canceled) || s.Inflight() != 1 {
+			t.Fatal("an abandoned call keeps its place")
+		}
+		send(t, s, "c")
+		wire.receive(t, 2)
+	})
 }
 
 func TestParkedCallsTakeNoSlot(t *testing.T) {
-	far := newFar()
-	s := start(t, callstream.Config{Open: far.open, MaxInflight: 1})
-	far.accept(t)
-	first, second := newCall("a", time.Minute), newCall("b", time.Minute)
-	first.Parked, second.Parked = true, true
-	if err := s.Send(&first.Call); err != nil {
-		t.Fatal(err)
-	}
-	send(t, s, "c")
-	if err := s.Send(&second.Call); err != nil {
-		t.Fatalf("a parked call at a full stream: %v", err)
-	}
-	s.Abandon(&first.Call, context.Canceled)
-	if err := s.Send(&newCall("d", time.Minute).Call); !errors.Is(err, callstream.ErrBusy) {
-		t.Fatalf("the end of a parked call freed a slot: %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open, MaxInflight: 1})
+		far.accept(t)
+		first, second := newCall("a", time.Minute), newCall("b", time.Minute)
+		first.Parked, second.Parked = true, true
+		if err := s.Send(&first.Call); err != nil {
+			t.Fatal(err)
+		}
+		send(t, s, "c")
+		if err := s.Send(&second.Call); err != nil {
+			t.Fatalf("a parked call at a full stream: %v", err)
+		}
+		s.Abandon(&first.Call, context.Canceled)
+		if err := s.Send(&newCall("d", time.Minute).Call); !errors.Is(err, callstream.ErrBusy) {
+			t.Fatalf("the end of a parked call freed a slot: %v", err)
+		}
+	})
 }
 
 // Abandoned calls do not accumulate while the stream is blocked.
 func TestAbandonedCallsAreFreed(t *testing.T) {
-	far := newFar()
-	s := start(t, callstream.Config{Open: far.open})
-	wire := far.accept(t)
-	send(t, s, "stuck")
-	wire.awaitWriter(t)
-	for range 200 {
-		if c := send(t, s, strings.Repeat("k", 1<<20)); !s.Abandon(&c.Call, context.Canceled) {
-			t.Fatal("an unsent call has completed")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open})
+		wire := far.accept(t)
+		send(t, s, "stuck")
+		wire.awaitWriter(t)
+		for range 200 {
+			if c := send(t, s, strings.Repeat("k", 1<<20)); !s.Abandon(&c.Call, context.Canceled) {
+				t.Fatal("an unsent call has completed")
+			}
 		}
-	}
-	var m runtime.MemStats
-	runtime.GC()
-	if runtime.ReadMemStats(&m); m.HeapAlloc > 100<<20 {
-		t.Errorf("%d MiB are taken", m.HeapAlloc>>20)
-	}
-	send(t, s, "next")
-	if got := wire.receive(t, 2); string(got[1].GetGet().Key) != "next" {
-		t.Errorf("%.10q was sent", got[1].GetGet().Key)
-	}
+		var m runtime.MemStats
+		runtime.GC()
+		if runtime.ReadMemStats(&m); m.HeapAlloc > 100<<20 {
+			t.Errorf("%d MiB are taken", m.HeapAlloc>>20)
+		}
+		send(t, s, "next")
+		if got := wire.receive(t, 2); string(got[1].GetGet().Key) != "next" {
+			t.Errorf("%.10q was sent", got[1].GetGet().Key)
+		}
+	})
 }
 
 // A call larger than all that may be in flight goes alone.
 func TestInflightBytesAreBounded(t *testing.T) {
-	far := newFar()
-	s := start(t, callstream.Config{Open: far.open, MaxInflightBytes: 10})
-	wire := far.accept(t)
-	large := send(t, s, "much longer than ten bytes")
-	if err := s.Send(&newCall("b", time.Minute).Call); !errors.Is(err, callstream.ErrBusy) {
-		t.Fatalf("a second call beside a large one: %v", err)
-	}
-	wire.answer(wire.receive(t, 1)...)
-	large.wait(t)
-	send(t, s, "b")
-	wire.receive(t, 1)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open, MaxInflightBytes: 10})
+		wire := far.accept(t)
+		large := send(t, s, "much longer than ten bytes")
+		if err := s.Send(&newCall("b", time.Minute).Call); !errors.Is(err, callstream.ErrBusy) {
+			t.Fatalf("a second call beside a large one: %v", err)
+		}
+		wire.answer(wire.receive(t, 1)...)
+		large.wait(t)
+		send(t, s, "b")
+		wire.receive(t, 1)
+	})
 }
 
 // A GoAway fails unsent calls; the others still get their responses.
 func TestGoAwayFailsOnlyUnsentCalls(t *testing.T) {
-	far := newFar()
-	s := start(t, callstream.Config{Open: far.open, MaxBatch: 1})
-	wire := far.accept(t)
-	one := send(t, s, "one")
-	asked := wire.receive(t, 1)
-	two := send(t, s, "two")
-	wire.awaitWriter(t)
-	three := send(t, s, "three")
-	wire.say(callstream.GoAway("store 1"))
-	three.wait(t)
-	if three.Fate != callstream.Unsent || !errors.Is(s.Err(), callstream.ErrStopping) {
-		t.Fatalf("fate %v, stream %v", three.Fate, s.Err())
-	}
-	wire.answer(asked...)
-	one.wait(t)
-	wire.answer(wire.receive(t, 1)...)
-	two.wait(t)
-	if one.Fate != callstream.Answered || two.Fate != callstream.Answered {
-		t.Fatalf("one %v, two %v", one.Fate, two.Fate)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		far := newFar()
+		s := start(t, callstream.Config{Open: far.open, MaxBatch: 1})
+		wire := far.accept(t)
+		one := send(t, s, "one")
+		asked := wire.receive(t, 1)
+		two := send(t, s, "two")
+		wire.awaitWriter(t)
+		three := send(t, s, "three")
+		wire.say(callstream.GoAway("store 1"))
+		three.wait(t)
+		if three.Fate != callstream.Unsent || !errors.Is(s.Err(), callstream.ErrStopping) {
+			t.Fatalf("fate %v, stream %v", three.Fate, s.Err())
+		}
+		wire.answer(asked...)
+		one.wait(t)
+		wire.answer(wire.receive(t, 1)...)
+		two.wait(t)
+		if one.Fate != callstream.Answered || two.Fate != callstream.Answered {
+			t.Fatalf("one %v, two %v", one.Fate, two.Fate)
+		}
+	})
 }
 
 // Under any stream failure, every accepted call completes exactly once, and the server never
