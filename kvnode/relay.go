@@ -8,7 +8,7 @@ import (
 
 // enableRelay lets routers reach other stores through this store.
 func (n *Node) enableRelay() {
-	n.hops.Locate = n.connectedPeer
+	n.hops.Locate, n.hops.Dial = n.connectedPeer, n.config.Dial
 	n.config.Metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "miruvor_store_relayed_connections",
 		Help: "Connections that this store relays from routers to stores that they cannot reach.",

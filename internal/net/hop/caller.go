@@ -30,7 +30,7 @@ type Caller struct {
 	Cluster ident.ClusterID
 	// Via, if not nil, makes the connection go through another store.
 	Via *Relay
-	// Dial, if not nil, opens the connection in place of a TCP dial. It is not used if Via is set.
+	// Dial, if not nil, opens the connection in place of a TCP dial.
 	Dial dial.Func
 }
 
@@ -104,13 +104,14 @@ func (c Caller) dial(ctx context.Context) (net.Conn, error) {
 	if c.Via != nil {
 		return c.dialRelay(ctx)
 	}
-	if c.Dial != nil {
-		return c.Dial(ctx, c.Address)
-	}
-	return dialTCP(ctx, c.Address)
+	return dialWith(ctx, c.Dial, c.Address)
 }
 
-func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+// dialWith connects with f, or over TCP if f is nil.
+func dialWith(ctx context.Context, f dial.Func, address string) (net.Conn, error) {
+	if f != nil {
+		return f(ctx, address)
+	}
 	dialer := net.Dialer{Timeout: connectTimeout}
 	return dialer.DialContext(ctx, "tcp", address)
 }

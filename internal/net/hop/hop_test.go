@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -26,6 +26,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/hop"
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -95,12 +96,12 @@ func start(t testing.TB, c credentials.TransportCredentials) *rig {
 // startWithPeers starts a store that relays connections to the peers.
 func startWithPeers(t testing.TB, c credentials.TransportCredentials, peers map[ident.StoreID]string) *rig {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &rig{store: &store{left: make(chan error, 16)}, address: listener.Addr().String(), hops: hop.NewServer()}
-	r.hops.Cluster = 7
+	r.hops.Cluster, r.hops.Dial = 7, nettest.Dial
 	r.hops.Locate = func(id ident.StoreID) string { return peers[id] }
 	kvpb.RegisterShardsServer(r.hops, r.store)
 	r.grpc = grpc.NewServer(r.hops.WrapCredentials(c))
@@ -113,11 +114,15 @@ func startWithPeers(t testing.TB, c credentials.TransportCredentials, peers map[
 	return r
 }
 
+func callerOf(address string, c credentials.TransportCredentials) hop.Caller {
+	return hop.Caller{Address: address, Credentials: c, Dial: nettest.Dial}
+}
+
 type calls = grpc.BidiStreamingClient[kvpb.Requests, kvpb.Responses]
 
 func open(t testing.TB, ctx context.Context, r *rig, c credentials.TransportCredentials) calls {
 	t.Helper()
-	s, err := kvpb.NewShardsClient(hop.Caller{Address: r.address, Credentials: c}).Serve(ctx)
+	s, err := kvpb.NewShardsClient(callerOf(r.address, c)).Serve(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,116 +149,132 @@ func echo(t testing.TB, s calls, key []byte) {
 }
 
 func TestMessagesOfAllSizesAreDelivered(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	s := open(t, t.Context(), r, insecure.NewCredentials())
-	large := 15 << 20
-	if testing.Short() {
-		large = 3 << 20 // the race detector looks at more for so long that the store seems to be silent
-	}
-	for _, size := range []int{0, 1, 4 << 10, 70 << 10, 1 << 20, large, 3} {
-		echo(t, s, bytes.Repeat([]byte{'k'}, size))
-	}
-	if err := s.CloseSend(); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Recv(); !errors.Is(err, io.EOF) {
-		t.Errorf("a stream that both sides ended well ends with %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		s := open(t, t.Context(), r, insecure.NewCredentials())
+		large := 15 << 20
+		if testing.Short() {
+			large = 3 << 20
+		}
+		for _, size := range []int{0, 1, 4 << 10, 70 << 10, 1 << 20, large, 3} {
+			echo(t, s, bytes.Repeat([]byte{'k'}, size))
+		}
+		if err := s.CloseSend(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Recv(); !errors.Is(err, io.EOF) {
+			t.Errorf("a stream that both sides ended well ends with %v", err)
+		}
+	})
 }
 
 func TestAMessageBeyondTheBoundEndsTheStream(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	s := open(t, t.Context(), r, insecure.NewCredentials())
-	_ = s.Send(get(make([]byte, callstream.MaxMessageBytes+1))) // it may notice, or the next Recv does
-	if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
-		t.Fatalf("the stream ended with %v", err)
-	}
-	echo(t, open(t, t.Context(), r, insecure.NewCredentials()), []byte("still there"))
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		s := open(t, t.Context(), r, insecure.NewCredentials())
+		_ = s.Send(get(make([]byte, callstream.MaxMessageBytes+1))) // it may notice, or the next Recv does
+		if _, err := s.Recv(); status.Code(err) != codes.Unavailable {
+			t.Fatalf("the stream ended with %v", err)
+		}
+		echo(t, open(t, t.Context(), r, insecure.NewCredentials()), []byte("still there"))
+	})
 }
 
 func TestTheFinalStatusReachesTheCaller(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	s := open(t, t.Context(), r, insecure.NewCredentials())
-	if err := s.Send(get([]byte("refuse"))); err != nil {
-		t.Fatal(err)
-	}
-	_, err := s.Recv()
-	st := status.Convert(err)
-	if st.Code() != codes.FailedPrecondition || st.Message() != "no" || len(st.Details()) != 1 {
-		t.Fatalf("the stream ended with %v, details %v", err, st.Details())
-	}
-	if d, ok := st.Details()[0].(*kvpb.ErrorDetail); !ok || d.Message != "because" {
-		t.Errorf("the detail is %v", st.Details()[0])
-	}
-	if err := s.Send(get(nil)); !errors.Is(err, io.EOF) {
-		t.Errorf("after the end, sending says %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		s := open(t, t.Context(), r, insecure.NewCredentials())
+		if err := s.Send(get([]byte("refuse"))); err != nil {
+			t.Fatal(err)
+		}
+		_, err := s.Recv()
+		st := status.Convert(err)
+		if st.Code() != codes.FailedPrecondition || st.Message() != "no" || len(st.Details()) != 1 {
+			t.Fatalf("the stream ended with %v, details %v", err, st.Details())
+		}
+		if d, ok := st.Details()[0].(*kvpb.ErrorDetail); !ok || d.Message != "because" {
+			t.Errorf("the detail is %v", st.Details()[0])
+		}
+		if err := s.Send(get(nil)); !errors.Is(err, io.EOF) {
+			t.Errorf("after the end, sending says %v", err)
+		}
+	})
 }
 
 // The stream's context stays alive, so the release cannot depend on it.
 func TestEndedStreamReleasesItsResources(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	before := goleak.IgnoreCurrent()
-	s := open(t, t.Context(), r, insecure.NewCredentials())
-	if err := s.Send(get([]byte("refuse"))); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Recv(); err == nil {
-		t.Fatal("the stream goes on")
-	}
-	goleak.VerifyNone(t, before)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		before := goleak.IgnoreCurrent()
+		s := open(t, t.Context(), r, insecure.NewCredentials())
+		if err := s.Send(get([]byte("refuse"))); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Recv(); err == nil {
+			t.Fatal("the stream goes on")
+		}
+		goleak.VerifyNone(t, before)
+	})
 }
 
 // A status is text, and a key need not be.
 func TestAnErrorMayQuoteAKey(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	s := open(t, t.Context(), r, insecure.NewCredentials())
-	if err := s.Send(get([]byte("quote"))); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Recv(); status.Code(err) != codes.NotFound || !strings.Contains(err.Error(), "no key ?") {
-		t.Errorf("the stream ended with %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		s := open(t, t.Context(), r, insecure.NewCredentials())
+		if err := s.Send(get([]byte("quote"))); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Recv(); status.Code(err) != codes.NotFound || !strings.Contains(err.Error(), "no key ?") {
+			t.Errorf("the stream ended with %v", err)
+		}
+	})
 }
 
 func TestAStreamEndsWithItsContext(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	ctx, cancel := context.WithCancel(t.Context())
-	s := open(t, ctx, r, insecure.NewCredentials())
-	echo(t, s, []byte("a"))
-	cancel()
-	if _, err := s.Recv(); status.Code(err) != codes.Canceled {
-		t.Errorf("the caller sees %v", err)
-	}
-	if err := <-r.left; err == nil {
-		t.Error("the store thinks that all went well")
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		ctx, cancel := context.WithCancel(t.Context())
+		s := open(t, ctx, r, insecure.NewCredentials())
+		echo(t, s, []byte("a"))
+		cancel()
+		if _, err := s.Recv(); status.Code(err) != codes.Canceled {
+			t.Errorf("the caller sees %v", err)
+		}
+		if err := <-r.left; err == nil {
+			t.Error("the store thinks that all went well")
+		}
+	})
 }
 
 func TestAServerThatClosesEndsItsStreams(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	s := open(t, t.Context(), r, insecure.NewCredentials())
-	echo(t, s, []byte("a"))
-	r.hops.Close()
-	if _, err := s.Recv(); err == nil || errors.Is(err, io.EOF) {
-		t.Errorf("the caller sees %v", err)
-	}
-	if s, err := kvpb.NewShardsClient(hop.Caller{Address: r.address, Credentials: insecure.NewCredentials()}).Serve(t.Context()); err == nil {
-		if _, err := s.Recv(); err == nil {
-			t.Error("a closed server serves")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		s := open(t, t.Context(), r, insecure.NewCredentials())
+		echo(t, s, []byte("a"))
+		r.hops.Close()
+		if _, err := s.Recv(); err == nil || errors.Is(err, io.EOF) {
+			t.Errorf("the caller sees %v", err)
 		}
-	}
+		if s, err := kvpb.NewShardsClient(callerOf(r.address, insecure.NewCredentials())).Serve(t.Context()); err == nil {
+			if _, err := s.Recv(); err == nil {
+				t.Error("a closed server serves")
+			}
+		}
+	})
 }
 
 func TestAnUnknownMethodIsRefused(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	s, err := kvpb.NewKVClient(hop.Caller{Address: r.address, Credentials: insecure.NewCredentials()}).Stream(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := s.Recv(); status.Code(err) != codes.Unimplemented || !strings.Contains(err.Error(), "/miruvor.kv.v1.KV/Stream") {
-		t.Errorf("the stream ended with %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		s, err := kvpb.NewKVClient(callerOf(r.address, insecure.NewCredentials())).Stream(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := s.Recv(); status.Code(err) != codes.Unimplemented || !strings.Contains(err.Error(), "/miruvor.kv.v1.KV/Stream") {
+			t.Errorf("the stream ended with %v", err)
+		}
+	})
 }
 
 func TestAClosedPortIsUnavailable(t *testing.T) {
@@ -270,15 +291,17 @@ func TestAClosedPortIsUnavailable(t *testing.T) {
 
 // The kernel of a stopped process still accepts connections.
 func TestOpeningFailsWithoutAHeartbeat(t *testing.T) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	caller := hop.Caller{Address: listener.Addr().String(), Credentials: insecure.NewCredentials()}
-	if _, err := kvpb.NewShardsClient(caller).Serve(t.Context()); !saysNothing(err) {
-		t.Errorf("the call failed with %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		listener, err := nettest.Listen("127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer listener.Close()
+		caller := callerOf(listener.Addr().String(), insecure.NewCredentials())
+		if _, err := kvpb.NewShardsClient(caller).Serve(t.Context()); !saysNothing(err) {
+			t.Errorf("the call failed with %v", err)
+		}
+	})
 }
 
 func saysNothing(err error) bool {
@@ -287,16 +310,18 @@ func saysNothing(err error) bool {
 
 // An idle stream stays open until the heartbeats stop.
 func TestAStreamEndsWhenHeartbeatsStop(t *testing.T) {
-	r := start(t, insecure.NewCredentials())
-	through := &gate{to: r.address}
-	r.address = through.open(t)
-	s := open(t, t.Context(), r, insecure.NewCredentials())
-	time.Sleep(1500 * time.Millisecond) // longer than any may be silent
-	echo(t, s, []byte("still there"))
-	through.shut.Store(true)
-	if _, err := s.Recv(); !saysNothing(err) {
-		t.Errorf("the stream ended with %v", err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		r := start(t, insecure.NewCredentials())
+		through := &gate{to: r.address}
+		r.address = through.open(t)
+		s := open(t, t.Context(), r, insecure.NewCredentials())
+		time.Sleep(1500 * time.Millisecond) // of virtual time: longer than a server may be silent
+		echo(t, s, []byte("still there"))
+		through.shut.Store(true)
+		if _, err := s.Recv(); !saysNothing(err) {
+			t.Errorf("the stream ended with %v", err)
+		}
+	})
 }
 
 // gate passes the bytes of one connection on until it is shut.
@@ -307,7 +332,7 @@ type gate struct {
 
 func (g *gate) open(t *testing.T) (address string) {
 	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -318,7 +343,7 @@ func (g *gate) open(t *testing.T) (address string) {
 			return // the test has ended
 		}
 		defer near.Close()
-		far, err := net.Dial("tcp", g.to)
+		far, err := nettest.Dial(t.Context(), g.to)
 		if err != nil {
 			return
 		}
@@ -337,33 +362,43 @@ func (g *gate) open(t *testing.T) (address string) {
 	return listener.Addr().String()
 }
 
+// protections create their credentials within the test, so that a certificate is valid in its virtual time.
+var protections = map[string]func(*testing.T) credentials.TransportCredentials{
+	"plain": func(*testing.T) credentials.TransportCredentials { return insecure.NewCredentials() },
+	"TLS":   func(t *testing.T) credentials.TransportCredentials { return credentials.NewTLS(tlstest.Certificate(t)) },
+}
+
 // gRPC's own clients reach the same port, protected or not.
 func TestGRPCSharesThePort(t *testing.T) {
-	protected := credentials.NewTLS(tlstest.Certificate(t))
-	for name, c := range map[string]credentials.TransportCredentials{"plain": insecure.NewCredentials(), "protected": protected} {
+	for name, newCredentials := range protections {
 		t.Run(name, func(t *testing.T) {
-			r := start(t, c)
-			echo(t, open(t, t.Context(), r, c), []byte("a"))
-			conn, err := grpc.NewClient(r.address, grpc.WithTransportCredentials(c))
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer conn.Close()
-			answer, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
-			if err != nil || answer.Status != grpc_health_v1.HealthCheckResponse_SERVING {
-				t.Errorf("the health service says %v, %v", answer, err)
-			}
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				c := newCredentials(t)
+				r := start(t, c)
+				echo(t, open(t, t.Context(), r, c), []byte("a"))
+				conn, err := grpc.NewClient("passthrough:///"+r.address, grpc.WithTransportCredentials(c), grpc.WithContextDialer(nettest.Dial))
+				if err != nil {
+					t.Fatal(err)
+				}
+				defer conn.Close()
+				answer, err := grpc_health_v1.NewHealthClient(conn).Check(t.Context(), &grpc_health_v1.HealthCheckRequest{})
+				if err != nil || answer.Status != grpc_health_v1.HealthCheckResponse_SERVING {
+					t.Errorf("the health service says %v, %v", answer, err)
+				}
+			})
 		})
 	}
 	t.Run("without a certificate", func(t *testing.T) {
-		r := start(t, protected)
-		s, err := kvpb.NewShardsClient(hop.Caller{Address: r.address, Credentials: insecure.NewCredentials()}).Serve(t.Context())
-		if err == nil {
-			_, err = s.Recv()
-		}
-		if status.Code(err) != codes.Unavailable {
-			t.Errorf("a caller without a certificate gets %v", err)
-		}
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			r := start(t, protections["TLS"](t))
+			s, err := kvpb.NewShardsClient(callerOf(r.address, insecure.NewCredentials())).Serve(t.Context())
+			if err == nil {
+				_, err = s.Recv()
+			}
+			if status.Code(err) != codes.Unavailable {
+				t.Errorf("a caller without a certificate gets %v", err)
+			}
+		})
 	})
 }
 
@@ -403,18 +438,21 @@ func FuzzConnection(f *testing.F) {
 	f.Add([]byte("\x03\x01\x01\x1e/miruvor.kv.v1.Shards/Serve\x05\x01\x02\x00"))
 	f.Add([]byte("\x03\x01\x01\x00"))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff})
-	r := start(f, insecure.NewCredentials())
-	r.left = make(chan error, 1<<20)
-	well := open(f, f.Context(), r, insecure.NewCredentials())
 	f.Fuzz(func(t *testing.T, bytes []byte) {
-		c, err := net.Dial("tcp", r.address)
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer c.Close()
-		if _, err := c.Write(append([]byte("DRPC!!!1"), bytes...)); err != nil {
-			t.Fatal(err)
-		}
-		echo(t, well, []byte("still there"))
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			r := start(t, insecure.NewCredentials())
+			r.left = make(chan error, len(bytes)+1)
+			well := open(t, t.Context(), r, insecure.NewCredentials())
+			c, err := nettest.Dial(t.Context(), r.address)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if _, err := c.Write(append([]byte("DRPC!!!1"), bytes...)); err != nil {
+				t.Fatal(err)
+			}
+			synctest.Wait()
+			echo(t, well, []byte("still there"))
+		})
 	})
 }

@@ -38,7 +38,7 @@ var errNotRelayed = errors.New("it does not reach the target, relays too many co
 
 // dialRelay connects to the target store through the relaying store. The context must have a deadline.
 func (c Caller) dialRelay(ctx context.Context) (net.Conn, error) {
-	raw, err := dialTCP(ctx, c.Via.Address)
+	raw, err := dialWith(ctx, c.Dial, c.Via.Address)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (s *Server) relay(caller net.Conn) {
 	if address == "" {
 		return
 	}
-	target, err := dialTCP(ctx, address)
+	target, err := dialWith(ctx, s.Dial, address)
 	if err != nil {
 		return
 	}

@@ -17,6 +17,7 @@ import (
 	"storj.io/drpc/drpcserver"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/net/dial"
 )
 
 // Server serves the streams of its registered services, on connections that a gRPC server accepts. Call Close when
@@ -28,6 +29,8 @@ type Server struct {
 	// Locate returns the address of the store to which a connection should be relayed, or "" to refuse the
 	// connection. If Locate is nil, the server relays nothing. Set this field before the first connection.
 	Locate func(ident.StoreID) string
+	// Dial, if not nil, opens relayed connections in place of a TCP dial. Set this field before the first connection.
+	Dial dial.Func
 
 	relayed chan struct{}     // holds one element for each relayed connection
 	methods map[string]method // the RPC handlers by full method name; filled before the first connection
