@@ -6,6 +6,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
@@ -36,27 +37,31 @@ func wantAnswer(t *testing.T, witness *node, h *peerpb.Hello, want string) {
 }
 
 func TestAWitnessGivesUpAPassiveBootForAnUncontestedOne(t *testing.T) {
-	two := start(t, 2, func(c *transport.Config) {
-		c.Known = map[ident.StoreID]*metapb.BootMark{1: {Boot: 1, Nonce: 1, Sequence: 50}}
-	})
-	wantAnswer(t, two, descendant(5, 500, false), "accepted")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		two := start(t, 2, func(c *transport.Config) {
+			c.Known = map[ident.StoreID]*metapb.BootMark{1: {Boot: 1, Nonce: 1, Sequence: 50}}
+		})
+		wantAnswer(t, two, descendant(5, 500, false), "accepted")
 
-	older := descendant(3, 300, true)
-	older.Ancestors[0].Sequence--
-	wantAnswer(t, two, older, "refused")
-	wantAnswer(t, two, descendant(3, 300, false), "provisional")
-	wantAnswer(t, two, descendant(3, 300, true), "accepted")
+		older := descendant(3, 300, true)
+		older.Ancestors[0].Sequence--
+		wantAnswer(t, two, older, "refused")
+		wantAnswer(t, two, descendant(3, 300, false), "provisional")
+		wantAnswer(t, two, descendant(3, 300, true), "accepted")
+	})
 }
 
 func TestAWitnessNeverGivesUpABootThatHasActed(t *testing.T) {
-	ofFollower := heartbeat(1, 2, 1)
-	ofFollower.Nonce, ofFollower.Synced = 200, 70
-	for _, sign := range []transport.Envelope{appending(1, 2, 1, 1), ofFollower} {
-		one, two := start(t, 1, boot(2, 200)), start(t, 2)
-		one.knows(two)
-		one.welcomed(t, two)
-		one.Send(2, []transport.Envelope{sign})
-		two.host.messages(t, 1)
-		wantAnswer(t, two, descendant(3, 300, true), "refused")
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		ofFollower := heartbeat(1, 2, 1)
+		ofFollower.Nonce, ofFollower.Synced = 200, 70
+		for _, sign := range []transport.Envelope{appending(1, 2, 1, 1), ofFollower} {
+			one, two := start(t, 1, boot(2, 200)), start(t, 2)
+			one.knows(two)
+			one.welcomed(t, two)
+			one.Send(2, []transport.Envelope{sign})
+			two.host.messages(t, 1)
+			wantAnswer(t, two, descendant(3, 300, true), "refused")
+		}
+	})
 }

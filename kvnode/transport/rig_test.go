@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/hop"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/peerpb"
@@ -32,7 +34,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const cluster ident.ClusterID = 0xc1
 
 // waitTimeout is how long a test waits for what must happen.
-const waitTimeout = 20 * time.Second
+const waitTimeout = time.Minute
 
 // host records what the transport tells a store.
 type host struct {
@@ -134,11 +136,15 @@ type received struct {
 	chunks int
 }
 
-// until waits for a condition on what was recorded.
+// until waits for a condition on what was recorded. Tests run in virtual time, where it also lets the transports come
+// to rest, so that their logs and metrics are current. Only benchmarks run in real time.
 func (h *host) until(t testing.TB, what string, holds func() bool) {
 	t.Helper()
 	late := time.After(waitTimeout)
 	for {
+		if _, virtual := t.(*testing.T); virtual {
+			synctest.Wait()
+		}
 		h.mu.Lock()
 		ok, changed := holds(), h.changed
 		h.mu.Unlock()
@@ -220,7 +226,7 @@ func newNode(t testing.TB, id ident.StoreID, changes ...configure) *node {
 
 func newNodeAt(t testing.TB, id ident.StoreID, address string, changes ...configure) *node {
 	t.Helper()
-	listener, err := net.Listen("tcp", address)
+	listener, err := nettest.Listen(address)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +236,7 @@ func newNodeAt(t testing.TB, id ident.StoreID, address string, changes ...config
 		metrics: prometheus.NewRegistry(), log: &logBook{},
 	}
 	config := transport.Config{
-		Cluster: cluster, Store: id, Life: transport.Life{Boot: 1, Nonce: uint64(id)}, Host: n.host,
+		Cluster: cluster, Store: id, Life: transport.Life{Boot: 1, Nonce: uint64(id)}, Host: n.host, Dial: nettest.Dial,
 		ReconnectMin: time.Millisecond, ReconnectMax: 10 * time.Millisecond,
 		Log: slog.New(slog.NewTextHandler(n.log, nil)), Metrics: n.metrics,
 	}
