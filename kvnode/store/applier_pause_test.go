@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -105,45 +106,55 @@ func (x *pauseRig) want(t *testing.T, order ...string) {
 }
 
 func TestOtherShardsPassALongOpAndItsOwnShardWaits(t *testing.T) {
-	x := newPauseRig(t)
-	x.post(x.long(2), x.short(2), x.short(3), x.short(1))
-	x.want(t, "short 1", "short 3", "long 2", "short 2")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.post(x.long(2), x.short(2), x.short(3), x.short(1))
+		x.want(t, "short 1", "short 3", "long 2", "short 2")
+	})
 }
 
 func TestARunThatArrivesDuringALongOpPassesIt(t *testing.T) {
-	x := newPauseRig(t)
-	x.post(x.long(2), job{replica: x.replicas[1], task: taskFunc(func() { x.post(x.short(2), x.short(3)) })})
-	x.want(t, "short 3", "long 2", "short 2")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.post(x.long(2), job{replica: x.replicas[1], task: taskFunc(func() { x.post(x.short(2), x.short(3)) })})
+		x.want(t, "short 3", "long 2", "short 2")
+	})
 }
 
 func TestALargeRunLeavesRoomInTheQueueWhileItPauses(t *testing.T) {
-	x := newPauseRig(t)
-	x.queued.Store(0) // the rig's own runs were not counted
-	deletion := command.Command{Kind: command.Delete, Key: []byte("a key that makes the entry large")}
-	const parts = command.MaxBatch + 1
-	x.enqueue(x.run(2, "wide 2", &command.Command{Kind: command.LargeTxn, Number: parts, Writes: slices.Repeat([]command.Command{deletion}, parts)}))
-	short := x.short(3)
-	if x.tryEnqueue(short) {
-		t.Fatal("the queue has room beside the large run")
-	}
-	x.post(job{replica: x.replicas[1], task: taskFunc(func() { x.tryEnqueue(short) })})
-	x.want(t, "short 3", "wide 2")
-	if left := x.queued.Load(); left != 0 {
-		t.Errorf("%d bytes still count", left)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.queued.Store(0) // the rig's own runs were not counted
+		deletion := command.Command{Kind: command.Delete, Key: []byte("a key that makes the entry large")}
+		const parts = command.MaxBatch + 1
+		x.enqueue(x.run(2, "wide 2", &command.Command{Kind: command.LargeTxn, Number: parts, Writes: slices.Repeat([]command.Command{deletion}, parts)}))
+		short := x.short(3)
+		if x.tryEnqueue(short) {
+			t.Fatal("the queue has room beside the large run")
+		}
+		x.post(job{replica: x.replicas[1], task: taskFunc(func() { x.tryEnqueue(short) })})
+		x.want(t, "short 3", "wide 2")
+		if left := x.queued.Load(); left != 0 {
+			t.Errorf("%d bytes still count", left)
+		}
+	})
 }
 
 func TestNothingPassesATaskThatMayConcernAnyShard(t *testing.T) {
-	x := newPauseRig(t)
-	x.post(x.long(2), x.short(1), job{task: taskFunc(func() { x.done = append(x.done, "task") })}, x.short(3))
-	x.want(t, "short 1", "long 2", "task", "short 3")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.post(x.long(2), x.short(1), job{task: taskFunc(func() { x.done = append(x.done, "task") })}, x.short(3))
+		x.want(t, "short 1", "long 2", "task", "short 3")
+	})
 }
 
 func TestNeitherASplitNorTheEndOfAPinMakesOtherShardsWait(t *testing.T) {
-	x := newPauseRig(t)
-	released := releaseFunc{f: func() { x.done = append(x.done, "released") }}
-	x.post(x.long(2), job{task: reviewSplit{&split{}}}, job{task: dropPin{released}}, x.short(3))
-	x.want(t, "released", "short 3", "long 2")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		released := releaseFunc{f: func() { x.done = append(x.done, "released") }}
+		x.post(x.long(2), job{task: reviewSplit{&split{}}}, job{task: dropPin{released}}, x.short(3))
+		x.want(t, "released", "short 3", "long 2")
+	})
 }
 
 type releaseFunc struct {
@@ -154,35 +165,41 @@ type releaseFunc struct {
 func (r releaseFunc) Release() { r.f() }
 
 func TestShortRunsPassTwoLongOps(t *testing.T) {
-	x := newPauseRig(t)
-	x.post(x.long(1), x.long(2), x.short(3))
-	x.want(t, "short 3", "long 2", "long 1")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.post(x.long(1), x.long(2), x.short(3))
+		x.want(t, "short 3", "long 2", "long 1")
+	})
 }
 
 func TestALongOpEndsAlthoughAnotherShardKeepsGettingLongOnes(t *testing.T) {
-	x := newPauseRig(t)
-	var more taskFunc
-	more = func() {
-		if len(x.done) < 10 {
-			x.post(x.long(2), job{replica: x.replicas[2], task: more})
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		var more taskFunc
+		more = func() {
+			if len(x.done) < 10 {
+				x.post(x.long(2), job{replica: x.replicas[2], task: more})
+			}
 		}
-	}
-	x.post(x.long(1), job{replica: x.replicas[2], task: more})
-	x.runOnce()
-	if at := slices.Index(x.done, "long 1"); at < 0 || at > 1 {
-		t.Errorf("answered in the order %q", x.done)
-	}
+		x.post(x.long(1), job{replica: x.replicas[2], task: more})
+		x.runOnce()
+		if at := slices.Index(x.done, "long 1"); at < 0 || at > 1 {
+			t.Errorf("answered in the order %q", x.done)
+		}
+	})
 }
 
 func TestAFaultDuringAPauseAnswersEveryRunOnce(t *testing.T) {
-	x := newPauseRig(t)
-	fail := job{replica: x.replicas[1], task: taskFunc(func() { x.engine.err = errors.New("broken") })}
-	x.post(x.long(2), fail, x.short(3), x.short(2))
-	x.runOnce()
-	slices.Sort(x.done)
-	if !slices.Equal(x.done, []string{"long 2 failed", "short 2 failed", "short 3 failed"}) || len(x.faults) != 1 {
-		t.Errorf("answered %q; faults: %v", x.done, x.faults)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		fail := job{replica: x.replicas[1], task: taskFunc(func() { x.engine.err = errors.New("broken") })}
+		x.post(x.long(2), fail, x.short(3), x.short(2))
+		x.runOnce()
+		slices.Sort(x.done)
+		if !slices.Equal(x.done, []string{"long 2 failed", "short 2 failed", "short 3 failed"}) || len(x.faults) != 1 {
+			t.Errorf("answered %q; faults: %v", x.done, x.faults)
+		}
+	})
 }
 
 func TestOtherShardsPassEveryLongReadOfTheApplier(t *testing.T) {
@@ -210,32 +227,37 @@ func TestOtherShardsPassEveryLongReadOfTheApplier(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			x := newPauseRig(t)
-			x.post(x.run(2, "fill", batchOf(command.Command{Kind: command.Put, Value: make([]byte, 64<<10), Expiry: command.Expiry{Lifetime: command.Until, Ms: 1000}})))
-			x.want(t, "fill")
-			if h := x.replicas[2]; c.search != nil {
-				x.post(job{replica: h, task: upkeepSearch{replica: h, search: func(m *fsm.Machine) error {
-					defer func() { x.done = append(x.done, "read") }()
-					return c.search(m)
-				}}})
-			} else {
-				x.post(x.run(2, "read", c.command))
-			}
-			x.post(x.short(2), x.short(3))
-			x.want(t, "fill", "short 3", "read", "short 2")
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				x := newPauseRig(t)
+				expiry := command.Expiry{Lifetime: command.Until, Ms: 1000}
+				x.post(x.run(2, "fill", batchOf(command.Command{Kind: command.Put, Value: make([]byte, 64<<10), Expiry: expiry})))
+				x.want(t, "fill")
+				if h := x.replicas[2]; c.search != nil {
+					x.post(job{replica: h, task: upkeepSearch{replica: h, search: func(m *fsm.Machine) error {
+						defer func() { x.done = append(x.done, "read") }()
+						return c.search(m)
+					}}})
+				} else {
+					x.post(x.run(2, "read", c.command))
+				}
+				x.post(x.short(2), x.short(3))
+				x.want(t, "fill", "short 3", "read", "short 2")
+			})
 		})
 	}
 }
 
 func TestOtherShardsPassTheReclaimingOfNodes(t *testing.T) {
-	x := newPauseRig(t)
-	x.post(x.run(2, "delete", &command.Command{Kind: command.Delete, Key: []byte("list")}))
-	x.runOnce()
-	garbage, err := x.replicas[2].view.Iterate(keys.Garbage.Bounds())
-	if err != nil || !garbage.First() {
-		t.Fatalf("no garbage: %v", err)
-	}
-	defer garbage.Close()
-	x.post(x.run(2, "reclaim", new(fsm.Reclaim([]keys.TreeKey{keys.TreeKey(garbage.Key())}))), x.short(3))
-	x.want(t, "delete", "short 3", "reclaim")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.post(x.run(2, "delete", &command.Command{Kind: command.Delete, Key: []byte("list")}))
+		x.runOnce()
+		garbage, err := x.replicas[2].view.Iterate(keys.Garbage.Bounds())
+		if err != nil || !garbage.First() {
+			t.Fatalf("no garbage: %v", err)
+		}
+		defer garbage.Close()
+		x.post(x.run(2, "reclaim", new(fsm.Reclaim([]keys.TreeKey{keys.TreeKey(garbage.Key())}))), x.short(3))
+		x.want(t, "delete", "short 3", "reclaim")
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/raftlog"
@@ -163,24 +164,26 @@ func TestDrainQueueLeavesNothingToApply(t *testing.T) {
 
 // A client's writes are committed while two followers have much to catch up with.
 func TestClientsDoNotWaitUntilFollowersHaveCaughtUp(t *testing.T) {
-	leader := &replicaHandle{raft: newSingleStore(t, 1, 66<<20, 1<<20).workers[0].byShard[0].raft}
-	w, one, two := newQueueWorker(), newFollower(t), newFollower(t)
-	w.applier.queued.Store(int64(maxQueuedBatches*w.applier.batchBytes) + 1)
-	const behind = 8
-	for range behind {
-		w.queueJob(one.run(4 * smallRunBytes))
-		w.queueJob(two.run(4 * smallRunBytes))
-	}
-	for range 3 {
-		w.queueJob(awaitedRun(leader))
-	}
-	if by := submitted(w); len(by) > 0 {
-		t.Fatalf("%d runs came though there was no room", len(by))
-	}
-	w.applier.queued.Store(0)
-	w.submitBacklog()
-	first := []*replicaHandle{leader, one.replicaHandle, leader, two.replicaHandle, leader, one.replicaHandle}
-	if by := submitted(w); len(by) != 2*behind+3 || !slices.Equal(by[:6], first) {
-		t.Errorf("%d runs came, and not the client's first, in turns with the others", len(by))
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		leader := &replicaHandle{raft: newSingleStore(t, 1, 66<<20, 1<<20).workers[0].byShard[0].raft}
+		w, one, two := newQueueWorker(), newFollower(t), newFollower(t)
+		w.applier.queued.Store(int64(maxQueuedBatches*w.applier.batchBytes) + 1)
+		const behind = 8
+		for range behind {
+			w.queueJob(one.run(4 * smallRunBytes))
+			w.queueJob(two.run(4 * smallRunBytes))
+		}
+		for range 3 {
+			w.queueJob(awaitedRun(leader))
+		}
+		if by := submitted(w); len(by) > 0 {
+			t.Fatalf("%d runs came though there was no room", len(by))
+		}
+		w.applier.queued.Store(0)
+		w.submitBacklog()
+		first := []*replicaHandle{leader, one.replicaHandle, leader, two.replicaHandle, leader, one.replicaHandle}
+		if by := submitted(w); len(by) != 2*behind+3 || !slices.Equal(by[:6], first) {
+			t.Errorf("%d runs came, and not the client's first, in turns with the others", len(by))
+		}
+	})
 }

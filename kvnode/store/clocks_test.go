@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -109,29 +110,31 @@ func TestLateHeartbeatDoesNotMakeAClockSlow(t *testing.T) {
 
 // A store with a wrong clock transfers its leaderships, quiesced or not.
 func TestAStoreWithAWrongClockLeadsNothing(t *testing.T) {
-	c, ahead := newSkewableCluster(t, 4)
-	c.write(8)
-	c.eventually("somebody leads", func() bool { return c.leaderOf(1) != 0 })
-	id := c.leaderOf(1)
-	wrong := c.stores[id]
-	leads := func() (n int) {
-		for shard := range uint64(4) {
-			if wrong.leads(shard + 1) {
-				n++
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, ahead := newSkewableCluster(t, 4)
+		c.write(8)
+		c.eventually("somebody leads", func() bool { return c.leaderOf(1) != 0 })
+		id := c.leaderOf(1)
+		wrong := c.stores[id]
+		leads := func() (n int) {
+			for shard := range uint64(4) {
+				if wrong.leads(shard + 1) {
+					n++
+				}
 			}
+			return n
 		}
-		return n
-	}
-	ahead[id].Store(10_000)
-	c.eventually("it knows, and leads nothing", func() bool { return wrong.skewed() && leads() == 0 })
-	c.expect(8)
-	// The others look slow while their last heartbeats are late.
-	c.eventually("it is 10 s ahead by its own account", func() bool { return math.Abs(wrong.skew()-10) < 1 })
-	if now := wrong.agreedTime(false); now > uint64(time.Now().UnixMilli())+1000 {
-		t.Error("it may set any time")
-	}
-	ahead[id].Store(0)
-	c.eventually("its clock is right again", func() bool { return !wrong.skewed() })
+		ahead[id].Store(10_000)
+		c.eventually("it knows, and leads nothing", func() bool { return wrong.skewed() && leads() == 0 })
+		c.expect(8)
+		// The others look slow while their last heartbeats are late.
+		c.eventually("it is 10 s ahead by its own account", func() bool { return math.Abs(wrong.skew()-10) < 1 })
+		if now := wrong.agreedTime(false); now > uint64(time.Now().UnixMilli())+1000 {
+			t.Error("it may set any time")
+		}
+		ahead[id].Store(0)
+		c.eventually("its clock is right again", func() bool { return !wrong.skewed() })
+	})
 }
 
 // newSkewableCluster also returns how far the clock of each store is ahead, in ms.
@@ -147,49 +150,53 @@ func newSkewableCluster(t *testing.T, shards int) (*cluster, *[4]atomic.Int64) {
 }
 
 func TestTwoStoresThatStartWithDifferentClocksEndNoTTL(t *testing.T) {
-	for _, wrongMs := range []int64{yearMs, -yearMs} {
-		c, ahead := newSkewableCluster(t, 1)
-		c.ask(1, putWithTTL("lock", time.Hour))
-		first, second, third := c.stop(1), c.stop(2), c.stop(3)
-		ahead[1].Store(wrongMs)
-		c.start(1, first.ProcessCrash())
-		c.start(2, second.ProcessCrash())
-		c.ask(1, putCall("plain", "value"))
-		c.eventually("a new TTL is refused", func() bool {
-			response := c.call(c.leader(), 1, putWithTTL("new", time.Hour))
-			if response.GetError() == nil {
-				t.Fatal("a TTL was accepted while the time is in dispute")
-			}
-			return strings.Contains(response.GetError().Message, "synchronize the clocks")
-		})
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		for _, wrongMs := range []int64{yearMs, -yearMs} {
+			c, ahead := newSkewableCluster(t, 1)
+			c.ask(1, putWithTTL("lock", time.Hour))
+			first, second, third := c.stop(1), c.stop(2), c.stop(3)
+			ahead[1].Store(wrongMs)
+			c.start(1, first.ProcessCrash())
+			c.start(2, second.ProcessCrash())
+			c.ask(1, putCall("plain", "value"))
+			c.eventually("a new TTL is refused", func() bool {
+				response := c.call(c.leader(), 1, putWithTTL("new", time.Hour))
+				if response.GetError() == nil {
+					t.Fatal("a TTL was accepted while the time is in dispute")
+				}
+				return strings.Contains(response.GetError().Message, "synchronize the clocks")
+			})
 
-		c.start(3, third.ProcessCrash())
-		c.ask(1, putWithTTL("new", time.Hour))
-		for _, key := range []string{"lock", "new"} {
-			wantExpiryNear(t, c.ask(1, getCall(key)), time.Now().Add(time.Hour))
+			c.start(3, third.ProcessCrash())
+			c.ask(1, putWithTTL("new", time.Hour))
+			for _, key := range []string{"lock", "new"} {
+				wantExpiryNear(t, c.ask(1, getCall(key)), time.Now().Add(time.Hour))
+			}
 		}
-	}
+	})
 }
 
 func TestALeaderFollowsClocksThatAreCorrectedForward(t *testing.T) {
-	c, ahead := newSkewableCluster(t, 1)
-	c.write(1)
-	leader := c.leader()
-	for id := range c.stores {
-		ahead[id].Store(yearMs)
-	}
-	now := time.Now().Add(yearMs * time.Millisecond)
-	c.eventually("all stores see that their clocks agree", func() bool {
-		for _, s := range c.stores {
-			if status := s.clocks.Load(); status == nil || distance(status.median, s.ownClock()) > 500 {
-				return false
-			}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, ahead := newSkewableCluster(t, 1)
+		c.write(1)
+		leader := c.leader()
+		for id := range c.stores {
+			ahead[id].Store(yearMs)
 		}
-		return true
+		now := time.Now().Add(yearMs * time.Millisecond)
+		c.eventually("all stores see that their clocks agree", func() bool {
+			for _, s := range c.stores {
+				if status := s.clocks.Load(); status == nil || distance(status.median, s.ownClock()) > 500 {
+					return false
+				}
+			}
+			return true
+		})
+		c.ask(1, putWithTTL("lock", time.Hour))
+		c.stop(leader)
+		wantExpiryNear(t, c.ask(1, getCall("lock")), now.Add(time.Hour))
 	})
-	c.ask(1, putWithTTL("lock", time.Hour))
-	c.stop(leader)
-	wantExpiryNear(t, c.ask(1, getCall("lock")), now.Add(time.Hour))
 }
 
 func wantExpiryNear(t *testing.T, response *kvpb.Response, want time.Time) {
@@ -324,12 +331,14 @@ func TestTheRoundTripLeavesOutTheTimeUntilTheNextHeartbeat(t *testing.T) {
 }
 
 func TestStoresMeasureTheRoundTripOfTheirHeartbeats(t *testing.T) {
-	c, ahead := newSkewableCluster(t, 1)
-	c.write(1)
-	ahead[1].Store(10_000)
-	c.eventually("punctual heartbeats contradict the clock", func() bool {
-		status := c.stores[1].clocks.Load()
-		return status != nil && status.skewed && !status.unconfirmed
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, ahead := newSkewableCluster(t, 1)
+		c.write(1)
+		ahead[1].Store(10_000)
+		c.eventually("punctual heartbeats contradict the clock", func() bool {
+			status := c.stores[1].clocks.Load()
+			return status != nil && status.skewed && !status.unconfirmed
+		})
 	})
 }
 

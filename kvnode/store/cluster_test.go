@@ -28,7 +28,8 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // cluster is three started stores over a network that loses nothing, with the
-// test in the place of the placement driver.
+// test in the place of the placement driver. In real time, a pause of the process can cause an election. So tests run
+// in virtual time, unless their goroutines spin or wait for a mutex, which would keep that time from advancing.
 type cluster struct {
 	t       testing.TB
 	dir     string
@@ -265,7 +266,7 @@ func (c *cluster) call(id ident.StoreID, shard uint64, r *kvpb.Request) *kvpb.Re
 }
 
 // ask retries a call until a leader answers with an outcome. The call may apply twice, because
-// leaders change on a busy machine.
+// the leader may change.
 func (c *cluster) ask(shard uint64, r *kvpb.Request) *kvpb.Response {
 	var resp *kvpb.Response
 	c.eventually("an outcome", func() bool {
@@ -289,40 +290,44 @@ func getCall(key string) *kvpb.Request {
 }
 
 func TestGetReturnsThePutValue(t *testing.T) {
-	c := newCluster(t, 4)
-	for shard := uint64(1); shard <= 4; shard++ {
-		key := fmt.Sprint("key", shard)
-		if a := c.ask(shard, putCall(key, "v")); !a.GetPut().GetApplied() {
-			t.Fatalf("put: %v", a)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 4)
+		for shard := uint64(1); shard <= 4; shard++ {
+			key := fmt.Sprint("key", shard)
+			if a := c.ask(shard, putCall(key, "v")); !a.GetPut().GetApplied() {
+				t.Fatalf("put: %v", a)
+			}
+			if a := c.ask(shard, getCall(key)); string(a.GetGet().GetValue()) != "v" {
+				t.Fatalf("get: %v", a)
+			}
 		}
-		if a := c.ask(shard, getCall(key)); string(a.GetGet().GetValue()) != "v" {
-			t.Fatalf("get: %v", a)
-		}
-	}
+	})
 }
 
 func TestRestartKeepsReplicaIDs(t *testing.T) {
-	c := newCluster(t, 4)
-	for i := range 50 {
-		c.ask(uint64(i%4+1), putCall(fmt.Sprint("key", i), "before"))
-	}
-	names := func() (peers []uint64) {
-		for _, r := range c.stores[1].Report() {
-			peers = append(peers, r.Peer)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 4)
+		for i := range 50 {
+			c.ask(uint64(i%4+1), putCall(fmt.Sprint("key", i), "before"))
 		}
-		return peers
-	}
-	before := fmt.Sprint(names())
-	c.restart(1)
-	if after := fmt.Sprint(names()); after != before {
-		t.Fatalf("names %v became %v", before, after)
-	}
-	for _, id := range []ident.StoreID{1, 2, 3} {
-		c.restart(id) // all of them, one after another
-	}
-	for i := range 50 {
-		if a := c.ask(uint64(i%4+1), getCall(fmt.Sprint("key", i))); string(a.GetGet().GetValue()) != "before" {
-			t.Fatalf("key%d after the restarts: %v", i, a)
+		names := func() (peers []uint64) {
+			for _, r := range c.stores[1].Report() {
+				peers = append(peers, r.Peer)
+			}
+			return peers
 		}
-	}
+		before := fmt.Sprint(names())
+		c.restart(1)
+		if after := fmt.Sprint(names()); after != before {
+			t.Fatalf("names %v became %v", before, after)
+		}
+		for _, id := range []ident.StoreID{1, 2, 3} {
+			c.restart(id) // all of them, one after another
+		}
+		for i := range 50 {
+			if a := c.ask(uint64(i%4+1), getCall(fmt.Sprint("key", i))); string(a.GetGet().GetValue()) != "before" {
+				t.Fatalf("key%d after the restarts: %v", i, a)
+			}
+		}
+	})
 }

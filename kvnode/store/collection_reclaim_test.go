@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -115,65 +116,69 @@ func (c *cluster) awaitNoGarbage(shard uint64) {
 }
 
 func TestASnapshotCarriesCollectionsWhoseStaleReadsTheFollowerServes(t *testing.T) {
-	c := newClusterWith(t, 1, func(c *cluster) {
-		c.retain = keepLittle
-		c.config = func(config *Config) { config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest } }
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newClusterWith(t, 1, func(c *cluster) {
+			c.retain = keepLittle
+			c.config = func(config *Config) { config.PeerLevel = func(ident.StoreID) level.Level { return level.Newest } }
+		})
+		c.reachCollections()
+		c.ask(1, fillCall("gone", 500, "a"))
+		away, e := c.leaveBehind()
+		c.ask(1, fillCall("h", 500, "b"))
+		c.ask(1, deleteCall("gone"))
+		c.start(away, e)
+		c.caughtUp(away)
+		c.awaitNoGarbage(1)
+		read := opCall("h", collection.HVals)
+		read.GetGet().Stale = &kvpb.Stale{MaxAgeMs: 600_000}
+		var got *kvpb.Response
+		c.eventually("the follower answers", func() bool {
+			got = c.call(away, 1, read)
+			return got.GetGet().GetFound()
+		})
+		if values := letters(replyIn(t, got)); values != "b500" {
+			t.Errorf("got %s", values)
+		}
 	})
-	c.reachCollections()
-	c.ask(1, fillCall("gone", 500, "a"))
-	away, e := c.leaveBehind()
-	c.ask(1, fillCall("h", 500, "b"))
-	c.ask(1, deleteCall("gone"))
-	c.start(away, e)
-	c.caughtUp(away)
-	c.awaitNoGarbage(1)
-	read := opCall("h", collection.HVals)
-	read.GetGet().Stale = &kvpb.Stale{MaxAgeMs: 600_000}
-	var got *kvpb.Response
-	c.eventually("the follower answers", func() bool {
-		got = c.call(away, 1, read)
-		return got.GetGet().GetFound()
-	})
-	if values := letters(replyIn(t, got)); values != "b500" {
-		t.Errorf("got %s", values)
-	}
 }
 
 func TestChildrenGetTheCollectionsAndReclaimTheGarbageOfTheirParent(t *testing.T) {
-	x := newSplitter(t, func(*Config) {})
-	x.reachCollections()
-	for i := range 8 {
-		x.ask(1, fillCall(fmt.Sprint("h", i), 100, "a"))
-	}
-	x.prepare()
-	x.copy(1, 2, 3)
-	for i := range 4 { // the track carries these
-		x.ask(1, fillCall(fmt.Sprint("h", i), 200, "b"))
-		x.ask(1, fillCall(fmt.Sprint("gone", i), 3000, "c"))
-	}
-	_, wait := x.holdWait()
-	for i := range 4 {
-		x.ask(1, deleteCall(fmt.Sprint("gone", i)))
-	}
-	children := x.end(1, 2, 3)
-	if d := (<-wait).GetError(); len(d.GetSuccessors()) != 2 && d.GetReason() != kvpb.Reason_REASON_NOT_LEADER {
-		t.Errorf("the Wait got %v", d)
-	}
-	for i, want := range []string{"b200", "b200", "b200", "b200", "a100", "a100", "a100", "a100"} {
-		key := fmt.Sprint("h", i)
-		child := children[partition.Of([]byte(key))>>31]
-		var got *kvpb.Response
-		var store ident.StoreID
-		x.eventually("the child answers", func() bool {
-			store = store%3 + 1
-			got = x.callChild(store, child, opCall(key, collection.HVals))
-			return got.GetError() == nil
-		})
-		if values := letters(replyIn(t, got)); values != want {
-			t.Errorf("%s has %s, want %s", key, values, want)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSplitter(t, func(*Config) {})
+		x.reachCollections()
+		for i := range 8 {
+			x.ask(1, fillCall(fmt.Sprint("h", i), 100, "a"))
 		}
-	}
-	for _, child := range children {
-		x.awaitNoGarbage(child.Id)
-	}
+		x.prepare()
+		x.copy(1, 2, 3)
+		for i := range 4 { // the track carries these
+			x.ask(1, fillCall(fmt.Sprint("h", i), 200, "b"))
+			x.ask(1, fillCall(fmt.Sprint("gone", i), 3000, "c"))
+		}
+		_, wait := x.holdWait()
+		for i := range 4 {
+			x.ask(1, deleteCall(fmt.Sprint("gone", i)))
+		}
+		children := x.end(1, 2, 3)
+		if d := (<-wait).GetError(); len(d.GetSuccessors()) != 2 && d.GetReason() != kvpb.Reason_REASON_NOT_LEADER {
+			t.Errorf("the Wait got %v", d)
+		}
+		for i, want := range []string{"b200", "b200", "b200", "b200", "a100", "a100", "a100", "a100"} {
+			key := fmt.Sprint("h", i)
+			child := children[partition.Of([]byte(key))>>31]
+			var got *kvpb.Response
+			var store ident.StoreID
+			x.eventually("the child answers", func() bool {
+				store = store%3 + 1
+				got = x.callChild(store, child, opCall(key, collection.HVals))
+				return got.GetError() == nil
+			})
+			if values := letters(replyIn(t, got)); values != want {
+				t.Errorf("%s has %s, want %s", key, values, want)
+			}
+		}
+		for _, child := range children {
+			x.awaitNoGarbage(child.Id)
+		}
+	})
 }

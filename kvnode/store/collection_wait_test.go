@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -143,11 +144,13 @@ func (c *cluster) holdWait() (holder ident.StoreID, responses chan *kvpb.Respons
 }
 
 func TestAWaitEndsWhenItsLeaderIsCutOff(t *testing.T) {
-	c := newSplitter(t, func(*Config) {})
-	c.reachCollections()
-	leader, responses := c.holdWait()
-	c.isolate(leader)
-	if got := <-responses; got.GetError().GetReason() != kvpb.Reason_REASON_NOT_LEADER {
-		t.Errorf("got %v", got)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newSplitter(t, func(*Config) {})
+		c.reachCollections()
+		leader, responses := c.holdWait()
+		c.isolate(leader)
+		if got := <-responses; got.GetError().GetReason() != kvpb.Reason_REASON_NOT_LEADER {
+			t.Errorf("got %v", got)
+		}
+	})
 }

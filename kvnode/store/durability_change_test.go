@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -84,59 +85,63 @@ func (e *stalledSyncs) Sync() error {
 }
 
 func TestALeaderRefusesWritesWhileNoFollowerSyncs(t *testing.T) {
-	var disks [4]stalledSyncs
-	c := newClusterWith(t, 1, func(c *cluster) {
-		c.config = func(s *Config) {
-			d := &disks[s.Store]
-			d.Engine, d.resumed = s.Engine, make(chan struct{})
-			s.Engine, s.Sync, s.SyncEvery, s.TickEvery = d, SyncAlways, 5*time.Millisecond, steadyTick
-			s.MaxSyncLag = 50 * time.Millisecond
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		var disks [4]stalledSyncs
+		c := newClusterWith(t, 1, func(c *cluster) {
+			c.config = func(s *Config) {
+				d := &disks[s.Store]
+				d.Engine, d.resumed = s.Engine, make(chan struct{})
+				s.Engine, s.Sync, s.SyncEvery, s.TickEvery = d, SyncAlways, 5*time.Millisecond, steadyTick
+				s.MaxSyncLag = 50 * time.Millisecond
+			}
+		})
+		for id := range c.stores {
+			disks[id].stalled.Store(true)
 		}
-	})
-	for id := range c.stores {
-		disks[id].stalled.Store(true)
-	}
-	resume := func(id int) {
-		if disks[id].stalled.Swap(false) {
-			close(disks[id].resumed)
+		resume := func(id int) {
+			if disks[id].stalled.Swap(false) {
+				close(disks[id].resumed)
+			}
 		}
-	}
-	defer func() {
+		defer func() {
+			for id := range disks {
+				resume(id)
+			}
+		}()
+
+		var refusal *kvpb.ErrorDetail
+		c.eventually("a leader refuses a write", func() bool {
+			refusal = c.call(c.leader(), 1, putCall("k", "v")).GetError()
+			return refusal.GetReason() == kvpb.Reason_REASON_BUSY
+		})
+		if got := c.ask(1, getCall("k")); !got.GetGet().GetFound() {
+			t.Errorf("a read got %v after the refusal %v", got, refusal)
+		}
 		for id := range disks {
 			resume(id)
 		}
-	}()
-
-	var refusal *kvpb.ErrorDetail
-	c.eventually("a leader refuses a write", func() bool {
-		refusal = c.call(c.leader(), 1, putCall("k", "v")).GetError()
-		return refusal.GetReason() == kvpb.Reason_REASON_BUSY
+		c.ask(1, putCall("k", "after the sync"))
 	})
-	if got := c.ask(1, getCall("k")); !got.GetGet().GetFound() {
-		t.Errorf("a read got %v after the refusal %v", got, refusal)
-	}
-	for id := range disks {
-		resume(id)
-	}
-	c.ask(1, putCall("k", "after the sync"))
 }
 
 func TestAQuiescedLeaderHearsOfItsFollowersSyncsAfterAChangeToAlways(t *testing.T) {
-	c := newClusterWith(t, 1, func(c *cluster) {
-		c.config = func(s *Config) {
-			s.Sync, s.TickEvery, s.QuiesceAfter = SyncNever, steadyTick, 3
-			s.MaxSyncLag = 50 * time.Millisecond
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newClusterWith(t, 1, func(c *cluster) {
+			c.config = func(s *Config) {
+				s.Sync, s.TickEvery, s.QuiesceAfter = SyncNever, steadyTick, 3
+				s.MaxSyncLag = 50 * time.Millisecond
+			}
+		})
+		c.ask(1, putCall("k", "unsynced"))
+		leader := c.leader()
+		c.eventually("the group quiesces", func() bool { return c.stores[leader].quiescedCount.Load() == 1 })
+		for _, s := range c.stores {
+			s.Durability.Follow(planFor(1, metapb.WalSync_WAL_SYNC_ALWAYS))
+			c.eventually("the store confirms", func() bool { return s.Durability.Report().Revision == 1 })
 		}
+		// A request to a follower would wake the group.
+		c.eventually("the leader accepts a write", func() bool { return c.call(c.leader(), 1, putCall("k", "again")).GetError() == nil })
 	})
-	c.ask(1, putCall("k", "unsynced"))
-	leader := c.leader()
-	c.eventually("the group quiesces", func() bool { return c.stores[leader].quiescedCount.Load() == 1 })
-	for _, s := range c.stores {
-		s.Durability.Follow(planFor(1, metapb.WalSync_WAL_SYNC_ALWAYS))
-		c.eventually("the store confirms", func() bool { return s.Durability.Report().Revision == 1 })
-	}
-	// A request to a follower would wake the group.
-	c.eventually("the leader accepts a write", func() bool { return c.call(c.leader(), 1, putCall("k", "again")).GetError() == nil })
 }
 
 // A store that the plan has not reached must not make the others refuse writes, nor lack their syncs.

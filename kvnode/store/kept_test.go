@@ -13,6 +13,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -85,20 +86,22 @@ func (c *cluster) expectKept(id ident.StoreID, key string) string {
 func TestACopyAheadOfARecoveryIsKeptUntilItIsDiscarded(t *testing.T) {
 	for _, led := range []bool{false, true} {
 		t.Run(fmt.Sprint("led=", led), func(t *testing.T) {
-			c, intact, promised := aheadOfARecovery(t, led)
-			c.recoverShard(promised)
-			c.expect(5)
-			if c.ask(1, getCall("late")).GetGet().GetFound() {
-				t.Error("the kept copy serves")
-			}
-			c.start(intact, c.stop(intact).MachineCrash(0))
-			name := c.expectKept(intact, "late")
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				c, intact, promised := aheadOfARecovery(t, led)
+				c.recoverShard(promised)
+				c.expect(5)
+				if c.ask(1, getCall("late")).GetGet().GetFound() {
+					t.Error("the kept copy serves")
+				}
+				c.start(intact, c.stop(intact).MachineCrash(0))
+				name := c.expectKept(intact, "late")
 
-			c.must(c.stores[intact].Kept.Discard(name))
-			c.start(intact, c.stop(intact).MachineCrash(0))
-			if kept, spaces := c.stores[intact].Kept.List(), c.parts[intact].engine.Spaces(); len(kept) > 0 || len(spaces) != 2 {
-				t.Errorf("it still keeps %v, and has the spaces %v", kept, spaces)
-			}
+				c.must(c.stores[intact].Kept.Discard(name))
+				c.start(intact, c.stop(intact).MachineCrash(0))
+				if kept, spaces := c.stores[intact].Kept.List(), c.parts[intact].engine.Spaces(); len(kept) > 0 || len(spaces) != 2 {
+					t.Errorf("it still keeps %v, and has the spaces %v", kept, spaces)
+				}
+			})
 		})
 	}
 }
@@ -107,45 +110,49 @@ func TestACopyAheadOfARecoveryIsKeptUntilItIsDiscarded(t *testing.T) {
 func TestACopyAheadSurvivesItsRemovalAndACrash(t *testing.T) {
 	for _, step := range []string{"create", "discard"} {
 		t.Run(step, func(t *testing.T) {
-			c, intact, promised := aheadOfARecovery(t, false)
-			c.restart(intact) // no other write is pending afterwards
-			instr := &pdpb.Order{Shard: promised, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
-			if step == "discard" {
-				instr.Step = &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: c.report(intact).Peer}}
-			}
-			c.mu.Lock()
-			c.fault = func(ident.StoreID, error) {}
-			c.mu.Unlock()
-			c.parts[intact].engine.Inject(func(o mem.Operation) mem.Fault {
-				if o != mem.Commit {
-					return mem.Fault{}
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				c, intact, promised := aheadOfARecovery(t, false)
+				c.restart(intact) // no other write is pending afterwards
+				instr := &pdpb.Order{Shard: promised, Step: &pdpb.Order_Create{Create: &pdpb.Create{}}}
+				if step == "discard" {
+					instr.Step = &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: c.report(intact).Peer}}
 				}
-				return mem.Fault{Err: errors.New("staged"), Applied: true}
+				c.mu.Lock()
+				c.fault = func(ident.StoreID, error) {}
+				c.mu.Unlock()
+				c.parts[intact].engine.Inject(func(o mem.Operation) mem.Fault {
+					if o != mem.Commit {
+						return mem.Fault{}
+					}
+					return mem.Fault{Err: errors.New("staged"), Applied: true}
+				})
+				c.stores[intact].Execute(instr)
+				c.eventually("the store has stopped", c.stores[intact].Failed)
+				c.start(intact, c.stop(intact).ProcessCrash())
+				c.expectKept(intact, "late")
 			})
-			c.stores[intact].Execute(instr)
-			c.eventually("the store has stopped", c.stores[intact].Failed)
-			c.start(intact, c.stop(intact).ProcessCrash())
-			c.expectKept(intact, "late")
 		})
 	}
 }
 
 func TestADiscardKeepsWhatTheOthersAreNotKnownToHold(t *testing.T) {
-	c := newCluster(t, 1)
-	c.write(5)
-	id := c.leader()
-	held := c.copyOn(id).Index - 1
-	c.stores[id].Execute(&pdpb.Order{Shard: promised(), Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: c.report(id).Peer, HeldIndex: &held}}})
-	c.eventually("the replica is gone", func() bool { return len(c.stores[id].Report()) == 0 })
-	name := c.expectKept(id, "key4")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.write(5)
+		id := c.leader()
+		held := c.copyOn(id).Index - 1
+		c.stores[id].Execute(&pdpb.Order{Shard: promised(), Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: c.report(id).Peer, HeldIndex: &held}}})
+		c.eventually("the replica is gone", func() bool { return len(c.stores[id].Report()) == 0 })
+		name := c.expectKept(id, "key4")
 
-	// An earlier release drops the space at its start, and leaves the record.
-	e := c.stop(id).ProcessCrash()
-	c.must(e.DropSpace(e.Spaces()[1]))
-	c.start(id, e)
-	if kept := c.stores[id].Kept; len(kept.List()) > 0 || kept.Read(name, nil) == nil {
-		t.Errorf("it still lists %v", kept.List())
-	}
+		// An earlier release drops the space at its start, and leaves the record.
+		e := c.stop(id).ProcessCrash()
+		c.must(e.DropSpace(e.Spaces()[1]))
+		c.start(id, e)
+		if kept := c.stores[id].Kept; len(kept.List()) > 0 || kept.Read(name, nil) == nil {
+			t.Errorf("it still lists %v", kept.List())
+		}
+	})
 }
 
 func TestOnlyKeptCopiesDropsTheDataOfReplicas(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -28,28 +29,30 @@ func (e batchSizeEngine) Commit(b engine.Batch, sync bool) error {
 // Small writes at high offsets each make a large value. A store that held all of them at once
 // would run out of memory, and again after each restart.
 func TestSmallWritesThatMakeLargeValuesAreCommittedInParts(t *testing.T) {
-	const keys, large = 80, 1 << 20
-	for _, shards := range []int{1, 10} {
-		var greatest atomic.Int64
-		c := newClusterWith(t, shards, func(c *cluster) {
-			c.workers, c.config = 1, func(c *Config) { c.Engine = batchSizeEngine{c.Engine, &greatest} }
-		})
-		var writers sync.WaitGroup
-		for i := range keys {
-			writers.Go(func() {
-				r := &kvpb.Request{Call: &kvpb.Request_SetRange{SetRange: &kvpb.SetRangeRequest{
-					Key: fmt.Append(nil, i), Offset: large - 1, Value: []byte("v"),
-				}}}
-				if a := c.ask(uint64(i%shards+1), r); a.GetSetRange().GetLength() != large {
-					t.Error(a)
-				}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const keys, large = 80, 1 << 20
+		for _, shards := range []int{1, 10} {
+			var greatest atomic.Int64
+			c := newClusterWith(t, shards, func(c *cluster) {
+				c.workers, c.config = 1, func(c *Config) { c.Engine = batchSizeEngine{c.Engine, &greatest} }
 			})
+			var writers sync.WaitGroup
+			for i := range keys {
+				writers.Go(func() {
+					r := &kvpb.Request{Call: &kvpb.Request_SetRange{SetRange: &kvpb.SetRangeRequest{
+						Key: fmt.Append(nil, i), Offset: large - 1, Value: []byte("v"),
+					}}}
+					if a := c.ask(uint64(i%shards+1), r); a.GetSetRange().GetLength() != large {
+						t.Error(a)
+					}
+				})
+			}
+			writers.Wait()
+			if most := int64(2*fsm.MaxEffects + large); greatest.Load() > most {
+				t.Errorf("%d shards: a batch had %d MiB, want at most %d", shards, greatest.Load()>>20, most>>20)
+			}
 		}
-		writers.Wait()
-		if most := int64(2*fsm.MaxEffects + large); greatest.Load() > most {
-			t.Errorf("%d shards: a batch had %d MiB, want at most %d", shards, greatest.Load()>>20, most>>20)
-		}
-	}
+	})
 }
 
 // A write refused for its size tells the client whether to retry or to send less.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard"
 )
 
@@ -52,22 +53,26 @@ func (c *cluster) got(key string) {
 }
 
 func TestALeaderServesReadsUnderALease(t *testing.T) {
-	c, _ := leased(t, 1)
-	c.ask(1, putCall("k", "v"))
-	c.eventually("a read is served under a lease", func() bool {
-		c.got("k")
-		return c.counted("leased_reads_total") > 0
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, _ := leased(t, 1)
+		c.ask(1, putCall("k", "v"))
+		c.eventually("a read is served under a lease", func() bool {
+			c.got("k")
+			return c.counted("leased_reads_total") > 0
+		})
 	})
 }
 
 // A minute passes between the worker's lease check and the read.
 func TestReadFallsBackToReadIndexWhenItsLeaseExpires(t *testing.T) {
-	c, countdown := leased(t, 1)
-	c.ask(1, putCall("k", "v"))
-	c.eventually("a read comes back", func() bool {
-		c.got("k")
-		countdown.Store(2)
-		c.got("k")
-		return c.counted("lapsed_reads_total") > 0
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, countdown := leased(t, 1)
+		c.ask(1, putCall("k", "v"))
+		c.eventually("a read comes back", func() bool {
+			c.got("k")
+			countdown.Store(2)
+			c.got("k")
+			return c.counted("lapsed_reads_total") > 0
+		})
 	})
 }

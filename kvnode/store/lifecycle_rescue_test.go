@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/quarantine"
 	"github.com/miruvor/miruvor/kvnode/segment"
@@ -18,43 +19,47 @@ import (
 )
 
 func TestCopiedLogsWaitForTheAdministrator(t *testing.T) {
-	c := newUnsyncedCluster(t)
-	c.write(40)
-	c.awaitSameApplied()
-	engines := map[ident.StoreID]*mem.Engine{}
-	for id := ident.StoreID(1); id <= 3; id++ {
-		engines[id] = c.stop(id).MachineCrash(0)
-		c.copyLog(id)
-	}
-	for id, e := range engines {
-		if err := c.resumeOnly(id, e, segment.RefuseCopies); !strings.Contains(fmt.Sprint(err), "--copied-raft-log=use") {
-			t.Fatalf("store %v: %v, want a refusal with the remedy", id, err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newUnsyncedCluster(t)
+		c.write(40)
+		c.awaitSameApplied()
+		engines := map[ident.StoreID]*mem.Engine{}
+		for id := ident.StoreID(1); id <= 3; id++ {
+			engines[id] = c.stop(id).MachineCrash(0)
+			c.copyLog(id)
 		}
-		file := c.logFiles(id)[0]
-		c.must(os.Rename(file, file+".forgotten"))
-		if err := c.resumeOnly(id, e, segment.UseCopies); !strings.Contains(fmt.Sprint(err), "it is missing") {
-			t.Fatalf("store %v: %v, want a refusal of the incomplete copy", id, err)
+		for id, e := range engines {
+			if err := c.resumeOnly(id, e, segment.RefuseCopies); !strings.Contains(fmt.Sprint(err), "--copied-raft-log=use") {
+				t.Fatalf("store %v: %v, want a refusal with the remedy", id, err)
+			}
+			file := c.logFiles(id)[0]
+			c.must(os.Rename(file, file+".forgotten"))
+			if err := c.resumeOnly(id, e, segment.UseCopies); !strings.Contains(fmt.Sprint(err), "it is missing") {
+				t.Fatalf("store %v: %v, want a refusal of the incomplete copy", id, err)
+			}
+			c.must(os.Rename(file+".forgotten", file))
+			c.must(c.resumeOnly(id, e, segment.UseCopies))
+			c.start(id, e)
 		}
-		c.must(os.Rename(file+".forgotten", file))
-		c.must(c.resumeOnly(id, e, segment.UseCopies))
-		c.start(id, e)
-	}
-	c.expect(40)
-	if kept := c.quarantined(); len(kept) > 0 {
-		t.Errorf("nothing was discarded, and the quarantine has %v", kept)
-	}
+		c.expect(40)
+		if kept := c.quarantined(); len(kept) > 0 {
+			t.Errorf("nothing was discarded, and the quarantine has %v", kept)
+		}
+	})
 }
 
 func TestALogCopiedAfterACleanStopNeedsNoFlag(t *testing.T) {
-	c := newUnsyncedCluster(t)
-	c.write(10)
-	before := c.replicaIDs(1)
-	e := c.end(1, (*Store).Close)
-	c.copyLog(1)
-	c.start(1, e.MachineCrash(0))
-	if after := c.replicaIDs(1); after != before {
-		t.Errorf("replica IDs %v became %v", before, after)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newUnsyncedCluster(t)
+		c.write(10)
+		before := c.replicaIDs(1)
+		e := c.end(1, (*Store).Close)
+		c.copyLog(1)
+		c.start(1, e.MachineCrash(0))
+		if after := c.replicaIDs(1); after != before {
+			t.Errorf("replica IDs %v became %v", before, after)
+		}
+	})
 }
 
 func TestDiscardedLogsAreQuarantined(t *testing.T) {
@@ -88,14 +93,16 @@ func TestDiscardedLogsAreQuarantined(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newUnsyncedCluster(t)
-			c.write(10)
-			e := spoil(c, c.stop(1).MachineCrash(0))
-			want := c.concatenate(c.logFiles(1))
-			c.must(c.resumeOnly(1, e, segment.DiscardCopies))
-			if got := c.concatenate(c.quarantined()); got != want {
-				t.Errorf("the quarantine has %d bytes that differ from the %d of the log", len(got), len(want))
-			}
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				c := newUnsyncedCluster(t)
+				c.write(10)
+				e := spoil(c, c.stop(1).MachineCrash(0))
+				want := c.concatenate(c.logFiles(1))
+				c.must(c.resumeOnly(1, e, segment.DiscardCopies))
+				if got := c.concatenate(c.quarantined()); got != want {
+					t.Errorf("the quarantine has %d bytes that differ from the %d of the log", len(got), len(want))
+				}
+			})
 		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -34,38 +35,42 @@ func (c *cluster) writeIntoTail() (holder, lagging ident.StoreID) {
 }
 
 func TestATailOutlastsRestartsAndCanceledAttempts(t *testing.T) {
-	c := newCluster(t, 1)
-	c.refuse.Store(1 << 40) // no snapshots
-	holder, lagging := c.writeIntoTail()
-	c.eventually("the holder runs with an empty log", func() bool {
-		c.instruct(holder, &metapb.Shard{Id: 1, Version: 1, Generation: 1}, &pdpb.Unseal{Attempt: 1})
-		return c.report(holder).GetState() == pdpb.ReplicaState_REPLICA_STATE_JOINING
-	})
-	reports := c.seal(1, 2, holder, lagging)
-	c.restart(holder)
-	tail := reports[0].Sealed.Tail
-	if len(tail) == 0 {
-		t.Fatalf("it reports no tail: %v", reports[0])
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.refuse.Store(1 << 40) // no snapshots
+		holder, lagging := c.writeIntoTail()
+		c.eventually("the holder runs with an empty log", func() bool {
+			c.instruct(holder, &metapb.Shard{Id: 1, Version: 1, Generation: 1}, &pdpb.Unseal{Attempt: 1})
+			return c.report(holder).GetState() == pdpb.ReplicaState_REPLICA_STATE_JOINING
+		})
+		reports := c.seal(1, 2, holder, lagging)
+		c.restart(holder)
+		tail := reports[0].Sealed.Tail
+		if len(tail) == 0 {
+			t.Fatalf("it reports no tail: %v", reports[0])
+		}
 
-	end := tail[len(tail)-1]
-	reports[0].Applied, reports[0].Sealed.AppliedTerm = end.Index, end.Term
-	c.beginOn(c.formation(2, 2, reports), holder, lagging)
-	if a := c.ask(1, getCall("last")); string(a.GetGet().GetValue()) != "v" {
-		t.Errorf("the acknowledged write reads as %v", a)
-	}
-	if saved, err := c.stores[holder].config.Local.SealedTail(1); err != nil || len(saved.Entries) > 0 {
-		t.Errorf("the new generation still has the saved tail %v: %v", saved, err)
-	}
+		end := tail[len(tail)-1]
+		reports[0].Applied, reports[0].Sealed.AppliedTerm = end.Index, end.Term
+		c.beginOn(c.formation(2, 2, reports), holder, lagging)
+		if a := c.ask(1, getCall("last")); string(a.GetGet().GetValue()) != "v" {
+			t.Errorf("the acknowledged write reads as %v", a)
+		}
+		if saved, err := c.stores[holder].config.Local.SealedTail(1); err != nil || len(saved.Entries) > 0 {
+			t.Errorf("the new generation still has the saved tail %v: %v", saved, err)
+		}
+	})
 }
 
 func TestATailBeyondTheBaseIsNotApplied(t *testing.T) {
-	c := newCluster(t, 1)
-	holder, lagging := c.writeIntoTail()
-	c.beginOn(c.formation(2, 1, c.seal(1, 1, holder, lagging)), holder, lagging)
-	if a := c.ask(1, getCall("last")); a.GetGet().GetFound() {
-		t.Errorf("an entry behind the base reads as %v", a)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		holder, lagging := c.writeIntoTail()
+		c.beginOn(c.formation(2, 1, c.seal(1, 1, holder, lagging)), holder, lagging)
+		if a := c.ask(1, getCall("last")); a.GetGet().GetFound() {
+			t.Errorf("an entry behind the base reads as %v", a)
+		}
+	})
 }
 
 func TestATailHasOnlyEntriesThatARecoveryMayApply(t *testing.T) {

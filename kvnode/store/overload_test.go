@@ -11,6 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/kvnode/store/waits"
@@ -123,134 +124,148 @@ func (a *singleStore) wantResponses(keys ...string) {
 
 // Reads past their deadline must not delay newer ones.
 func TestReadsPastTheirDeadlineAreNotServed(t *testing.T) {
-	a := newSingleStore(t, 1, 512<<20, 200<<20)
-	for _, call := range []*kvpb.Request{getCall("k"), {Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{}}}} {
-		call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
-		call.TimeoutMs = 100
-		var resp *kvpb.Response
-		a.Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { resp = r }})
-		for a.driver.Work(0) || a.driver.Apply(0) { // it is confirmed, and waits for a reader
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := newSingleStore(t, 1, 512<<20, 200<<20)
+		for _, call := range []*kvpb.Request{getCall("k"), {Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{}}}} {
+			call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
+			call.TimeoutMs = 100
+			var resp *kvpb.Response
+			a.Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { resp = r }})
+			for a.driver.Work(0) || a.driver.Apply(0) { // it is confirmed, and waits for a reader
+			}
+			time.Sleep(150 * time.Millisecond) // the deadline passes while no reader runs
+			a.runUntilIdle()
+			if resp.GetError().GetReason() != kvpb.Reason_REASON_DEADLINE {
+				t.Errorf("%v", resp)
+			}
 		}
-		time.Sleep(150 * time.Millisecond) // the deadline passes while no reader runs
-		a.runUntilIdle()
-		if resp.GetError().GetReason() != kvpb.Reason_REASON_DEADLINE {
-			t.Errorf("%v", resp)
-		}
-	}
+	})
 }
 
 // A request stays reachable as long as its batch does, so it must not hold its response.
 func TestRequestDoesNotRetainItsResponse(t *testing.T) {
-	a := newSingleStore(t, 1, 512<<20, 200<<20)
-	call := getCall("k")
-	call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
-	answered := false
-	r := &Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { answered = r.GetGet() != nil }}
-	a.Submit(r)
-	if a.runUntilIdle(); !answered || r.found != nil {
-		t.Errorf("answered: %v, and kept: %v", answered, r.found)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := newSingleStore(t, 1, 512<<20, 200<<20)
+		call := getCall("k")
+		call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
+		answered := false
+		r := &Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { answered = r.GetGet() != nil }}
+		a.Submit(r)
+		if a.runUntilIdle(); !answered || r.found != nil {
+			t.Errorf("answered: %v, and kept: %v", answered, r.found)
+		}
+	})
 }
 
 // A caller without room for a large value gets its length.
 func TestOversizedValueIsOmitted(t *testing.T) {
-	a := newSingleStore(t, 1, 512<<20, 200<<20)
-	a.put(1, "k", 1000)
-	a.runUntilIdle()
-	for longest, bytes := range map[uint32]int{0: 1000, 999: 0, 1000: 1000} {
-		call := getCall("k")
-		call.LongestValue = longest
-		call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
-		var got *kvpb.GetResponse
-		a.Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { got = r.GetGet() }})
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := newSingleStore(t, 1, 512<<20, 200<<20)
+		a.put(1, "k", 1000)
 		a.runUntilIdle()
-		if !got.GetFound() || len(got.Value) != bytes || got.Length != 1000 {
-			t.Errorf("at most %d: %d bytes of %d", longest, len(got.GetValue()), got.GetLength())
+		for longest, bytes := range map[uint32]int{0: 1000, 999: 0, 1000: 1000} {
+			call := getCall("k")
+			call.LongestValue = longest
+			call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
+			var got *kvpb.GetResponse
+			a.Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { got = r.GetGet() }})
+			a.runUntilIdle()
+			if !got.GetFound() || len(got.Value) != bytes || got.Length != 1000 {
+				t.Errorf("at most %d: %d bytes of %d", longest, len(got.GetValue()), got.GetLength())
+			}
 		}
-	}
+	})
 }
 
 // A page takes as long as thousands of gets, so these do not wait for all pages
 // that were asked for before.
 func TestAGetWaitsForOnePageAtMost(t *testing.T) {
-	a := newSingleStore(t, 1, 512<<20, 200<<20)
-	pages, gets := 0, 0
-	for i := range 11 {
-		call := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{FirstOfAll: i < 3}}}
-		if i == 10 {
-			call = getCall("k")
-		}
-		call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
-		a.Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) {
-			if r.GetGet() != nil {
-				gets++
-			} else {
-				pages++
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := newSingleStore(t, 1, 512<<20, 200<<20)
+		pages, gets := 0, 0
+		for i := range 11 {
+			call := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: &kvpb.ScanPageRequest{FirstOfAll: i < 3}}}
+			if i == 10 {
+				call = getCall("k")
 			}
-		}})
-	}
-	for a.driver.Work(0) || a.driver.Apply(0) { // all are confirmed
-	}
-	if a.driver.Read(); gets != 1 || pages != 1 {
-		t.Errorf("the first turn of a reader served %d gets and %d pages", gets, pages)
-	}
-	if a.runUntilIdle(); pages != 10 {
-		t.Errorf("%d pages of 10 were served", pages)
-	}
-	if n := a.FirstScanPages(); n != 3 {
-		t.Errorf("%d pages were counted as first ones, want 3", n)
-	}
+			call.Target = &kvpb.Target{Shard: 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
+			a.Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) {
+				if r.GetGet() != nil {
+					gets++
+				} else {
+					pages++
+				}
+			}})
+		}
+		for a.driver.Work(0) || a.driver.Apply(0) { // all are confirmed
+		}
+		if a.driver.Read(); gets != 1 || pages != 1 {
+			t.Errorf("the first turn of a reader served %d gets and %d pages", gets, pages)
+		}
+		if a.runUntilIdle(); pages != 10 {
+			t.Errorf("%d pages of 10 were served", pages)
+		}
+		if n := a.FirstScanPages(); n != 3 {
+			t.Errorf("%d pages were counted as first ones, want 3", n)
+		}
+	})
 }
 
 // A shard whose only run found the queue full gets no further event to trigger a retry.
 func TestEveryShardIsAppliedAfterTheApplyQueueWasFull(t *testing.T) {
-	const shards = 12
-	a := newSingleStore(t, shards, 512<<20, 200<<20)
-	var keys []string
-	for i := 1; i <= shards; i++ {
-		keys = append(keys, fmt.Sprint("large", i))
-		a.put(i, keys[len(keys)-1], command.MaxValue)
-	}
-	a.runUntilIdle()
-	a.wantResponses(keys...)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const shards = 12
+		a := newSingleStore(t, shards, 512<<20, 200<<20)
+		var keys []string
+		for i := 1; i <= shards; i++ {
+			keys = append(keys, fmt.Sprint("large", i))
+			a.put(i, keys[len(keys)-1], command.MaxValue)
+		}
+		a.runUntilIdle()
+		a.wantResponses(keys...)
+	})
 }
 
 // The requests of one turn are larger than the whole log.
 func TestTurnNeverExceedsTheLogCapacity(t *testing.T) {
-	const shards = 20
-	a := newSingleStore(t, shards, 66<<20, 1<<20)
-	var keys []string
-	for i := 1; i <= shards; i++ {
-		keys = append(keys, fmt.Sprint("large", i))
-		a.put(i, keys[len(keys)-1], command.MaxValue)
-	}
-	for range 100 {
-		a.driver.Tick()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const shards = 20
+		a := newSingleStore(t, shards, 66<<20, 1<<20)
+		var keys []string
+		for i := 1; i <= shards; i++ {
+			keys = append(keys, fmt.Sprint("large", i))
+			a.put(i, keys[len(keys)-1], command.MaxValue)
+		}
+		for range 100 {
+			a.driver.Tick()
+			a.runUntilIdle()
+			a.driver.Sync()
+		}
+		a.wantResponses(keys...)
+		if a.workers[0].logs.stuck {
+			t.Error("the replicas never resume")
+		}
+		a.put(1, "later", 1)
 		a.runUntilIdle()
-		a.driver.Sync()
-	}
-	a.wantResponses(keys...)
-	if a.workers[0].logs.stuck {
-		t.Error("the replicas never resume")
-	}
-	a.put(1, "later", 1)
-	a.runUntilIdle()
-	a.wantResponses("later")
+		a.wantResponses("later")
+	})
 }
 
 // A worker could not act during the ticks that it missed, so they must not count towards its
 // peers' timeouts.
 func TestBusyWorkerSkipsMissedTicks(t *testing.T) {
-	a := newSingleStore(t, 1, 66<<20, 1<<20)
-	w := a.workers[0]
-	before := w.ticks
-	for range 50 {
-		a.driver.Tick()
-	}
-	a.runUntilIdle()
-	if passed := w.ticks - before; passed != 1 {
-		t.Errorf("%d ticks passed in one turn", passed)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a := newSingleStore(t, 1, 66<<20, 1<<20)
+		w := a.workers[0]
+		before := w.ticks
+		for range 50 {
+			a.driver.Tick()
+		}
+		a.runUntilIdle()
+		if passed := w.ticks - before; passed != 1 {
+			t.Errorf("%d ticks passed in one turn", passed)
+		}
+	})
 }
 
 // The store stops at an entry of a later format. Its pending writes must not reach the engine

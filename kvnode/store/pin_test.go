@@ -9,6 +9,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard"
 )
@@ -203,13 +204,15 @@ func newPatientCluster(t *testing.T) *cluster {
 }
 
 func TestALeaderWithoutAMajorityDoesNotConfirm(t *testing.T) {
-	c := newPatientCluster(t)
-	c.ask(1, getCall("a")) // starts the lease
-	leader, cut, _ := c.pinAtLeader()
-	c.isolate(leader)
-	if got := c.call(leader, 1, cutCall(cut, stepConfirm)); got.GetError() == nil {
-		t.Errorf("got %v", got)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newPatientCluster(t)
+		c.ask(1, getCall("a")) // starts the lease
+		leader, cut, _ := c.pinAtLeader()
+		c.isolate(leader)
+		if got := c.call(leader, 1, cutCall(cut, stepConfirm)); got.GetError() == nil {
+			t.Errorf("got %v", got)
+		}
+	})
 }
 
 // cutAndRelease takes all steps of a cut of shard 1, and reports whether it was confirmed.
@@ -220,19 +223,23 @@ func (c *cluster) cutAndRelease() bool {
 }
 
 func TestACutWakesNoQuiescedGroup(t *testing.T) {
-	c := newCluster(t, 1)
-	c.write(1)
-	// On a busy machine a late heartbeat can wake the group too.
-	c.eventually("a cut without a message in the group", func() bool {
-		before := c.groupMessages.Load()
-		return c.quiescedCount() == 3 && c.cutAndRelease() && c.quiescedCount() == 3 && c.groupMessages.Load() == before
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.write(1)
+		// On a busy machine a late heartbeat can wake the group too.
+		c.eventually("a cut without a message in the group", func() bool {
+			before := c.groupMessages.Load()
+			return c.quiescedCount() == 3 && c.cutAndRelease() && c.quiescedCount() == 3 && c.groupMessages.Load() == before
+		})
 	})
 }
 
 func TestACutIsConfirmedWithoutTermChecksToo(t *testing.T) {
-	c := newPatientCluster(t)
-	c.losesTermChecks.Store(true)
-	c.eventually("a cut", c.cutAndRelease)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newPatientCluster(t)
+		c.losesTermChecks.Store(true)
+		c.eventually("a cut", c.cutAndRelease)
+	})
 }
 
 func TestALaterTermConfirmsNoPin(t *testing.T) {
@@ -259,24 +266,26 @@ func TestALaterTermConfirmsNoPin(t *testing.T) {
 }
 
 func TestAPinOutlivesItsLeadershipButNotItsStore(t *testing.T) {
-	c := newPatientCluster(t)
-	c.ask(1, putCall("a", "1"))
-	var leader ident.StoreID
-	var cut, index uint64
-	c.eventually("a cut", func() bool {
-		leader, cut, index = c.pinAtLeader()
-		return c.call(leader, 1, cutCall(cut, stepConfirm)).GetError() == nil
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newPatientCluster(t)
+		c.ask(1, putCall("a", "1"))
+		var leader ident.StoreID
+		var cut, index uint64
+		c.eventually("a cut", func() bool {
+			leader, cut, index = c.pinAtLeader()
+			return c.call(leader, 1, cutCall(cut, stepConfirm)).GetError() == nil
+		})
+		c.isolate(leader)
+		c.ask(1, putCall("a", "2"))
+		if got := pinned(c.call(leader, 1, pinPageCall(cut, index))); got != "a=1" {
+			t.Errorf("the pin holds %q", got)
+		}
+		c.isolate(0)
+		c.restart(leader)
+		if got := c.call(leader, 1, pinPageCall(cut, index)); got.GetError().GetReason() != reasonCutLost {
+			t.Errorf("after a restart: %v", got)
+		}
 	})
-	c.isolate(leader)
-	c.ask(1, putCall("a", "2"))
-	if got := pinned(c.call(leader, 1, pinPageCall(cut, index))); got != "a=1" {
-		t.Errorf("the pin holds %q", got)
-	}
-	c.isolate(0)
-	c.restart(leader)
-	if got := c.call(leader, 1, pinPageCall(cut, index)); got.GetError().GetReason() != reasonCutLost {
-		t.Errorf("after a restart: %v", got)
-	}
 }
 
 // An engine refuses to close while a snapshot is held.

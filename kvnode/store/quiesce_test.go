@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
@@ -27,26 +28,30 @@ func (c *cluster) leaderOf(shard uint64) ident.StoreID {
 }
 
 func TestIdleGroupQuiescesAndWakesOnRequest(t *testing.T) {
-	c := newCluster(t, 4)
-	c.write(8)
-	c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 12 })
-	c.eventually("a write is seen to wake its group, before that quiesces again", func() bool {
-		c.ask(1, putCall("k", "v"))
-		return c.quiescedCount() < 12
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 4)
+		c.write(8)
+		c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 12 })
+		c.eventually("a write is seen to wake its group, before that quiesces again", func() bool {
+			c.ask(1, putCall("k", "v"))
+			return c.quiescedCount() < 12
+		})
+		c.expect(8)
+		c.eventually("all replicas quiesce again", func() bool { return c.quiescedCount() == 12 })
 	})
-	c.expect(8)
-	c.eventually("all replicas quiesce again", func() bool { return c.quiescedCount() == 12 })
 }
 
 // No request arrives: the followers miss the heartbeats of their leader's store.
 func TestQuiescedGroupReplacesADeadLeader(t *testing.T) {
-	c := newCluster(t, 1)
-	c.write(1)
-	c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 3 })
-	former := c.leaderOf(1)
-	c.stop(former)
-	c.eventually("another leader", func() bool { l := c.leaderOf(1); return l != 0 && l != former })
-	c.eventually("the two that are left quiesce without the third", func() bool { return c.quiescedCount() == 2 })
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.write(1)
+		c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 3 })
+		former := c.leaderOf(1)
+		c.stop(former)
+		c.eventually("another leader", func() bool { l := c.leaderOf(1); return l != 0 && l != former })
+		c.eventually("the two that are left quiesce without the third", func() bool { return c.quiescedCount() == 2 })
+	})
 }
 
 type resizedView struct {

@@ -162,7 +162,7 @@ func fetchOpCall(key string, op []byte) *kvpb.Request {
 
 func TestEveryKindOfRequestStaysWithinTheBudgetAtItsLargest(t *testing.T) {
 	if testing.Short() {
-		t.Skip("copies many GiB, which takes minutes under the race detector")
+		t.Skip("slow: run it without -short") // Unlike slowtest.Skip, this also spares the race detector many GiB of copying.
 	}
 	for kind := request.Unknown + 1; kind < request.NumKinds; kind++ {
 		if len(largestRequests[kind]) == 0 {
@@ -295,7 +295,7 @@ func fieldInEachChunk(verb collection.FieldVerb) (fields []collection.BitField) 
 
 func TestEveryOpStaysWithinTheBudgetAtItsLargest(t *testing.T) {
 	if testing.Short() {
-		t.Skip("copies many GiB, which takes minutes under the race detector")
+		t.Skip("slow: run it without -short") // Unlike slowtest.Skip, this also spares the race detector many GiB of copying.
 	}
 	byName := map[string]collection.Op{}
 	for _, form := range largestOps() {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -25,31 +26,35 @@ func newSteadyCluster(t *testing.T) (c *cluster, followers [2]ident.StoreID) {
 }
 
 func TestAShardWithoutRoomOnAMajorityRefusesDataAndReplicatesDeletions(t *testing.T) {
-	c, followers := newSteadyCluster(t)
-	for _, id := range followers {
-		c.stores[id].SetDiskRoom(roomScarce)
-	}
-	c.eventually("a final refusal", func() bool {
-		return c.call(c.leader(), 1, putCall("k", "v")).GetError().GetReason() == reasonFull
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, followers := newSteadyCluster(t)
+		for _, id := range followers {
+			c.stores[id].SetDiskRoom(roomScarce)
+		}
+		c.eventually("a final refusal", func() bool {
+			return c.call(c.leader(), 1, putCall("k", "v")).GetError().GetReason() == reasonFull
+		})
+		c.ask(1, deleteCall("large"))
+		c.stores[followers[0]].SetDiskRoom(roomEnough)
+		c.ask(1, putCall("k", "v"))
 	})
-	c.ask(1, deleteCall("large"))
-	c.stores[followers[0]].SetDiskRoom(roomEnough)
-	c.ask(1, putCall("k", "v"))
 }
 
 func TestAFollowerWithScarceSpaceTakesNoDataButGetsTheDeletions(t *testing.T) {
 	slowtest.Skip(t)
-	c, followers := newSteadyCluster(t)
-	full := c.stores[followers[0]]
-	full.SetDiskRoom(roomScarce)
-	full.Report() // measures its copy
-	c.ask(1, putCall("more", "v"))
-	c.eventually("the follower drops the entry", func() bool { return testutil.ToFloat64(full.metrics.droppedMessages) > 0 })
-	if strings.Contains(c.content(followers[0]), "more=") {
-		t.Error("the follower has stored new data")
-	}
-	c.ask(1, deleteCall("large"))
-	c.caughtUp(followers[0])
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, followers := newSteadyCluster(t)
+		full := c.stores[followers[0]]
+		full.SetDiskRoom(roomScarce)
+		full.Report() // measures its copy
+		c.ask(1, putCall("more", "v"))
+		c.eventually("the follower drops the entry", func() bool { return testutil.ToFloat64(full.metrics.droppedMessages) > 0 })
+		if strings.Contains(c.content(followers[0]), "more=") {
+			t.Error("the follower has stored new data")
+		}
+		c.ask(1, deleteCall("large"))
+		c.caughtUp(followers[0])
+	})
 }
 
 func TestATTLCanBeSetUntilSpaceIsScarce(t *testing.T) {

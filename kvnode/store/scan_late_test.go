@@ -3,6 +3,7 @@ package store
 import (
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -28,19 +29,23 @@ func (x *txnRig) wantLatePage(change func(), want string) {
 }
 
 func TestALatePageLeavesOutAShardThatHasBeenLocked(t *testing.T) {
-	x := newScanRig(t)
-	x.wantLatePage(func() { x.prepare(1, "d") }, "b e without [1]") // its home may have committed
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t)
+		x.wantLatePage(func() { x.prepare(1, "d") }, "b e without [1]") // its home may have committed
+	})
 }
 
 func TestALatePageLeavesOutAShardWhoseRecordHasExpired(t *testing.T) {
-	x := newScanRig(t)
-	put := putCall("d", "v")
-	put.GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 10}}
-	x.must(put)
-	x.wantLatePage(func() {
-		x.nowMs += 20
-		if x.must(getCall("d")).GetGet().Found {
-			t.Fatal("d has not expired")
-		}
-	}, "b e without [1]")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t)
+		put := putCall("d", "v")
+		put.GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 10}}
+		x.must(put)
+		x.wantLatePage(func() {
+			x.nowMs += 20
+			if x.must(getCall("d")).GetGet().Found {
+				t.Fatal("d has not expired")
+			}
+		}, "b e without [1]")
+	})
 }

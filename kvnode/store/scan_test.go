@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -68,60 +69,74 @@ func (x *txnRig) wantPage(call *kvpb.Request, want string) {
 }
 
 func TestAMergedPageHasTheRecordsOfAllItsShards(t *testing.T) {
-	x := newScanRig(t)
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{FirstOfAll: true}, 2, 3, 9), "a b c d e f without [9]")
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{Start: []byte("b"), Limit: 3}, 2, 3), "b c d more after d")
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{End: []byte("f"), Reverse: true}, 3), "d c a")
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{MaxBytes: 1}, 2, 3), "a more after a")
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{Stale: &kvpb.Stale{MaxAgeMs: 1000}}, 2), "a b d e")
-	if x.FirstScanPages() != 3 || x.inFlight.Load() != 0 {
-		t.Errorf("%d first pages, %d bytes in flight", x.FirstScanPages(), x.inFlight.Load())
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t)
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{FirstOfAll: true}, 2, 3, 9), "a b c d e f without [9]")
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{Start: []byte("b"), Limit: 3}, 2, 3), "b c d more after d")
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{End: []byte("f"), Reverse: true}, 3), "d c a")
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{MaxBytes: 1}, 2, 3), "a more after a")
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{Stale: &kvpb.Stale{MaxAgeMs: 1000}}, 2), "a b d e")
+		if x.FirstScanPages() != 3 || x.inFlight.Load() != 0 {
+			t.Errorf("%d first pages, %d bytes in flight", x.FirstScanPages(), x.inFlight.Load())
+		}
+	})
 }
 
 func TestInvalidOthersAreIgnored(t *testing.T) {
-	x := newScanRig(t)
-	uneven := mergedCall(&kvpb.ScanPageRequest{}, 2, 3)
-	uneven.GetScanPage().Others.Versions = nil
-	for _, call := range []*kvpb.Request{uneven, mergedCall(&kvpb.ScanPageRequest{}, 1, 2), mergedCall(&kvpb.ScanPageRequest{}, 2, 2)} {
-		x.wantPage(call, "a d single")
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t)
+		uneven := mergedCall(&kvpb.ScanPageRequest{}, 2, 3)
+		uneven.GetScanPage().Others.Versions = nil
+		for _, call := range []*kvpb.Request{uneven, mergedCall(&kvpb.ScanPageRequest{}, 1, 2), mergedCall(&kvpb.ScanPageRequest{}, 2, 2)} {
+			x.wantPage(call, "a d single")
+		}
+	})
 }
 
 func TestAMergedPageLeavesOutAnotherEpoch(t *testing.T) {
-	call := mergedCall(&kvpb.ScanPageRequest{}, 2, 3)
-	others := call.GetScanPage().Others
-	others.Generations[0], others.Versions[1] = 2, 2
-	newScanRig(t).wantPage(call, "a d without [2 3]")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		call := mergedCall(&kvpb.ScanPageRequest{}, 2, 3)
+		others := call.GetScanPage().Others
+		others.Generations[0], others.Versions[1] = 2, 2
+		newScanRig(t).wantPage(call, "a d without [2 3]")
+	})
 }
 
 func TestAMergedPageLeavesOutALockedRange(t *testing.T) {
-	x := newScanRig(t)
-	x.prepare(1, "d")
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "b e without [1]")
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{End: []byte("d")}, 2), "a b")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t)
+		x.prepare(1, "d")
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "b e without [1]")
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{End: []byte("d")}, 2), "a b")
+	})
 }
 
 func TestAMergedPageLeavesOutAShardThatHasEnded(t *testing.T) {
-	x := newScanRig(t)
-	x.workers[0].replicas[2].end.Store(&shardEnd{})
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "a d without [2]")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t)
+		x.workers[0].replicas[2].end.Store(&shardEnd{})
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "a d without [2]")
+	})
 }
 
 func TestAMergedPageLeavesOutAShardWithAnUndecidedExpiry(t *testing.T) {
-	x := newScanRig(t)
-	put := putCall("d", "v")
-	put.GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 10}}
-	x.must(put)
-	x.nowMs += 20
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "b e without [1]")
-	x.wantPage(pageCall("", ""), "a single")
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "a b e")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t)
+		put := putCall("d", "v")
+		put.GetPut().Expiry = &kvpb.Expiry{Is: &kvpb.Expiry_TtlMs{TtlMs: 10}}
+		x.must(put)
+		x.nowMs += 20
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "b e without [1]")
+		x.wantPage(pageCall("", ""), "a single")
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2), "a b e")
+	})
 }
 
 func TestAMergedPageOpensNoMoreIteratorsWhileTheCacheIsFull(t *testing.T) {
-	x := newScanRig(t, func(c *Config) { c.CacheFull = func() bool { return true } })
-	x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2, 3), "a d without [2 3]")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newScanRig(t, func(c *Config) { c.CacheFull = func() bool { return true } })
+		x.wantPage(mergedCall(&kvpb.ScanPageRequest{}, 2, 3), "a d without [2 3]")
+	})
 }
 
 // withOneLeader returns a cluster of four shards, of which one store leads at least two. Each holds
@@ -157,24 +172,28 @@ func (c *cluster) scanLed(id ident.StoreID) (led []uint64, page *kvpb.ScanPageRe
 }
 
 func TestMergedPagesLetTheirGroupsQuiesce(t *testing.T) {
-	c, _ := withOneLeader(t, nil)
-	c.eventually("a store serves all its shards while they are quiesced", func() bool {
-		for id, s := range c.stores {
-			led, page := c.scanLed(id)
-			if page.GetMerged() && len(page.Records) == len(led) && s.quiescedCount.Load() == 4 {
-				return true
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, _ := withOneLeader(t, nil)
+		c.eventually("a store serves all its shards while they are quiesced", func() bool {
+			for id, s := range c.stores {
+				led, page := c.scanLed(id)
+				if page.GetMerged() && len(page.Records) == len(led) && s.quiescedCount.Load() == 4 {
+					return true
+				}
 			}
-		}
-		return false
+			return false
+		})
 	})
 }
 
 func TestAnIsolatedLeaderLeavesOutAllShards(t *testing.T) {
-	c, leader := withOneLeader(t, nil)
-	c.isolate(leader)
-	if _, page := c.scanLed(leader); len(page.GetRecords()) > 0 {
-		t.Errorf("got %v", page)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, leader := withOneLeader(t, nil)
+		c.isolate(leader)
+		if _, page := c.scanLed(leader); len(page.GetRecords()) > 0 {
+			t.Errorf("got %v", page)
+		}
+	})
 }
 
 // oldPeers makes all stores look like a release without term checks.
@@ -194,28 +213,32 @@ func (n oldPeers) Send(to ident.StoreID, envelopes []transport.Envelope) int {
 }
 
 func TestOldStoresGetNoTermChecks(t *testing.T) {
-	c, _ := withOneLeader(t, func(c *cluster) { c.config = func(config *Config) { config.Network = oldPeers{config.Network, t} } })
-	c.eventually("a store leaves out all its shards", func() bool {
-		for id := range c.stores {
-			if led, page := c.scanLed(id); page.GetMerged() && len(page.LeftOut) == len(led) {
-				return true
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, _ := withOneLeader(t, func(c *cluster) { c.config = func(config *Config) { config.Network = oldPeers{config.Network, t} } })
+		c.eventually("a store leaves out all its shards", func() bool {
+			for id := range c.stores {
+				if led, page := c.scanLed(id); page.GetMerged() && len(page.LeftOut) == len(led) {
+					return true
+				}
 			}
-		}
-		return false
+			return false
+		})
 	})
 }
 
 func TestAStoreThatStopsAnswersItsMergedPages(t *testing.T) {
-	c, leader := withOneLeader(t, nil)
-	c.isolate(leader)
-	answered := make(chan *kvpb.Response, 4)
-	for id := range uint64(4) {
-		call := mergedCall(&kvpb.ScanPageRequest{}, slices.Delete([]uint64{1, 2, 3, 4}, int(id), int(id)+1)...)
-		call.Target = &kvpb.Target{Shard: id + 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
-		c.stores[leader].Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { answered <- r }})
-	}
-	c.eventually("a follower has refused", func() bool { return len(answered) > 0 || len(c.ledBy(leader)) == 4 })
-	if err := c.stop(leader).Close(); err != nil || len(answered) != 4 {
-		t.Errorf("%d responses; closing the engine: %v", len(answered), err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c, leader := withOneLeader(t, nil)
+		c.isolate(leader)
+		answered := make(chan *kvpb.Response, 4)
+		for id := range uint64(4) {
+			call := mergedCall(&kvpb.ScanPageRequest{}, slices.Delete([]uint64{1, 2, 3, 4}, int(id), int(id)+1)...)
+			call.Target = &kvpb.Target{Shard: id + 1, Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
+			c.stores[leader].Submit(&Request{Call: call, Respond: func(_ *Request, r *kvpb.Response) { answered <- r }})
+		}
+		c.eventually("a follower has refused", func() bool { return len(answered) > 0 || len(c.ledBy(leader)) == 4 })
+		if err := c.stop(leader).Close(); err != nil || len(answered) != 4 {
+			t.Errorf("%d responses; closing the engine: %v", len(answered), err)
+		}
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/kvnode/snapshot"
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -144,38 +145,44 @@ func (c *cluster) content(id ident.StoreID) string {
 }
 
 func TestAFollowerBehindAllLogsGetsASnapshot(t *testing.T) {
-	c := newClusterThatKeeps(t, 1, keepLittle)
-	away, e := c.leaveBehind()
-	c.start(away, e)
-	c.caughtUp(away)
-	c.ask(1, putCall("later", "v"))
-	c.caughtUp(away)
-	c.eventually("nothing is reported as under way", func() bool {
-		for _, s := range c.stores {
-			if r := s.Report()[0]; len(r.NeedsSnapshot) > 0 || len(r.Sending) > 0 || r.Receiving != nil {
-				return false
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newClusterThatKeeps(t, 1, keepLittle)
+		away, e := c.leaveBehind()
+		c.start(away, e)
+		c.caughtUp(away)
+		c.ask(1, putCall("later", "v"))
+		c.caughtUp(away)
+		c.eventually("nothing is reported as under way", func() bool {
+			for _, s := range c.stores {
+				if r := s.Report()[0]; len(r.NeedsSnapshot) > 0 || len(r.Sending) > 0 || r.Receiving != nil {
+					return false
+				}
 			}
-		}
-		return true
+			return true
+		})
 	})
 }
 
 // During the install the replica needs a second space, beyond the store's limit.
 func TestStoreAtItsReplicaLimitGetsASnapshot(t *testing.T) {
-	c := newClusterWith(t, 1, func(c *cluster) { c.retain, c.spaces = keepLittle, 1 })
-	away, e := c.leaveBehind()
-	c.start(away, e)
-	c.caughtUp(away)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newClusterWith(t, 1, func(c *cluster) { c.retain, c.spaces = keepLittle, 1 })
+		away, e := c.leaveBehind()
+		c.start(away, e)
+		c.caughtUp(away)
+	})
 }
 
 // A lagging replica that lost its log rejoins with a new ID and a snapshot.
 func TestRejoiningFollowerBehindAllLogsGetsASnapshot(t *testing.T) {
-	c := newClusterThatKeeps(t, 1, keepLittle)
-	away, e := c.leaveBehind()
-	c.start(away, e)
-	c.loseLog(away)
-	c.awaitVoters()
-	c.caughtUp(away)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newClusterThatKeeps(t, 1, keepLittle)
+		away, e := c.leaveBehind()
+		c.start(away, e)
+		c.loseLog(away)
+		c.awaitVoters()
+		c.caughtUp(away)
+	})
 }
 
 // The process or the machine crashes before or after each engine call of an install. The store
@@ -193,41 +200,43 @@ func TestInstallSurvivesACrashAtAnyStep(t *testing.T) {
 	for _, machine := range []bool{false, true} {
 		for _, end := range ends {
 			t.Run(fmt.Sprintf("%+v machine=%v", end, machine), func(t *testing.T) {
-				c := newClusterThatKeeps(t, 1, keepLittle)
-				away, e := c.leaveBehind()
-				fault := errors.New("staged")
-				died := make(chan struct{}, 1)
-				c.mu.Lock()
-				c.fault = func(_ ident.StoreID, err error) {
-					if !errors.Is(err, fault) {
-						panic(err)
+				waittest.InVirtualTime(t, func(t *testing.T) {
+					c := newClusterThatKeeps(t, 1, keepLittle)
+					away, e := c.leaveBehind()
+					fault := errors.New("staged")
+					died := make(chan struct{}, 1)
+					c.mu.Lock()
+					c.fault = func(_ ident.StoreID, err error) {
+						if !errors.Is(err, fault) {
+							panic(err)
+						}
+						died <- struct{}{}
 					}
-					died <- struct{}{}
-				}
-				c.mu.Unlock()
-				var imported atomic.Bool
-				e.Inject(func(o mem.Operation) mem.Fault {
-					if o == mem.Import {
-						imported.Store(true)
+					c.mu.Unlock()
+					var imported atomic.Bool
+					e.Inject(func(o mem.Operation) mem.Fault {
+						if o == mem.Import {
+							imported.Store(true)
+						}
+						if o != end.at || !imported.Load() {
+							return mem.Fault{}
+						}
+						return mem.Fault{Err: fault, Applied: end.applied}
+					})
+					c.start(away, e)
+					select {
+					case <-died:
+					case <-time.After(10 * time.Second):
+						t.Fatal("the install did not come so far")
 					}
-					if o != end.at || !imported.Load() {
-						return mem.Fault{}
+					e = c.stop(away)
+					if machine {
+						c.start(away, e.MachineCrash(0))
+					} else {
+						c.start(away, e.ProcessCrash())
 					}
-					return mem.Fault{Err: fault, Applied: end.applied}
+					c.caughtUp(away)
 				})
-				c.start(away, e)
-				select {
-				case <-died:
-				case <-time.After(10 * time.Second):
-					t.Fatal("the install did not come so far")
-				}
-				e = c.stop(away)
-				if machine {
-					c.start(away, e.MachineCrash(0))
-				} else {
-					c.start(away, e.ProcessCrash())
-				}
-				c.caughtUp(away)
 			})
 		}
 	}
@@ -235,14 +244,16 @@ func TestInstallSurvivesACrashAtAnyStep(t *testing.T) {
 
 // A sender at its limit reports a failure, and Raft requests the snapshot again.
 func TestUnsentSnapshotIsRetried(t *testing.T) {
-	c := newClusterThatKeeps(t, 1, keepLittle)
-	away, e := c.leaveBehind()
-	c.refuse.Store(5)
-	c.start(away, e)
-	c.caughtUp(away)
-	if left := c.refuse.Load(); left >= 0 {
-		t.Errorf("%d more could have been refused", left)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newClusterThatKeeps(t, 1, keepLittle)
+		away, e := c.leaveBehind()
+		c.refuse.Store(5)
+		c.start(away, e)
+		c.caughtUp(away)
+		if left := c.refuse.Load(); left >= 0 {
+			t.Errorf("%d more could have been refused", left)
+		}
+	})
 }
 
 type carrierFunc func(*snapshot.Job) bool

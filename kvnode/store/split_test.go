@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -147,59 +148,67 @@ func (x *splitter) wantSpaces(n int) {
 }
 
 func TestChildrenHaveTheWritesBeforeAndDuringTheSplit(t *testing.T) {
-	x := newSplitter(t, func(*Config) {})
-	x.prepare()
-	x.copy(1, 2, 3)
-	x.write(10)
-	x.restart(2)
-	x.write(10)
-	for _, child := range x.end(1, 2, 3) {
-		x.check(child)
-	}
-	for id := range x.stores {
-		for _, call := range []*kvpb.Request{getCall("key1"), putCall("key1", "late")} {
-			d := x.call(id, 1, call).GetError()
-			if d.GetReason() != kvpb.Reason_REASON_EPOCH_STALE || len(d.Successors) != 2 || d.Successors[1].Shard != 3 || d.Successors[1].Epoch.Version != 2 {
-				t.Errorf("the parent on store %v answers %v", id, d)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSplitter(t, func(*Config) {})
+		x.prepare()
+		x.copy(1, 2, 3)
+		x.write(10)
+		x.restart(2)
+		x.write(10)
+		for _, child := range x.end(1, 2, 3) {
+			x.check(child)
+		}
+		for id := range x.stores {
+			for _, call := range []*kvpb.Request{getCall("key1"), putCall("key1", "late")} {
+				d := x.call(id, 1, call).GetError()
+				if d.GetReason() != kvpb.Reason_REASON_EPOCH_STALE || len(d.Successors) != 2 || d.Successors[1].Shard != 3 || d.Successors[1].Epoch.Version != 2 {
+					t.Errorf("the parent on store %v answers %v", id, d)
+				}
 			}
 		}
-	}
-	x.wantSpaces(3)
+		x.wantSpaces(3)
+	})
 }
 
 func TestDiscardingTheChildrenLeavesNothingOfASplit(t *testing.T) {
-	x := newSplitter(t, func(*Config) {})
-	x.prepare()
-	x.copy(1, 2, 3)
-	for _, c := range x.parent.Split.Children {
-		for _, m := range c.Members {
-			discard := &pdpb.Order{Shard: x.parent.PlannedChild(c), Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: m.Id}}}
-			x.instruct(discard, func(r *pdpb.ReplicaReport) bool { return r == nil }, ident.StoreID(m.Store))
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSplitter(t, func(*Config) {})
+		x.prepare()
+		x.copy(1, 2, 3)
+		for _, c := range x.parent.Split.Children {
+			for _, m := range c.Members {
+				discard := &pdpb.Order{Shard: x.parent.PlannedChild(c), Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: m.Id}}}
+				x.instruct(discard, func(r *pdpb.ReplicaReport) bool { return r == nil }, ident.StoreID(m.Store))
+			}
 		}
-	}
-	x.wantSpaces(1)
-	x.write(1)
+		x.wantSpaces(1)
+		x.write(1)
+	})
 }
 
 func TestASplitNeedsRoomForThreeSpaces(t *testing.T) {
-	x := newSplitter(t, func(c *Config) { c.MaxReplicas = 3 })
-	x.instruct(&pdpb.Order{Shard: x.parent, Step: &pdpb.Order_PrepareSplit{}}, atStage(pdpb.SplitStage_SPLIT_STAGE_FAILED), 1, 2, 3)
-	if reason := x.replica(1, 1).Split.Reason; !strings.Contains(reason, "--max-replicas") || x.replica(1, 2) != nil {
-		t.Errorf("refused because %q, with the child %v", reason, x.replica(1, 2))
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSplitter(t, func(c *Config) { c.MaxReplicas = 3 })
+		x.instruct(&pdpb.Order{Shard: x.parent, Step: &pdpb.Order_PrepareSplit{}}, atStage(pdpb.SplitStage_SPLIT_STAGE_FAILED), 1, 2, 3)
+		if reason := x.replica(1, 1).Split.Reason; !strings.Contains(reason, "--max-replicas") || x.replica(1, 2) != nil {
+			t.Errorf("refused because %q, with the child %v", reason, x.replica(1, 2))
+		}
+	})
 }
 
 func TestABuildingChildOnASuspectDiskLosesItsCopyAndItsID(t *testing.T) {
-	var suspect error
-	x := newSplitter(t, func(c *Config) { c.Suspect = suspect })
-	x.prepare()
-	x.copy(1, 2, 3)
-	former := x.replica(3, 2).Peer
-	suspect = errors.New("synced data is missing")
-	x.restart(3)
-	if r := x.replica(3, 1).Split; r.Stage != pdpb.SplitStage_SPLIT_STAGE_FAILED || x.replica(3, 2).Peer == former {
-		t.Errorf("it reports %v and %v", r, x.replica(3, 2))
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		var suspect error
+		x := newSplitter(t, func(c *Config) { c.Suspect = suspect })
+		x.prepare()
+		x.copy(1, 2, 3)
+		former := x.replica(3, 2).Peer
+		suspect = errors.New("synced data is missing")
+		x.restart(3)
+		if r := x.replica(3, 1).Split; r.Stage != pdpb.SplitStage_SPLIT_STAGE_FAILED || x.replica(3, 2).Peer == former {
+			t.Errorf("it reports %v and %v", r, x.replica(3, 2))
+		}
+	})
 }
 
 func isRunning(r *pdpb.ReplicaReport) bool {
@@ -207,79 +216,85 @@ func isRunning(r *pdpb.ReplicaReport) bool {
 }
 
 func TestAMemberWithoutACopyKeepsItsIDAndGetsASnapshot(t *testing.T) {
-	x := newSplitter(t, func(*Config) {})
-	x.prepare()
-	engine := x.stop(3)
-	x.copy(1, 2)
-	children := x.end(1, 2)
-	x.start(3, engine.ProcessCrash())
-	for _, child := range children {
-		x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, isRunning, 3)
-		if got, want := x.replica(3, child.Id).Peer, child.Formation.Members[2].Id; got != want {
-			t.Errorf("it runs as %v, want %v", ident.PeerID(got), ident.PeerID(want))
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSplitter(t, func(*Config) {})
+		x.prepare()
+		engine := x.stop(3)
+		x.copy(1, 2)
+		children := x.end(1, 2)
+		x.start(3, engine.ProcessCrash())
+		for _, child := range children {
+			x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, isRunning, 3)
+			if got, want := x.replica(3, child.Id).Peer, child.Formation.Members[2].Id; got != want {
+				t.Errorf("it runs as %v, want %v", ident.PeerID(got), ident.PeerID(want))
+			}
 		}
-	}
-	x.stop(1)
-	x.check(children[1])
+		x.stop(1)
+		x.check(children[1])
+	})
 }
 
 func TestAChildIsCopiedFromItsEndedParent(t *testing.T) {
-	x := newSplitter(t, func(*Config) {})
-	x.prepare()
-	engine := x.stop(3)
-	x.copy(1, 2)
-	x.write(10)
-	x.start(3, engine.ProcessCrash())
-	x.eventually("store 3 has lost its copy", func() bool { return atStage(pdpb.SplitStage_SPLIT_STAGE_FAILED)(x.replica(3, 1)) })
-	x.eventually("store 3 does not lead", func() bool {
-		r := x.replica(3, 1)
-		x.stores[3].Execute(&pdpb.Order{Shard: x.parent, Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: x.replica(1, 1).Peer, ConfIndex: 1}}})
-		return r.Leader != 0 && r.Leader != r.Peer
-	})
-	children := x.end(1, 2, 3)
-	x.stop(1)
-	x.isolate(3) // no snapshot reaches it
-	for _, child := range children {
-		x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, func(r *pdpb.ReplicaReport) bool { return r.GetSealed() != nil }, 3)
-		x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_CopyParent{}}, func(r *pdpb.ReplicaReport) bool { return r.Applied == child.Formation.BaseIndex }, 3)
-		x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, isRunning, 3)
-	}
-	x.isolate(0)
-	for _, child := range children {
-		x.check(child)
-		x.eventually("both stores have the same records", func() bool {
-			return x.replica(3, child.Id).Keys == x.replica(2, child.Id).Keys
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSplitter(t, func(*Config) {})
+		x.prepare()
+		engine := x.stop(3)
+		x.copy(1, 2)
+		x.write(10)
+		x.start(3, engine.ProcessCrash())
+		x.eventually("store 3 has lost its copy", func() bool { return atStage(pdpb.SplitStage_SPLIT_STAGE_FAILED)(x.replica(3, 1)) })
+		x.eventually("store 3 does not lead", func() bool {
+			r := x.replica(3, 1)
+			x.stores[3].Execute(&pdpb.Order{Shard: x.parent, Step: &pdpb.Order_Transfer{Transfer: &pdpb.Transfer{To: x.replica(1, 1).Peer, ConfIndex: 1}}})
+			return r.Leader != 0 && r.Leader != r.Peer
 		})
-	}
+		children := x.end(1, 2, 3)
+		x.stop(1)
+		x.isolate(3) // no snapshot reaches it
+		for _, child := range children {
+			x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, func(r *pdpb.ReplicaReport) bool { return r.GetSealed() != nil }, 3)
+			x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_CopyParent{}}, func(r *pdpb.ReplicaReport) bool { return r.Applied == child.Formation.BaseIndex }, 3)
+			x.instruct(&pdpb.Order{Shard: child, Step: &pdpb.Order_Form{}}, isRunning, 3)
+		}
+		x.isolate(0)
+		for _, child := range children {
+			x.check(child)
+			x.eventually("both stores have the same records", func() bool {
+				return x.replica(3, child.Id).Keys == x.replica(2, child.Id).Keys
+			})
+		}
+	})
 }
 
 func TestAChildIsCopiedFromAParentThatHasNotEndedOnlyInAForcedRecovery(t *testing.T) {
-	x := newSplitter(t, func(*Config) {})
-	x.prepare()
-	applied := x.replica(3, 1).Applied
-	x.eventually("store 3 has all keys", func() bool {
-		return x.replica(3, 1).Keys == x.replica(1, 1).Keys && x.replica(3, 1).Keys == x.replica(2, 1).Keys
-	})
-	engine := x.stop(3)
-	x.copy(1, 2)
-	child := x.end(1, 2)[1]
-	x.stop(1)
-	x.stop(2)
-	x.start(3, engine.ProcessCrash())
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newSplitter(t, func(*Config) {})
+		x.prepare()
+		applied := x.replica(3, 1).Applied
+		x.eventually("store 3 has all keys", func() bool {
+			return x.replica(3, 1).Keys == x.replica(1, 1).Keys && x.replica(3, 1).Keys == x.replica(2, 1).Keys
+		})
+		engine := x.stop(3)
+		x.copy(1, 2)
+		child := x.end(1, 2)[1]
+		x.stop(1)
+		x.stop(2)
+		x.start(3, engine.ProcessCrash())
 
-	x.sealChild(child)
-	s := x.stores[3]
-	s.Execute(&pdpb.Order{Shard: proto.CloneOf(child), Step: &pdpb.Order_CopyParent{}})
-	x.eventually("the instruction is handled", func() (idle bool) {
-		s.update(3, func(l *lifecycle) { idle = !l.rescuing && !l.busy() })
-		return idle
-	})
-	if r := x.replica(3, 3); r.Applied != 0 {
-		t.Fatalf("it has copied a parent that has not ended: %v", r)
-	}
+		x.sealChild(child)
+		s := x.stores[3]
+		s.Execute(&pdpb.Order{Shard: proto.CloneOf(child), Step: &pdpb.Order_CopyParent{}})
+		x.eventually("the instruction is handled", func() (idle bool) {
+			s.update(3, func(l *lifecycle) { idle = !l.rescuing && !l.busy() })
+			return idle
+		})
+		if r := x.replica(3, 3); r.Applied != 0 {
+			t.Fatalf("it has copied a parent that has not ended: %v", r)
+		}
 
-	x.forceFromParent(child, applied)
-	x.check(child)
+		x.forceFromParent(child, applied)
+		x.check(child)
+	})
 }
 
 // sealChild begins the recovery of a child on store 3, which has no state of it.

@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/engine/mem"
@@ -60,10 +61,12 @@ func TestHangingCommitCountsAsSlow(t *testing.T) {
 }
 
 func TestAStoreHasClientsOnlyWhileRequestsArrive(t *testing.T) {
-	c := newCluster(t, 1)
-	c.eventually("store 1 to have clients", func() bool {
-		c.call(1, 1, getCall("key"))
-		return c.stores[1].HasClients()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.eventually("store 1 to have clients", func() bool {
+			c.call(1, 1, getCall("key"))
+			return c.stores[1].HasClients()
+		})
+		c.eventually("store 1 to have none", func() bool { return !c.stores[1].HasClients() })
 	})
-	c.eventually("store 1 to have none", func() bool { return !c.stores[1].HasClients() })
 }

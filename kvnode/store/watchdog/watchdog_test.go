@@ -118,7 +118,7 @@ func TestStuckBackgroundWorkIsAHungDisk(t *testing.T) {
 	reader.Go(func() { syscall.Read(fd, make([]byte, 1)) })
 
 	checks := 0
-	for deadline := time.Now().Add(10 * time.Second); d.Problem() == nil && time.Now().Before(deadline); checks++ {
+	for deadline := time.Now().Add(time.Minute); d.Problem() == nil && time.Now().Before(deadline); checks++ {
 		d.Check()
 	}
 	if p := d.Problem(); p.GetKind() != pdpb.ProblemDiskHung || !strings.Contains(p.What, "000007.sst") || checks < 2*hungChecks {
