@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"time"
 
 	"github.com/linxGnu/grocksdb"
 
@@ -64,6 +65,8 @@ type Config struct {
 	tableBytes uint64 // the size at which a compaction or an import begins a new table file
 	reserve    diskspace.Reserve
 	measure    func(dir string) (diskspace.Space, error)
+	flushWait  time.Duration // replaces maxFlushWait
+	emptying   func()        // is called before the compaction that empties the family of a dropped space
 }
 
 // maxBackgroundJobs is the largest number of background jobs with which RocksDB runs only one flush at a time.
@@ -83,6 +86,10 @@ func (c Config) withDefaults() Config {
 	c.SpareFamilies = cmp.Or(c.SpareFamilies, 64)
 	c.MaxOpenFiles = cmp.Or(c.MaxOpenFiles, openFilesWithin(fileLimit()))
 	c.BackgroundJobs = cmp.Or(c.BackgroundJobs, min(max(runtime.GOMAXPROCS(0), 2), maxBackgroundJobs))
+	c.flushWait = cmp.Or(c.flushWait, maxFlushWait)
+	if c.emptying == nil {
+		c.emptying = func() {}
+	}
 	if c.measure == nil {
 		c.measure = diskspace.Of
 	}

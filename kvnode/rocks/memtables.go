@@ -28,7 +28,7 @@ func (e *Engine) boundMemtables(b *batch) {
 		return
 	}
 	e.startFlushes()
-	for end := time.Now().Add(maxFlushWait); e.flushesLag() && time.Now().Before(end); {
+	for end := time.Now().Add(e.config.flushWait); e.flushesLag() && time.Now().Before(end); {
 		time.Sleep(flushPollInterval) // poll, because RocksDB's C API does not signal when a flush ends
 	}
 	e.unchecked.Store(0)

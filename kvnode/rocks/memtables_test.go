@@ -28,7 +28,7 @@ func TestSmallWritesDoNotWaitWhileFlushesKeepUp(t *testing.T) {
 
 func TestMemtablesStayBoundedWhenWritesOutrunFlushes(t *testing.T) {
 	const budget = 4 << 20
-	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 16, DBWriteBufferBytes: budget, FamilyWriteBufferBytes: budget})
+	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 16, DBWriteBufferBytes: budget, FamilyWriteBufferBytes: budget, flushWait: time.Hour})
 	defer closed(t, e)
 	var spaces []engine.Space
 	for range 16 {
@@ -37,13 +37,10 @@ func TestMemtablesStayBoundedWhenWritesOutrunFlushes(t *testing.T) {
 	value := make([]byte, 256<<10)
 	rand.Read(value)
 	for i := range 160 {
-		b, began := e.NewBatch(), time.Now()
+		b := e.NewBatch()
 		b.Put(spaces[i%len(spaces)], dataKey(i), value)
 		check(t, e.Commit(b, false))
 		b.Release()
-		if time.Since(began) >= maxFlushWait {
-			t.Skip("a flush took longer than a write waits")
-		}
 		if held := e.sumOverSpaces("rocksdb.cur-size-all-mem-tables"); held > 2*budget {
 			t.Fatalf("memtables hold %d bytes after %d writes, with a budget of %d", held, i, budget)
 		}

@@ -158,6 +158,7 @@ func (e *Engine) empty(f *family) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	e.config.emptying()
 	f.compact(grocksdb.Range{}, grocksdb.KForce)
 	// Delete any table files that remain. The compaction may have moved a file of tombstones to a deeper level
 	// instead of deleting it.

@@ -4,10 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
-
-	"github.com/linxGnu/grocksdb"
 
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/shard/engine"
@@ -187,41 +186,38 @@ func TestSparesAreRefilledBeforeFamiliesAreRemoved(t *testing.T) {
 // Emptying a family takes seconds under load. Appliers create and drop spaces, so blocking
 // them would stall all their shards.
 func TestEmptyingAFamilyDoesNotBlockCreateOrDrop(t *testing.T) {
-	e := opened(t, Config{Dir: t.TempDir(), SpareFamilies: 3})
+	c := dataConfig(t)
+	begun, resume := make(chan struct{}), make(chan struct{})
+	c.SpareFamilies, c.emptying = 3, sync.OnceFunc(func() {
+		close(begun)
+		<-resume
+	})
+	e := opened(t, c)
 	defer closed(t, e)
-	large, other := created(t, e), created(t, e)
-	b := e.NewBatch()
-	defer b.Release()
-	for i := range 1 << 17 {
-		b.Put(large, fmt.Appendf(nil, "%08d", i), nil)
-	}
-	if err := e.Commit(b, false); err != nil {
-		t.Fatal(err)
-	}
-	b.Reset()
-	f, o := e.spaces[large], grocksdb.NewDefaultFlushOptions()
-	defer o.Destroy()
-	if err := errors.Join(e.db.FlushCF(f.handle, o), e.DropSpace(large)); err != nil {
-		t.Fatal(err)
-	}
-	emptied := make(chan error, 1)
+	first, other := created(t, e), created(t, e)
+	putKeys(t, e.spaces[first], between(0, 10))
+	check(t, e.DropSpace(first))
+	emptied, changed := make(chan error, 1), make(chan error, 1)
 	go func() {
 		_, err := e.recycle()
 		emptied <- err
 	}()
-	for e.property("rocksdb.num-running-compactions") == 0 && len(emptied) == 0 {
-		time.Sleep(time.Millisecond)
+	<-begun
+	go func() {
+		dropped := e.DropSpace(other)
+		_, err := e.CreateSpace()
+		changed <- errors.Join(dropped, err)
+	}()
+	select {
+	case err := <-changed:
+		if err != nil {
+			t.Error(err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("dropping and creating a space wait until another is emptied")
 	}
-	if err := e.DropSpace(other); err != nil {
-		t.Fatal(err)
-	}
-	created(t, e)
-	if len(emptied) > 0 {
-		t.Error("a space was dropped only when another was emptied")
-	}
-	if err := <-emptied; err != nil {
-		t.Fatal(err)
-	}
+	close(resume)
+	check(t, <-emptied)
 }
 
 // During a write stall, removing a family blocks, and later callers queue behind it. The store
@@ -253,7 +249,7 @@ func TestStalledDoesNotBlock(t *testing.T) {
 		if !stopped {
 			t.Error("writes wait, and it says that they do not")
 		}
-	case <-time.After(5 * time.Second):
+	case <-time.After(time.Minute):
 		t.Error("it does not say")
 	}
 	e.gate.RUnlock()

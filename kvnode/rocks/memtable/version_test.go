@@ -13,7 +13,7 @@ import (
 
 func TestAnotherLibraryVersionGetsTheSkipList(t *testing.T) {
 	if testing.Short() {
-		t.Skip("compiles C++, and AddressSanitizer refuses LD_PRELOAD")
+		t.Skip("slow: run it without -short") // Unlike slowtest.Skip, this also holds under AddressSanitizer, which refuses LD_PRELOAD.
 	}
 	dir := t.TempDir()
 	if os.Getenv("OTHER_ROCKSDB") != "" {
