@@ -2,14 +2,15 @@ package kvnode
 
 import (
 	"context"
-	"net"
+	"fmt"
 	"testing"
-	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -46,23 +47,25 @@ func TestRoutersTakeTurnsAtTheListsOfEachWorker(t *testing.T) {
 }
 
 func TestAListReachesARouterOnItsIdleStream(t *testing.T) {
-	n := &Node{stopping: make(chan struct{}), drainer: newDrainer()}
-	notices := make(chan *kvpb.Response, 1)
-	stream := openStream(t, n, func(notice *kvpb.Response) { notices <- notice })
-	awaitStreams(t, &n.announcer, 1)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		n := &Node{stopping: make(chan struct{}), drainer: newDrainer()}
+		notices := make(chan *kvpb.Response, 1)
+		stream := openStream(t, n, func(notice *kvpb.Response) { notices <- notice })
+		awaitStreams(t, &n.announcer, 1)
 
-	list := &kvpb.OpenTxnsResponse{Txns: []*kvpb.OpenTxn{{Shard: 7}}}
-	n.announcer.announce(&kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}})
-	if got := (<-notices).GetOpenTxns().GetTxns(); len(got) != 1 || got[0].Shard != 7 {
-		t.Errorf("the router got %v", got)
-	}
-	stream.Close()
-	awaitStreams(t, &n.announcer, 0)
+		list := &kvpb.OpenTxnsResponse{Txns: []*kvpb.OpenTxn{{Shard: 7}}}
+		n.announcer.announce(&kvpb.Response{Answer: &kvpb.Response_OpenTxns{OpenTxns: list}})
+		if got := (<-notices).GetOpenTxns().GetTxns(); len(got) != 1 || got[0].Shard != 7 {
+			t.Errorf("the router got %v", got)
+		}
+		stream.Close()
+		awaitStreams(t, &n.announcer, 0)
+	})
 }
 
-// openStream serves a node on loopback, and connects to it as a router does.
+// openStream serves a node, and connects to it as a router does.
 func openStream(t *testing.T, n *Node, notice func(*kvpb.Response)) *callstream.Stream {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	listener, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +73,8 @@ func openStream(t *testing.T, n *Node, notice func(*kvpb.Response)) *callstream.
 	kvpb.RegisterShardsServer(server, &shardsServer{node: n})
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(server.Stop)
-	conn, err := grpc.NewClient(listener.Addr().String(), callstream.DialOptions(insecure.NewCredentials())...)
+	conn, err := grpc.NewClient("passthrough:///"+listener.Addr().String(),
+		append(callstream.DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(nettest.Dial))...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,14 +89,9 @@ func openStream(t *testing.T, n *Node, notice func(*kvpb.Response)) *callstream.
 
 func awaitStreams(t *testing.T, a *announcer, want int) {
 	t.Helper()
-	streams := func() int {
+	waittest.Until(t, fmt.Sprintf("the announcer has %d streams", want), func() bool {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return len(a.streams)
-	}
-	for deadline := time.Now().Add(30 * time.Second); streams() != want; time.Sleep(time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the announcer has %d streams, want %d", streams(), want)
-		}
-	}
+		return len(a.streams) == want
+	})
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // While reads wait for the disk, the store adds processors and shrinks read batches. Both
@@ -28,19 +30,30 @@ func TestDiskBoundReadsRunInParallel(t *testing.T) {
 			})
 		}
 	}
-	watch(8, 2*longReadWait.Nanoseconds())
+	// The kernel may preempt any one call, which then does not count as it should.
+	watchUntil := func(slow bool, wait time.Duration) {
+		waittest.Until(t, "the detector notices how the reads wait", func() bool {
+			watch(8, wait.Nanoseconds())
+			return d.slow.Load() == slow
+		})
+	}
+	watchUntil(true, 2*longReadWait)
 	if got := runtime.GOMAXPROCS(0); got != before+DiskReads || d.BatchSize(3*DiskReads, limit) != 3 {
 		t.Errorf("reads wait: %d processors instead of %d, a reader takes %d", got, before+DiskReads, d.BatchSize(3*DiskReads, limit))
 	}
-	if watch(100, 0); time.Since(d.changed) < minSwitchInterval && d.BatchSize(1, limit) != 1 {
+	if d.changed.IsZero() {
+		t.Error("the time of the change was not noted")
+	}
+	d.changed = time.Now().Add(time.Hour) // it stays recent
+	if watch(100, 0); d.BatchSize(1, limit) != 1 {
 		t.Error("it changed its mind at once")
 	}
 	d.changed = time.Time{} // long ago
-	if watch(100, 0); runtime.GOMAXPROCS(0) != before || d.BatchSize(1, limit) != limit {
+	if watchUntil(false, 0); runtime.GOMAXPROCS(0) != before || d.BatchSize(1, limit) != limit {
 		t.Errorf("nothing waits: %d processors instead of %d", runtime.GOMAXPROCS(0), before)
 	}
 	d.changed = time.Time{}
-	watch(8, 2*longReadWait.Nanoseconds())
+	watchUntil(true, 2*longReadWait)
 	if d.Close(); runtime.GOMAXPROCS(0) != before {
 		t.Errorf("it kept processors: %d instead of %d", runtime.GOMAXPROCS(0), before)
 	}

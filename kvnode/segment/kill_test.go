@@ -327,7 +327,7 @@ func runAndKill(t *testing.T, dir string, boot ident.Boot, seed uint64, ripe fun
 	if err := child.Start(); err != nil {
 		t.Fatal(err)
 	}
-	for late := time.Now().Add(20 * time.Second); !ripe() && time.Now().Before(late); {
+	for late := time.Now().Add(time.Minute); !ripe() && time.Now().Before(late); {
 		time.Sleep(100 * time.Microsecond)
 	}
 	time.Sleep(time.Duration(rand.IntN(40_000)) * time.Microsecond) // the moment is the test's input

@@ -2,6 +2,7 @@ package listen_test
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"runtime"
 	"strings"
@@ -35,7 +36,11 @@ func TestPortInUseErrorNamesPortProcessAndFlag(t *testing.T) {
 }
 
 func TestCheckLeavesThePortFree(t *testing.T) {
-	l, err := listen.TCP("127.0.0.1:0", "addr")
+	ports, err := listen.FreePorts(1) // Another process could take an ephemeral port once it is closed.
+	if err != nil {
+		t.Fatal(err)
+	}
+	l, err := listen.TCP(fmt.Sprint("127.0.0.1:", ports[0]), "addr")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
+	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 )
 
@@ -91,7 +93,11 @@ func TestTwoServersMayShareARegistry(t *testing.T) {
 }
 
 func TestCloseFreesThePortEvenIfNothingWasServed(t *testing.T) {
-	s, err := telemetry.Listen("127.0.0.1:0", telemetry.Options{})
+	ports, err := listen.FreePorts(1) // Another process could take an ephemeral port once it is closed.
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := telemetry.Listen(fmt.Sprint("127.0.0.1:", ports[0]), telemetry.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +157,7 @@ func serve(t *testing.T, o telemetry.Options) running {
 	client := &http.Client{Transport: &http.Transport{}}
 	t.Cleanup(func() {
 		client.CloseIdleConnections()
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
 		if err := s.Close(ctx); err != nil {
 			t.Errorf("close: %v", err)

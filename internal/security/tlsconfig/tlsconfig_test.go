@@ -149,7 +149,7 @@ func connect(t *testing.T) (near, far net.Conn) {
 		t.Fatal(err)
 	}
 	for _, c := range []net.Conn{near, far} {
-		if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+		if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 	}

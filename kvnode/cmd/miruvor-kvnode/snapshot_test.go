@@ -334,7 +334,7 @@ func TestLaggingStoreGetsASnapshotAfterRestart(t *testing.T) {
 // How long 100 MB take; run it with -v -run Rate and MIRUVOR_MEASURE=1.
 func TestRateOfASnapshot(t *testing.T) {
 	if os.Getenv("MIRUVOR_MEASURE") == "" {
-		t.Skip("set MIRUVOR_MEASURE=1 to measure")
+		t.Skip("a measurement: set MIRUVOR_MEASURE=1")
 	}
 	for _, rate := range []int64{64 << 20, 4 << 30} {
 		t.Run(fmt.Sprintf("at most %d MiB/s", rate>>20), func(t *testing.T) {

@@ -44,7 +44,16 @@ func (r *rig) removeReplica(id ident.StoreID, fence uint64) {
 	r.anotherLeads(id)
 	former := n.replica().Peer
 	r.change(fence, pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE, former)
-	r.eventually("who has left says so", func() bool { return n.replica().State == pdpb.ReplicaState_REPLICA_STATE_REMOVED })
+	// A removed replica gets no messages, so it may never learn of its removal.
+	removedAt := r.led().replica().ConfIndex
+	r.eventually("the others have the removal on their disks", func() bool {
+		for _, other := range r.nodes {
+			if report := other.replica(); other != n && (report.ConfIndex < removedAt || report.Durable < removedAt) {
+				return false
+			}
+		}
+		return true
+	})
 	r.eventually("it is gone", func() bool {
 		n.instruct(&pdpb.Order{Step: &pdpb.Order_Discard{Discard: &pdpb.Discard{Peer: former}}})
 		return n.replica().Peer == 0
