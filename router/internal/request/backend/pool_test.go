@@ -1,6 +1,7 @@
 package backend_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -26,7 +27,7 @@ type owner chan *callstream.Call
 func (o owner) Settled(c *callstream.Call) { o <- c }
 
 func put(c *routertest.Cluster, key string, to owner) *callstream.Call {
-	call := &callstream.Call{Deadline: time.Now().Add(10 * time.Second), Owner: to}
+	call := &callstream.Call{Deadline: time.Now().Add(time.Minute), Owner: to}
 	call.Request.Target = &kvpb.Target{Shard: uint64(c.ShardOf(key)), Epoch: &metapb.Epoch{Generation: 1, Version: 1}}
 	call.Request.Call = &kvpb.Request_Put{Put: &kvpb.PutRequest{Key: []byte(key), Value: []byte(key)}}
 	return call
@@ -48,7 +49,10 @@ func TestCallsAreBatched(t *testing.T) {
 		c := routertest.New(t, 1, 8)
 		var mu sync.Mutex
 		messages, calls := 0, 0
+		queued, release := context.WithCancel(t.Context())
+		defer release()
 		p := newPool(t, backend.Config{Streams: streams, Sent: func(n int) {
+			<-queued.Done() // or a quick writer could send each call alone
 			mu.Lock()
 			defer mu.Unlock()
 			messages++
@@ -60,6 +64,7 @@ func TestCallsAreBatched(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		release()
 		for range 1000 {
 			if call := <-to; call.Fate != callstream.Answered || !call.Response.GetPut().GetApplied() {
 				t.Fatalf("%v %v %v", call.Fate, call.Response, call.Cause)

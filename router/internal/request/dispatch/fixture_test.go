@@ -13,6 +13,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/backend"
@@ -24,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fixture is a dispatcher in front of a fake cluster of three stores.
+// fixture is a dispatcher in front of a fake cluster of three stores. Its tests run in virtual time.
 type fixture struct {
 	*routertest.Cluster
 	kv listener
@@ -41,7 +42,7 @@ func openWithSlots(t *testing.T, shards, slots int) *fixture {
 	cluster := routertest.New(t, 3, shards)
 	log := slog.New(slog.DiscardHandler)
 	cache := &routes.Cache{}
-	pool, err := backend.NewPool(backend.Config{Cluster: cache.Cluster})
+	pool, err := backend.NewPool(backend.Config{Cluster: cache.Cluster, Dial: nettest.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -19,55 +19,57 @@ import (
 )
 
 func TestWritesWaitForACountWithoutBlockingStart(t *testing.T) {
-	const slots, writes = 128, 128 * 7 / 8
-	h := openWithSlots(t, 1, slots)
-	g := guard.Open()
-	g.Enforce(&pdpb.AccessPolicy{
-		Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
-		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Quota: &pdpb.Quota{Keys: 1}}},
-	})
-	var reads atomic.Int64
-	emptied := make(chan struct{})
-	go g.CountData(t.Context(), guard.Sources{Counters: func(ctx context.Context, _ ...keyspace.Namespace) []guard.Counters {
-		all := make([]guard.Counters, 1)
-		if reads.Add(1) == 1 {
-			all[0].Add(0, keys.Amount{Keys: 1})
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const slots, writes = 128, 128 * 7 / 8
+		h := openWithSlots(t, 1, slots)
+		g := guard.Open()
+		g.Enforce(&pdpb.AccessPolicy{
+			Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
+			Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Quota: &pdpb.Quota{Keys: 1}}},
+		})
+		var reads atomic.Int64
+		emptied := make(chan struct{})
+		go g.CountData(t.Context(), guard.Sources{Counters: func(ctx context.Context, _ ...keyspace.Namespace) []guard.Counters {
+			all := make([]guard.Counters, 1)
+			if reads.Add(1) == 1 {
+				all[0].Add(0, keys.Amount{Keys: 1})
+				return all
+			}
+			select {
+			case <-emptied:
+			case <-ctx.Done():
+			}
 			return all
-		}
-		select {
-		case <-emptied:
-		case <-ctx.Done():
-		}
-		return all
-	}}, slog.New(slog.DiscardHandler))
-	caller := g.NewCaller("grpc", &net.TCPAddr{})
-	caller.SetDefaultNamespace("shop")
-	waittest.Until(t, "the quota is reached", func() bool { return caller.Err() == nil && caller.AtQuota() })
+		}}, slog.New(slog.DiscardHandler))
+		caller := g.NewCaller("grpc", &net.TCPAddr{})
+		caller.SetDefaultNamespace("shop")
+		waittest.Until(t, "the quota is reached", func() bool { return caller.Err() == nil && caller.AtQuota() })
 
-	responses := make(chan *kvpb.Response, slots)
-	for i := range slots {
-		put := write.Write{Op: command.Put, Key: []byte("{__ns:shop__}k")}
-		req := put.Request()
-		if i%2 == 0 {
-			req = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(req)}}}}
+		responses := make(chan *kvpb.Response, slots)
+		for i := range slots {
+			put := write.Write{Op: command.Put, Key: []byte("{__ns:shop__}k")}
+			req := put.Request()
+			if i%2 == 0 {
+				req = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(req)}}}}
+			}
+			h.kv.dispatcher.Start(guard.With(t.Context(), caller), req, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
 		}
-		h.kv.dispatcher.Start(guard.With(t.Context(), caller), req, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
-	}
-	if waiting := h.kv.dispatcher.Inflight(); waiting != writes {
-		t.Errorf("%d writes wait with an admission slot", waiting)
-	}
-	for range len(responses) {
-		if d := (<-responses).GetError(); d.GetReason() != kvpb.Reason_REASON_BUSY {
-			t.Fatalf("a write beyond the share of waiting requests has got %v", d)
+		if waiting := h.kv.dispatcher.Inflight(); waiting != writes {
+			t.Errorf("%d writes wait with an admission slot", waiting)
 		}
-	}
-	close(emptied)
-	for range writes {
-		if d := (<-responses).GetError(); d != nil {
-			t.Fatal(d)
+		for range len(responses) {
+			if d := (<-responses).GetError(); d.GetReason() != kvpb.Reason_REASON_BUSY {
+				t.Fatalf("a write beyond the share of waiting requests has got %v", d)
+			}
 		}
-	}
-	if left := h.kv.dispatcher.Inflight(); left != 0 {
-		t.Errorf("%d slots are left", left)
-	}
+		close(emptied)
+		for range writes {
+			if d := (<-responses).GetError(); d != nil {
+				t.Fatal(d)
+			}
+		}
+		if left := h.kv.dispatcher.Inflight(); left != 0 {
+			t.Errorf("%d slots are left", left)
+		}
+	})
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routertest"
 )
@@ -42,14 +43,16 @@ func manyPuts(format string, atomic bool) *kvpb.BatchWriteRequest {
 }
 
 func TestARouterFollowsManySplitsWithoutThePlacementDriver(t *testing.T) {
-	h := open(t, 1)
-	h.put(t, "k", "v")
-	for range 8 {
-		h.split(h.ShardOf("k"))
-	}
-	if got := h.get(t, "k"); got != "v" {
-		t.Errorf("read %q", got)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, 1)
+		h.put(t, "k", "v")
+		for range 8 {
+			h.split(h.ShardOf("k"))
+		}
+		if got := h.get(t, "k"); got != "v" {
+			t.Errorf("read %q", got)
+		}
+	})
 }
 
 func TestAnAtomicBatchAcrossASplit(t *testing.T) {
@@ -67,52 +70,58 @@ func TestAnAtomicBatchAcrossASplit(t *testing.T) {
 		{"separated, in doubt, below level 6", "k%d", true, kvpb.Reason_REASON_LEADERSHIP_LOST, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h := open(t, 1)
-			if c.want != 0 {
-				h.WithoutTransactions()
-			}
-			if c.lost {
-				h.loseFirstResponse(func() { h.split(1) })
-			} else {
-				h.split(1)
-			}
-			got, err := h.kv.BatchWrite(within(t, 10*time.Second), manyPuts(c.keys, true))
-			if kvpb.DetailOf(err).GetReason() != c.want || got.GetApplied() != (err == nil) || (err != nil && !strings.Contains(err.Error(), "{tag}")) {
-				t.Errorf("%v, %v", got, err)
-			}
-			if n := h.Applied(fmt.Sprintf(c.keys, 3)); n != c.applied {
-				t.Errorf("it was applied %d times", n)
-			}
+			waittest.InVirtualTime(t, func(t *testing.T) {
+				h := open(t, 1)
+				if c.want != 0 {
+					h.WithoutTransactions()
+				}
+				if c.lost {
+					h.loseFirstResponse(func() { h.split(1) })
+				} else {
+					h.split(1)
+				}
+				got, err := h.kv.BatchWrite(within(t, 10*time.Second), manyPuts(c.keys, true))
+				if kvpb.DetailOf(err).GetReason() != c.want || got.GetApplied() != (err == nil) || (err != nil && !strings.Contains(err.Error(), "{tag}")) {
+					t.Errorf("%v, %v", got, err)
+				}
+				if n := h.Applied(fmt.Sprintf(c.keys, 3)); n != c.applied {
+					t.Errorf("it was applied %d times", n)
+				}
+			})
 		})
 	}
 }
 
 // The parent has applied the writes, so the refusals of children that never start must not count.
 func TestWritesStayUnknownIfTheChildrenDoNotAnswer(t *testing.T) {
-	h := open(t, 1)
-	h.loseFirstResponse(func() { h.Split(1) })
-	got, err := h.kv.BatchWrite(within(t, 300*time.Millisecond), manyPuts("k%d", false))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, a := range got.Answers {
-		if a.GetError().GetKind() != kvpb.Kind_KIND_UNKNOWN {
-			t.Fatal(a)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, 1)
+		h.loseFirstResponse(func() { h.Split(1) })
+		got, err := h.kv.BatchWrite(within(t, 300*time.Millisecond), manyPuts("k%d", false))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
+		for _, a := range got.Answers {
+			if a.GetError().GetKind() != kvpb.Kind_KIND_UNKNOWN {
+				t.Fatal(a)
+			}
+		}
+	})
 }
 
 func TestInvalidSuccessorsChangeNoRouteAndReachNoClient(t *testing.T) {
-	h := open(t, 1)
-	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
-		d := kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard 1 has split")
-		d.Successors = []*kvpb.Successor{{Shard: 2}}
-		return routertest.Refuse(d), true
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, 1)
+		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+			d := kvpb.Detail(kvpb.Reason_REASON_EPOCH_STALE, "shard 1 has split")
+			d.Successors = []*kvpb.Successor{{Shard: 2}}
+			return routertest.Refuse(d), true
+		})
+		_, err := h.kv.Get(within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte("k")})
+		if d := kvpb.DetailOf(err); d == nil || len(d.Successors) > 0 {
+			t.Errorf("%v", d)
+		}
+		h.Play(nil)
+		h.put(t, "k", "v")
 	})
-	_, err := h.kv.Get(within(t, 200*time.Millisecond), &kvpb.GetRequest{Key: []byte("k")})
-	if d := kvpb.DetailOf(err); d == nil || len(d.Successors) > 0 {
-		t.Errorf("%v", d)
-	}
-	h.Play(nil)
-	h.put(t, "k", "v")
 }

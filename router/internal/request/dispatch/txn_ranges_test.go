@@ -27,58 +27,64 @@ func ifEmpty(prefix, key string) *kvpb.Request {
 }
 
 func TestRivalsTakeOneSeatInAnEmptyPrefix(t *testing.T) {
-	h := open(t, 4)
-	for _, prefix := range []string{"seats/", "{seats}"} {
-		var seats atomic.Int32
-		var rivals sync.WaitGroup
-		for i := range 4 {
-			rivals.Go(func() {
-				got, err := h.kv.do(within(t, 20*time.Second), ifEmpty(prefix, fmt.Sprint(prefix, i)))
-				if err != nil || len(got.GetTxn().Answers) > 0 {
-					t.Errorf("%v, %v", got, err)
-				}
-				if got.GetTxn().GetSucceeded() {
-					seats.Add(1)
-				}
-			})
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, 4)
+		for _, prefix := range []string{"seats/", "{seats}"} {
+			var seats atomic.Int32
+			var rivals sync.WaitGroup
+			for i := range 4 {
+				rivals.Go(func() {
+					got, err := h.kv.do(within(t, 20*time.Second), ifEmpty(prefix, fmt.Sprint(prefix, i)))
+					if err != nil || len(got.GetTxn().Answers) > 0 {
+						t.Errorf("%v, %v", got, err)
+					}
+					if got.GetTxn().GetSucceeded() {
+						seats.Add(1)
+					}
+				})
+			}
+			if rivals.Wait(); seats.Load() != 1 {
+				t.Errorf("%s has %d seats", prefix, seats.Load())
+			}
 		}
-		if rivals.Wait(); seats.Load() != 1 {
-			t.Errorf("%s has %d seats", prefix, seats.Load())
-		}
-	}
+	})
 }
 
 func TestASmallQuietTransactionSaysWhyBelowTheLevelOfLargeOnes(t *testing.T) {
-	h := open(t, 4)
-	h.WithoutTransactions()
-	h.put(t, "k", "text")
-	r := ifEmpty("", "k")
-	r.GetTxn().Compare = nil
-	got, err := h.kv.do(within(t, 10*time.Second), r)
-	if txn := got.GetTxn(); err != nil || txn.Applied || len(txn.Answers) > 0 || txn.Refusal.GetReason() != kvpb.Reason_REASON_NOT_AN_INTEGER {
-		t.Errorf("%v, %v", got, err)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, 4)
+		h.WithoutTransactions()
+		h.put(t, "k", "text")
+		r := ifEmpty("", "k")
+		r.GetTxn().Compare = nil
+		got, err := h.kv.do(within(t, 10*time.Second), r)
+		if txn := got.GetTxn(); err != nil || txn.Applied || len(txn.Answers) > 0 || txn.Refusal.GetReason() != kvpb.Reason_REASON_NOT_AN_INTEGER {
+			t.Errorf("%v, %v", got, err)
+		}
+	})
 }
 
 func TestARangeIsChargedForEachOfItsShards(t *testing.T) {
-	h := open(t, 16)
-	g := guard.Open()
-	g.Enforce(&pdpb.AccessPolicy{
-		Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
-		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Spread: true, Quota: &pdpb.Quota{RequestsPerSecond: 4}}},
-	})
-	caller := g.NewCaller("grpc", &net.TCPAddr{})
-	caller.SetDefaultNamespace("shop")
-	waittest.Until(t, "the caller has its namespace", func() bool { return caller.Err() == nil })
-	ctx := guard.With(t.Context(), caller)
-	for _, c := range []struct {
-		prefix string
-		over   bool
-	}{{"__ns:shop__:0:{a}", false}, {"__ns:shop__:0:b", true}} {
-		r, responses := ifEmpty(c.prefix, c.prefix), make(chan *kvpb.Response, 1)
-		h.kv.dispatcher.Start(ctx, r, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
-		if got := <-responses; !got.GetTxn().GetSucceeded() || (calls.ChargeMany(ctx, "get", 1, 0) != nil) != c.over {
-			t.Errorf("%s: %v; the quota should be used up: %v", c.prefix, got, c.over)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := open(t, 16)
+		g := guard.Open()
+		g.Enforce(&pdpb.AccessPolicy{
+			Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
+			Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Spread: true, Quota: &pdpb.Quota{RequestsPerSecond: 4}}},
+		})
+		caller := g.NewCaller("grpc", &net.TCPAddr{})
+		caller.SetDefaultNamespace("shop")
+		waittest.Until(t, "the caller has its namespace", func() bool { return caller.Err() == nil })
+		ctx := guard.With(t.Context(), caller)
+		for _, c := range []struct {
+			prefix string
+			over   bool
+		}{{"__ns:shop__:0:{a}", false}, {"__ns:shop__:0:b", true}} {
+			r, responses := ifEmpty(c.prefix, c.prefix), make(chan *kvpb.Response, 1)
+			h.kv.dispatcher.Start(ctx, r, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
+			if got := <-responses; !got.GetTxn().GetSucceeded() || (calls.ChargeMany(ctx, "get", 1, 0) != nil) != c.over {
+				t.Errorf("%s: %v; the quota should be used up: %v", c.prefix, got, c.over)
+			}
 		}
-	}
+	})
 }

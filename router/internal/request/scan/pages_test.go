@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
@@ -89,41 +90,43 @@ func sweepPassing(t *testing.T, h *livetest.Fixture) (swept *atomic.Int64, stop 
 
 // Pages of one record add up to a full scan, in both directions.
 func TestPagesResumeFromTheirToken(t *testing.T) {
-	h := livetest.Open(t, 4, router.Config{})
-	for i := range 30 {
-		h.Put(t, fmt.Sprintf("k%02d", i), "v")
-	}
-	for _, reverse := range []bool{false, true} {
-		all, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte("k"), Reverse: reverse})
-		if err != nil || len(all) != 30 {
-			t.Fatal(len(all), err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 4, router.Config{})
+		for i := range 30 {
+			h.Put(t, fmt.Sprintf("k%02d", i), "v")
 		}
-		page := &kvpb.ScanRequest{Prefix: []byte("k"), Reverse: reverse, Limit: 1}
-		for i := 0; ; i++ {
-			stream, err := h.KV.Scan(livetest.Within(t, 10*time.Second), page)
-			if err != nil {
-				t.Fatal(err)
+		for _, reverse := range []bool{false, true} {
+			all, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte("k"), Reverse: reverse})
+			if err != nil || len(all) != 30 {
+				t.Fatal(len(all), err)
 			}
-			m, err := stream.Recv()
-			if errors.Is(err, io.EOF) {
-				if i < 30 {
-					t.Fatalf("the pages end after %d records", i)
+			page := &kvpb.ScanRequest{Prefix: []byte("k"), Reverse: reverse, Limit: 1}
+			for i := 0; ; i++ {
+				stream, err := h.KV.Scan(livetest.Within(t, 10*time.Second), page)
+				if err != nil {
+					t.Fatal(err)
 				}
-				break
-			}
-			if err != nil || i >= 30 || string(m.Records[0].Key) != string(all[i].Key) {
-				t.Fatalf("page %d: %v %v", i, m, err)
-			}
-			if page.PageToken = m.NextPageToken; len(page.PageToken) == 0 {
-				if i != 29 {
-					t.Fatalf("no token behind record %d", i)
+				m, err := stream.Recv()
+				if errors.Is(err, io.EOF) {
+					if i < 30 {
+						t.Fatalf("the pages end after %d records", i)
+					}
+					break
 				}
-				break
+				if err != nil || i >= 30 || string(m.Records[0].Key) != string(all[i].Key) {
+					t.Fatalf("page %d: %v %v", i, m, err)
+				}
+				if page.PageToken = m.NextPageToken; len(page.PageToken) == 0 {
+					if i != 29 {
+						t.Fatalf("no token behind record %d", i)
+					}
+					break
+				}
+			}
+			page.Reverse = !reverse
+			if _, err := h.Scan(t, page); len(page.PageToken) > 0 && livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
+				t.Fatalf("a token of the other direction: %v", err)
 			}
 		}
-		page.Reverse = !reverse
-		if _, err := h.Scan(t, page); len(page.PageToken) > 0 && livetest.ReasonOf(t, err) != kvpb.Reason_REASON_INVALID_ARGUMENT {
-			t.Fatalf("a token of the other direction: %v", err)
-		}
-	}
+	})
 }

@@ -187,188 +187,198 @@ func compare(t *rapid.T, got, want []*kvpb.Record) {
 
 // A prefix that contains a whole tag maps to one shard.
 func TestScanOfATagReadsOneShard(t *testing.T) {
-	h := livetest.Open(t, 16, router.Config{})
-	h.Put(t, "{u1}a", "1")
-	h.Put(t, "{u1}b", "2")
-	var asked atomic.Int32
-	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
-		asked.Add(1)
-		return nil, false
-	})
-	for _, r := range []*kvpb.ScanRequest{{Prefix: []byte("{u1}")}, {Start: []byte("{u1}a"), End: []byte("{u1}c")}} {
-		asked.Store(0)
-		got, err := h.Scan(t, r)
-		if err != nil || len(got) != 2 || asked.Load() != 1 {
-			t.Fatalf("%v: %d records, %d pages, %v", r, len(got), asked.Load(), err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 16, router.Config{})
+		h.Put(t, "{u1}a", "1")
+		h.Put(t, "{u1}b", "2")
+		var asked atomic.Int32
+		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+			asked.Add(1)
+			return nil, false
+		})
+		for _, r := range []*kvpb.ScanRequest{{Prefix: []byte("{u1}")}, {Start: []byte("{u1}a"), End: []byte("{u1}c")}} {
+			asked.Store(0)
+			got, err := h.Scan(t, r)
+			if err != nil || len(got) != 2 || asked.Load() != 1 {
+				t.Fatalf("%v: %d records, %d pages, %v", r, len(got), asked.Load(), err)
+			}
 		}
-	}
+	})
 }
 
 func TestOnlyTheFirstPagesOfAScanOverAllShardsAreMarked(t *testing.T) {
-	h := livetest.Open(t, 2, router.Config{})
-	for i := range 20 {
-		h.Put(t, fmt.Sprint("{u1}", i), string(make([]byte, 4000)))
-	}
-	for prefix, want := range map[string]int32{"": 2, "{u1}": 0} {
-		var pages, marked atomic.Int32
-		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-			pages.Add(1)
-			if r.GetScanPage().GetFirstOfAll() {
-				marked.Add(1)
-			}
-			return nil, false
-		})
-		if _, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte(prefix)}); err != nil || marked.Load() != want || pages.Load() <= want {
-			t.Errorf("prefix %q: %d of %d pages are marked, %v", prefix, marked.Load(), pages.Load(), err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		for i := range 20 {
+			h.Put(t, fmt.Sprint("{u1}", i), string(make([]byte, 4000)))
 		}
-	}
+		for prefix, want := range map[string]int32{"": 2, "{u1}": 0} {
+			var pages, marked atomic.Int32
+			h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+				pages.Add(1)
+				if r.GetScanPage().GetFirstOfAll() {
+					marked.Add(1)
+				}
+				return nil, false
+			})
+			if _, err := h.Scan(t, &kvpb.ScanRequest{Prefix: []byte(prefix)}); err != nil || marked.Load() != want || pages.Load() <= want {
+				t.Errorf("prefix %q: %d of %d pages are marked, %v", prefix, marked.Load(), pages.Load(), err)
+			}
+		}
+	})
 }
 
 func TestScanGoesOnWhenARangeVersionChanges(t *testing.T) {
-	h := livetest.Open(t, 2, router.Config{})
-	for i := range 100 {
-		h.Put(t, fmt.Sprint("key", i), string(make([]byte, 4000)))
-	}
-	var pages atomic.Int32
-	h.Play(func(_ ident.StoreID, _ *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		if pages.Add(1) == 3 {
-			h.Reshape(1, 1, 2)
-			h.Publish()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		for i := range 100 {
+			h.Put(t, fmt.Sprint("key", i), string(make([]byte, 4000)))
 		}
-		return nil, false
+		var pages atomic.Int32
+		h.Play(func(_ ident.StoreID, _ *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			if pages.Add(1) == 3 {
+				h.Reshape(1, 1, 2)
+				h.Publish()
+			}
+			return nil, false
+		})
+		got, err := h.Scan(t, &kvpb.ScanRequest{})
+		if err != nil || len(got) != 100 {
+			t.Fatalf("%d records, %v", len(got), err)
+		}
 	})
-	got, err := h.Scan(t, &kvpb.ScanRequest{})
-	if err != nil || len(got) != 100 {
-		t.Fatalf("%d records, %v", len(got), err)
-	}
 }
 
 // An invalid page from a store never reaches the client.
 func TestScanVerifiesPages(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	record := func(key string) *kvpb.Record { return &kvpb.Record{Key: []byte(key)} }
-	for name, p := range map[string]*kvpb.ScanPageResponse{
-		"out of order":      {Records: []*kvpb.Record{record("b"), record("a")}},
-		"twice":             {Records: []*kvpb.Record{record("b"), record("b")}},
-		"behind the end":    {Records: []*kvpb.Record{record("z")}},
-		"before the start":  {Records: []*kvpb.Record{record("A")}},
-		"empty, with more":  {More: true},
-		"not a page at all": nil,
-	} {
-		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
-			if p == nil {
-				return &kvpb.Response{Answer: &kvpb.Response_Put{Put: &kvpb.PutResponse{}}}, true
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		record := func(key string) *kvpb.Record { return &kvpb.Record{Key: []byte(key)} }
+		for name, p := range map[string]*kvpb.ScanPageResponse{
+			"out of order":      {Records: []*kvpb.Record{record("b"), record("a")}},
+			"twice":             {Records: []*kvpb.Record{record("b"), record("b")}},
+			"behind the end":    {Records: []*kvpb.Record{record("z")}},
+			"before the start":  {Records: []*kvpb.Record{record("A")}},
+			"empty, with more":  {More: true},
+			"not a page at all": nil,
+		} {
+			h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+				if p == nil {
+					return &kvpb.Response{Answer: &kvpb.Response_Put{Put: &kvpb.PutResponse{}}}, true
+				}
+				return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: p}}, true
+			})
+			ctx := livetest.Within(t, 300*time.Millisecond)
+			s, err := h.KV.Scan(ctx, &kvpb.ScanRequest{Start: []byte("a"), End: []byte("m")})
+			if err == nil {
+				_, err = s.Recv()
 			}
-			return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: p}}, true
-		})
-		ctx := livetest.Within(t, 300*time.Millisecond)
-		s, err := h.KV.Scan(ctx, &kvpb.ScanRequest{Start: []byte("a"), End: []byte("m")})
-		if err == nil {
-			_, err = s.Recv()
+			if err == nil || errors.Is(err, io.EOF) {
+				t.Errorf("a page that is %s passed", name)
+			}
 		}
-		if err == nil || errors.Is(err, io.EOF) {
-			t.Errorf("a page that is %s passed", name)
-		}
-	}
+	})
 }
 
 func TestScansAreBounded(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{MaxScans: 1})
-	release := make(chan struct{})
-	arrived := make(chan struct{}, 4)
-	h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
-		arrived <- struct{}{}
-		<-release
-		return nil, false
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{MaxScans: 1})
+		release := make(chan struct{})
+		arrived := make(chan struct{}, 4)
+		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+			arrived <- struct{}{}
+			<-release
+			return nil, false
+		})
+		first := make(chan error, 1)
+		go func() {
+			_, err := h.Scan(t, &kvpb.ScanRequest{})
+			first <- err
+		}()
+		<-arrived
+		if _, err := h.Scan(t, &kvpb.ScanRequest{}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY {
+			t.Error(err)
+		}
+		close(release)
+		if err := <-first; err != nil {
+			t.Error(err)
+		}
 	})
-	first := make(chan error, 1)
-	go func() {
-		_, err := h.Scan(t, &kvpb.ScanRequest{})
-		first <- err
-	}()
-	<-arrived
-	if _, err := h.Scan(t, &kvpb.ScanRequest{}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_BUSY {
-		t.Error(err)
-	}
-	close(release)
-	if err := <-first; err != nil {
-		t.Error(err)
-	}
 }
 
 // Each shard is asked for its share of a page, not for a whole page. If keys of one tag exceed
 // the share, the page size doubles.
 func TestAPageReadsLittleMoreThanItReturns(t *testing.T) {
-	const shards, keys = 16, 3000
-	h := livetest.Open(t, shards, router.Config{})
-	var rows, asked atomic.Int64
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetScanPage() == nil {
-			return nil, false
-		}
-		answer := apply()
-		asked.Add(1)
-		rows.Add(int64(len(answer.GetScanPage().Records)))
-		return answer, true
-	})
-	h.PutMany(t, "spread/", keys, "")
-	h.PutMany(t, "together/{tag}", keys, "")
-	for _, test := range []struct {
-		prefix     string
-		limit      int
-		read, asks float64 // at most, for each record returned and for each page
-	}{
-		{"spread/", 10, 5, 1.5 * shards},
-		{"spread/", 100, 2.5, 1.5 * shards},
-		{"spread/", 1000, 1.5, 1.5 * shards},
-		{"together/", 1000, 2.5, shards + 8},
-	} {
-		rows.Store(0)
-		asked.Store(0)
-		returned, pages := 0, 0
-		r := &kvpb.ScanRequest{Start: []byte(test.prefix), End: []byte(test.prefix + "~"), Limit: uint64(test.limit), KeysOnly: true}
-		for returned < keys && pages < 50 {
-			got, err := h.Scan(t, r)
-			if err != nil {
-				t.Fatal(err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const shards, keys = 16, 3000
+		h := livetest.Open(t, shards, router.Config{})
+		var rows, asked atomic.Int64
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+			if r.GetScanPage() == nil {
+				return nil, false
 			}
-			returned, pages = returned+len(got), pages+1
-			r.Start = append(got[len(got)-1].Key, 0)
+			answer := apply()
+			asked.Add(1)
+			rows.Add(int64(len(answer.GetScanPage().Records)))
+			return answer, true
+		})
+		h.PutMany(t, "spread/", keys, "")
+		h.PutMany(t, "together/{tag}", keys, "")
+		for _, test := range []struct {
+			prefix     string
+			limit      int
+			read, asks float64 // at most, for each record returned and for each page
+		}{
+			{"spread/", 10, 5, 1.5 * shards},
+			{"spread/", 100, 2.5, 1.5 * shards},
+			{"spread/", 1000, 1.5, 1.5 * shards},
+			{"together/", 1000, 2.5, shards + 8},
+		} {
+			rows.Store(0)
+			asked.Store(0)
+			returned, pages := 0, 0
+			r := &kvpb.ScanRequest{Start: []byte(test.prefix), End: []byte(test.prefix + "~"), Limit: uint64(test.limit), KeysOnly: true}
+			for returned < keys && pages < 50 {
+				got, err := h.Scan(t, r)
+				if err != nil {
+					t.Fatal(err)
+				}
+				returned, pages = returned+len(got), pages+1
+				r.Start = append(got[len(got)-1].Key, 0)
+			}
+			read, asks := float64(rows.Load())/float64(returned), float64(asked.Load())/float64(pages)
+			t.Logf("%s by %d: %.1f keys read for each returned, %.1f requests for each page", test.prefix, test.limit, read, asks)
+			if read > test.read || asks > test.asks {
+				t.Errorf("%s by %d: more than %.1f and %.1f", test.prefix, test.limit, test.read, test.asks)
+			}
 		}
-		read, asks := float64(rows.Load())/float64(returned), float64(asked.Load())/float64(pages)
-		t.Logf("%s by %d: %.1f keys read for each returned, %.1f requests for each page", test.prefix, test.limit, read, asks)
-		if read > test.read || asks > test.asks {
-			t.Errorf("%s by %d: more than %.1f and %.1f", test.prefix, test.limit, test.read, test.asks)
-		}
-	}
+	})
 }
 
 // A slow reader must not block other scans. It resumes after its last record.
 func TestUnreadScanLosesItsSlot(t *testing.T) {
-	h := livetest.Open(t, 4, router.Config{MaxScans: 1, ScanSendTimeout: 50 * time.Millisecond})
-	const records = 6
-	for i := range records {
-		h.Put(t, fmt.Sprint(i), strings.Repeat("v", 1<<20)) // together more than lies on the way
-	}
-	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer kv.Close()
-	var got []string
-	for record, err := range kv.Scan(livetest.Within(t, 20*time.Second), client.Range{}) {
-		if err != nil {
-			t.Fatal(err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 4, router.Config{MaxScans: 1, ScanSendTimeout: 50 * time.Millisecond})
+		const records = 6
+		for i := range records {
+			h.Put(t, fmt.Sprint(i), strings.Repeat("v", 1<<20)) // together more than lies on the way
 		}
-		if got = append(got, string(record.Key)); len(got) > 1 {
-			continue
+		kv := h.Client(t, client.Options{})
+		var got []string
+		for record, err := range kv.Scan(livetest.Within(t, 20*time.Second), client.Range{}) {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if got = append(got, string(record.Key)); len(got) > 1 {
+				continue
+			}
+			waittest.Until(t, "another one scans", func() bool {
+				_, err := h.Scan(t, &kvpb.ScanRequest{Limit: 1})
+				return err == nil
+			})
 		}
-		waittest.Until(t, "another one scans", func() bool {
-			_, err := h.Scan(t, &kvpb.ScanRequest{Limit: 1})
-			return err == nil
-		})
-	}
-	if strings.Join(got, "") != "012345" {
-		t.Errorf("it read %q", got)
-	}
+		if strings.Join(got, "") != "012345" {
+			t.Errorf("it read %q", got)
+		}
+	})
 }

@@ -74,40 +74,44 @@ func split(h *livetest.Fixture, parent ident.ShardID) {
 
 // F24, F26. The keys are hot, and every other commit ends with a key that the watch does not select.
 func TestAWatchGetsEachCommitWithAllItsValues(t *testing.T) {
-	h := livetest.Open(t, 2, router.Config{})
-	request := &kvpb.WatchRequest{Prefix: []byte("{t}a"), WholeCommits: true}
-	slow, prompt := h.Watch(t, request), h.Watch(t, request)
-	request.ResumeToken = slow.Token
-	var all [][]string
-	for i := range 300 {
-		if i == 150 {
-			split(h, h.ShardOf("{t}"))
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 2, router.Config{})
+		request := &kvpb.WatchRequest{Prefix: []byte("{t}a"), WholeCommits: true}
+		slow, prompt := h.Watch(t, request), h.Watch(t, request)
+		request.ResumeToken = slow.Token
+		var all [][]string
+		for i := range 300 {
+			if i == 150 {
+				split(h, h.ShardOf("{t}"))
+			}
+			names := []string{"{t}a1", "{t}a2", "{t}z"}[i%3/2 : 2+i%2]
+			changes := commit(t, h, fmt.Sprintf("%01000d", i), names...)
+			all = append(all, changes[:len(changes)-i%2])
+			wantCommits(prompt, all[i])
 		}
-		names := []string{"{t}a1", "{t}a2", "{t}z"}[i%3/2 : 2+i%2]
-		changes := commit(t, h, fmt.Sprintf("%01000d", i), names...)
-		all = append(all, changes[:len(changes)-i%2])
-		wantCommits(prompt, all[i])
-	}
-	wantCommits(slow, all...)
+		wantCommits(slow, all...)
 
-	other := &livetest.Fixture{Cluster: h.Cluster}
-	other.Serve(t, router.Config{Placement: routertest.Placement{Cluster: h.Cluster}})
-	waittest.Until(t, "the router is ready", func() bool { return other.Router.Ready() == nil })
-	resumed := other.BeginWatch(t.Context(), t, request)
-	wantCommits(resumed, all...)
-	resumed.AwaitToken()
+		other := &livetest.Fixture{Cluster: h.Cluster}
+		other.Serve(t, router.Config{Placement: routertest.Placement{Cluster: h.Cluster}})
+		waittest.Until(t, "the router is ready", func() bool { return other.Router.Ready() == nil })
+		resumed := other.BeginWatch(t.Context(), t, request)
+		wantCommits(resumed, all...)
+		resumed.AwaitToken()
+	})
 }
 
 // F26. The watch selects nothing in the commit's later pages.
 func TestACommitEndsAlthoughItsLastPagesAreNotWatched(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	w := h.Watch(t, &kvpb.WatchRequest{Prefix: []byte("{t}a"), WholeCommits: true})
-	holdLaterPages(t, h, w)
-	changes := commit(t, h, "v", append([]string{"{t}a1", "{t}a2"}, longKeys("{t}z")...)...)
-	w.Until(func() bool { return len(w.Changes) > 0 })
-	h.Play(nil)
-	wantCommits(w, changes[:2])
-	w.AwaitToken()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		w := h.Watch(t, &kvpb.WatchRequest{Prefix: []byte("{t}a"), WholeCommits: true})
+		holdLaterPages(t, h, w)
+		changes := commit(t, h, "v", append([]string{"{t}a1", "{t}a2"}, longKeys("{t}z")...)...)
+		w.Until(func() bool { return len(w.Changes) > 0 })
+		h.Play(nil)
+		wantCommits(w, changes[:2])
+		w.AwaitToken()
+	})
 }
 
 // holdLaterPages makes the stores refuse all pages after the next. The watch must select the key {t}a.
@@ -121,109 +125,121 @@ func holdLaterPages(t *testing.T, h *livetest.Fixture, w *livetest.Watch) {
 
 // F26.
 func TestLargeCommitsOfSeveralShardsDoNotMix(t *testing.T) {
-	h := livetest.Open(t, 4, router.Config{})
-	token := h.Watch(t, &kvpb.WatchRequest{WholeCommits: true}).Token
-	written := map[string][]string{}
-	for i := range 8 {
-		changes := commit(t, h, "v", longKeys(fmt.Sprintf("{%d}", i))...)
-		written[changes[0]] = changes
-	}
-	w := h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true, ResumeToken: token})
-	for range len(written) {
-		if got := nextCommit(w); !slices.Equal(got, written[got[0]]) {
-			t.Fatalf("a commit has %d changes, from %.10q to %.10q", len(got), got[0], got[len(got)-1])
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 4, router.Config{})
+		token := h.Watch(t, &kvpb.WatchRequest{WholeCommits: true}).Token
+		written := map[string][]string{}
+		for i := range 8 {
+			changes := commit(t, h, "v", longKeys(fmt.Sprintf("{%d}", i))...)
+			written[changes[0]] = changes
 		}
-	}
-	w.AwaitToken()
+		w := h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true, ResumeToken: token})
+		for range len(written) {
+			if got := nextCommit(w); !slices.Equal(got, written[got[0]]) {
+				t.Fatalf("a commit has %d changes, from %.10q to %.10q", len(got), got[0], got[len(got)-1])
+			}
+		}
+		w.AwaitToken()
+	})
 }
 
 // F26.
 func TestACommitStaysWholeIfItsShardSplitsMeanwhile(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	w := h.Watch(t, &kvpb.WatchRequest{WholeCommits: true})
-	holdLaterPages(t, h, w)
-	large := commit(t, h, "v", longKeys("k")...)
-	w.Until(func() bool { return len(w.Changes) > 0 })
-	split(h, h.Shards()[0])
-	last := commit(t, h, "v", "last")
-	h.Play(nil)
-	wantCommits(w, large, last)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		w := h.Watch(t, &kvpb.WatchRequest{WholeCommits: true})
+		holdLaterPages(t, h, w)
+		large := commit(t, h, "v", longKeys("k")...)
+		w.Until(func() bool { return len(w.Changes) > 0 })
+		split(h, h.Shards()[0])
+		last := commit(t, h, "v", "last")
+		h.Play(nil)
+		wantCommits(w, large, last)
+	})
 }
 
 func TestOnlyTheFirstMessageConfirmsWholeCommits(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	h.Put(t, "k", "v")
-	for _, whole := range []bool{true, false} {
-		w := h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WithState: true, WholeCommits: whole})
-		for first := true; w.Token == nil; first = false {
-			if m, err := w.Receive(); err != nil || m.WholeCommits != (whole && first) {
-				t.Fatalf("with whole_commits %v: %v, %v", whole, m, err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		h.Put(t, "k", "v")
+		for _, whole := range []bool{true, false} {
+			w := h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WithState: true, WholeCommits: whole})
+			for first := true; w.Token == nil; first = false {
+				if m, err := w.Receive(); err != nil || m.WholeCommits != (whole && first) {
+					t.Fatalf("with whole_commits %v: %v, %v", whole, m, err)
+				}
+			}
+			if len(w.Changes) != 1 || w.Changes[0].EndsCommit {
+				t.Errorf("the state is %v", w.Changes)
 			}
 		}
-		if len(w.Changes) != 1 || w.Changes[0].EndsCommit {
-			t.Errorf("the state is %v", w.Changes)
-		}
-	}
+	})
 }
 
 // F24.
 func TestAValueThatWasNotKeptEndsTheWatch(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	request := &kvpb.WatchRequest{Key: []byte("k"), WholeCommits: true, KeysOnly: true}
-	request.ResumeToken = h.Watch(t, request).Token
-	h.Put(t, "k", unstoredValue)
-	h.Put(t, "k", unstoredValue)
-	wantCommits(h.BeginWatch(t.Context(), t, request), []string{"k="}, []string{"k="})
-	request.KeysOnly = false
-	w := h.BeginWatch(t.Context(), t, request)
-	w.WantEnd(kvpb.Reason_REASON_HISTORY_GONE, "has not kept it")
-	if len(w.Changes) > 0 {
-		t.Errorf("the watch has sent %v", w.Changes)
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		request := &kvpb.WatchRequest{Key: []byte("k"), WholeCommits: true, KeysOnly: true}
+		request.ResumeToken = h.Watch(t, request).Token
+		h.Put(t, "k", unstoredValue)
+		h.Put(t, "k", unstoredValue)
+		wantCommits(h.BeginWatch(t.Context(), t, request), []string{"k="}, []string{"k="})
+		request.KeysOnly = false
+		w := h.BeginWatch(t.Context(), t, request)
+		w.WantEnd(kvpb.Reason_REASON_HISTORY_GONE, "has not kept it")
+		if len(w.Changes) > 0 {
+			t.Errorf("the watch has sent %v", w.Changes)
+		}
+	})
 }
 
 // F24. A leader stops keeping values once no request has asked for that during --feed-retain.
 func TestACursorAsksToKeepValuesOnlyWhileAWatchNeedsThem(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	var keeps atomic.Bool
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		if page := r.GetFeedPage(); page.GetWaitMs() >= 1000 {
-			keeps.Store(page.KeepValues)
-		}
-		return nil, false
-	})
-	await := func(want bool) {
-		waittest.Until(t, fmt.Sprint("the cursor asks to keep values: ", want), func() bool {
-			h.Put(t, "k", "v")
-			return keeps.Load() == want
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		var keeps atomic.Bool
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			if page := r.GetFeedPage(); page.GetWaitMs() >= 1000 {
+				keeps.Store(page.KeepValues)
+			}
+			return nil, false
 		})
-	}
-	h.Watch(t, &kvpb.WatchRequest{})
-	w := h.Watch(t, &kvpb.WatchRequest{WholeCommits: true})
-	await(true)
-	w.Cancel()
-	await(false)
+		await := func(want bool) {
+			waittest.Until(t, fmt.Sprint("the cursor asks to keep values: ", want), func() bool {
+				h.Put(t, "k", "v")
+				return keeps.Load() == want
+			})
+		}
+		h.Watch(t, &kvpb.WatchRequest{})
+		w := h.Watch(t, &kvpb.WatchRequest{WholeCommits: true})
+		await(true)
+		w.Cancel()
+		await(false)
+	})
 }
 
 // F23.
 func TestWholeCommitsAreRefusedBelowTheirLevel(t *testing.T) {
-	const remedy = "miructl cluster level raise"
-	h := livetest.Open(t, 1, router.Config{})
-	playStore := func(marksCommits bool) {
-		h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
-			response := apply()
-			if page := response.GetFeedPage(); page != nil {
-				page.MarksCommits, page.Changes = marksCommits, withoutMarks(t, page.Changes)
-			}
-			return response, true
-		})
-	}
-	playStore(false)
-	token := h.Watch(t, &kvpb.WatchRequest{}).Token
-	h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true}).WantEnd(kvpb.Reason_REASON_UNIMPLEMENTED, remedy)
-	h.Put(t, "k", "v")
-	playStore(true)
-	h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true, ResumeToken: token}).WantEnd(kvpb.Reason_REASON_HISTORY_GONE, remedy)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const remedy = "miructl cluster level raise"
+		h := livetest.Open(t, 1, router.Config{})
+		playStore := func(marksCommits bool) {
+			h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+				response := apply()
+				if page := response.GetFeedPage(); page != nil {
+					page.MarksCommits, page.Changes = marksCommits, withoutMarks(t, page.Changes)
+				}
+				return response, true
+			})
+		}
+		playStore(false)
+		token := h.Watch(t, &kvpb.WatchRequest{}).Token
+		h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true}).WantEnd(kvpb.Reason_REASON_UNIMPLEMENTED, remedy)
+		h.Put(t, "k", "v")
+		playStore(true)
+		h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{WholeCommits: true, ResumeToken: token}).WantEnd(kvpb.Reason_REASON_HISTORY_GONE, remedy)
+	})
 }
 
 func withoutMarks(t *testing.T, changes []byte) []byte {
@@ -242,19 +258,21 @@ func withoutMarks(t *testing.T, changes []byte) []byte {
 
 // F9. A watch of one key reads a large value of its state a second time.
 func TestARecordOfTheStateThatIsReplacedAtOnceIsLeftOut(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	h.Put(t, "k", strings.Repeat("v", 10_000))
-	shard, gets := h.Shards()[0], make(chan struct{}, 1)
-	h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
-		if r.GetGet() != nil {
-			select {
-			case gets <- struct{}{}:
-			default:
-				h.Inspect(shard, &kvpb.Request{Call: &kvpb.Request_Put{Put: &kvpb.PutRequest{Key: []byte("k"), Value: []byte("new")}}})
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		h.Put(t, "k", strings.Repeat("v", 10_000))
+		shard, gets := h.Shards()[0], make(chan struct{}, 1)
+		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			if r.GetGet() != nil {
+				select {
+				case gets <- struct{}{}:
+				default:
+					h.Inspect(shard, &kvpb.Request{Call: &kvpb.Request_Put{Put: &kvpb.PutRequest{Key: []byte("k"), Value: []byte("new")}}})
+				}
 			}
-		}
-		return nil, false
+			return nil, false
+		})
+		w := h.Watch(t, &kvpb.WatchRequest{Key: []byte("k"), WithState: true, WholeCommits: true})
+		w.Want("k=new")
 	})
-	w := h.Watch(t, &kvpb.WatchRequest{Key: []byte("k"), WithState: true, WholeCommits: true})
-	w.Want("k=new")
 }

@@ -30,10 +30,7 @@ type clientWatch struct {
 func startClientWatch(t *testing.T, h *livetest.Fixture, request client.Watch) *clientWatch {
 	t.Helper()
 	w := &clientWatch{t: t}
-	kv, err := client.Open(t.Context(), h.Router.Addr(), client.Options{Log: slog.New(slog.NewTextHandler(w, nil))})
-	if err != nil {
-		t.Fatal(err)
-	}
+	kv := h.Client(t, client.Options{Log: slog.New(slog.NewTextHandler(w, nil))})
 	var running sync.WaitGroup
 	running.Go(func() {
 		for e, err := range kv.Watch(t.Context(), request) {
@@ -45,10 +42,7 @@ func startClientWatch(t *testing.T, h *livetest.Fixture, request client.Watch) *
 			w.mu.Unlock()
 		}
 	})
-	t.Cleanup(func() {
-		running.Wait()
-		kv.Close()
-	})
+	t.Cleanup(running.Wait)
 	return w
 }
 
@@ -125,71 +119,78 @@ func awaitEndedWatches(t *testing.T, h *livetest.Fixture, more float64) {
 }
 
 func TestTheClientReportsAnOutageOnceAndThenCatchesUp(t *testing.T) {
-	t.Parallel()
-	h := livetest.Open(t, 4, router.Config{})
-	w := startClientWatch(t, h, client.Watch{ReportOutages: true})
-	w.want(client.EventReady)
-	for outage := 1; outage <= 2; outage++ {
-		refusePages(h, "k", kvpb.Reason_REASON_DEADLINE)
-		if e := w.want(client.EventInterrupted); !errors.Is(e.Cause, client.ErrTemporary) {
-			t.Errorf("the cause is %v", e.Cause)
-		}
-		h.Put(t, "k", "missed")
-		awaitEndedWatches(t, h, 3)
-		w.wantSilence()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 4, router.Config{})
+		w := startClientWatch(t, h, client.Watch{ReportOutages: true})
+		w.want(client.EventReady)
+		for outage := 1; outage <= 2; outage++ {
+			refusePages(h, "k", kvpb.Reason_REASON_DEADLINE)
+			if e := w.want(client.EventInterrupted); !errors.Is(e.Cause, client.ErrTemporary) {
+				t.Errorf("the cause is %v", e.Cause)
+			}
+			h.Put(t, "k", "missed")
+			awaitEndedWatches(t, h, 3)
+			w.wantSilence()
 
-		h.Play(nil)
-		w.want(client.EventPut, client.EventCaughtUp)
-		if began, ended := w.logged("interrupted"), w.logged("caught up"); began != outage || ended != outage {
-			t.Errorf("%d outages were logged %d times, and their ends %d times", outage, began, ended)
+			h.Play(nil)
+			w.want(client.EventPut, client.EventCaughtUp)
+			if began, ended := w.logged("interrupted"), w.logged("caught up"); began != outage || ended != outage {
+				t.Errorf("%d outages were logged %d times, and their ends %d times", outage, began, ended)
+			}
 		}
-	}
+	})
 }
 
 func TestAWatchThatDidNotAskGetsNoEventsOfAnOutage(t *testing.T) {
-	t.Parallel()
-	h := livetest.Open(t, 1, router.Config{})
-	w := startClientWatch(t, h, client.Watch{})
-	w.want(client.EventReady)
-	refusePages(h, "k", kvpb.Reason_REASON_DEADLINE)
-	awaitEndedWatches(t, h, 2)
-	h.Play(nil)
-	waittest.Until(t, "the watch has caught up", func() bool { return w.logged("caught up") > 0 })
-	h.Put(t, "k", "1")
-	w.want(client.EventPut)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		w := startClientWatch(t, h, client.Watch{})
+		w.want(client.EventReady)
+		refusePages(h, "k", kvpb.Reason_REASON_DEADLINE)
+		awaitEndedWatches(t, h, 2)
+		h.Play(nil)
+		waittest.Until(t, "the watch has caught up", func() bool { return w.logged("caught up") > 0 })
+		h.Put(t, "k", "1")
+		w.want(client.EventPut)
+	})
 }
 
 func TestAWatchHasCaughtUpOnlyAfterTheChangesThatItMissed(t *testing.T) {
-	h := livetest.Open(t, 4, router.Config{})
-	token := h.Watch(t, &kvpb.WatchRequest{}).Token
-	missed := h.PutMany(t, "k", 3000, strings.Repeat("v", 30))
-	w := startClientWatch(t, h, client.Watch{ResumeToken: token, ReportOutages: true})
-	w.want(client.EventReady)
-	w.want(append(slices.Repeat([]client.EventKind{client.EventPut}, len(missed)), client.EventCaughtUp)...)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 4, router.Config{})
+		token := h.Watch(t, &kvpb.WatchRequest{}).Token
+		missed := h.PutMany(t, "k", 3000, strings.Repeat("v", 30))
+		w := startClientWatch(t, h, client.Watch{ResumeToken: token, ReportOutages: true})
+		w.want(client.EventReady)
+		w.want(append(slices.Repeat([]client.EventKind{client.EventPut}, len(missed)), client.EventCaughtUp)...)
+	})
 }
 
 func TestAnOutageThatLosesTheHistoryEndsAfterTheState(t *testing.T) {
-	h := livetest.Open(t, 1, router.Config{})
-	w := startClientWatch(t, h, client.Watch{WithState: true, ReportOutages: true})
-	w.want(client.EventReset, client.EventReady)
-	h.ForgetHistory("k", "1")
-	w.want(client.EventInterrupted, client.EventReset, client.EventPut, client.EventReady, client.EventCaughtUp)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		w := startClientWatch(t, h, client.Watch{WithState: true, ReportOutages: true})
+		w.want(client.EventReset, client.EventReady)
+		h.ForgetHistory("k", "1")
+		w.want(client.EventInterrupted, client.EventReset, client.EventPut, client.EventReady, client.EventCaughtUp)
+	})
 }
 
 func TestAResumedWatchGetsTheChangesOfTheAvailableShards(t *testing.T) {
-	t.Parallel()
-	h := livetest.Open(t, 4, router.Config{})
-	token := h.Watch(t, &kvpb.WatchRequest{}).Token
-	other := "a"
-	for h.ShardOf(other) == h.ShardOf("k") {
-		other += "a"
-	}
-	refusePages(h, "k", kvpb.Reason_REASON_NOT_LEADER)
-	h.Put(t, other, "1")
-	w := h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: token})
-	for len(w.Changes) == 0 {
-		if m, err := w.Receive(); !m.GetCatchingUp() {
-			t.Fatalf("a message %v while a shard is unavailable: %v", m, err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 4, router.Config{})
+		token := h.Watch(t, &kvpb.WatchRequest{}).Token
+		other := "a"
+		for h.ShardOf(other) == h.ShardOf("k") {
+			other += "a"
 		}
-	}
+		refusePages(h, "k", kvpb.Reason_REASON_NOT_LEADER)
+		h.Put(t, other, "1")
+		w := h.BeginWatch(t.Context(), t, &kvpb.WatchRequest{ResumeToken: token})
+		for len(w.Changes) == 0 {
+			if m, err := w.Receive(); !m.GetCatchingUp() {
+				t.Fatalf("a message %v while a shard is unavailable: %v", m, err)
+			}
+		}
+	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
@@ -24,16 +25,18 @@ func TestTheLinksOfRoutersAreListedWithAName(t *testing.T) {
 }
 
 func TestASlowRequestHasTheNameThatItsUserKnows(t *testing.T) {
-	two := livetest.OpenTwo(t, router.Config{SlowRequest: time.Nanosecond})
-	two.Redis(two.A, "ann").Do("hset", "ann/h", "f", "v")
-	two.Redis(two.A, "ann").Do("scan", "0")
-	var calls []string
-	for _, slow := range two.Load("ann").SlowRequests {
-		calls = append(calls, slow.Call)
-	}
-	if slices.Sort(calls); !slices.Equal(slices.Compact(calls), []string{"hset", "scan"}) {
-		t.Errorf("the calls are %v", calls)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		two := openSlow(t)
+		two.Redis(two.A, "ann").Do("hset", "ann/h", "f", "v")
+		two.Redis(two.A, "ann").Do("scan", "0")
+		var calls []string
+		for _, slow := range two.Load("ann").SlowRequests {
+			calls = append(calls, slow.Call)
+		}
+		if slices.Sort(calls); !slices.Equal(slices.Compact(calls), []string{"hset", "scan"}) {
+			t.Errorf("the calls are %v", calls)
+		}
+	})
 }
 
 func TestReportsAndTheAuditLogNameTheToken(t *testing.T) {

@@ -2,7 +2,6 @@ package load_test
 
 import (
 	"context"
-	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,12 +12,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
@@ -31,7 +32,7 @@ type foreignRouter struct {
 }
 
 func (f *foreignRouter) serve(t *testing.T) (addr string) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -58,17 +59,19 @@ func (f *foreignRouter) KillClients(context.Context, *loadpb.KillClientsRequest)
 }
 
 func TestARouterOfAnotherClusterGetsNoCredentialsAndNoCall(t *testing.T) {
-	two, foreign := livetest.OpenTwo(t, router.Config{}), &foreignRouter{}
-	two.Placement.List(&pdpb.RouterReport{PeerAddr: foreign.serve(t)})
-	two.AwaitRouters(3)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		two, foreign := livetest.OpenTwo(t, router.Config{}), &foreignRouter{}
+		two.Placement.List(&pdpb.RouterReport{PeerAddr: foreign.serve(t)})
+		two.AwaitRouters(3)
 
-	r, err := two.LoadClient().KillClients(two.As("admin"), &loadpb.KillClientsRequest{Filter: &loadpb.ClientFilter{Protocol: "redis"}})
-	if missing := r.GetCoverage().GetMissing(); len(missing) != 1 || !strings.Contains(missing[0].Why, "another cluster") {
-		t.Errorf("%v, %v", r, err)
-	}
-	if foreign.gotCredentials.Load() || foreign.killed.Load() {
-		t.Errorf("got credentials: %v, closed connections: %v", foreign.gotCredentials.Load(), foreign.killed.Load())
-	}
+		r, err := two.LoadClient().KillClients(two.As("admin"), &loadpb.KillClientsRequest{Filter: &loadpb.ClientFilter{Protocol: "redis"}})
+		if missing := r.GetCoverage().GetMissing(); len(missing) != 1 || !strings.Contains(missing[0].Why, "another cluster") {
+			t.Errorf("%v, %v", r, err)
+		}
+		if foreign.gotCredentials.Load() || foreign.killed.Load() {
+			t.Errorf("got credentials: %v, closed connections: %v", foreign.gotCredentials.Load(), foreign.killed.Load())
+		}
+	})
 }
 
 func TestTheCallerIsSparedIfTwoRoutersAdvertiseOneAddress(t *testing.T) {

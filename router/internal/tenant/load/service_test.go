@@ -15,8 +15,10 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -24,13 +26,14 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
+	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // oldRouter serves gRPC without the Load service.
 func oldRouter(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -62,7 +65,9 @@ func hotKeys(r *loadpb.GetLoadResponse) string {
 
 // putOverHTTP leaves its connection open.
 func putOverHTTP(two *livetest.TwoRouters, h *livetest.Fixture, user, key string) {
-	client := &http.Client{Transport: &http.Transport{}}
+	client := &http.Client{Transport: &http.Transport{
+		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return nettest.Dial(ctx, addr) },
+	}}
 	two.T.Cleanup(client.CloseIdleConnections)
 	r, _ := http.NewRequest(http.MethodPut, "http://"+h.Router.HTTPAddr()+"/v1/kv/"+key, strings.NewReader("v"))
 	r.Header.Set("Authorization", "Bearer "+two.Tokens[user])
@@ -75,110 +80,128 @@ func putOverHTTP(two *livetest.TwoRouters, h *livetest.Fixture, user, key string
 }
 
 func TestLoadCoversAllRoutersAndProtocols(t *testing.T) {
-	two := livetest.OpenTwo(t, router.Config{})
-	redis := two.Redis(two.B, "ann")
-	for range 20 {
-		redis.Do("get", "ann/hot")
-		two.A.KV.Put(two.As("ann"), &kvpb.PutRequest{Key: []byte("ann/hot")})
-	}
-	putOverHTTP(two, two.B, "ann", "ann/http")
-	redis.Do("mset", "ann/m1", "1", "ann/m2", "2")
-	redis.Do("eval", "redis.call('incr', 'ann/script')", "0")
-	redis.Do("eval", "redis.call('get', 'bob/refused')", "0")
-	two.A.KV.Get(two.As("ann"), &kvpb.GetRequest{Key: []byte("bob/refused")})
-	two.A.KV.BatchGet(two.As("ann"), &kvpb.BatchGetRequest{Keys: [][]byte{[]byte("ann/b1"), []byte("ann/b2")}})
-	two.Redis(two.A, "admin").Do("publish", "news", "hello")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		two := livetest.OpenTwo(t, router.Config{})
+		redis := two.Redis(two.B, "ann")
+		for range 20 {
+			redis.Do("get", "ann/hot")
+			two.A.KV.Put(two.As("ann"), &kvpb.PutRequest{Key: []byte("ann/hot")})
+		}
+		putOverHTTP(two, two.B, "ann", "ann/http")
+		redis.Do("mset", "ann/m1", "1", "ann/m2", "2")
+		redis.Do("eval", "redis.call('incr', 'ann/script')", "0")
+		redis.Do("eval", "redis.call('get', 'bob/refused')", "0")
+		two.A.KV.Get(two.As("ann"), &kvpb.GetRequest{Key: []byte("bob/refused")})
+		two.A.KV.BatchGet(two.As("ann"), &kvpb.BatchGetRequest{Keys: [][]byte{[]byte("ann/b1"), []byte("ann/b2")}})
+		two.Redis(two.A, "admin").Do("publish", "news", "hello")
 
-	r := two.Load("admin")
-	want := "ann/b1:r:ann ann/b2:r:ann ann/hot:rw:ann ann/http:w:ann ann/m1:w:ann ann/m2:w:ann ann/script:w:ann"
-	if got := hotKeys(r); got != want {
-		t.Errorf("keys: %s\nwant: %s", got, want)
-	}
-	hot := uint64(two.A.ShardOf("ann/hot"))
-	if string(r.Keys[0].Key.Prefix) != "ann/hot" || r.Keys[0].Shard != hot || r.Shards[0].Shard != hot || r.Shards[0].LeaderStore == 0 {
-		t.Errorf("the hottest are %v and %v", r.Keys[0], r.Shards[0])
-	}
-	if len(r.Routers) != 2 || len(r.Coverage.Answered) != 2 || len(r.Coverage.Missing) != 0 {
-		t.Errorf("%v, %v", r.Routers, r.Coverage)
-	}
-	if len(r.Users) != 3 || r.Users[0].User != "ann" || r.Users[1].User != "admin" || r.Users[1].Traffic.WritesPerSecond == 0 {
-		t.Errorf("%v", r.Users)
-	}
+		r := two.Load("admin")
+		want := "ann/b1:r:ann ann/b2:r:ann ann/hot:rw:ann ann/http:w:ann ann/m1:w:ann ann/m2:w:ann ann/script:w:ann"
+		if got := hotKeys(r); got != want {
+			t.Errorf("keys: %s\nwant: %s", got, want)
+		}
+		hot := uint64(two.A.ShardOf("ann/hot"))
+		if string(r.Keys[0].Key.Prefix) != "ann/hot" || r.Keys[0].Shard != hot || r.Shards[0].Shard != hot || r.Shards[0].LeaderStore == 0 {
+			t.Errorf("the hottest are %v and %v", r.Keys[0], r.Shards[0])
+		}
+		if len(r.Routers) != 2 || len(r.Coverage.Answered) != 2 || len(r.Coverage.Missing) != 0 {
+			t.Errorf("%v, %v", r.Routers, r.Coverage)
+		}
+		if len(r.Users) != 3 || r.Users[0].User != "ann" || r.Users[1].User != "admin" || r.Users[1].Traffic.WritesPerSecond == 0 {
+			t.Errorf("%v", r.Users)
+		}
+	})
+}
+
+// openSlow starts two routers whose requests all count as slow, even in virtual time.
+func openSlow(t *testing.T) *livetest.TwoRouters {
+	two := livetest.OpenTwo(t, router.Config{SlowRequest: time.Nanosecond})
+	two.A.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
+		time.Sleep(time.Millisecond) // on the fake clock
+		return nil, false
+	})
+	return two
 }
 
 func TestLoadShowsOnlyWhatTheCallerMaySee(t *testing.T) {
-	two := livetest.OpenTwo(t, router.Config{SlowRequest: time.Nanosecond})
-	for user, key := range map[string]string{"ann": "ann/1", "bob": "bob/1", "admin": "ann/2"} {
-		two.Redis(two.B, user).Do("get", key)
-	}
-	for user, want := range map[string]struct {
-		keys, slow string
-		hidden     []string
-	}{
-		"admin": {"ann/1:r:ann ann/2:r:admin bob/1:r:bob", "[admin:ann/2 ann:ann/1 bob:bob/1]", nil},
-		"mon":   {"", "[: : :]", []string{"ann", "bob", "admin", "client_addr"}},
-		"ann":   {"ann/1:r:ann", "[ann:ann/1]", []string{"bob", "admin", "ann/2"}},
-	} {
-		r := two.Load(user)
-		var slow []string
-		for _, s := range r.SlowRequests {
-			slow = append(slow, s.User+":"+string(s.Key.GetPrefix()))
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		two := openSlow(t)
+		for user, key := range map[string]string{"ann": "ann/1", "bob": "bob/1", "admin": "ann/2"} {
+			two.Redis(two.B, user).Do("get", key)
 		}
-		slices.Sort(slow)
-		if hotKeys(r) != want.keys || fmt.Sprint(slow) != want.slow {
-			t.Errorf("%s sees the keys %q and the slow requests %v", user, hotKeys(r), slow)
-		}
-		if seesCluster := user != "ann"; seesCluster != (len(r.Shards) > 0) || seesCluster != (r.Cluster != nil) || seesCluster != r.Scope.Cluster {
-			t.Errorf("%s sees %v", user, r)
-		}
-		for _, text := range want.hidden {
-			if strings.Contains(r.String(), text) {
-				t.Errorf("%s sees %s in %v", user, text, r)
+		for user, want := range map[string]struct {
+			keys, slow string
+			hidden     []string
+		}{
+			"admin": {"ann/1:r:ann ann/2:r:admin bob/1:r:bob", "[admin:ann/2 ann:ann/1 bob:bob/1]", nil},
+			"mon":   {"", "[: : :]", []string{"ann", "bob", "admin", "client_addr"}},
+			"ann":   {"ann/1:r:ann", "[ann:ann/1]", []string{"bob", "admin", "ann/2"}},
+		} {
+			r := two.Load(user)
+			var slow []string
+			for _, s := range r.SlowRequests {
+				slow = append(slow, s.User+":"+string(s.Key.GetPrefix()))
+			}
+			slices.Sort(slow)
+			if hotKeys(r) != want.keys || fmt.Sprint(slow) != want.slow {
+				t.Errorf("%s sees the keys %q and the slow requests %v", user, hotKeys(r), slow)
+			}
+			if seesCluster := user != "ann"; seesCluster != (len(r.Shards) > 0) || seesCluster != (r.Cluster != nil) || seesCluster != r.Scope.Cluster {
+				t.Errorf("%s sees %v", user, r)
+			}
+			for _, text := range want.hidden {
+				if strings.Contains(r.String(), text) {
+					t.Errorf("%s sees %s in %v", user, text, r)
+				}
 			}
 		}
-	}
-	if _, err := two.LoadClient().GetLoad(t.Context(), &loadpb.GetLoadRequest{}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
-		t.Errorf("without credentials: %v", err)
-	}
+		if _, err := two.LoadClient().GetLoad(t.Context(), &loadpb.GetLoadRequest{}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_UNAUTHENTICATED {
+			t.Errorf("without credentials: %v", err)
+		}
+	})
 }
 
 func TestUsageIsComparedWithQuotas(t *testing.T) {
-	two := livetest.OpenTwo(t, router.Config{})
-	redis := two.Redis(two.B, "bob")
-	redis.Do("set", "bob/1", strings.Repeat("v", 200_000))
-	if got := redis.Do("get", "bob/1"); !strings.HasPrefix(got, "-TRYAGAIN") {
-		t.Fatalf("%.100s", got)
-	}
-	var usage *loadpb.Usage
-	waittest.Until(t, "the key is counted", func() bool {
-		usage = two.Load("admin").Users[0]
-		return usage.Keys == 1
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		two := livetest.OpenTwo(t, router.Config{})
+		redis := two.Redis(two.B, "bob")
+		redis.Do("set", "bob/1", strings.Repeat("v", 200_000))
+		if got := redis.Do("get", "bob/1"); !strings.HasPrefix(got, "-TRYAGAIN") {
+			t.Fatalf("%.100s", got)
+		}
+		var usage *loadpb.Usage
+		waittest.Until(t, "the key is counted", func() bool {
+			usage = two.Load("admin").Users[0]
+			return usage.Keys == 1
+		})
+		if usage.User != "bob" || !usage.Throttled || usage.QuotaKeys != 50 || usage.QuotaBytesPerSecond != 10_000 || usage.Traffic.BytesPerSecond < 10_000 {
+			t.Errorf("%v", usage)
+		}
 	})
-	if usage.User != "bob" || !usage.Throttled || usage.QuotaKeys != 50 || usage.QuotaBytesPerSecond != 10_000 || usage.Traffic.BytesPerSecond < 10_000 {
-		t.Errorf("%v", usage)
-	}
 }
 
 func TestRoutersThatDoNotAnswerAreNamed(t *testing.T) {
-	two := livetest.OpenTwo(t, router.Config{})
-	old := oldRouter(t)
-	two.Placement.List(&pdpb.RouterReport{GrpcAddr: old})
-	two.Placement.List(&pdpb.RouterReport{PeerAddr: two.A.Router.Addr()})
-	two.AwaitRouters(4)
-	two.B.Stop()
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		two := livetest.OpenTwo(t, router.Config{})
+		old := oldRouter(t)
+		two.Placement.List(&pdpb.RouterReport{GrpcAddr: old})
+		two.Placement.List(&pdpb.RouterReport{PeerAddr: two.A.Router.Addr()})
+		two.AwaitRouters(4)
+		two.B.Stop()
 
-	r, why := two.Load("admin"), map[string]string{}
-	for _, m := range r.Coverage.Missing {
-		why[m.Addr] = m.Why
-	}
-	for addr, want := range map[string]string{old: "upgrade it", two.A.Router.Addr(): "another router answers", two.B.Router.Addr(): "check that it runs"} {
-		if !strings.Contains(why[addr], want) {
-			t.Errorf("%s: %q, want %q", addr, why[addr], want)
+		r, why := two.Load("admin"), map[string]string{}
+		for _, m := range r.Coverage.Missing {
+			why[m.Addr] = m.Why
 		}
-	}
-	if len(r.Routers) != 1 {
-		t.Errorf("%v", r.Routers)
-	}
+		for addr, want := range map[string]string{old: "upgrade it", two.A.Router.Addr(): "another router answers", two.B.Router.Addr(): "check that it runs"} {
+			if !strings.Contains(why[addr], want) {
+				t.Errorf("%s: %q, want %q", addr, why[addr], want)
+			}
+		}
+		if len(r.Routers) != 1 {
+			t.Errorf("%v", r.Routers)
+		}
+	})
 }
 
 func TestClientsAreListedAndKilledOnAllRouters(t *testing.T) {
