@@ -82,26 +82,28 @@ func TestGeoSearchesMatchRedisAtThePolesAndTheDateLine(t *testing.T) {
 }
 
 func TestAGeoSearchReadsAllPagesOfItsAreaAndLittleElse(t *testing.T) {
-	store := resptest.NewStore()
-	var received atomic.Int64
-	c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
-		response := store.Do(r)
-		received.Add(int64(response.SizeVT()))
-		return response
-	}), nil)
-	var places strings.Builder
-	for i := range 10_000 {
-		fmt.Fprintf(&places, " %v 40 m%d", 10+float64(i)/1000, i)
-	}
-	resptest.Exchange(t, c, "geoadd g"+places.String(), ":10000")
-	resptest.Exchange(t, c, "georadius g 15.0001 40 100 m asc", "*3 m5000 m5001 m4999")
-	if n := received.Load(); n > 20<<10 {
-		t.Errorf("a small search has read %d bytes", n)
-	}
-	const all = "georadius g 15.0001 40 2000 km "
-	resptest.Exchange(t, c, all+"count 3; "+all+"count 2 desc; "+all+"store copy; "+all+"count 3000 any store copy",
-		"*3 m5000 m5001 m4999 *2 m0 m1 :10000 :3000")
-	resptest.Exchange(t, c, all+"count 3 storedist km; zrangebyscore km 0.07 0.08", ":3 *1 m5001")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		store := resptest.NewStore()
+		var received atomic.Int64
+		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+			response := store.Do(r)
+			received.Add(int64(response.SizeVT()))
+			return response
+		}), nil)
+		var places strings.Builder
+		for i := range 10_000 {
+			fmt.Fprintf(&places, " %v 40 m%d", 10+float64(i)/1000, i)
+		}
+		resptest.Exchange(t, c, "geoadd g"+places.String(), ":10000")
+		resptest.Exchange(t, c, "georadius g 15.0001 40 100 m asc", "*3 m5000 m5001 m4999")
+		if n := received.Load(); n > 20<<10 {
+			t.Errorf("a small search has read %d bytes", n)
+		}
+		const all = "georadius g 15.0001 40 2000 km "
+		resptest.Exchange(t, c, all+"count 3; "+all+"count 2 desc; "+all+"store copy; "+all+"count 3000 any store copy",
+			"*3 m5000 m5001 m4999 *2 m0 m1 :10000 :3000")
+		resptest.Exchange(t, c, all+"count 3 storedist km; zrangebyscore km 0.07 0.08", ":3 *1 m5001")
+	})
 }
 
 func TestGeoSearchesAndMSETEXNeedTheRightsForEachKey(t *testing.T) {

@@ -13,13 +13,15 @@ import (
 )
 
 func TestMemoryUsageCountsTheKeyAndItsElements(t *testing.T) {
-	store := resptest.NewStore()
-	c := resptest.Dial(t, store, nil)
-	resptest.Exchange(t, c, "memory usage none", "$-1")
-	if n := store.Count(); n != 1 {
-		t.Errorf("it takes %d requests", n)
-	}
-	checkMemoryUsage(t, c, ":28 :15 :36", ":12001")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		store := resptest.NewStore()
+		c := resptest.Dial(t, store, nil)
+		resptest.Exchange(t, c, "memory usage none", "$-1")
+		if n := store.Count(); n != 1 {
+			t.Errorf("it takes %d requests", n)
+		}
+		checkMemoryUsage(t, c, ":28 :15 :36", ":12001")
+	})
 }
 
 func TestMemoryUsageWithAllSamplesFindsOneLargeElement(t *testing.T) {

@@ -25,26 +25,28 @@ func setGenerator() generator {
 }
 
 func TestSetAlgebraReadsLittleOfALargeSet(t *testing.T) {
-	store := resptest.NewStore()
-	var received atomic.Int64
-	c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
-		response := store.Do(r)
-		received.Add(int64(response.SizeVT()))
-		return response
-	}), nil)
-	resptest.Exchange(t, c, "sadd large "+resptest.Numbered("member", 20_000)+"; sadd small member7 other", ":20000 :2")
-	for command, want := range map[string]string{
-		"sinter large small": "*1 member7", "sdiff small large": "*1 other", "sinterstore both large small": ":1",
-		"sintercard 3 large missing small": ":0",
-	} {
-		received.Store(0)
-		resptest.Exchange(t, c, command, want)
-		if n := received.Load(); n == 0 || n > 20<<10 {
-			t.Errorf("%s has read %d bytes", command, n)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		store := resptest.NewStore()
+		var received atomic.Int64
+		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+			response := store.Do(r)
+			received.Add(int64(response.SizeVT()))
+			return response
+		}), nil)
+		resptest.Exchange(t, c, "sadd large "+resptest.Numbered("member", 20_000)+"; sadd small member7 other", ":20000 :2")
+		for command, want := range map[string]string{
+			"sinter large small": "*1 member7", "sdiff small large": "*1 other", "sinterstore both large small": ":1",
+			"sintercard 3 large missing small": ":0",
+		} {
+			received.Store(0)
+			resptest.Exchange(t, c, command, want)
+			if n := received.Load(); n == 0 || n > 20<<10 {
+				t.Errorf("%s has read %d bytes", command, n)
+			}
 		}
-	}
-	resptest.Exchange(t, c, "sunionstore all large small; sintercard 2 all large; sintercard 2 all large limit 3000; sdiff all large",
-		":20001 :20000 :3000 *1 other")
+		resptest.Exchange(t, c, "sunionstore all large small; sintercard 2 all large; sintercard 2 all large limit 3000; sdiff all large",
+			":20001 :20000 :3000 *1 other")
+	})
 }
 
 func TestSetResultsAboveTheLimitChangeNothing(t *testing.T) {

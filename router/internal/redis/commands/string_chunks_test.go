@@ -52,30 +52,32 @@ func TestEditedStringsMatchRedisAtEachLevel(t *testing.T) {
 }
 
 func TestASmallCommandOnALargeStringMovesFewBytes(t *testing.T) {
-	var moved atomic.Int64
-	store := resptest.NewStore()
-	c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
-		response := store.Do(r)
-		moved.Add(int64(r.SizeVT() + response.SizeVT()))
-		return response
-	}), nil)
-	value := strings.Repeat("a", 500_000)
-	for text := range strings.SplitSeq("getbit K 9; getrange K 400000 400009; bitpos K 1 9 20; bitcount K 9 20; bitfield_ro K get u8 9; "+
-		"bitfield K incrby u8 9 1; setbit K 8 1; setrange K 400000 x; append K x; expire K 99; set K v nx; setnx K v; msetnx K v other v; "+
-		"strlen K; exists K; type K; ttl K; rename K {t}new; move K 1; del K", "; ") {
-		args := strings.Fields(strings.ReplaceAll(text, "K", "{t}k"))
-		for _, args := range [][]string{args, append([]string{"eval", "return redis.call(unpack(ARGV))", "1", "{t}k"}, args...)} {
-			for _, madeBy := range []string{"set", "append"} {
-				store.Data.Clear()
-				store.Data.Reclaim()
-				c.Do(madeBy, "{t}k", value)
-				moved.Store(0)
-				if reply := c.Do(args...); reply[0] == '-' || moved.Load() > 10_000 {
-					t.Errorf("%q after %s moves %d bytes, and replies %q", args, madeBy, moved.Load(), reply)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		var moved atomic.Int64
+		store := resptest.NewStore()
+		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+			response := store.Do(r)
+			moved.Add(int64(r.SizeVT() + response.SizeVT()))
+			return response
+		}), nil)
+		value := strings.Repeat("a", 500_000)
+		for text := range strings.SplitSeq("getbit K 9; getrange K 400000 400009; bitpos K 1 9 20; bitcount K 9 20; bitfield_ro K get u8 9; "+
+			"bitfield K incrby u8 9 1; setbit K 8 1; setrange K 400000 x; append K x; expire K 99; set K v nx; setnx K v; msetnx K v other v; "+
+			"strlen K; exists K; type K; ttl K; rename K {t}new; move K 1; del K", "; ") {
+			args := strings.Fields(strings.ReplaceAll(text, "K", "{t}k"))
+			for _, args := range [][]string{args, append([]string{"eval", "return redis.call(unpack(ARGV))", "1", "{t}k"}, args...)} {
+				for _, madeBy := range []string{"set", "append"} {
+					store.Data.Clear()
+					store.Data.Reclaim()
+					c.Do(madeBy, "{t}k", value)
+					moved.Store(0)
+					if reply := c.Do(args...); reply[0] == '-' || moved.Load() > 10_000 {
+						t.Errorf("%q after %s moves %d bytes, and replies %q", args, madeBy, moved.Load(), reply)
+					}
 				}
 			}
 		}
-	}
+	})
 }
 
 func TestWatchesSeeTheSameChangesOfSmallAndLargeStrings(t *testing.T) {

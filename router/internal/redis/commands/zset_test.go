@@ -97,26 +97,28 @@ func scoredMembers(prefix string, n int) string {
 }
 
 func TestAlgebraReadsLittleOfALargeSortedSet(t *testing.T) {
-	store := resptest.NewStore()
-	var received atomic.Int64
-	c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
-		response := store.Do(r)
-		received.Add(int64(response.SizeVT()))
-		return response
-	}), nil)
-	resptest.Exchange(t, c, "zadd large"+scoredMembers("m", 10_000)+"; sadd small m7 other", ":10000 :2")
-	for command, want := range map[string]string{
-		"zinter 2 large small withscores": "*2 m7 8", "zdiff 2 small large": "*1 other", "zinterstore both 2 large small": ":1",
-		"zintercard 3 large missing small": ":0", "zrangestore part large 5000 5002": ":3",
-	} {
-		received.Store(0)
-		resptest.Exchange(t, c, command, want)
-		if n := received.Load(); n == 0 || n > 20<<10 {
-			t.Errorf("%s has read %d bytes", command, n)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		store := resptest.NewStore()
+		var received atomic.Int64
+		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {
+			response := store.Do(r)
+			received.Add(int64(response.SizeVT()))
+			return response
+		}), nil)
+		resptest.Exchange(t, c, "zadd large"+scoredMembers("m", 10_000)+"; sadd small m7 other", ":10000 :2")
+		for command, want := range map[string]string{
+			"zinter 2 large small withscores": "*2 m7 8", "zdiff 2 small large": "*1 other", "zinterstore both 2 large small": ":1",
+			"zintercard 3 large missing small": ":0", "zrangestore part large 5000 5002": ":3",
+		} {
+			received.Store(0)
+			resptest.Exchange(t, c, command, want)
+			if n := received.Load(); n == 0 || n > 20<<10 {
+				t.Errorf("%s has read %d bytes", command, n)
+			}
 		}
-	}
-	resptest.Exchange(t, c, "zunionstore all 2 large small; zscore all m7; zintercard 2 all large; zintercard 2 all large limit 5000; zdiff 2 all large",
-		":10001 8 :10000 :5000 *1 other")
+		resptest.Exchange(t, c, "zunionstore all 2 large small; zscore all m7; zintercard 2 all large; zintercard 2 all large limit 5000; zdiff 2 all large",
+			":10001 8 :10000 :5000 *1 other")
+	})
 }
 
 func TestASortedResultAboveTheLimitChangesNothing(t *testing.T) {

@@ -52,24 +52,26 @@ func TestALoadedScriptOutlivesItsRouterAndUsesNoKey(t *testing.T) {
 }
 
 func TestAFlushedScriptIsNotFetchedBackFromASlowRouter(t *testing.T) {
-	m, peers := resptest.NewStore(), resptest.NewMesh(t, 3)
-	var flushed atomic.Bool
-	proceed := make(chan struct{})
-	defer close(proceed)
-	peers[2].Handle(func(op *relaypb.Op) *relaypb.Result {
-		if op.Verb == relaypb.Verb_VERB_BEGIN_FLUSH {
-			<-proceed
-			flushed.Store(true)
-		}
-		if flushed.Load() {
-			return &relaypb.Result{}
-		}
-		return &relaypb.Result{Count: 1, Names: [][]byte{[]byte("return 7")}}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m, peers := resptest.NewStore(), resptest.NewMesh(t, 3)
+		var flushed atomic.Bool
+		proceed := make(chan struct{})
+		defer close(proceed)
+		peers[2].Handle(func(op *relaypb.Op) *relaypb.Result {
+			if op.Verb == relaypb.Verb_VERB_BEGIN_FLUSH {
+				<-proceed
+				flushed.Store(true)
+			}
+			if flushed.Load() {
+				return &relaypb.Result{}
+			}
+			return &relaypb.Result{Count: 1, Names: [][]byte{[]byte("return 7")}}
+		})
+		a, b := dialPeer(t, peers[0], m, 0), dialPeer(t, peers[1], m, 0)
+		sha := load(a, "return 7")
+		a.Send("script flush\n")
+		waittest.Until(t, "the script is gone", func() bool { return strings.HasPrefix(b.Do("evalsha", sha, "0"), "-NOSCRIPT") })
 	})
-	a, b := dialPeer(t, peers[0], m, 0), dialPeer(t, peers[1], m, 0)
-	sha := load(a, "return 7")
-	a.Send("script flush\n")
-	waittest.Until(t, "the script is gone", func() bool { return strings.HasPrefix(b.Do("evalsha", sha, "0"), "-NOSCRIPT") })
 }
 
 func TestGeneratedScriptsEvictOnlyEachOther(t *testing.T) {
@@ -84,20 +86,22 @@ func TestGeneratedScriptsEvictOnlyEachOther(t *testing.T) {
 
 // The fast router tries a whole script before each commit of the slow one.
 func TestASlowRouterGetsItsTurn(t *testing.T) {
-	const maxWins = 20
-	m, peers := resptest.NewStore(), resptest.NewMesh(t, 2)
-	fast := dialPeer(t, peers[0], m, 50*time.Millisecond)
-	var wins atomic.Int64
-	slow := dialPeer(t, peers[1], resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-		if resptest.IsCommit(r) && wins.Load() < maxWins && fast.Do("eval", resptest.Increment, "1", "a")[0] == ':' {
-			wins.Add(1)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const maxWins = 20
+		m, peers := resptest.NewStore(), resptest.NewMesh(t, 2)
+		fast := dialPeer(t, peers[0], m, 50*time.Millisecond)
+		var wins atomic.Int64
+		slow := dialPeer(t, peers[1], resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+			if resptest.IsCommit(r) && wins.Load() < maxWins && fast.Do("eval", resptest.Increment, "1", "a")[0] == ':' {
+				wins.Add(1)
+			}
+			return nil
+		}), 24*time.Hour)
+		if got := slow.Do("eval", resptest.Increment, "1", "a"); got != fmt.Sprintf(":%d\r\n", wins.Load()+1) || wins.Load() == maxWins {
+			t.Fatalf("%q after %d increments of the other router", got, wins.Load())
 		}
-		return nil
-	}), 24*time.Hour)
-	if got := slow.Do("eval", resptest.Increment, "1", "a"); got != fmt.Sprintf(":%d\r\n", wins.Load()+1) || wins.Load() == maxWins {
-		t.Fatalf("%q after %d increments of the other router", got, wins.Load())
-	}
-	waittest.Until(t, "the turn has ended", func() bool { return fast.Do("eval", resptest.Increment, "1", "a")[0] == ':' })
+		waittest.Until(t, "the turn has ended", func() bool { return fast.Do("eval", resptest.Increment, "1", "a")[0] == ':' })
+	})
 }
 
 func TestTheTurnOfADeadRouterExpires(t *testing.T) {

@@ -17,44 +17,51 @@ import (
 )
 
 func TestScriptsThatWaitForOneKeyShareCommits(t *testing.T) {
-	var calls, want []string
-	for i := range 32 {
-		calls, want = append(calls, "eval "+resptest.Increment+" 1 {t}a"), append(want, fmt.Sprint(":", i+1))
-	}
-	if got, commits := resptest.InOneRound(t, resptest.NewStore(), calls...); fmt.Sprint(got) != fmt.Sprint(want) || commits > 16 {
-		t.Errorf("%v in %d commits", got, commits)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		var calls, want []string
+		for i := range 32 {
+			calls, want = append(calls, "eval "+resptest.Increment+" 1 {t}a"), append(want, fmt.Sprint(":", i+1))
+		}
+		if got, commits := resptest.InOneRound(t, resptest.NewStore(), calls...); fmt.Sprint(got) != fmt.Sprint(want) || commits > 16 {
+			t.Errorf("%v in %d commits", got, commits)
+		}
+	})
 }
 
 // The cluster's level is too low for several tags and many keys.
 func TestScriptsOfOneRoundFailAlone(t *testing.T) {
-	m := resptest.NewStore()
-	m.Old.Store(true)
-	m.Data.Put("{t}a", "0")
-	const count, large = "eval " + resptest.Increment + " 1 {t}a", "eval return(redis.call('setrange',KEYS[1],2999999,'x')) 1 "
-	got, _ := resptest.InOneRound(t, m, count,
-		"eval redis.call('incr',KEYS[1])redis.pcall('get','other') 1 {t}a",
-		"watch {t}a; multi; "+count+"; exec",
-		"eval for--[[]]i=1,(501)do--[[]]redis.call('incr',KEYS[1])redis.call('incr','{t}'..i)end 1 {t}a",
-		large+"{t}x", large+"{t}y", large+"{t}z", count, "eval return(redis.call('exists','{t}1')) 1 {t}a")
-	if fmt.Sprint(got) != "[:1 -CROSSSLOT *-1 -ERR :3000000 :3000000 :3000000 :2 :0]" {
-		t.Errorf("safety violation: %v", got)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := resptest.NewStore()
+		m.Old.Store(true)
+		m.Data.Put("{t}a", "0")
+		const count, large = "eval " + resptest.Increment + " 1 {t}a", "eval return(redis.call('setrange',KEYS[1],2999999,'x')) 1 "
+		got, _ := resptest.InOneRound(t, m, count,
+			"eval redis.call('incr',KEYS[1])redis.pcall('get','other') 1 {t}a",
+			"watch {t}a; multi; "+count+"; exec",
+			"eval for--[[]]i=1,(501)do--[[]]redis.call('incr',KEYS[1])redis.call('incr','{t}'..i)end 1 {t}a",
+			large+"{t}x", large+"{t}y", large+"{t}z", count, "eval return(redis.call('exists','{t}1')) 1 {t}a")
+		if fmt.Sprint(got) != "[:1 -CROSSSLOT *-1 -ERR :3000000 :3000000 :3000000 :2 :0]" {
+			t.Errorf("safety violation: %v", got)
+		}
+	})
 }
 
 func TestAScriptRunsAgainAfterAConflict(t *testing.T) {
-	m := resptest.NewStore()
-	var conflicts atomic.Int64
-	c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-		if resptest.IsCommit(r) && conflicts.Add(-1) >= 0 {
-			m.Data.Put("a", "10")
-		}
-		return nil
-	}), func(c *resp.Config) { c.RetryTime = time.Millisecond })
-	conflicts.Store(2)
-	resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", ":11 11")
-	conflicts.Store(1 << 60)
-	resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", "-TRYAGAIN 10")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := resptest.NewStore()
+		var conflicts atomic.Int64
+		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+			if resptest.IsCommit(r) && conflicts.Add(-1) >= 0 {
+				time.Sleep(time.Millisecond) // on the fake clock, so that the time for retries runs out
+				m.Data.Put("a", "10")
+			}
+			return nil
+		}), func(c *resp.Config) { c.RetryTime = time.Millisecond })
+		conflicts.Store(2)
+		resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", ":11 11")
+		conflicts.Store(1 << 60)
+		resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", "-TRYAGAIN 10")
+	})
 }
 
 func TestAScriptThatOnlyReadsSeesOneMoment(t *testing.T) {
@@ -70,77 +77,83 @@ func TestAScriptThatOnlyReadsSeesOneMoment(t *testing.T) {
 }
 
 func TestAScriptIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
-	m := resptest.NewStore()
-	c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-		if !resptest.IsCommit(r) {
-			return nil
-		}
-		m.StartInternal(r, transact.Options{}, func(*kvpb.Response) {})
-		return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
-	}), nil)
-	resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", "-UNKNOWN 1")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := resptest.NewStore()
+		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+			if !resptest.IsCommit(r) {
+				return nil
+			}
+			m.StartInternal(r, transact.Options{}, func(*kvpb.Response) {})
+			return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
+		}), nil)
+		resptest.Exchange(t, c, "eval "+resptest.Increment+" 1 a; get a", "-UNKNOWN 1")
+	})
 }
 
 // Another router is sent a plain write before each commit, which waits a while for its reply.
 func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
-	const writes = 20
-	send, answered := make(chan struct{}, writes), make(chan struct{}, writes)
-	var commits atomic.Int64
-	m, peers := resptest.NewStore(), resptest.NewMesh(t, 2)
-	c := dialPeer(t, peers[0], resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-		if resptest.IsCommit(r) && commits.Add(1) <= writes {
-			send <- struct{}{}
-			select {
-			case <-answered:
-			case <-time.After(200 * time.Millisecond): // the write is being held
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const writes = 20
+		send, answered := make(chan struct{}, writes), make(chan struct{}, writes)
+		var commits atomic.Int64
+		m, peers := resptest.NewStore(), resptest.NewMesh(t, 2)
+		c := dialPeer(t, peers[0], resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+			if resptest.IsCommit(r) && commits.Add(1) <= writes {
+				send <- struct{}{}
+				select {
+				case <-answered:
+				case <-time.After(200 * time.Millisecond): // the write is being held
+				}
 			}
+			return nil
+		}), time.Hour)
+		plain, ended := dialPeer(t, peers[1], m, time.Hour), make(chan struct{})
+		go func() {
+			defer close(ended)
+			for range send {
+				plain.Do("incr", "a")
+				answered <- struct{}{}
+			}
+		}()
+		got := c.Do("eval", resptest.Increment, "1", "a")
+		close(send)
+		<-ended
+		if got[0] != ':' || commits.Load() > writes {
+			t.Errorf("%q after %d commits", got, commits.Load())
 		}
-		return nil
-	}), time.Hour)
-	plain, ended := dialPeer(t, peers[1], m, time.Hour), make(chan struct{})
-	go func() {
-		defer close(ended)
-		for range send {
-			plain.Do("incr", "a")
-			answered <- struct{}{}
-		}
-	}()
-	got := c.Do("eval", resptest.Increment, "1", "a")
-	close(send)
-	<-ended
-	if got[0] != ':' || commits.Load() > writes {
-		t.Errorf("%q after %d commits", got, commits.Load())
-	}
+	})
 }
 
 // Each script gets its declared key, and then its shard stops answering.
 func TestScriptsThatWaitForAShardLeaveRoomForOthers(t *testing.T) {
-	const scripts = 300 // more than can run at once
-	var waiting atomic.Int64
-	outage, end := context.WithCancel(t.Context())
-	defer end()
-	_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
-		if strings.HasSuffix(string(r.GetGet().GetKey()), "undeclared") {
-			waiting.Add(1)
-			<-outage.Done()
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const scripts = 300 // more than can run at once
+		var waiting atomic.Int64
+		outage, end := context.WithCancel(t.Context())
+		defer end()
+		_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+			if strings.HasSuffix(string(r.GetGet().GetKey()), "undeclared") {
+				waiting.Add(1)
+				<-outage.Done()
+			}
+			return nil
+		}), nil)
+		conns := make([]*redistest.Conn, scripts)
+		for i := range conns {
+			conns[i] = redistest.Dial(t, addr)
 		}
-		return nil
-	}), func(c *resp.Config) { c.RetryTime = time.Minute })
-	conns := make([]*redistest.Conn, scripts)
-	for i := range conns {
-		conns[i] = redistest.Dial(t, addr)
-	}
-	for i, c := range conns {
-		c.Send(redistest.Encode("eval", "return redis.call('incr', KEYS[1]) + redis.call('incr', KEYS[1] .. 'undeclared')", "1", fmt.Sprintf("{%d}", i)))
-	}
-	waittest.Until(t, "all scripts wait", func() bool { return waiting.Load() == scripts })
-	resptest.Exchange(t, redistest.Dial(t, addr), "eval "+resptest.Increment+" 1 a", ":1")
-	end()
-	for _, c := range conns {
-		if got := c.Answer(); got != ":2\r\n" && !strings.Contains(got, "time limit") { // on a busy machine
-			t.Fatalf("safety violation: %q", got)
+		for i, c := range conns {
+			c.Send(redistest.Encode("eval", "return redis.call('incr', KEYS[1]) + redis.call('incr', KEYS[1] .. 'undeclared')", "1", fmt.Sprintf("{%d}", i)))
 		}
-	}
+		waittest.Until(t, "all scripts wait", func() bool { return waiting.Load() == scripts })
+		resptest.Exchange(t, redistest.Dial(t, addr), "eval "+resptest.Increment+" 1 a", ":1")
+		end()
+		for _, c := range conns {
+			if got := c.Answer(); got != ":2\r\n" {
+				t.Fatalf("safety violation: %q", got)
+			}
+		}
+	})
 }
 
 func TestScriptKillDiscardsTheWrites(t *testing.T) {

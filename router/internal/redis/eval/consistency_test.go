@@ -26,56 +26,62 @@ func dialSlowShard(t *testing.T) *redistest.Conn {
 }
 
 func TestAScriptThatWritesBackATTLKeepsTheExpiry(t *testing.T) {
-	for _, test := range []struct{ source, key string }{
-		{"redis.call('set', 'a', 1, 'px', redis.call('pttl', 'a'))", "a"},
-		{"redis.call('psetex', 'a', redis.call('pttl', 'a'), 1)", "a"},
-		{"redis.call('getex', 'a', 'px', redis.call('pttl', 'a'))", "a"},
-		{"for i = 1, 3 do redis.call('pexpire', 'a', redis.call('pttl', 'a')) end", "a"},
-		{"redis.call('set', '{a}new', 1, 'px', redis.call('pttl', 'a'))", "{a}new"},
-		{"redis.call('pttl', '{a}b') redis.call('pexpire', '{a}b', redis.call('pttl', 'a'))", "{a}b"},
-		{"redis.call('rename', 'a', '{a}b') redis.call('set', 'a', 1, 'px', redis.call('pttl', '{a}b'))", "a"},
-	} {
-		c := dialSlowShard(t)
-		resptest.Exchange(t, c, "set a 0 ex 360000; set {a}b 0 ex 720000", "+OK +OK")
-		want := c.Do("pexpiretime", "a")
-		reply := c.Do("eval", test.source, "0")
-		if got := c.Do("pexpiretime", test.key); got != want || reply[0] == '-' {
-			t.Errorf("%s: %q, expires at %q, want %q", test.source, reply, got, want)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		for _, test := range []struct{ source, key string }{
+			{"redis.call('set', 'a', 1, 'px', redis.call('pttl', 'a'))", "a"},
+			{"redis.call('psetex', 'a', redis.call('pttl', 'a'), 1)", "a"},
+			{"redis.call('getex', 'a', 'px', redis.call('pttl', 'a'))", "a"},
+			{"for i = 1, 3 do redis.call('pexpire', 'a', redis.call('pttl', 'a')) end", "a"},
+			{"redis.call('set', '{a}new', 1, 'px', redis.call('pttl', 'a'))", "{a}new"},
+			{"redis.call('pttl', '{a}b') redis.call('pexpire', '{a}b', redis.call('pttl', 'a'))", "{a}b"},
+			{"redis.call('rename', 'a', '{a}b') redis.call('set', 'a', 1, 'px', redis.call('pttl', '{a}b'))", "a"},
+		} {
+			c := dialSlowShard(t)
+			resptest.Exchange(t, c, "set a 0 ex 360000; set {a}b 0 ex 720000", "+OK +OK")
+			want := c.Do("pexpiretime", "a")
+			reply := c.Do("eval", test.source, "0")
+			if got := c.Do("pexpiretime", test.key); got != want || reply[0] == '-' {
+				t.Errorf("%s: %q, expires at %q, want %q", test.source, reply, got, want)
+			}
 		}
-	}
+	})
 }
 
 // The lock's TTL is 90 minutes. It exists an hour after the commit only if it started there.
 func TestATTLStartsAtTheCommitUnlessTheScriptHasReadOne(t *testing.T) {
-	for _, before := range []string{
-		"redis.call('get', 'a')",
-		"redis.call('get', 'a') redis.call('pttl', KEYS[1])",
-		"redis.call('expire', 'a', 9) redis.call('pttl', 'a')",
-	} {
-		c := dialSlowShard(t)
-		resptest.Exchange(t, c, "set a 0 ex 360000", "+OK")
-		c.Do("eval", before+" redis.call('set', KEYS[1], 1, 'ex', 5400)", "1", "{a}lock")
-		if got := c.Do("exists", "{a}lock"); got != ":1\r\n" {
-			t.Errorf("safety violation: after %s the lock ended early", before)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		for _, before := range []string{
+			"redis.call('get', 'a')",
+			"redis.call('get', 'a') redis.call('pttl', KEYS[1])",
+			"redis.call('expire', 'a', 9) redis.call('pttl', 'a')",
+		} {
+			c := dialSlowShard(t)
+			resptest.Exchange(t, c, "set a 0 ex 360000", "+OK")
+			c.Do("eval", before+" redis.call('set', KEYS[1], 1, 'ex', 5400)", "1", "{a}lock")
+			if got := c.Do("exists", "{a}lock"); got != ":1\r\n" {
+				t.Errorf("safety violation: after %s the lock ended early", before)
+			}
 		}
-	}
+	})
 }
 
 // X23.
 func TestAScriptReadsUnconfirmedOnlyWhileItKeepsWriting(t *testing.T) {
-	var unconfirmed atomic.Int64
-	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
-		if r.GetGet().GetUnconfirmed() {
-			unconfirmed.Add(1)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		var unconfirmed atomic.Int64
+		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+			if r.GetGet().GetUnconfirmed() {
+				unconfirmed.Add(1)
+			}
+			return nil
+		}), nil)
+		for range 20 {
+			c.Do("eval", "if tonumber(redis.call('get', KEYS[1]) or 0) < 10 then redis.call('incr', KEYS[1]) end", "1", "k")
 		}
-		return nil
-	}), nil)
-	for range 20 {
-		c.Do("eval", "if tonumber(redis.call('get', KEYS[1]) or 0) < 10 then redis.call('incr', KEYS[1]) end", "1", "k")
-	}
-	if n := unconfirmed.Load(); n != 3 {
-		t.Errorf("%d reads were unconfirmed, want those of the ninth to the eleventh call", n)
-	}
+		if n := unconfirmed.Load(); n != 3 {
+			t.Errorf("%d reads were unconfirmed, want those of the ninth to the eleventh call", n)
+		}
+	})
 }
 
 func TestAScriptDoesNotFailOnAStateThatNeverExisted(t *testing.T) {
@@ -124,17 +130,19 @@ func TestAKilledScriptDoesNotRunAgain(t *testing.T) {
 
 // X23. Below level 3 stores take a conditional put, but no Txn. A script could then take a lock that none can release.
 func TestAScriptWhoseCommitsAreRefusedNeverCommitsAsAPut(t *testing.T) {
-	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
-		if r.GetTxn() == nil {
-			return nil
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+			if r.GetTxn() == nil {
+				return nil
+			}
+			return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "transactions need feature level 3"))
+		}), nil)
+		call := func() string { return c.Do("eval", "return redis.call('incr', KEYS[1])", "1", "k") }
+		refusal := call()
+		for i := range 20 {
+			if got := call(); got != refusal {
+				t.Fatalf("call %d: %s, after %s", i+2, got, refusal)
+			}
 		}
-		return kvpb.ErrorResponse(kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "transactions need feature level 3"))
-	}), nil)
-	call := func() string { return c.Do("eval", "return redis.call('incr', KEYS[1])", "1", "k") }
-	refusal := call()
-	for i := range 20 {
-		if got := call(); got != refusal {
-			t.Fatalf("call %d: %s, after %s", i+2, got, refusal)
-		}
-	}
+	})
 }

@@ -45,7 +45,7 @@ func newLargeScene(t *testing.T, store resp.Store, routerMiB memory.Size) largeS
 	budgets.Divide(routerMiB * memory.MiB)
 	_, addr := resptest.Serve(t, store, func(c *resp.Config) {
 		resptest.InShop(c)
-		c.MaxHeldBytes, c.RunTime, c.RetryTime = int64(budgets.Redis), time.Minute, time.Minute
+		c.MaxHeldBytes = int64(budgets.Redis)
 	})
 	c := redis.NewClient(&redis.Options{Addr: addr, ReadTimeout: 10 * time.Minute, MaxRetries: -1})
 	t.Cleanup(func() { c.Close() })
@@ -79,7 +79,7 @@ func (s largeScene) fill(add, key string, members, bytes int) {
 // X33.
 func TestLargeJobsFitARoutersBudget(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it moves much data")
+		t.Skip("slow: run it without -short") // not slowtest.Skip, because the release checks cannot afford it
 	}
 	n, routerMiB := 16<<10, memory.Size(768)
 	if *fullSize {
@@ -146,7 +146,7 @@ func TestLargeJobsFitARoutersBudget(t *testing.T) {
 
 func TestRestoreAcceptsTheDumpOfManyShortMembers(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it moves much data")
+		t.Skip("slow: run it without -short") // not slowtest.Skip, because the release checks cannot afford it
 	}
 	s := newLargeScene(t, resptest.NewStore(), 768)
 	s.fill("zadd", "z", 100_000, 10)
@@ -212,7 +212,7 @@ func TestAJobThatCannotBeLargeEnoughWritesNothing(t *testing.T) {
 
 func TestOutsideANamespaceALargeCommitNeedsOneTag(t *testing.T) {
 	const write = "for i=1,9 do redis.call('set','{t}'..i,('v'):rep(2^20)) end "
-	c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) { c.RunTime = time.Minute })
+	c := resptest.Dial(t, resptest.NewStore(), nil)
 	for _, source := range []string{write + "redis.call('get','other')", "redis.call('get','other') " + write} {
 		if got := c.Do("eval", source, "0"); !strings.Contains(got, "one {tag}") {
 			t.Errorf("got %q", got)

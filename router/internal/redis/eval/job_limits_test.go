@@ -38,12 +38,7 @@ const (
 
 func withData(data string, change func(*resp.Config)) func(*testing.T) *redistest.Conn {
 	return func(t *testing.T) *redistest.Conn {
-		c := resptest.Dial(t, resptest.NewStore(), func(c *resp.Config) {
-			c.RunTime = time.Minute // on a slow machine it must not come before the limit under test
-			if change != nil {
-				change(c)
-			}
-		})
+		c := resptest.Dial(t, resptest.NewStore(), change)
 		resptest.Run(c, queuedJob+data)
 		return c
 	}
@@ -87,14 +82,16 @@ func onLowDisk(t *testing.T) *redistest.Conn {
 }
 
 func TestADeletingScriptPassesALowDiskAmongRefusedOnes(t *testing.T) {
-	c := onLowDisk(t)
-	set := redistest.Encode("eval", "return redis.call('set',KEYS[1],1)", "1", "{q}n")
-	c.Send(set + set + redistest.Encode("eval", "return redis.call('del',KEYS[1])", "1", "q") + set)
-	for i, want := range []string{"-OOM", "-OOM", ":1", "-OOM"} {
-		if got := c.Answer(); !strings.HasPrefix(got, want) {
-			t.Errorf("script %d: got %q, want %s", i, got, want)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		c := onLowDisk(t)
+		set := redistest.Encode("eval", "return redis.call('set',KEYS[1],1)", "1", "{q}n")
+		c.Send(set + set + redistest.Encode("eval", "return redis.call('del',KEYS[1])", "1", "q") + set)
+		for i, want := range []string{"-OOM", "-OOM", ":1", "-OOM"} {
+			if got := c.Answer(); !strings.HasPrefix(got, want) {
+				t.Errorf("script %d: got %q, want %s", i, got, want)
+			}
 		}
-	}
+	})
 }
 
 func limitCases() []limitCase {
@@ -247,20 +244,22 @@ func TestAScriptThatIsTooLargeToCompileDiscardsItsTransaction(t *testing.T) {
 }
 
 func TestAStringThatGrowsAfterItsLengthWasReadCutsNoTransaction(t *testing.T) {
-	large := strings.Repeat("v", commands.MaxValueBytes)
-	for value, want := range map[string]string{large: "-EXECABORT :1", "short": "*2 job :6 :0"} {
-		m := resptest.NewStore()
-		var changed atomic.Bool
-		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-			if resptest.TxnOf(r) != nil && !changed.Swap(true) {
-				m.Data.Put("s", value)
-			}
-			return nil
-		}), nil)
-		resptest.Run(c, queuedJob)
-		resptest.Exchange(t, c, "multi; lpop q; append s v; exec; llen q", "+OK +QUEUED +QUEUED "+want)
-		resptest.Exchange(t, c, "multi; set n "+large+"; append n v; exec; exists n", "+OK +QUEUED +QUEUED -EXECABORT :0")
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		large := strings.Repeat("v", commands.MaxValueBytes)
+		for value, want := range map[string]string{large: "-EXECABORT :1", "short": "*2 job :6 :0"} {
+			m := resptest.NewStore()
+			var changed atomic.Bool
+			c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+				if resptest.TxnOf(r) != nil && !changed.Swap(true) {
+					m.Data.Put("s", value)
+				}
+				return nil
+			}), nil)
+			resptest.Run(c, queuedJob)
+			resptest.Exchange(t, c, "multi; lpop q; append s v; exec; llen q", "+OK +QUEUED +QUEUED "+want)
+			resptest.Exchange(t, c, "multi; set n "+large+"; append n v; exec; exists n", "+OK +QUEUED +QUEUED -EXECABORT :0")
+		}
+	})
 }
 
 func TestOtherErrorsDiscardNothing(t *testing.T) {

@@ -59,40 +59,46 @@ func TestTheRepliesThatAScriptReadsAreCharged(t *testing.T) {
 
 // A shard refuses a whole Txn whose reads return too much.
 func TestAScriptRunsAgainIfItsKeysHaveGrownLarge(t *testing.T) {
-	m := resptest.NewStore()
-	var grown atomic.Bool
-	c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-		if !resptest.IsCommit(r) || len(r.GetTxn().ElseOps) == 0 || grown.Swap(true) {
-			return nil
-		}
-		for _, key := range []string{"a", "{a}b", "{a}c"} {
-			m.Data.Put(key, strings.Repeat("x", 3<<20))
-		}
-		return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
-	}), nil)
-	resptest.Exchange(t, c, "eval return(redis.call('exists',unpack(KEYS))) 3 a {a}b {a}c", ":3")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := resptest.NewStore()
+		var grown atomic.Bool
+		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+			if !resptest.IsCommit(r) || len(r.GetTxn().ElseOps) == 0 || grown.Swap(true) {
+				return nil
+			}
+			for _, key := range []string{"a", "{a}b", "{a}c"} {
+				m.Data.Put(key, strings.Repeat("x", 3<<20))
+			}
+			return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
+		}), nil)
+		resptest.Exchange(t, c, "eval return(redis.call('exists',unpack(KEYS))) 3 a {a}b {a}c", ":3")
+	})
 }
 
 func TestAnExtremeExpiryDoesNotFailTheOtherScriptsOfItsRound(t *testing.T) {
-	const count = "eval " + resptest.Increment + " 1 {t}a"
-	got, _ := resptest.InOneRound(t, resptest.NewStore(), count, "set {t}b v px 9000000000000000000; eval redis.call('rename',KEYS[1],'{t}c') 1 {t}b", count)
-	if fmt.Sprint(got) != "[:1 $-1 :2]" {
-		t.Error(got)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const count = "eval " + resptest.Increment + " 1 {t}a"
+		got, _ := resptest.InOneRound(t, resptest.NewStore(), count, "set {t}b v px 9000000000000000000; eval redis.call('rename',KEYS[1],'{t}c') 1 {t}b", count)
+		if fmt.Sprint(got) != "[:1 $-1 :2]" {
+			t.Error(got)
+		}
+	})
 }
 
 // A prediction assumes that each call adds one to the counter, so it finds some of these keys and misses the others.
 func TestEachScriptOfARoundReadsTheKeyThatItDerives(t *testing.T) {
-	const calls = 8
-	const call = "eval return(tonumber(redis.call('get','{t}job:'..redis.call('incrby',KEYS[1],2)))) 1 {t}next"
-	m := resptest.NewStore()
-	for id := range 2*calls + 1 {
-		m.Data.Put(fmt.Sprint("{t}job:", id), fmt.Sprint(100+id))
-	}
-	got, _ := resptest.InOneRound(t, m, slices.Repeat([]string{call}, calls)...)
-	if fmt.Sprint(got) != "[:102 :104 :106 :108 :110 :112 :114 :116]" {
-		t.Error(got)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const calls = 8
+		const call = "eval return(tonumber(redis.call('get','{t}job:'..redis.call('incrby',KEYS[1],2)))) 1 {t}next"
+		m := resptest.NewStore()
+		for id := range 2*calls + 1 {
+			m.Data.Put(fmt.Sprint("{t}job:", id), fmt.Sprint(100+id))
+		}
+		got, _ := resptest.InOneRound(t, m, slices.Repeat([]string{call}, calls)...)
+		if fmt.Sprint(got) != "[:102 :104 :106 :108 :110 :112 :114 :116]" {
+			t.Error(got)
+		}
+	})
 }
 
 func TestACommandWithSeveralKeysHasTheTimeLimitOfAScript(t *testing.T) {

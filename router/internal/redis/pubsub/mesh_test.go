@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
@@ -32,21 +32,21 @@ type router struct {
 	server     *grpc.Server
 	subscriber *Subscriber
 
-	hang          sync.RWMutex
+	hangsUntil    atomic.Pointer[chan struct{}]
 	loseResponses atomic.Int64
 	seesNoNode    atomic.Bool
 	usageFrom     atomic.Value // the ID of the last router that has reported
 }
 
 func startRouter(t *testing.T, maxWait, retryTime time.Duration) *router {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	l, err := nettest.Listen("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := &router{}
 	r.Mesh = NewMesh(NewHub(1<<30, bytes.Equal), Config{
 		Dial: func(addr string) (*grpc.ClientConn, error) {
-			return grpc.NewClient(addr, callstream.DialOptions(insecure.NewCredentials())...)
+			return grpc.NewClient("passthrough:///"+addr, append(callstream.DialOptions(insecure.NewCredentials()), grpc.WithContextDialer(nettest.Dial))...)
 		},
 		IsNode:  func(context.Context) bool { return !r.seesNoNode.Load() },
 		OnUsage: func(router string, _ []*relaypb.AccountUsage) { r.usageFrom.Store(router) },
@@ -62,8 +62,9 @@ func startRouter(t *testing.T, maxWait, retryTime time.Duration) *router {
 }
 
 func (r *router) intercept(ctx context.Context, request any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
-	r.hang.RLock()
-	defer r.hang.RUnlock()
+	if resumed := r.hangsUntil.Load(); resumed != nil {
+		<-*resumed
+	}
 	response, err := handle(ctx, request)
 	if r.loseResponses.Add(-1) >= 0 {
 		return nil, errors.New("lost")
@@ -113,130 +114,151 @@ func (r *router) expect(t *testing.T, want ...string) {
 }
 
 func TestConcurrentPublishersEachKeepTheirOrder(t *testing.T) {
-	a, b := startPair(t, time.Hour, time.Hour)
-	var publishers sync.WaitGroup
-	for id, r := range []*router{a, a, a, b} {
-		publishers.Go(func() {
-			for n := range 1000 {
-				if call := r.Start(publication(fmt.Sprint(id, n))); n%50 == 49 {
-					call.Wait()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPair(t, time.Hour, time.Hour)
+		var publishers sync.WaitGroup
+		for id, r := range []*router{a, a, a, b} {
+			publishers.Go(func() {
+				for n := range 1000 {
+					if call := r.Start(publication(fmt.Sprint(id, n))); n%50 == 49 {
+						call.Wait()
+					}
 				}
-			}
-		})
-	}
-	publishers.Wait()
-	var next [4]int
-	for d := range b.subscriber.Drain {
-		id := d.Payload()[0] - '0'
-		if want := fmt.Sprint(id, next[id]); string(d.Payload()) != want {
-			t.Fatalf("safety violation: received %q, want %q", d.Payload(), want)
+			})
 		}
-		next[id]++
-	}
-	if next != [4]int{1000, 1000, 1000, 1000} {
-		t.Errorf("safety violation: received %v messages", next)
-	}
+		publishers.Wait()
+		var next [4]int
+		for d := range b.subscriber.Drain {
+			id := d.Payload()[0] - '0'
+			if want := fmt.Sprint(id, next[id]); string(d.Payload()) != want {
+				t.Fatalf("safety violation: received %q, want %q", d.Payload(), want)
+			}
+			next[id]++
+		}
+		if next != [4]int{1000, 1000, 1000, 1000} {
+			t.Errorf("safety violation: received %v messages", next)
+		}
+	})
 }
 
 func TestARetryRepeatsNoMessage(t *testing.T) {
-	a, b := startPair(t, time.Hour, time.Hour)
-	b.loseResponses.Store(2)
-	a.Start(publication("1")).Wait()
-	a.Start(publication("2")).Wait()
-	a.awaitSubscribers(t, 2)
-	b.expect(t, "1", "2")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPair(t, time.Hour, time.Hour)
+		b.loseResponses.Store(2)
+		a.Start(publication("1")).Wait()
+		a.Start(publication("2")).Wait()
+		a.awaitSubscribers(t, 2)
+		b.expect(t, "1", "2")
+	})
 }
 
 func TestAHungRouterIsAwaitedOnceAndItsQueueIsBounded(t *testing.T) {
-	a, b := startPair(t, 100*time.Millisecond, time.Hour)
-	b.hang.Lock()
-	a.publish(t, "first", 1)
-	large := string(make([]byte, MaxPayloadBytes))
-	for range 5 {
-		if len(a.Start(publication(large)).parts) > 0 {
-			t.Error("a later message waits too")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPair(t, 100*time.Millisecond, time.Hour)
+		resumed := make(chan struct{})
+		b.hangsUntil.Store(&resumed)
+		a.publish(t, "first", 1)
+		large := string(make([]byte, MaxPayloadBytes))
+		for range 5 {
+			if len(a.Start(publication(large)).parts) > 0 {
+				t.Error("a later message waits too")
+			}
 		}
-	}
-	b.hang.Unlock()
-	a.awaitSubscribers(t, 2)
-	b.expect(t, "first", large, large, large)
-	if got := a.dropped.Load(); got != 2 {
-		t.Errorf("%d messages count as dropped", got)
-	}
+		close(resumed)
+		a.awaitSubscribers(t, 2)
+		b.expect(t, "first", large, large, large)
+		if got := a.dropped.Load(); got != 2 {
+			t.Errorf("%d messages count as dropped", got)
+		}
+	})
 }
 
 func TestADeadRouterIsNotAwaitedAndIsForgottenOnceUnlisted(t *testing.T) {
-	a, b := startPair(t, time.Hour, 200*time.Millisecond)
-	b.server.Stop()
-	b.Close()
-	a.publish(t, "1", 1)
-	waittest.Until(t, "the message is dropped", func() bool { return a.dropped.Load() == 1 })
-	a.list(a)
-	waittest.Until(t, "no peer is left", func() bool { return a.countPeers(func(*peer) bool { return true }) == 0 })
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPair(t, time.Hour, 200*time.Millisecond)
+		b.server.Stop()
+		b.Close()
+		a.publish(t, "1", 1)
+		waittest.Until(t, "the message is dropped", func() bool { return a.dropped.Load() == 1 })
+		a.list(a)
+		waittest.Until(t, "no peer is left", func() bool { return a.countPeers(func(*peer) bool { return true }) == 0 })
+	})
 }
 
 func TestRoutersStayConnectedWhileTheDriverListsNone(t *testing.T) {
-	a, b := startPair(t, time.Hour, time.Hour)
-	a.list()
-	b.list()
-	a.publish(t, "1", 2)
-	b.expect(t, "1")
-	if b.removeIfGone(b.findPeer(t.Context(), a.ID(), false)) {
-		t.Error("the sequence of a router that may still retry was forgotten")
-	}
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPair(t, time.Hour, time.Hour)
+		a.list()
+		b.list()
+		a.publish(t, "1", 2)
+		b.expect(t, "1")
+		if b.removeIfGone(b.findPeer(t.Context(), a.ID(), false)) {
+			t.Error("the sequence of a router that may still retry was forgotten")
+		}
+	})
 }
 
 func TestANewRouterJoinsWhenTheOthersKnowIt(t *testing.T) {
-	a, b := startRouter(t, time.Hour, time.Hour), startRouter(t, time.Hour, time.Hour)
-	a.list(a)
-	b.list(a, b)
-	waittest.Until(t, "the new router calls", func() bool { return b.sequence.Load() > 0 })
-	if b.joined.Err() != nil {
-		t.Error("it joined too early")
-	}
-	go a.list(a, b)
-	b.AwaitJoined()
-	a.publish(t, "1", 2)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startRouter(t, time.Hour, time.Hour), startRouter(t, time.Hour, time.Hour)
+		a.list(a)
+		b.list(a, b)
+		waittest.Until(t, "the new router calls", func() bool { return b.sequence.Load() > 0 })
+		if b.joined.Err() != nil {
+			t.Error("it joined too early")
+		}
+		go a.list(a, b)
+		b.AwaitJoined()
+		a.publish(t, "1", 2)
+	})
 }
 
 func TestARouterThatIsNeverListedServesItsOwnClients(t *testing.T) {
-	startRouter(t, time.Millisecond, time.Hour).publish(t, "1", 1)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		startRouter(t, time.Millisecond, time.Hour).publish(t, "1", 1)
+	})
 }
 
 func TestOnlyAListedRouterOfTheClusterMayForward(t *testing.T) {
-	a, b := startPair(t, 100*time.Millisecond, time.Hour)
-	for name, change := range map[string]func(*relaypb.ForwardRequest){
-		"valid":                func(*relaypb.ForwardRequest) {},
-		"no token":             func(r *relaypb.ForwardRequest) { r.Token = "" },
-		"the public ID":        func(r *relaypb.ForwardRequest) { r.Token = a.ID() },
-		"another cluster":      func(r *relaypb.ForwardRequest) { r.Cluster++ },
-		"another receiver":     func(r *relaypb.ForwardRequest) { r.Receiver = a.ID() },
-		"a client certificate": func(*relaypb.ForwardRequest) { b.seesNoNode.Store(true) },
-	} {
-		r := &relaypb.ForwardRequest{Cluster: 1, Token: a.token, Receiver: b.ID(), Sequence: a.sequence.Add(1), Ops: []*relaypb.Op{publication(name)}}
-		change(r)
-		if _, err := b.Forward(t.Context(), r); (err == nil) != (name == "valid") {
-			t.Errorf("%s: %v", name, err)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startPair(t, 100*time.Millisecond, time.Hour)
+		for name, change := range map[string]func(*relaypb.ForwardRequest){
+			"valid":                func(*relaypb.ForwardRequest) {},
+			"no token":             func(r *relaypb.ForwardRequest) { r.Token = "" },
+			"the public ID":        func(r *relaypb.ForwardRequest) { r.Token = a.ID() },
+			"another cluster":      func(r *relaypb.ForwardRequest) { r.Cluster++ },
+			"another receiver":     func(r *relaypb.ForwardRequest) { r.Receiver = a.ID() },
+			"a client certificate": func(*relaypb.ForwardRequest) { b.seesNoNode.Store(true) },
+		} {
+			r := &relaypb.ForwardRequest{Cluster: 1, Token: a.token, Receiver: b.ID(), Sequence: a.sequence.Add(1), Ops: []*relaypb.Op{publication(name)}}
+			change(r)
+			if _, err := b.Forward(t.Context(), r); (err == nil) != (name == "valid") {
+				t.Errorf("%s: %v", name, err)
+			}
+			b.seesNoNode.Store(false)
 		}
-		b.seesNoNode.Store(false)
-	}
-	b.expect(t, "valid")
+		b.expect(t, "valid")
+	})
 }
 
 func TestACallOnAClosedMeshDoesNotWait(t *testing.T) {
-	a, _ := startPair(t, time.Hour, time.Hour)
-	a.Close()
-	a.publish(t, "1", 1)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, _ := startPair(t, time.Hour, time.Hour)
+		a.Close()
+		a.publish(t, "1", 1)
+	})
 }
 
 func TestARouterWithoutRedisSharesOnlyQuotas(t *testing.T) {
-	a, b := startRouter(t, time.Minute, time.Minute), startRouter(t, time.Minute, time.Minute)
-	b.report.RedisAddr = ""
-	a.list(a, b)
-	b.list(a, b)
-	a.publish(t, "m", 1)
-	a.ReportUsage(nil)
-	b.ReportUsage(nil)
-	waittest.Until(t, "both have a report", func() bool { return a.usageFrom.Load() == b.ID() && b.usageFrom.Load() == a.ID() })
-	b.expect(t)
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		a, b := startRouter(t, time.Minute, time.Minute), startRouter(t, time.Minute, time.Minute)
+		b.report.RedisAddr = ""
+		a.list(a, b)
+		b.list(a, b)
+		a.publish(t, "m", 1)
+		a.ReportUsage(nil)
+		b.ReportUsage(nil)
+		waittest.Until(t, "both have a report", func() bool { return a.usageFrom.Load() == b.ID() && b.usageFrom.Load() == a.ID() })
+		b.expect(t)
+	})
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/slowtest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -58,20 +59,22 @@ func TestStatisticsCountTheCommandsOfTheirNamespace(t *testing.T) {
 }
 
 func TestInfoCountsHitsAndMissesAsRedisDoes(t *testing.T) {
-	s := serveTenants(t, true)
-	shop, wiki := s.dial("shop"), s.dial("wiki")
-	resptest.Run(wiki, "get other")
-	resptest.Run(shop, "set k v; hset h f v; incr n; watch k; unwatch")
-	resptest.Run(shop, "get k; hget h absent; mget k absent; exists absent; smembers absent; multi; get k; get absent; set k w; exec")
-	shop.Do("eval", `redis.call("get", "k"); redis.call("hget", "h", "f"); return redis.call("get", "absent")`, "0")
-	got := shop.Do("info")
-	for _, row := range []string{"keyspace_hits:6", "keyspace_misses:5", "total_connections_received:1", "maxmemory_human:0B", "maxmemory_policy:noeviction"} {
-		if !strings.Contains(got, row+"\r") {
-			t.Errorf("no %s in %s", row, got)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s := serveTenants(t, true)
+		shop, wiki := s.dial("shop"), s.dial("wiki")
+		resptest.Run(wiki, "get other")
+		resptest.Run(shop, "set k v; hset h f v; incr n; watch k; unwatch")
+		resptest.Run(shop, "get k; hget h absent; mget k absent; exists absent; smembers absent; multi; get k; get absent; set k w; exec")
+		shop.Do("eval", `redis.call("get", "k"); redis.call("hget", "h", "f"); return redis.call("get", "absent")`, "0")
+		got := shop.Do("info")
+		for _, row := range []string{"keyspace_hits:6", "keyspace_misses:5", "total_connections_received:1", "maxmemory_human:0B", "maxmemory_policy:noeviction"} {
+			if !strings.Contains(got, row+"\r") {
+				t.Errorf("no %s in %s", row, got)
+			}
 		}
-	}
-	waittest.Until(t, "a second with commands has ended", func() bool {
-		return !strings.Contains(shop.Do("info", "stats"), "instantaneous_ops_per_sec:0\r")
+		waittest.Until(t, "a second with commands has ended", func() bool {
+			return !strings.Contains(shop.Do("info", "stats"), "instantaneous_ops_per_sec:0\r")
+		})
 	})
 }
 
@@ -86,29 +89,36 @@ func TestScriptsCannotMakeUpManyErrorCodes(t *testing.T) {
 }
 
 func TestInfoKeyspaceShowsWhatTheUserMayRead(t *testing.T) {
-	s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
-	s.guard.Enforce(resptest.NamespacePolicy(true))
-	s.server, s.addr = s.serve(t, func(c *resp.Config) {
-		c.Guard = s.guard
-		c.Size = func(_ context.Context, n guard.Namespace) (size keycount.Size) {
-			size.Databases[n.ID] = keycount.Amount{Keys: 5, Expiring: 2, AverageTTL: time.Second}
-			return size
-		}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
+		s.guard.Enforce(resptest.NamespacePolicy(true))
+		s.server, s.addr = s.serve(t, func(c *resp.Config) {
+			c.Guard = s.guard
+			c.Size = func(_ context.Context, n guard.Namespace) (size keycount.Size) {
+				size.Databases[n.ID] = keycount.Amount{Keys: 5, Expiring: 2, AverageTTL: time.Second}
+				return size
+			}
+		})
+		expectRows(t, s.dial("root"), "keyspace", "db0:keys=5,expires=2,avg_ttl=1000")
+		expectRows(t, s.dial("shop"), "keyspace", "db1:keys=5,expires=2,avg_ttl=1000")
+		expectRows(t, s.dial("clerk"), "keyspace")
 	})
-	expectRows(t, s.dial("root"), "keyspace", "db0:keys=5,expires=2,avg_ttl=1000")
-	expectRows(t, s.dial("shop"), "keyspace", "db1:keys=5,expires=2,avg_ttl=1000")
-	expectRows(t, s.dial("clerk"), "keyspace")
 }
 
 func TestLatencyShowsTheSlowCommandsOfItsNamespace(t *testing.T) {
-	s := serveTenants(t, true)
-	shop := s.dial("shop")
-	waittest.Until(t, "a script is slow", func() bool {
-		shop.Do("eval", "for i = 1, 1e6 do end", "1", "k")
-		return strings.Contains(shop.Do("latency", "latest"), "command")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s := serveTenantsWithHold(t, func(_ *resptest.Store, carryOut func()) bool {
+			time.AfterFunc(time.Second, carryOut)
+			return true
+		})
+		shop := s.dial("shop")
+		resptest.Exchange(t, shop, evalIncr+"k", ":1")
+		if got := shop.Do("latency", "latest"); !strings.Contains(got, "command") {
+			t.Fatalf("after a slow script: %q", got)
+		}
+		resptest.Exchange(t, s.dial("wiki"), "latency latest; latency reset", "*0 :0")
+		resptest.Exchange(t, shop, "latency reset other; latency reset; latency latest", ":0 :1 *0")
 	})
-	resptest.Exchange(t, s.dial("wiki"), "latency latest; latency reset", "*0 :0")
-	resptest.Exchange(t, shop, "latency reset other; latency reset; latency latest", ":0 :1 *0")
 }
 
 var monitorHead = regexp.MustCompile(`^\+\d+\.\d{6} \[(\d+) 127\.0\.0\.1:\d+\] `)
@@ -158,29 +168,29 @@ func TestMonitorShowsWhatTheUserMayReadAndNoPasswords(t *testing.T) {
 }
 
 func TestASlowMonitorSkipsCommandsAndDelaysNoClient(t *testing.T) {
-	if testing.Short() {
-		t.Skip("under the race detector its large commands can take so long that the monitor is disconnected")
-	}
-	s := serveTenants(t, true)
-	slow, c := s.dial("shop"), s.dial("shop")
-	resptest.Exchange(t, slow, "monitor", "+OK")
-	exists := append([]string{"exists"}, strings.Fields(strings.Repeat(strings.Repeat("\xff", 250)+" ", 30))...)
-	for range 600 { // 18 MB of lines, more than sockets hold
-		c.Do(exists...)
-	}
-	c.Do("set", "own:end", "1")
-	for line := ""; !strings.Contains(line, "(skipped "); line = slow.Answer() {
-		if strings.Contains(line, "own:end") {
-			t.Fatal("no command was skipped")
+	slowtest.Skip(t)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s := serveTenants(t, true)
+		slow, c := s.dial("shop"), s.dial("shop")
+		resptest.Exchange(t, slow, "monitor", "+OK")
+		exists := append([]string{"exists"}, strings.Fields(strings.Repeat(strings.Repeat("\xff", 250)+" ", 30))...)
+		for range 600 { // 18 MB of lines, more than sockets hold
+			c.Do(exists...)
 		}
-	}
+		c.Do("set", "own:end", "1")
+		for line := ""; !strings.Contains(line, "(skipped "); line = slow.Answer() {
+			if strings.Contains(line, "own:end") {
+				t.Fatal("no command was skipped")
+			}
+		}
 
-	for range 15 {
-		resptest.Exchange(t, s.dial("shop"), "monitor", "+OK")
-	}
-	resptest.Exchange(t, c, "monitor", "-ERR")
-	slow.Close()
-	waittest.Until(t, "a monitor's place is free", func() bool { return c.Do("monitor") == "+OK\r\n" })
+		for range 15 {
+			resptest.Exchange(t, s.dial("shop"), "monitor", "+OK")
+		}
+		resptest.Exchange(t, c, "monitor", "-ERR")
+		slow.Close()
+		waittest.Until(t, "a monitor's place is free", func() bool { return c.Do("monitor") == "+OK\r\n" })
+	})
 }
 
 func TestMonitorAndStatisticsShowTheCallsOfTheLastRunOfAScript(t *testing.T) {

@@ -137,8 +137,9 @@ func TestClientKillNeedsAnAdministratorAndIsAudited(t *testing.T) {
 }
 
 func TestClientKillWithMaxAgeSparesYoungerConnections(t *testing.T) {
-	t.Parallel()
-	c := resptest.Dial(t, resptest.NewStore(), nil)
-	resptest.Exchange(t, c, "client kill maxage 9999 skipme no; client kill maxage 0; client kill maxage x", ":0 -ERR -ERR")
-	waittest.Until(t, "the connection is a second old", func() bool { return resptest.Run(c, "client kill maxage 1 skipme no") == ":1\r\n" })
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		c := resptest.Dial(t, resptest.NewStore(), nil)
+		resptest.Exchange(t, c, "client kill maxage 9999 skipme no; client kill maxage 0; client kill maxage x", ":0 -ERR -ERR")
+		waittest.Until(t, "the connection is a second old", func() bool { return resptest.Run(c, "client kill maxage 1 skipme no") == ":1\r\n" })
+	})
 }

@@ -132,7 +132,7 @@ func TestGoRedisConnectsAndWorks(t *testing.T) {
 	for _, proto := range []int{2, 3} {
 		t.Run(fmt.Sprintf("RESP%d", proto), func(t *testing.T) {
 			_, addr := resptest.Serve(t, resptest.NewStore(), nil)
-			c := redis.NewClient(&redis.Options{Addr: addr, Protocol: proto, ClientName: "test", Username: "default", Password: "none"})
+			c := redis.NewClient(&redis.Options{Addr: addr, Protocol: proto, ClientName: "test", Username: "default", Password: "none", ReadTimeout: time.Minute})
 			defer c.Close()
 			ctx := context.Background()
 			began := time.Now()

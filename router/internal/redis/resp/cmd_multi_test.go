@@ -40,15 +40,17 @@ func TestNoCommandRunsBeforeExec(t *testing.T) {
 }
 
 func TestBelowItsLevelATransactionOverSeveralTagsHasNoEffect(t *testing.T) {
-	m := resptest.NewStore()
-	m.Old.Store(true)
-	c := resptest.Dial(t, m, nil)
-	resptest.Exchange(t, c, "rename a b; copy none b; eval return(redis.call('exists','a','b')) 0", "-CROSSSLOT -CROSSSLOT -CROSSSLOT")
-	resptest.Exchange(t, c, "eval return(redis.call('get',KEYS[2])) 2 a b", "$-1")
-	resptest.Exchange(t, c, "multi; set a 1; set b 1; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
-	resptest.Exchange(t, c, "watch b; multi; set a 1; exec", "+OK +OK +QUEUED -CROSSSLOT")
-	resptest.Exchange(t, c, "multi; set a 1; eval "+resptest.Increment+" 1 b; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
-	resptest.Exchange(t, c, "multi; set a 1; client reply on; exec; dbsize", "+OK +QUEUED -ERR -EXECABORT :0")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := resptest.NewStore()
+		m.Old.Store(true)
+		c := resptest.Dial(t, m, nil)
+		resptest.Exchange(t, c, "rename a b; copy none b; eval return(redis.call('exists','a','b')) 0", "-CROSSSLOT -CROSSSLOT -CROSSSLOT")
+		resptest.Exchange(t, c, "eval return(redis.call('get',KEYS[2])) 2 a b", "$-1")
+		resptest.Exchange(t, c, "multi; set a 1; set b 1; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
+		resptest.Exchange(t, c, "watch b; multi; set a 1; exec", "+OK +OK +QUEUED -CROSSSLOT")
+		resptest.Exchange(t, c, "multi; set a 1; eval "+resptest.Increment+" 1 b; exec", "+OK +QUEUED +QUEUED -CROSSSLOT")
+		resptest.Exchange(t, c, "multi; set a 1; client reply on; exec; dbsize", "+OK +QUEUED -ERR -EXECABORT :0")
+	})
 }
 
 func TestSplitMultiRunsOneTransactionForEachTag(t *testing.T) {
@@ -134,13 +136,15 @@ func TestConditionsOnValues(t *testing.T) {
 }
 
 func TestSlowLogKeepsCommandAndKeyButNoValue(t *testing.T) {
-	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response {
-		time.Sleep(11 * time.Millisecond) // a slow shard
-		return nil
-	}), nil)
-	resptest.Exchange(t, c, "ping; get a; set a secret; slowlog len", "+PONG $-1 +OK :2")
-	if got := c.Do("slowlog", "get", "1"); !strings.HasPrefix(got, "*1\r\n*6\r\n:1\r\n") || !strings.Contains(got, redistest.Encode("SET", "a")) {
-		t.Errorf("%q", got)
-	}
-	resptest.Exchange(t, c, "slowlog reset; slowlog get", "+OK *0")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response {
+			time.Sleep(11 * time.Millisecond) // a slow shard
+			return nil
+		}), nil)
+		resptest.Exchange(t, c, "ping; get a; set a secret; slowlog len", "+PONG $-1 +OK :2")
+		if got := c.Do("slowlog", "get", "1"); !strings.HasPrefix(got, "*1\r\n*6\r\n:1\r\n") || !strings.Contains(got, redistest.Encode("SET", "a")) {
+			t.Errorf("%q", got)
+		}
+		resptest.Exchange(t, c, "slowlog reset; slowlog get", "+OK *0")
+	})
 }

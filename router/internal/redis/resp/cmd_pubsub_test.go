@@ -71,24 +71,27 @@ func TestAMessageWaitsForTheEarlierWritesOfItsPipeline(t *testing.T) {
 }
 
 func TestOnlyACommitPublishesAndOnlyOnce(t *testing.T) {
-	m := resptest.NewStore()
-	var conflicts atomic.Int64
-	_, addr := resptest.Serve(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-		if resptest.IsCommit(r) && conflicts.Add(-1) >= 0 {
-			m.Data.Put("a", "10")
-		}
-		return nil
-	}), func(c *resp.Config) { c.RetryTime = time.Millisecond })
-	subscriber, c := resptest.SubscribeTo(t, addr, "c"), redistest.Dial(t, addr)
-	const script = "eval return(redis.call('publish','c',redis.call('incr','a'))+redis.call('publish','c','next')) 1 a"
-	conflicts.Store(2)
-	resptest.Exchange(t, c, script, ":2")
-	conflicts.Store(1 << 60)
-	resptest.Exchange(t, c, script, "-TRYAGAIN")
-	conflicts.Store(0)
-	resptest.Exchange(t, c, "watch a; incr a; multi; publish c aborted; exec", "+OK :11 +OK +QUEUED *-1")
-	resptest.Exchange(t, c, "multi; publish c first; "+script+"; publish c last; exec", "+OK +QUEUED +QUEUED +QUEUED *3 :1 :2 :1")
-	expectMessages(t, subscriber, "c", "11", "next", "first", "12", "next", "last")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := resptest.NewStore()
+		var conflicts atomic.Int64
+		_, addr := resptest.Serve(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+			if resptest.IsCommit(r) && conflicts.Add(-1) >= 0 {
+				time.Sleep(time.Millisecond) // on the fake clock, so that the time for retries runs out
+				m.Data.Put("a", "10")
+			}
+			return nil
+		}), func(c *resp.Config) { c.RetryTime = time.Millisecond })
+		subscriber, c := resptest.SubscribeTo(t, addr, "c"), redistest.Dial(t, addr)
+		const script = "eval return(redis.call('publish','c',redis.call('incr','a'))+redis.call('publish','c','next')) 1 a"
+		conflicts.Store(2)
+		resptest.Exchange(t, c, script, ":2")
+		conflicts.Store(1 << 60)
+		resptest.Exchange(t, c, script, "-TRYAGAIN")
+		conflicts.Store(0)
+		resptest.Exchange(t, c, "watch a; incr a; multi; publish c aborted; exec", "+OK :11 +OK +QUEUED *-1")
+		resptest.Exchange(t, c, "multi; publish c first; "+script+"; publish c last; exec", "+OK +QUEUED +QUEUED +QUEUED *3 :1 :2 :1")
+		expectMessages(t, subscriber, "c", "11", "next", "first", "12", "next", "last")
+	})
 }
 
 func TestAClientsOwnMessageFollowsTheReplyOfExec(t *testing.T) {

@@ -50,7 +50,7 @@ func longList(t *testing.T, afterRead func(*resptest.Store, collection.Code, *kv
 		response := store.Do(r)
 		afterRead(store, collection.CodeOf(r.GetGet().GetOp()), response)
 		return response
-	}), func(c *resp.Config) { c.RetryTime = time.Minute })
+	}), nil)
 	resptest.Exchange(t, c, "rpush l "+resptest.Numbered("e", 2000)+" x y x", ":2003")
 	return c
 }

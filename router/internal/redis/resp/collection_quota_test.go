@@ -50,38 +50,40 @@ const (
 )
 
 func TestAtAQuotaEachCommandIsRefusedOrRepliesAsWithoutOne(t *testing.T) {
-	for _, row := range resp.RowsWithKeys() {
-		if row.Writes && !strings.Contains("; "+refusedAtQuota+"; "+allowedAtQuota, "; "+strings.ReplaceAll(row.Name, "|", " ")+" ") {
-			t.Errorf("decide whether %s is refused at a quota", row.Name)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		for _, row := range resp.RowsWithKeys() {
+			if row.Writes && !strings.Contains("; "+refusedAtQuota+"; "+allowedAtQuota, "; "+strings.ReplaceAll(row.Name, "|", " ")+" ") {
+				t.Errorf("decide whether %s is refused at a quota", row.Name)
+			}
 		}
-	}
-	s := newQuotaScene(t)
-	for _, q := range []*pdpb.Quota{{Keys: 10}, {StorageBytes: 100}} {
-		s.limit(nil)
-		resptest.Run(s.other, quotaData)
-		s.limit(q)
-		for command := range strings.SplitSeq(refusedAtQuota, "; ") {
-			for _, form := range []string{command, resptest.CallArgs + command} {
-				if got := resptest.Run(s.other, form); !strings.HasPrefix(got, "-OOM") {
-					t.Errorf("%v, %s: %q", q, form, got)
+		s := newQuotaScene(t)
+		for _, q := range []*pdpb.Quota{{Keys: 10}, {StorageBytes: 100}} {
+			s.limit(nil)
+			resptest.Run(s.other, quotaData)
+			s.limit(q)
+			for command := range strings.SplitSeq(refusedAtQuota, "; ") {
+				for _, form := range []string{command, resptest.CallArgs + command} {
+					if got := resptest.Run(s.other, form); !strings.HasPrefix(got, "-OOM") {
+						t.Errorf("%v, %s: %q", q, form, got)
+					}
 				}
 			}
 		}
-	}
-	for command := range strings.SplitSeq(allowedAtQuota, "; ") {
-		for _, form := range []string{command, "multi; " + command + "; exec"} {
-			var replies []string
-			for _, q := range []*pdpb.Quota{nil, {Keys: 10, StorageBytes: 100}} {
-				s.limit(nil)
-				resptest.Run(s.other, quotaData)
-				s.limit(q)
-				replies = append(replies, resptest.Run(s.other, form))
-			}
-			if replies[0] != replies[1] || replies[0][0] == '-' {
-				t.Errorf("%s: %q", form, replies)
+		for command := range strings.SplitSeq(allowedAtQuota, "; ") {
+			for _, form := range []string{command, "multi; " + command + "; exec"} {
+				var replies []string
+				for _, q := range []*pdpb.Quota{nil, {Keys: 10, StorageBytes: 100}} {
+					s.limit(nil)
+					resptest.Run(s.other, quotaData)
+					s.limit(q)
+					replies = append(replies, resptest.Run(s.other, form))
+				}
+				if replies[0] != replies[1] || replies[0][0] == '-' {
+					t.Errorf("%s: %q", form, replies)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestAtAQuotaALargeGroupGetsNoNewConsumer(t *testing.T) {

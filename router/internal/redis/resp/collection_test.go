@@ -94,40 +94,46 @@ func holdCommit(t *testing.T) (store resptest.Intercepted, held <-chan struct{},
 }
 
 func TestAPushJoinsTheQueueOfTheScriptsOnItsKey(t *testing.T) {
-	store, held, release := holdCommit(t)
-	s, addr := resptest.Serve(t, store, nil)
-	scripted, plain := redistest.Dial(t, addr), redistest.Dial(t, addr)
-	scripted.Send(resptest.Commands("eval return(redis.call('rpush',KEYS[1],'first')) 1 l"))
-	<-held
-	plain.Send(resptest.Commands("rpush l second"))
-	waittest.Until(t, "the push is queued", func() bool { return s.Jobs() == 2 })
-	release()
-	if got := scripted.Answer() + plain.Answer(); got != ":1\r\n:2\r\n" || s.Conflicts() > 0 {
-		t.Errorf("%q after %d conflicts", got, s.Conflicts())
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		store, held, release := holdCommit(t)
+		s, addr := resptest.Serve(t, store, nil)
+		scripted, plain := redistest.Dial(t, addr), redistest.Dial(t, addr)
+		scripted.Send(resptest.Commands("eval return(redis.call('rpush',KEYS[1],'first')) 1 l"))
+		<-held
+		plain.Send(resptest.Commands("rpush l second"))
+		waittest.Until(t, "the push is queued", func() bool { return s.Jobs() == 2 })
+		release()
+		if got := scripted.Answer() + plain.Answer(); got != ":1\r\n:2\r\n" || s.Conflicts() > 0 {
+			t.Errorf("%q after %d conflicts", got, s.Conflicts())
+		}
+	})
 }
 
 func TestOpsHaveTheEventsOfTheirType(t *testing.T) {
-	f := newFakeFeed()
-	_, addr := f.serve(t, withEvents("Klg"))
-	const channel = "__keyspace@0__:k"
-	c := resptest.SubscribeTo(t, addr, channel)
-	change := func(kind kvpb.ChangeKind, typ kvpb.ValueType, event string) *kvpb.Change {
-		return &kvpb.Change{Kind: kind, Cause: kvpb.ChangeCause_CHANGE_CAUSE_COLLECTION, Key: []byte("k"), Type: typ, Event: event}
-	}
-	f.deliver(change(kvpb.ChangeKind_CHANGE_KIND_PUT, kvpb.ValueType_VALUE_TYPE_HASH, "hset"),
-		change(kvpb.ChangeKind_CHANGE_KIND_PUT, kvpb.ValueType_VALUE_TYPE_LIST, "rpush"),
-		change(kvpb.ChangeKind_CHANGE_KIND_DELETE, kvpb.ValueType_VALUE_TYPE_LIST, "lpop"))
-	expectMessages(t, c, channel, "rpush", "lpop", "del")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		f := newFakeFeed()
+		_, addr := f.serve(t, withEvents("Klg"))
+		const channel = "__keyspace@0__:k"
+		c := resptest.SubscribeTo(t, addr, channel)
+		change := func(kind kvpb.ChangeKind, typ kvpb.ValueType, event string) *kvpb.Change {
+			return &kvpb.Change{Kind: kind, Cause: kvpb.ChangeCause_CHANGE_CAUSE_COLLECTION, Key: []byte("k"), Type: typ, Event: event}
+		}
+		f.deliver(change(kvpb.ChangeKind_CHANGE_KIND_PUT, kvpb.ValueType_VALUE_TYPE_HASH, "hset"),
+			change(kvpb.ChangeKind_CHANGE_KIND_PUT, kvpb.ValueType_VALUE_TYPE_LIST, "rpush"),
+			change(kvpb.ChangeKind_CHANGE_KIND_DELETE, kvpb.ValueType_VALUE_TYPE_LIST, "lpop"))
+		expectMessages(t, c, channel, "rpush", "lpop", "del")
+	})
 }
 
 func TestReadsOfCollectionsAreTracked(t *testing.T) {
-	for read, want := range map[string]string{"scard k": ":0", "sintercard 2 other k": ":0", resptest.CallArgs + "sintercard 2 other k": ":0"} {
-		f := newFakeFeed()
-		_, addr := f.serve(t, nil)
-		c := dialTracking(t, addr)
-		resptest.Exchange(t, c, read, want)
-		f.put("k")
-		resptest.ExpectPushes(t, c, invalidation("k"))
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		for read, want := range map[string]string{"scard k": ":0", "sintercard 2 other k": ":0", resptest.CallArgs + "sintercard 2 other k": ":0"} {
+			f := newFakeFeed()
+			_, addr := f.serve(t, nil)
+			c := dialTracking(t, addr)
+			resptest.Exchange(t, c, read, want)
+			f.put("k")
+			resptest.ExpectPushes(t, c, invalidation("k"))
+		}
+	})
 }

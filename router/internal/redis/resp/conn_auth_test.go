@@ -84,38 +84,40 @@ func TestAFreeCommandDoesNotAdmitATransaction(t *testing.T) {
 }
 
 func TestAScriptIsChargedForTheKeysThatItUses(t *testing.T) {
-	const quota = 20
-	for _, test := range []struct {
-		source, keys string
-		want         int
-	}{
-		{"return 1", "0", 1},
-		{"return 1", "2 {t}1 {t}2", 2},
-		{"for i = 1, 9 do redis.call('incr', KEYS[1]) end", "1 a", 1},
-		{"for i = 1, 9 do redis.call('incr', '{t}' .. i) end", "0", 9},
-		{"for i = 1, 9 do redis.call('get', '{t}' .. i) end", "2 {t}1 {t}2", 9},
-		{"for i = 1, 9 do redis.call('get', '{t}' .. i) end redis.call('get', 'other')", "0", 10},
-		{"for i = 1, 9 do redis.call('publish', 'news', i) end", "0", 9},
-		{"redis.call('msetnx', '{t}1', 1, '{t}2', 1, '{t}3', 1)", "0", 3},
-	} {
-		for _, inMulti := range []bool{false, true} {
-			c := limitedTo(t, &pdpb.Quota{RequestsPerSecond: quota})
-			if inMulti {
-				c.Do("multi")
-			}
-			c.Do(append([]string{"eval", test.source}, strings.Fields(test.keys)...)...)
-			if inMulti {
-				c.Do("exec")
-			}
-			charged := quota
-			for charged >= 0 && c.Do("get", "a")[0] != '-' {
-				charged--
-			}
-			if charged != test.want {
-				t.Errorf("%s, in MULTI %v: %d requests, want %d", test.source, inMulti, charged, test.want)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const quota = 20
+		for _, test := range []struct {
+			source, keys string
+			want         int
+		}{
+			{"return 1", "0", 1},
+			{"return 1", "2 {t}1 {t}2", 2},
+			{"for i = 1, 9 do redis.call('incr', KEYS[1]) end", "1 a", 1},
+			{"for i = 1, 9 do redis.call('incr', '{t}' .. i) end", "0", 9},
+			{"for i = 1, 9 do redis.call('get', '{t}' .. i) end", "2 {t}1 {t}2", 9},
+			{"for i = 1, 9 do redis.call('get', '{t}' .. i) end redis.call('get', 'other')", "0", 10},
+			{"for i = 1, 9 do redis.call('publish', 'news', i) end", "0", 9},
+			{"redis.call('msetnx', '{t}1', 1, '{t}2', 1, '{t}3', 1)", "0", 3},
+		} {
+			for _, inMulti := range []bool{false, true} {
+				c := limitedTo(t, &pdpb.Quota{RequestsPerSecond: quota})
+				if inMulti {
+					c.Do("multi")
+				}
+				c.Do(append([]string{"eval", test.source}, strings.Fields(test.keys)...)...)
+				if inMulti {
+					c.Do("exec")
+				}
+				charged := quota
+				for charged >= 0 && c.Do("get", "a")[0] != '-' {
+					charged--
+				}
+				if charged != test.want {
+					t.Errorf("%s, in MULTI %v: %d requests, want %d", test.source, inMulti, charged, test.want)
+				}
 			}
 		}
-	}
+	})
 }
 
 func TestAScriptIsChargedForTheBytesOfEveryWrite(t *testing.T) {

@@ -174,54 +174,58 @@ func writesKey(r *kvpb.Request, suffix string) bool {
 }
 
 func TestAMessageFollowsTheCommitBeforeItOnce(t *testing.T) {
-	for _, pipeline := range []string{
-		"set held 1; publish news 1; set b 1",
-		evalIncr + "a; set held 1; publish news 1; " + evalIncr + "a; get a",
-	} {
-		var attempts atomic.Int64
-		resume := make(chan struct{})
-		_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
-			if !writesKey(r, "held") {
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		for _, pipeline := range []string{
+			"set held 1; publish news 1; set b 1",
+			evalIncr + "a; set held 1; publish news 1; " + evalIncr + "a; get a",
+		} {
+			var attempts atomic.Int64
+			resume := make(chan struct{})
+			_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+				if !writesKey(r, "held") {
+					return nil
+				}
+				switch attempts.Add(1) {
+				case 1:
+					return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
+				case 2:
+					<-resume
+				}
 				return nil
+			}), resptest.InShop)
+			c, subscriber := redistest.Dial(t, addr), resptest.SubscribeTo(t, addr, "news")
+			c.Send(resptest.Commands(pipeline))
+			waittest.Until(t, "the write is sent again", func() bool { return attempts.Load() >= 2 })
+			early := subscriber.Do("ping")
+			close(resume)
+			for range strings.SplitSeq(pipeline, "; ") {
+				if got := c.Answer(); got[0] == '-' {
+					t.Errorf("%s: %q", pipeline, got)
+				}
 			}
-			switch attempts.Add(1) {
-			case 1:
-				return resptest.Refuse(kvpb.Reason_REASON_TOO_LARGE, "")
-			case 2:
-				<-resume
-			}
-			return nil
-		}), resptest.InShop)
-		c, subscriber := redistest.Dial(t, addr), resptest.SubscribeTo(t, addr, "news")
-		c.Send(resptest.Commands(pipeline))
-		waittest.Until(t, "the write is sent again", func() bool { return attempts.Load() >= 2 })
-		early := subscriber.Do("ping")
-		close(resume)
-		for range strings.SplitSeq(pipeline, "; ") {
-			if got := c.Answer(); got[0] == '-' {
-				t.Errorf("%s: %q", pipeline, got)
+			if strings.Contains(early, "news") || !strings.Contains(subscriber.Answer(), "news") || strings.Contains(subscriber.Do("ping"), "news") {
+				t.Errorf("%s: the message is early, missing or repeated", pipeline)
 			}
 		}
-		if strings.Contains(early, "news") || !strings.Contains(subscriber.Answer(), "news") || strings.Contains(subscriber.Do("ping"), "news") {
-			t.Errorf("%s: the message is early, missing or repeated", pipeline)
-		}
-	}
+	})
 }
 
 // The SETRANGE is too long for a chain, so that it cannot share the commit of the failing write.
 func TestAFailedCommitOfAChainKeepsTheOrder(t *testing.T) {
-	const pipeline = evalIncr + "a; set bad 1; publish news 1; setrange long 5000 x; multi; publish news 2; exec; " + evalIncr + "a; get a"
-	for reason, want := range map[kvpb.Reason]string{
-		kvpb.Reason_REASON_TOO_LARGE:       ":1 -ERR :0 :5001 +OK +QUEUED *1 :0 :2 2",
-		kvpb.Reason_REASON_DEADLINE_PASSED: ":1 -UNKNOWN -TRYAGAIN -TRYAGAIN +OK +QUEUED -TRYAGAIN -TRYAGAIN -TRYAGAIN",
-	} {
-		resptest.Exchange(t, resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
-			if writesKey(r, "bad") {
-				return resptest.Refuse(reason, "")
-			}
-			return nil
-		}), resptest.InShop), pipeline, want)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const pipeline = evalIncr + "a; set bad 1; publish news 1; setrange long 5000 x; multi; publish news 2; exec; " + evalIncr + "a; get a"
+		for reason, want := range map[kvpb.Reason]string{
+			kvpb.Reason_REASON_TOO_LARGE:       ":1 -ERR :0 :5001 +OK +QUEUED *1 :0 :2 2",
+			kvpb.Reason_REASON_DEADLINE_PASSED: ":1 -UNKNOWN -TRYAGAIN -TRYAGAIN +OK +QUEUED -TRYAGAIN -TRYAGAIN -TRYAGAIN",
+		} {
+			resptest.Exchange(t, resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+				if writesKey(r, "bad") {
+					return resptest.Refuse(reason, "")
+				}
+				return nil
+			}), resptest.InShop), pipeline, want)
+		}
+	})
 }
 
 func TestEarlierCommandsDoNotSeeASelect(t *testing.T) {

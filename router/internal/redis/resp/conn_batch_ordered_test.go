@@ -105,29 +105,31 @@ func TestARunThatIsTooLargeRunsOneCommandAfterTheOther(t *testing.T) {
 
 // The write could still take effect, after the later commands.
 func TestNoCommandFollowsAWriteInDoubt(t *testing.T) {
-	for _, first := range []string{"set a 1", "eval redis.call('set','a',1) 1 a"} {
-		for _, later := range []string{"set b 1", "eval redis.call('set','b',1) 0", "publish news 1", "flushall", "blpop b 0"} {
-			var failed atomic.Bool
-			m := resptest.NewStore()
-			c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-				if r.GetGet() == nil && !failed.Swap(true) {
-					return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		for _, first := range []string{"set a 1", "eval redis.call('set','a',1) 1 a"} {
+			for _, later := range []string{"set b 1", "eval redis.call('set','b',1) 0", "publish news 1", "flushall", "blpop b 0"} {
+				var failed atomic.Bool
+				m := resptest.NewStore()
+				c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+					if r.GetGet() == nil && !failed.Swap(true) {
+						return resptest.Refuse(kvpb.Reason_REASON_DEADLINE_PASSED, "")
+					}
+					return nil
+				}), orderedShards)
+				c.Send(resptest.Commands(first + "; " + later + "; set c 1"))
+				if got := resptest.Brief(c.Answer() + c.Answer()); got != "-UNKNOWN -TRYAGAIN" {
+					t.Errorf("%s; %s: %s", first, later, got)
 				}
-				return nil
-			}), orderedShards)
-			c.Send(resptest.Commands(first + "; " + later + "; set c 1"))
-			if got := resptest.Brief(c.Answer() + c.Answer()); got != "-UNKNOWN -TRYAGAIN" {
-				t.Errorf("%s; %s: %s", first, later, got)
-			}
-			if later == "publish news 1" && resptest.Brief(c.Answer()) != "-TRYAGAIN" { // it has joined the first batch
-				t.Errorf("%s; %s: the next command is not refused", first, later)
-			}
-			expectClosed(t, c)
-			if got := m.Keys(); len(got) > 0 {
-				t.Errorf("%s; %s writes %q", first, later, got)
+				if later == "publish news 1" && resptest.Brief(c.Answer()) != "-TRYAGAIN" { // it has joined the first batch
+					t.Errorf("%s; %s: the next command is not refused", first, later)
+				}
+				expectClosed(t, c)
+				if got := m.Keys(); len(got) > 0 {
+					t.Errorf("%s; %s writes %q", first, later, got)
+				}
 			}
 		}
-	}
+	})
 }
 
 // The first call runs for so long that it commits alone. By then, the later ones are queued or wait to be started.

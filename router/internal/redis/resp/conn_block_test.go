@@ -132,13 +132,13 @@ func TestNothingBlocksInATransactionOrAScript(t *testing.T) {
 }
 
 func TestATimeoutGivesNullAndIsNotSlow(t *testing.T) {
-	s := newBlockScene(t, nil)
-	s.do("blmove q r left left 0.001; xread block 1 streams s $; blpop q 0.25", "*-1 *-1 *-1")
-	for _, took := range s.server.SlowTimes() { // a try may be slow on a busy machine
-		if took.Milliseconds() >= 250 {
-			t.Errorf("the slow log has %v", took)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s := newBlockScene(t, nil)
+		s.do("blmove q r left left 0.001; xread block 1 streams s $; blpop q 0.25", "*-1 *-1 *-1")
+		if slow := s.server.SlowTimes(); len(slow) > 0 {
+			t.Errorf("the slow log has %v", slow)
 		}
-	}
+	})
 }
 
 func TestEveryReaderGetsTheEntriesAfterItsFirstTry(t *testing.T) {

@@ -5,11 +5,13 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -146,14 +148,58 @@ func TestUnblockReportsFailureIfThePopInFlightSucceeds(t *testing.T) {
 	resptest.ExpectPushes(t, c, "*2 q a")
 }
 
+// expiringListener accepts one socket, whose read deadline passes when the test says so. The watch for a hang-up needs
+// a real socket, and so real time.
+type expiringListener struct {
+	net.Listener
+	conn *expiringConn
+}
+
+func (l expiringListener) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	l.conn.TCPConn = nc.(*net.TCPConn)
+	return l.conn, nil
+}
+
+type expiringConn struct {
+	*net.TCPConn
+
+	mu       sync.Mutex
+	deadline time.Time
+}
+
+func (c *expiringConn) SetReadDeadline(at time.Time) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.deadline = at
+	return c.TCPConn.SetReadDeadline(at)
+}
+
+// expire lets the read deadline pass, if there is one.
+func (c *expiringConn) expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.deadline.IsZero() {
+		c.TCPConn.SetReadDeadline(time.Now())
+	}
+}
+
 func TestNoTimeoutOfTheConnectionEndsABlockedClient(t *testing.T) {
-	const timeout = 100 * time.Millisecond
-	s := newBlockScene(t, func(c *resp.Config) { c.CommandTimeout = timeout })
-	c := redistest.Dial(t, s.addr)
+	store, socket := resptest.NewStore(), &expiringConn{}
+	s, addr := resptest.ServeOver(t, store, nil, func(l net.Listener) net.Listener { return expiringListener{l, socket} })
+	c := redistest.Dial(t, addr)
 	c.Send(resptest.Commands("ping") + "*3\r\n$5\r\nblpop\r\n") // the rest has a deadline
 	resptest.ExpectPushes(t, c, "+PONG")
-	c.Send("$1\r\nq\r\n$4\r\n0.25\r\n" + resptest.Commands("ping"))
-	resptest.ExpectPushes(t, c, "*-1", "+PONG")
+	c.Send("$1\r\nq\r\n$1\r\n0\r\n")
+	waittest.Until(t, "the client is blocked", func() bool { return s.Blocked() == 1 })
+	socket.expire()
+	other := resptest.Dial(t, store, nil)
+	resptest.Exchange(t, other, "blpop other 0.1; rpush q a", "*-1 :1") // meanwhile the watch has begun
+	resptest.ExpectPushes(t, c, "*2 q a")
+	resptest.Exchange(t, c, "ping", "+PONG")
 }
 
 func TestABlockedClientNeedsItsRightsThroughout(t *testing.T) {

@@ -25,23 +25,27 @@ func TestTransactionsThatBecomeJobsMatchRedis(t *testing.T) {
 }
 
 func TestWritesToTheKeysOfAQueueShareItsCommit(t *testing.T) {
-	var calls []string
-	for i := range 10 {
-		calls = append(calls, fmt.Sprintf("mset {t}a %d b %[1]d", i), "multi; incr {t}a; incr b; exec")
-	}
-	m := resptest.NewStore()
-	got, commits := resptest.InOneRound(t, m, append(calls, "del {t}a none")...)
-	if want := "[" + strings.Repeat("+OK *2 ", 10) + ":1]"; fmt.Sprint(got) != want || commits > 10 || string(m.Data.Get("b").Value) != "10" {
-		t.Errorf("%v in %d commits, and b is %v", got, commits, m.Data.Get("b"))
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		var calls []string
+		for i := range 10 {
+			calls = append(calls, fmt.Sprintf("mset {t}a %d b %[1]d", i), "multi; incr {t}a; incr b; exec")
+		}
+		m := resptest.NewStore()
+		got, commits := resptest.InOneRound(t, m, append(calls, "del {t}a none")...)
+		if want := "[" + strings.Repeat("+OK *2 ", 10) + ":1]"; fmt.Sprint(got) != want || commits > 10 || string(m.Data.Get("b").Value) != "10" {
+			t.Errorf("%v in %d commits, and b is %v", got, commits, m.Data.Get("b"))
+		}
+	})
 }
 
 func TestBelowItsLevelAWriteToTheKeysOfAQueueRunsAsUsual(t *testing.T) {
-	m := resptest.NewStore()
-	m.Old.Store(true)
-	if got, _ := resptest.InOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[+OK :1]" || m.Data.Len() != 4 {
-		t.Errorf("%v, with %d keys", got, m.Data.Len())
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := resptest.NewStore()
+		m.Old.Store(true)
+		if got, _ := resptest.InOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[+OK :1]" || m.Data.Len() != 4 {
+			t.Errorf("%v, with %d keys", got, m.Data.Len())
+		}
+	})
 }
 
 func TestATransactionThatBecomesAJobReportsTTLsByTheTimeOfTheShard(t *testing.T) {
@@ -88,18 +92,20 @@ func TestPlainWritesDoNotDefeatATransactionThatBecameAJob(t *testing.T) {
 		"multi; incr a; incr b; exec": "+OK +QUEUED +QUEUED *2 :6 :1",
 	} {
 		t.Run(commands, func(t *testing.T) {
-			m := resptest.NewStore()
-			var defeats atomic.Int64
-			c := dialLockedOnce(t, m, func(r *kvpb.Request) *kvpb.Response {
-				if len(resptest.TxnOf(r).GetCompare()) > 0 {
-					defeats.Add(1)
-					m.Data.Put("a", "5")
+			resptest.InVirtualTime(t, func(t *testing.T) {
+				m := resptest.NewStore()
+				var defeats atomic.Int64
+				c := dialLockedOnce(t, m, func(r *kvpb.Request) *kvpb.Response {
+					if len(resptest.TxnOf(r).GetCompare()) > 0 {
+						defeats.Add(1)
+						m.Data.Put("a", "5")
+					}
+					return nil
+				})
+				if resptest.Exchange(t, c, commands, want); defeats.Load() > 10 {
+					t.Errorf("it ran %d times as a job", defeats.Load())
 				}
-				return nil
 			})
-			if resptest.Exchange(t, c, commands, want); defeats.Load() > 10 {
-				t.Errorf("it ran %d times as a job", defeats.Load())
-			}
 		})
 	}
 }

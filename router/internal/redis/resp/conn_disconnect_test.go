@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
@@ -86,22 +87,27 @@ func TestLargeReadsEndWhenTheirClientDisconnects(t *testing.T) {
 
 // Some clients close their sending side after the last command, as "printf ... | nc -N" does.
 func TestAHalfClosedConnectionGetsItsReplies(t *testing.T) {
-	m := &endless{Store: resptest.NewStore(), release: make(chan struct{})}
-	_, addr := resptest.Serve(t, m, nil)
-	for _, want := range []string{"-ERR the client ended its side of the connection, and the answer did not come within 1s: keep it open\r\n", "*0\r\n"} {
-		nc, err := net.Dial("tcp", addr)
-		if err != nil {
-			t.Fatal(err)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		m := &endless{Store: resptest.NewStore(), release: make(chan struct{})}
+		time.AfterFunc(900*time.Millisecond, func() { close(m.release) })
+		if got := play(t, m, strings.NewReader(resptest.Pipeline("keys *"))).heard.String(); got != "*0\r\n" {
+			t.Errorf("%q", got)
 		}
-		defer nc.Close()
-		_, _ = io.WriteString(nc, resptest.Pipeline("keys *"))
-		_ = nc.(*net.TCPConn).CloseWrite()
-		if got, _ := io.ReadAll(nc); string(got) != want {
-			t.Errorf("%q, want %q", got, want)
-		}
-		if want[0] == '-' {
-			close(m.release)
-		}
+	})
+}
+
+func TestAHalfClosedConnectionLearnsWhyItsScanHasEnded(t *testing.T) {
+	_, addr := resptest.Serve(t, &endless{Store: resptest.NewStore()}, nil)
+	nc, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer nc.Close()
+	_, _ = io.WriteString(nc, resptest.Pipeline("keys *"))
+	_ = nc.(*net.TCPConn).CloseWrite()
+	const want = "-ERR the client ended its side of the connection, and the answer did not come within 1s: keep it open\r\n"
+	if got, _ := io.ReadAll(nc); string(got) != want {
+		t.Errorf("%q, want %q", got, want)
 	}
 }
 

@@ -52,10 +52,12 @@ func (l once) Close() error   { return nil }
 func (l once) Addr() net.Addr { return &net.TCPAddr{} }
 
 // converse returns all that a new server answers to one client. Each read of the
-// server is one read of input, so the test decides where the stream is cut.
-func converse(t *testing.T, store resp.Store, input io.Reader) string {
+// server is one read of input, so the test decides where the stream is cut. It
+// runs in virtual time, because a server has little patience after the end of the input.
+func converse(t *testing.T, store resp.Store, input io.Reader) (heard string) {
 	t.Helper()
-	return play(t, store, input).heard.String()
+	resptest.InVirtualTime(t, func(t *testing.T) { heard = play(t, store, input).heard.String() })
+	return heard
 }
 
 func play(t *testing.T, store resp.Store, input io.Reader) *scripted {
@@ -90,7 +92,7 @@ func FuzzConversation(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, stream []byte) {
 		m := resptest.NewStore()
-		heard := converse(t, m, bytes.NewReader(stream))
+		heard := play(t, m, bytes.NewReader(stream)).heard.String() // in real time, which ends an endless script
 		if err := redistest.WellFormed(strings.NewReader(heard)); err != nil {
 			t.Fatalf("%q is answered with what is no answer: %v", stream, err)
 		}

@@ -6,8 +6,6 @@ import (
 	"crypto/tls"
 	"io"
 	"net"
-	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"slices"
 	"strconv"
@@ -15,8 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -25,20 +25,22 @@ import (
 )
 
 func TestExcessClientIsRejected(t *testing.T) {
-	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxClients = 2 })
-	first := redistest.Dial(t, addr)
-	first.Do("ping")
-	redistest.Dial(t, addr).Do("ping")
-	third := redistest.Dial(t, addr)
-	if got := third.Answer(); got != "-ERR max number of clients reached\r\n" {
-		t.Fatal(got)
-	}
-	if _, err := third.Read(); err == nil {
-		t.Fatal("the connection stayed")
-	}
-	first.Close()
-	waittest.Until(t, "the place is free again", func() bool { return s.Clients() == 1 })
-	redistest.Dial(t, addr).Do("ping")
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxClients = 2 })
+		first := redistest.Dial(t, addr)
+		first.Do("ping")
+		redistest.Dial(t, addr).Do("ping")
+		third := redistest.Dial(t, addr)
+		if got := third.Answer(); got != "-ERR max number of clients reached\r\n" {
+			t.Fatal(got)
+		}
+		if _, err := third.Read(); err == nil {
+			t.Fatal("the connection stayed")
+		}
+		first.Close()
+		waittest.Until(t, "the place is free again", func() bool { return s.Clients() == 1 })
+		redistest.Dial(t, addr).Do("ping")
+	})
 }
 
 func TestAnOversizedCommandIsSkippedAndRefused(t *testing.T) {
@@ -129,35 +131,39 @@ func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
 
 // The reply to a multi-key command is never buffered whole in addition to its values.
 func TestALargeReplyIsStreamed(t *testing.T) {
-	const value, keys = 1 << 20, 20
-	c := play(t, generous{resptest.NewStore(), make([]byte, value)}, strings.NewReader(resptest.Commands("mget"+strings.Repeat(" a", keys))))
-	if c.heard.Len() < keys*value || c.largest > 3*value {
-		t.Errorf("an answer of %d bytes was written from a buffer of %d", c.heard.Len(), c.largest)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const value, keys = 1 << 20, 20
+		c := play(t, generous{resptest.NewStore(), make([]byte, value)}, strings.NewReader(resptest.Commands("mget"+strings.Repeat(" a", keys))))
+		if c.heard.Len() < keys*value || c.largest > 3*value {
+			t.Errorf("an answer of %d bytes was written from a buffer of %d", c.heard.Len(), c.largest)
+		}
+	})
 }
 
 // The write timeout applies to each part of a reply, not to the whole.
 func TestSlowReaderStaysConnected(t *testing.T) {
-	const patience = time.Second // less than the whole takes
-	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.WriteTimeout = patience })
-	redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 4<<20))
-	nc, err := net.Dial("tcp", addr)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer nc.Close()
-	_, _ = io.WriteString(nc, redistest.Encode(append([]string{"mget"}, slices.Repeat([]string{"a"}, 10)...)...))
-	began := time.Now()
-	for read := int64(0); read < 40<<20; {
-		n, err := io.CopyN(io.Discard, nc, 256<<10)
-		if read += n; err != nil {
-			t.Fatalf("after %d MiB: %v", read>>20, err)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		const patience = time.Second // less than the whole takes
+		_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.WriteTimeout = patience })
+		redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 4<<20))
+		nc, err := nettest.Dial(t.Context(), addr)
+		if err != nil {
+			t.Fatal(err)
 		}
-		time.Sleep(10 * time.Millisecond)
-	}
-	if took := time.Since(began); took < patience {
-		t.Errorf("it took %v only: the test says nothing", took)
-	}
+		defer nc.Close()
+		_, _ = io.WriteString(nc, redistest.Encode(append([]string{"mget"}, slices.Repeat([]string{"a"}, 10)...)...))
+		began := time.Now()
+		for read := int64(0); read < 40<<20; {
+			n, err := io.CopyN(io.Discard, nc, 256<<10)
+			if read += n; err != nil {
+				t.Fatalf("after %d MiB: %v", read>>20, err)
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		if took := time.Since(began); took < patience {
+			t.Errorf("it took %v only: the test says nothing", took)
+		}
+	})
 }
 
 func TestClientDisconnectsMidRequest(t *testing.T) {
@@ -172,50 +178,52 @@ func TestClientDisconnectsMidRequest(t *testing.T) {
 
 // A partial command must make progress. An idle connection never times out.
 func TestAPartialCommandTimesOut(t *testing.T) {
-	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 100 * time.Millisecond })
-	silent := redistest.Dial(t, addr)
-	silent.Do("ping")
-	for _, half := range []string{"*", "*3\r\n$3\r\nset\r\n$1\r\na\r\n$4000000\r\nabc", resptest.Pipeline("set a 1") + "PIN"} {
-		c := redistest.Dial(t, addr)
-		c.Send(half)
-		answer := c.Answer()
-		if answer == "+OK\r\n" { // of what was whole
-			answer = c.Answer()
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 100 * time.Millisecond })
+		silent := redistest.Dial(t, addr)
+		silent.Do("ping")
+		for _, half := range []string{"*", "*3\r\n$3\r\nset\r\n$1\r\na\r\n$4000000\r\nabc", resptest.Pipeline("set a 1") + "PIN"} {
+			c := redistest.Dial(t, addr)
+			c.Send(half)
+			answer := c.Answer()
+			if answer == "+OK\r\n" { // of what was whole
+				answer = c.Answer()
+			}
+			if answer != "-ERR the rest of the command did not come within 100ms\r\n" {
+				t.Errorf("%q: %q", half, answer)
+			}
 		}
-		if answer != "-ERR the rest of the command did not come within 100ms\r\n" {
-			t.Errorf("%q: %q", half, answer)
+		trickle := redistest.Dial(t, addr)
+		trickle.Send("*3\r\n$3\r\nset\r\n$1\r\na\r\n$4000000\r\n")
+		gone := make(chan struct{})
+		go func() {
+			defer close(gone)
+			trickle.Trickle("v", time.Millisecond)
+		}()
+		<-gone
+		waittest.Until(t, "only the silent one is left", func() bool { return s.Clients() == 1 })
+		if got := silent.Do("ping"); got != "+PONG\r\n" {
+			t.Error(got)
 		}
-	}
-	trickle := redistest.Dial(t, addr)
-	trickle.Send("*3\r\n$3\r\nset\r\n$1\r\na\r\n$4000000\r\n")
-	gone := make(chan struct{})
-	go func() {
-		defer close(gone)
-		trickle.Trickle("v", time.Millisecond)
-	}()
-	<-gone
-	waittest.Until(t, "only the silent one is left", func() bool { return s.Clients() == 1 })
-	if got := silent.Do("ping"); got != "+PONG\r\n" {
-		t.Error(got)
-	}
+	})
 }
 
 // A client is served as long as it makes progress.
 func TestASlowClientIsServed(t *testing.T) {
-	slowtest.Skip(t)
-	t.Parallel()
-	_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 3 * time.Second })
-	c := redistest.Dial(t, addr)
-	whole := redistest.Encode("set", "a", strings.Repeat("v", 1<<20)) + redistest.Encode("get", "b")
-	for len(whole) > 0 { // takes longer than one timeout, in parts that do not
-		part := whole[:min(len(whole), 64<<10)]
-		c.Send(part)
-		whole = whole[len(part):]
-		<-time.After(200 * time.Millisecond) // it is slow on purpose
-	}
-	if set, get := c.Answer(), c.Answer(); set != "+OK\r\n" || get != "$-1\r\n" {
-		t.Error(set, get)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 3 * time.Second })
+		c := redistest.Dial(t, addr)
+		whole := redistest.Encode("set", "a", strings.Repeat("v", 1<<20)) + redistest.Encode("get", "b")
+		for len(whole) > 0 { // takes longer than one timeout, in parts that do not
+			part := whole[:min(len(whole), 64<<10)]
+			c.Send(part)
+			whole = whole[len(part):]
+			<-time.After(200 * time.Millisecond) // it is slow on purpose
+		}
+		if set, get := c.Answer(), c.Answer(); set != "+OK\r\n" || get != "$-1\r\n" {
+			t.Error(set, get)
+		}
+	})
 }
 
 func TestShutdownDrainsCommands(t *testing.T) {
@@ -274,48 +282,27 @@ func TestProtocolErrorsMatchRedis(t *testing.T) {
 
 // Rejecting a TLS client needs its handshake. A silent one must not block others.
 func TestSilentRejectedClientDoesNotBlockAccept(t *testing.T) {
-	certified := httptest.NewTLSServer(http.NotFoundHandler())
-	defer certified.Close()
-	s, err := resp.New(resp.Config{Store: resptest.NewStore(), MaxClients: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := tls.Listen("tcp", "127.0.0.1:0", &tls.Config{Certificates: certified.TLS.Certificates, MinVersion: tls.VersionTLS12})
-	if err != nil {
-		t.Fatal(err)
-	}
-	ended := make(chan error, 1)
-	go func() { ended <- s.Serve(context.Background(), l) }()
-	first, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	waittest.Until(t, "the only place is taken", func() bool { return s.Clients() == 1 })
-	silent, err := net.Dial("tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer silent.Close()
-	dialer := &net.Dialer{Timeout: 5 * time.Second}
-	third, err := tls.DialWithDialer(dialer, "tcp", l.Addr().String(), &tls.Config{InsecureSkipVerify: true}) // the host name is not verified
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer third.Close()
-	if said, _ := io.ReadAll(third); string(said) != "-ERR max number of clients reached\r\n" {
-		t.Errorf("the third client hears %q", said)
-	}
-	first.Close()
-	l.Close()
-	s.Stop(t.Context())
-	select {
-	case err := <-ended:
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		encryption := tlstest.Certificate(t)
+		encryption.ServerName = "127.0.0.1"
+		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxClients, c.TLS = 1, encryption })
+		redistest.Dial(t, addr)
+		waittest.Until(t, "the only place is taken", func() bool { return s.Clients() == 1 })
+		redistest.Dial(t, addr) // the silent one
+		began := time.Now()
+		third, err := nettest.Dial(t.Context(), addr)
 		if err != nil {
-			t.Error(err)
+			t.Fatal(err)
 		}
-	case <-time.After(5 * time.Second):
-		t.Error("the silent client keeps the server from ending")
-	}
+		defer third.Close()
+		if said, _ := io.ReadAll(tls.Client(third, encryption)); string(said) != "-ERR max number of clients reached\r\n" {
+			t.Errorf("the third client hears %q", said)
+		}
+		s.Stop(t.Context())
+		if waited := time.Since(began); waited > 0 {
+			t.Errorf("the silent client has delayed the rejection or the server's end by %v", waited)
+		}
+	})
 }
 
 // forgetful takes whatever it is given, and has nothing.

@@ -111,7 +111,7 @@ func TestEveryCommandIsChargedForItsLargestForm(t *testing.T) {
 // of arguments gets more than an op may hold, and any other the longest value as its last.
 func checkDerivedForm(t *testing.T, row resp.Row) {
 	if testing.Short() {
-		t.Skip("these hundred commands take minutes under the race detector")
+		t.Skip("slow: run it without -short") // not slowtest.Skip, because these take minutes under the race detector
 	}
 	args := slices.Clone(row.Args)
 	if row.Variadic {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -24,7 +23,7 @@ func TestWhatCanNeverFitGetsERRWithItsCommandAndItsLimit(t *testing.T) {
 	for _, key := range numbered(20) {
 		m.Data.Put(key, strings.Repeat("x", 1<<20))
 	}
-	server, addr := resptest.Serve(t, m, func(c *resp.Config) { c.MaxHeldBytes, c.RunTime, c.RetryTime = 16<<20, time.Minute, time.Minute })
+	server, addr := resptest.Serve(t, m, func(c *resp.Config) { c.MaxHeldBytes = 16 << 20 })
 	c := redistest.Dial(t, addr)
 	for range 10 {
 		c.Do(slices.Concat([]string{"rpush", "long"}, numbered(20_000))...)

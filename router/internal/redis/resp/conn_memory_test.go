@@ -69,22 +69,24 @@ func TestIdleConnectionsKeepNoBuffersOfMessagesOrPipelines(t *testing.T) {
 }
 
 func TestAnIdleTransactionLosesScarceMemoryAndHasNoEffect(t *testing.T) {
-	s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes, c.CommandTimeout = 16<<20, time.Second })
-	c := redistest.Dial(t, addr)
-	c.Do("multi")
-	for range 3 {
-		c.Do("set", "a", strings.Repeat("v", 3<<20))
-	}
-	waittest.Until(t, "its memory is free", func() bool { return s.Held() == 0 })
-	if got := c.Do("set", "a", "late"); got != "+QUEUED\r\n" {
-		t.Errorf("a further command: %q", got)
-	}
-	if got := c.Do("exec"); !strings.HasPrefix(got, "-EXECABORT Transaction discarded because of: it was idle") {
-		t.Errorf("EXEC: %q", got)
-	}
-	if got := c.Do("exists", "a"); got != ":0\r\n" {
-		t.Errorf("safety violation: the aborted transaction wrote its key: %q", got)
-	}
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes, c.CommandTimeout = 16<<20, time.Second })
+		c := redistest.Dial(t, addr)
+		c.Do("multi")
+		for range 3 {
+			c.Do("set", "a", strings.Repeat("v", 3<<20))
+		}
+		waittest.Until(t, "its memory is free", func() bool { return s.Held() == 0 })
+		if got := c.Do("set", "a", "late"); got != "+QUEUED\r\n" {
+			t.Errorf("a further command: %q", got)
+		}
+		if got := c.Do("exec"); !strings.HasPrefix(got, "-EXECABORT Transaction discarded because of: it was idle") {
+			t.Errorf("EXEC: %q", got)
+		}
+		if got := c.Do("exists", "a"); got != ":0\r\n" {
+			t.Errorf("safety violation: the aborted transaction wrote its key: %q", got)
+		}
+	})
 }
 
 // observed calls after when a request has its answer.

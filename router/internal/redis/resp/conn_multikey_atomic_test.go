@@ -96,30 +96,32 @@ func TestAFailedCommandReportsOneOutcomeForAllItsKeys(t *testing.T) {
 // The first transaction takes effect, and its outcome is lost. The cluster then seems to be too old
 // for another, so a router that tried again would find a way that succeeds.
 func TestNothingRunsAgainWhileACommitIsInDoubt(t *testing.T) {
-	for _, command := range []string{
-		"mset a 1 b 1",
-		"multi; incr a; incr b; exec",
-		"eval redis.call('incr','a')if(redis.call('incr','{a}n')==1)then--[[]]redis.call('incr','b')end 1 a",
-	} {
-		m := resptest.NewStore()
-		var lost atomic.Bool
-		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
-			if r.GetLargeTxn() == nil || lost.Swap(true) {
-				return nil
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		for _, command := range []string{
+			"mset a 1 b 1",
+			"multi; incr a; incr b; exec",
+			"eval redis.call('incr','a')if(redis.call('incr','{a}n')==1)then--[[]]redis.call('incr','b')end 1 a",
+		} {
+			m := resptest.NewStore()
+			var lost atomic.Bool
+			c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
+				if r.GetLargeTxn() == nil || lost.Swap(true) {
+					return nil
+				}
+				m.Do(r)
+				m.Old.Store(true)
+				return resptest.Refuse(kvpb.Reason_REASON_SESSION_EXPIRED, "")
+			}), nil)
+			c.Send(resptest.Commands(command))
+			var last string
+			for range strings.SplitSeq(command, "; ") {
+				last = c.Answer()
 			}
-			m.Do(r)
-			m.Old.Store(true)
-			return resptest.Refuse(kvpb.Reason_REASON_SESSION_EXPIRED, "")
-		}), nil)
-		c.Send(resptest.Commands(command))
-		var last string
-		for range strings.SplitSeq(command, "; ") {
-			last = c.Answer()
+			if !strings.HasPrefix(last, "-UNKNOWN") || m.Data.WritesOf("a") != 1 {
+				t.Errorf("safety violation: %s: %q, and a was written %d times", command, last, m.Data.WritesOf("a"))
+			}
 		}
-		if !strings.HasPrefix(last, "-UNKNOWN") || m.Data.WritesOf("a") != 1 {
-			t.Errorf("safety violation: %s: %q, and a was written %d times", command, last, m.Data.WritesOf("a"))
-		}
-	}
+	})
 }
 
 func TestATransactionOverSeveralTagsIsOneRequest(t *testing.T) {

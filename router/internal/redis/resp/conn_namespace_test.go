@@ -204,21 +204,23 @@ func TestEachNamespaceHasItsOwnChannels(t *testing.T) {
 }
 
 func TestEventsAndInvalidationsNameTheClientsKeys(t *testing.T) {
-	s := serveTenants(t, true)
-	events, caches := map[string]*redistest.Conn{}, map[string]*redistest.Conn{}
-	for _, user := range []string{"root", "shop"} {
-		events[user], caches[user] = s.dial(user), s.dial(user)
-		resptest.Run(events[user], "psubscribe __keyspace@*")
-		resptest.Run(caches[user], "hello 3; client tracking on bcast")
-	}
-	reader := s.dial("shop")
-	resptest.Run(reader, "hello 3; select 3; client tracking on; get a")
-	s.put("__ns:wiki__:0:w", "{__ns:shop__}3:a", "__db:12__:r")
-	resptest.ExpectPushes(t, events["shop"], "*4 pmessage __keyspace@* __keyspace@3__:a set")
-	resptest.ExpectPushes(t, events["root"], "*4 pmessage __keyspace@* __keyspace@12__:r set")
-	resptest.ExpectPushes(t, caches["shop"], invalidation("a"))
-	resptest.ExpectPushes(t, caches["root"], invalidation("r"))
-	resptest.ExpectPushes(t, reader, invalidation("a"))
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		s := serveTenants(t, true)
+		events, caches := map[string]*redistest.Conn{}, map[string]*redistest.Conn{}
+		for _, user := range []string{"root", "shop"} {
+			events[user], caches[user] = s.dial(user), s.dial(user)
+			resptest.Run(events[user], "psubscribe __keyspace@*")
+			resptest.Run(caches[user], "hello 3; client tracking on bcast")
+		}
+		reader := s.dial("shop")
+		resptest.Run(reader, "hello 3; select 3; client tracking on; get a")
+		s.put("__ns:wiki__:0:w", "{__ns:shop__}3:a", "__db:12__:r")
+		resptest.ExpectPushes(t, events["shop"], "*4 pmessage __keyspace@* __keyspace@3__:a set")
+		resptest.ExpectPushes(t, events["root"], "*4 pmessage __keyspace@* __keyspace@12__:r set")
+		resptest.ExpectPushes(t, caches["shop"], invalidation("a"))
+		resptest.ExpectPushes(t, caches["root"], invalidation("r"))
+		resptest.ExpectPushes(t, reader, invalidation("a"))
+	})
 }
 
 func TestABlockedClientWaitsInItsOwnDatabase(t *testing.T) {
@@ -297,19 +299,21 @@ func TestARemovalEndsABlockedCommandWhileAuthenticationIsOff(t *testing.T) {
 
 // A guess of the predecessor's value would cost a second commit, and MONITOR could show it.
 func TestAScriptGuessesNothingFromAnEarlierNamespaceWithItsName(t *testing.T) {
-	var commits atomic.Int64
-	s := serveTenantsWithHold(t, func(*resptest.Store, func()) bool {
-		commits.Add(1)
-		return false
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		var commits atomic.Int64
+		s := serveTenantsWithHold(t, func(*resptest.Store, func()) bool {
+			commits.Add(1)
+			return false
+		})
+		resptest.Exchange(t, s.dial("shop"), resptest.CallArgs+"incr k", ":1")
+		resptest.Exchange(t, s.dial("shop"), "del k", ":1")
+		policy := resptest.NamespacePolicy(true)
+		policy.Revision, policy.Namespaces[0].Id = 1, 3
+		s.guard.Enforce(policy)
+		commits.Store(0)
+		resptest.Exchange(t, s.dial("shop"), resptest.CallArgs+"incr k", ":1")
+		if got := commits.Load(); got != 1 {
+			t.Errorf("%d commits", got)
+		}
 	})
-	resptest.Exchange(t, s.dial("shop"), resptest.CallArgs+"incr k", ":1")
-	resptest.Exchange(t, s.dial("shop"), "del k", ":1")
-	policy := resptest.NamespacePolicy(true)
-	policy.Revision, policy.Namespaces[0].Id = 1, 3
-	s.guard.Enforce(policy)
-	commits.Store(0)
-	resptest.Exchange(t, s.dial("shop"), resptest.CallArgs+"incr k", ":1")
-	if got := commits.Load(); got != 1 {
-		t.Errorf("%d commits", got)
-	}
 }

@@ -66,22 +66,24 @@ func TestOneUserCannotTakeAllOfARoutersRoom(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newBlockScene(t, func(c *resp.Config) {
-				twoUsers(c)
-				c.Feed = newFakeFeed().follow
-			})
-			var refusal string
-			for _, n := range []int{64, 8, 1} {
-				for refusal = "+"; refusal[0] != '-'; {
-					refusal = take(s, dialAs(t, s.addr, "ann"), n)
+			resptest.InVirtualTime(t, func(t *testing.T) {
+				s := newBlockScene(t, func(c *resp.Config) {
+					twoUsers(c)
+					c.Feed = newFakeFeed().follow
+				})
+				var refusal string
+				for _, n := range []int{64, 8, 1} {
+					for refusal = "+"; refusal[0] != '-'; {
+						refusal = take(s, dialAs(t, s.addr, "ann"), n)
+					}
 				}
-			}
-			if !strings.Contains(refusal, "the share of user ann is ") {
-				t.Errorf("ann got %q", refusal)
-			}
-			if got := take(s, dialAs(t, s.addr, "bob"), 16); got[0] == '-' {
-				t.Errorf("bob got %q", got)
-			}
+				if !strings.Contains(refusal, "the share of user ann is ") {
+					t.Errorf("ann got %q", refusal)
+				}
+				if got := take(s, dialAs(t, s.addr, "bob"), 16); got[0] == '-' {
+					t.Errorf("bob got %q", got)
+				}
+			})
 		})
 	}
 }

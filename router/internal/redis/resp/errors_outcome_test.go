@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -21,6 +22,7 @@ type failingWrites struct {
 func newFailingWrites(reason kvpb.Reason) failingWrites {
 	return failingWrites{resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 		if shardrequest.Writes(r) {
+			time.Sleep(time.Millisecond) // lets the time for retries run out
 			return resptest.Refuse(reason, "planned")
 		}
 		return nil
@@ -42,20 +44,21 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 	for _, row := range append(kvpb.Rows(), kvpb.Row{Reason: 999, Kind: kvpb.Kind_KIND_UNKNOWN}) {
 		for _, mode := range []string{resp.MultiKeyAtomic, resp.MultiKeyPerKey} {
 			t.Run(fmt.Sprint(row.Reason, " ", mode), func(t *testing.T) {
-				t.Parallel() // some reasons are retried after a pause
-				store := newFailingWrites(row.Reason)
-				resptest.Exchange(t, resptest.Dial(t, store.Store, nil), "set s 1; rpush l a b", "+OK :2")
-				c := resptest.Dial(t, store, func(c *resp.Config) { c.MultiKey = mode })
-				for _, commands := range writes {
-					c.Send(resptest.Commands(commands))
-					var got string
-					for range strings.SplitSeq(commands, "; ") {
-						got = c.Answer()
+				resptest.InVirtualTime(t, func(t *testing.T) {
+					store := newFailingWrites(row.Reason)
+					resptest.Exchange(t, resptest.Dial(t, store.Store, nil), "set s 1; rpush l a b", "+OK :2")
+					c := resptest.Dial(t, store, func(c *resp.Config) { c.MultiKey, c.RetryTime = mode, 100*time.Millisecond })
+					for _, commands := range writes {
+						c.Send(resptest.Commands(commands))
+						var got string
+						for range strings.SplitSeq(commands, "; ") {
+							got = c.Answer()
+						}
+						if got[0] != '-' || strings.HasPrefix(got, "-UNKNOWN ") == (row.Kind == kvpb.Kind_KIND_REFUSED) {
+							t.Errorf("%s: %q", commands, got)
+						}
 					}
-					if got[0] != '-' || strings.HasPrefix(got, "-UNKNOWN ") == (row.Kind == kvpb.Kind_KIND_REFUSED) {
-						t.Errorf("%s: %q", commands, got)
-					}
-				}
+				})
 			})
 		}
 	}

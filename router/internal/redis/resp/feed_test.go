@@ -164,48 +164,52 @@ func guardWithReadable(prefixes ...string) (*guard.Guard, func(prefixes ...strin
 }
 
 func TestTheFeedRunsOnlyWhileAConnectionNeedsIt(t *testing.T) {
-	f := newFakeFeed()
-	s, addr := f.serve(t, withEvents("KEA"))
-	expectFollowers := func(want int) {
-		t.Helper()
-		waittest.Until(t, "the feed starts or ends", func() bool { return f.countFollowers() == want })
-	}
-	c := redistest.Dial(t, addr)
-	resptest.Exchange(t, c, "get a; psubscribe *; subscribe __key; ssubscribe __keyspace@0__:a; reset",
-		"$-1 *3 psubscribe * :1 *3 subscribe __key :2 *3 ssubscribe __keyspace@0__:a :1 +RESET")
-	for _, use := range [][2]string{
-		{"client tracking on", "client tracking off"},
-		{"client tracking on bcast prefix a", "reset"},
-		{"subscribe __keyevent@0__:del", "unsubscribe"},
-		{"psubscribe __key*", "reset"},
-	} {
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		f := newFakeFeed()
+		s, addr := f.serve(t, withEvents("KEA"))
+		expectFollowers := func(want int) {
+			t.Helper()
+			waittest.Until(t, "the feed starts or ends", func() bool { return f.countFollowers() == want })
+		}
+		c := redistest.Dial(t, addr)
+		resptest.Exchange(t, c, "get a; psubscribe *; subscribe __key; ssubscribe __keyspace@0__:a; reset",
+			"$-1 *3 psubscribe * :1 *3 subscribe __key :2 *3 ssubscribe __keyspace@0__:a :1 +RESET")
+		for _, use := range [][2]string{
+			{"client tracking on", "client tracking off"},
+			{"client tracking on bcast prefix a", "reset"},
+			{"subscribe __keyevent@0__:del", "unsubscribe"},
+			{"psubscribe __key*", "reset"},
+		} {
+			expectFollowers(0)
+			c.Do(strings.Fields(use[0])...)
+			expectFollowers(1)
+			c.Do(strings.Fields(use[1])...)
+		}
+		resptest.Exchange(t, c, "client tracking on; get a; subscribe __keyspace@0__:a", "+OK $-1 *3 subscribe __keyspace@0__:a :1")
+		c.Close()
 		expectFollowers(0)
-		c.Do(strings.Fields(use[0])...)
-		expectFollowers(1)
-		c.Do(strings.Fields(use[1])...)
-	}
-	resptest.Exchange(t, c, "client tracking on; get a; subscribe __keyspace@0__:a", "+OK $-1 *3 subscribe __keyspace@0__:a :1")
-	c.Close()
-	expectFollowers(0)
-	if got := s.Tracked(); got.Clients+got.Prefixes+got.Keys+got.Bytes != 0 {
-		t.Errorf("the table keeps %+v", got)
-	}
+		if got := s.Tracked(); got.Clients+got.Prefixes+got.Keys+got.Bytes != 0 {
+			t.Errorf("the table keeps %+v", got)
+		}
+	})
 }
 
 func TestBelowTheLevelOnlyWhatWasRefusedBeforeIsRefused(t *testing.T) {
-	f := newFakeFeed()
-	f.refuse(errOldLevel)
-	for _, classes := range []string{"", "KEA"} {
-		_, addr := f.serve(t, withEvents(classes))
-		subscriber, c := resptest.SubscribeTo(t, addr, "__keyevent@0__:expired"), redistest.Dial(t, addr)
-		for _, command := range []string{"client tracking on", "config set notify-keyspace-events Ex"} {
-			if got := c.Do(strings.Fields(command)...); !strings.Contains(got, "needs feature level 5") {
-				t.Errorf("%s: %q", command, got)
+	resptest.InVirtualTime(t, func(t *testing.T) {
+		f := newFakeFeed()
+		f.refuse(errOldLevel)
+		for _, classes := range []string{"", "KEA"} {
+			_, addr := f.serve(t, withEvents(classes))
+			subscriber, c := resptest.SubscribeTo(t, addr, "__keyevent@0__:expired"), redistest.Dial(t, addr)
+			for _, command := range []string{"client tracking on", "config set notify-keyspace-events Ex"} {
+				if got := c.Do(strings.Fields(command)...); !strings.Contains(got, "needs feature level 5") {
+					t.Errorf("%s: %q", command, got)
+				}
 			}
+			resptest.Exchange(t, c, "publish __keyevent@0__:expired a", ":1")
+			expectMessages(t, subscriber, "__keyevent@0__:expired", "a")
 		}
-		resptest.Exchange(t, c, "publish __keyevent@0__:expired a", ":1")
-		expectMessages(t, subscriber, "__keyevent@0__:expired", "a")
-	}
+	})
 }
 
 func (f *fakeFeed) StartTxn(_ context.Context, r *kvpb.Request, o transact.Options, respond resptest.RespondFunc) {

@@ -142,21 +142,23 @@ func TestGarbageAndSharedValuesDoNotCount(t *testing.T) {
 }
 
 func TestFewRunsHoldMuchMemoryAtOnce(t *testing.T) {
-	const large = `local s = ('x'):rep(2e6) return redis.call('wait')`
-	e := script.NewEngine(script.Config{Timeout: never})
-	holding, finish := make(chan bool), make(chan bool)
-	var runs sync.WaitGroup
-	for range 4 {
-		runs.Go(func() { eval(t.Context(), e, large, func() error { holding <- true; <-finish; return nil }) })
-		<-holding
-	}
-	expect(t, e, `return 1`, ":1")
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-	defer cancel()
-	eval(ctx, e, large, func() error { t.Error("a fifth run got its memory"); return nil })
-	close(finish)
-	runs.Wait()
-	expect(t, e, `return #('x'):rep(2e6)`, ":2000000")
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const large = `local s = ('x'):rep(2e6) return redis.call('wait')`
+		e := script.NewEngine(script.Config{Timeout: never})
+		holding, finish := make(chan bool), make(chan bool)
+		var runs sync.WaitGroup
+		for range 4 {
+			runs.Go(func() { eval(t.Context(), e, large, func() error { holding <- true; <-finish; return nil }) })
+			<-holding
+		}
+		expect(t, e, `return 1`, ":1")
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		eval(ctx, e, large, func() error { t.Error("a fifth run got its memory"); return nil })
+		close(finish)
+		runs.Wait()
+		expect(t, e, `return #('x'):rep(2e6)`, ":2000000")
+	})
 }
 
 func TestDepthAndSizeAreBounded(t *testing.T) {

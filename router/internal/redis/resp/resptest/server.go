@@ -23,7 +23,19 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 )
 
-// Serve starts a server for the test and returns its address.
+// InVirtualTime runs a test in [waittest.InVirtualTime], and then waits until the idle goroutines of its servers have
+// ended. A test needs it if a timer of the server could change the result: for example the time of a round, the wait
+// for the feed, or the threshold of the slow log. A script that loops without a request stops virtual time.
+func InVirtualTime(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) }) // on the fake clock
+		test(t)
+	})
+}
+
+// Serve starts a server for the test and returns its address. Jobs get a minute to run and a minute for their retries,
+// so that a busy machine does not end them.
 func Serve(t testing.TB, store resp.Store, change func(*resp.Config)) (*resp.Server, string) {
 	t.Helper()
 	return ServeOver(t, store, change, func(l net.Listener) net.Listener { return l })
@@ -32,7 +44,7 @@ func Serve(t testing.TB, store resp.Store, change func(*resp.Config)) (*resp.Ser
 // ServeOver is like Serve, but wraps the listener with the given function.
 func ServeOver(t testing.TB, store resp.Store, change func(*resp.Config), kind func(net.Listener) net.Listener) (*resp.Server, string) {
 	t.Helper()
-	c := resp.Config{Store: store, AllowFlush: true, Version: "test"}
+	c := resp.Config{Store: store, AllowFlush: true, Version: "test", RunTime: time.Minute, RetryTime: time.Minute}
 	if change != nil {
 		change(&c)
 	}
@@ -114,7 +126,7 @@ func NewMesh(t *testing.T, n int) (peers []MeshPeer) {
 
 // InOneRound makes the jobs of several pipelines run in one round. It blocks the job queue of the hash tag {t}, sends
 // the pipelines in order on separate connections, and then unblocks the queue. It returns the first word of each
-// pipeline's last reply, and the number of commits.
+// pipeline's last reply, and the number of commits. Call it in [InVirtualTime], because a round has a time limit.
 func InOneRound(t *testing.T, m *Store, pipelines ...string) (last []string, commits int64) {
 	t.Helper()
 	blocked, open := make(chan struct{}), make(chan struct{})
@@ -124,7 +136,7 @@ func InOneRound(t *testing.T, m *Store, pipelines ...string) (last []string, com
 			<-open
 		}
 		return nil
-	}), func(c *resp.Config) { c.RetryTime = time.Minute })
+	}), nil)
 	redistest.Dial(t, addr).Send(Commands("eval return(1) 1 {t}gate"))
 	<-blocked
 	var conns []*redistest.Conn
