@@ -95,7 +95,7 @@ type Config struct {
 	Dial   dial.Func
 	Etcd   *clientv3.Client
 
-	// timing lets tests shorten the timeouts of cluster.View.
+	// timing lets tests change the timeouts of cluster.View.
 	timing cluster.Timing
 	// reviewTimeout defaults to defaultReviewTimeout. Tests raise it, so that they never see outdated health issues.
 	reviewTimeout time.Duration

@@ -59,6 +59,7 @@ func startOn(t *testing.T, etcd *clientv3.Client, c Config) *process {
 		c.LeaseTTL = cmp.Or(c.LeaseTTL, longLease)
 	}
 	c.timing = cmp.Or(c.timing, patient)
+	c.timing.Unresponsive = time.Hour // or a stall of this process would make every store count as flapping
 	c.reviewTimeout = time.Minute
 	s, err := New(withLog(t, c))
 	if err != nil {

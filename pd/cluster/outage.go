@@ -29,6 +29,8 @@ import (
 // Timing holds the timeouts for detecting failures and recovering shards. Only Grace matters for correctness. The
 // others affect how soon the driver reacts.
 type Timing struct {
+	// Unresponsive is how long a store may be silent before it counts as unresponsive. Zero means unresponsiveAfter.
+	Unresponsive time.Duration
 	// Disconnected is how long a store may be silent before it counts as disconnected.
 	Disconnected time.Duration
 	// Leaderless is how long a shard must be without a leader before a recovery may begin. The default is five

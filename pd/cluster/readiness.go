@@ -28,7 +28,7 @@ func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brok
 // because the leader is about to change.
 func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fitness.Conditions {
 	s := c.view.stores[ident.StoreID(p.Store)]
-	if !c.view.present(s, c.now) || c.view.silence(s, c.now) > unresponsiveAfter {
+	if !c.view.present(s, c.now) || c.view.unresponsive(s, c.now) {
 		return fitness.Unresponsive
 	}
 	r, leader := s.replicas[sh.id()], sh.leaderView.leader.Store()

@@ -75,7 +75,7 @@ func (v *View) ApplyReport(from Session, report *pdpb.StoreReport, now time.Time
 	case !s.hasFullReport && !report.Full:
 		return errors.New("the first report of a stream must be full")
 	}
-	if s.hasFullReport && v.silence(s, now) > unresponsiveAfter {
+	if s.hasFullReport && v.unresponsive(s, now) {
 		s.storeHealth.recordConnect(now)
 	}
 	s.noteApplyBacklog(report, now)

@@ -23,7 +23,7 @@ import (
 // successor that is being filled, or it lacks the data of a shard that no majority holds.
 func (v *View) StoreReadiness(of Session, now time.Time) *pdpb.StoreReadiness {
 	s := v.stores[of.store]
-	if s.session != of.number || !s.hasFullReport || v.silence(s, now) > unresponsiveAfter {
+	if s.session != of.number || !s.hasFullReport || v.unresponsive(s, now) {
 		return &pdpb.StoreReadiness{}
 	}
 	p := storeProbe{v.readinessAt(now), s}

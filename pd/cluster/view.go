@@ -412,6 +412,10 @@ func (v *View) silence(s *store, now time.Time) time.Duration {
 	return now.Sub(cmp.Or(s.lastReport, s.joined, v.began))
 }
 
+func (v *View) unresponsive(s *store, now time.Time) bool {
+	return v.silence(s, now) > cmp.Or(v.timing.Unresponsive, unresponsiveAfter)
+}
+
 func (v *View) connected(s *store, now time.Time) bool {
 	return s != nil && !s.lastReport.IsZero() && v.silence(s, now) <= v.timing.Disconnected
 }
