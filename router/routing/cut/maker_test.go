@@ -42,7 +42,7 @@ func newScene(t testing.TB) *scene {
 		t.Fatal(err)
 	}
 	now := time.Unix(1000, 0)
-	return &scene{cut.NewMaker(cut.Config{Random: rand.Uint64}, now.Add(30*time.Second)), t, cache.Table(), now}
+	return &scene{cut.NewMaker(cut.Config{Random: rand.New(rand.NewPCG(1, 2)).Uint64}, now.Add(30*time.Second)), t, cache.Table(), now}
 }
 
 // next expects so many requests of one step.

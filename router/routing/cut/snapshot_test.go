@@ -23,7 +23,7 @@ func newSnapshotScene(t *testing.T, hashes partition.Range) *scene {
 	s := newScene(t)
 	ranges := []*kvpb.SnapshotRange{{Start: []byte("from"), End: []byte("until")}}
 	snapshot := &cut.Snapshot{Holder: "ann", Owner: 1, Ranges: ranges, Hashes: hashes}
-	s.Maker = cut.NewMaker(cut.Config{Snapshot: snapshot, Random: rand.Uint64}, s.now.Add(time.Minute))
+	s.Maker = cut.NewMaker(cut.Config{Snapshot: snapshot, Random: rand.New(rand.NewPCG(1, 2)).Uint64}, s.now.Add(time.Minute))
 	return s
 }
 

@@ -34,7 +34,8 @@ func newScene(t *testing.T, r *kvpb.Request, term uint64) *scene {
 	if term > 0 {
 		route.Leader = route.Peers[0].Id
 	}
-	s := &scene{config: Config{Routes: &routes.Cache{}, Reachable: func(ident.StoreID) bool { return true }, Random: rand.Uint64}.WithDefaults()}
+	random := rand.New(rand.NewPCG(1, 2))
+	s := &scene{config: Config{Routes: &routes.Cache{}, Reachable: func(ident.StoreID) bool { return true }, Random: random.Uint64}.WithDefaults()}
 	if err := s.config.Routes.Apply(&pdpb.RouteUpdate{Full: true, Version: &pdpb.RouteVersion{Revision: 1}, Routes: []*pdpb.Route{route}}); err != nil {
 		t.Fatal(err)
 	}
