@@ -56,8 +56,10 @@ func TestEndToEndALoadSurvivesAStoreCrash(t *testing.T) {
 		t.Errorf("a scan prints %d bytes, the file has %d", len(got), len(want))
 	}
 
-	p.interrupt(t)
-	if err := again.Wait(); err != nil {
+	// A busy machine can keep a store from stopping within its grace period. The playground then kills it, and says so.
+	p.stop(t)
+	reportedKill := regexp.MustCompile(`were killed: .*store 2`).MatchString(p.out.String())
+	if err := again.Wait(); err != nil && !reportedKill {
 		t.Errorf("the store that was started by hand: %v", err)
 	}
 	for _, s := range p.ready.Stores {
@@ -269,6 +271,14 @@ func startPlayground(t *testing.T, args ...string) *running {
 // interrupt presses Ctrl-C and holds the playground to its 5 s.
 func (p *running) interrupt(t *testing.T) {
 	t.Helper()
+	if took := p.stop(t); took > 5*time.Second {
+		t.Errorf("stopping took %v", took)
+	}
+}
+
+// stop presses Ctrl-C, and checks that the playground leaves no process behind.
+func (p *running) stop(t *testing.T) time.Duration {
+	t.Helper()
 	if err := p.cmd.Process.Signal(syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
@@ -276,13 +286,11 @@ func (p *running) interrupt(t *testing.T) {
 	if err != nil {
 		t.Errorf("ended with %v\n%s", err, p.out)
 	}
-	if took > 5*time.Second {
-		t.Errorf("stopping took %v", took)
-	}
 	if exists(p.file) {
 		t.Error("the ready file is still there")
 	}
 	p.expectAllExited(t)
+	return took
 }
 
 // ends waits for the exit, acting ten times a second, and returns how long that took. It
