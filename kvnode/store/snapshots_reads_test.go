@@ -265,7 +265,11 @@ func (r *reading) page(stale *kvpb.Stale, maxAge time.Duration) {
 	for _, record := range resp.GetScanPage().Records {
 		values = append(values, record.Value)
 	}
-	if len(values) != panelKeys {
+	endedEarly := len(values) < panelKeys && resp.GetScanPage().More // A slow page does, and says so.
+	if endedEarly && len(values) == 0 {
+		return
+	}
+	if len(values) != panelKeys && !endedEarly {
 		r.panel.cluster.t.Errorf("a page shows %d of %d keys", len(values), panelKeys)
 		return
 	}

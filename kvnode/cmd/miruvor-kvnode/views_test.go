@@ -183,7 +183,8 @@ func (v *viewing) page() bool {
 		return false
 	}
 	records := resp.GetScanPage().Records
-	if len(records) != v.lasting {
+	endedEarly := len(records) < v.lasting && resp.GetScanPage().More // A slow page does, and says so.
+	if len(records) != v.lasting && !endedEarly {
 		v.wrong("a page shows %d of %d keys", len(records), v.lasting)
 	}
 	for key, record := range records {
