@@ -7,13 +7,14 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/relaypb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestARefusedCallBetweenRoutersIsAudited(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "audit")
 		h := livetest.Open(t, 1, router.Config{AuditLog: file})
 		_, err := relaypb.NewRelayClient(h.Conn).Forward(t.Context(), &relaypb.ForwardRequest{})

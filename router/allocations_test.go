@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
@@ -40,7 +41,7 @@ func checkAllocations(t *testing.T, what string, most int, sendBulk func()) {
 }
 
 func TestAllocationsOfStreamedGets(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		stream, err := openAnswering(t).KV.Stream(livetest.Within(t, time.Minute))
 		if err != nil {
 			t.Fatal(err)
@@ -66,7 +67,7 @@ func TestAllocationsOfStreamedGets(t *testing.T) {
 }
 
 func TestAllocationsOfRedisCommands(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		nc, err := nettest.Dial(t.Context(), openAnswering(t).Router.RedisAddr())
 		if err != nil {
 			t.Fatal(err)

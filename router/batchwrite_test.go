@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
@@ -20,7 +21,7 @@ import (
 // Some shards apply their part but lose the response, and others refuse theirs. Each write
 // must take effect once and return its original result.
 func TestARetriedBatchIsAppliedOnce(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{})
 		const done, unheard, refused = 0, 1, 2
 		var fates [5]atomic.Int32 // of the shards
@@ -76,7 +77,7 @@ func TestARetriedBatchIsAppliedOnce(t *testing.T) {
 }
 
 func TestBatchesHaveTheirOwnMetrics(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 1, router.Config{})
 		write := &kvpb.Write{Is: &kvpb.Write_Put{Put: &kvpb.PutRequest{Key: []byte("k")}}}
 		if _, err := h.KV.BatchWrite(livetest.Within(t, 10*time.Second), &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write}}); err != nil {

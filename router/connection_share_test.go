@@ -15,7 +15,7 @@ import (
 )
 
 func TestAGoClientBeyondTheShareOfConnectionsGetsBusy(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const maxClients = 8
 		token, secret := access.NewToken("t")
 		policy := &pdpb.AccessPolicy{

@@ -110,7 +110,7 @@ func TestIdleConnectionsCostLittle(t *testing.T) {
 
 // An incomplete request blocks no other client.
 func TestPartialRequestsBlockNoOtherClient(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{})
 		for addr, half := range map[string][]string{
 			h.Router.RedisAddr(): {"*3\r\n$3\r\nset\r\n$1\r\na\r\n$4194304\r\nhalf", "*2147483647\r\n$1", "PIN"},

@@ -17,7 +17,7 @@ import (
 )
 
 func TestHTTPAndGRPCSeeTheSameData(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 16, router.Config{})
 		h.Put(t, "from/grpc", "1")
 		if status, body := h.HTTP(t, "GET", "/v1/kv/from%2Fgrpc", ""); status != http.StatusOK || body != "1" {
@@ -45,7 +45,7 @@ func TestHTTPAndGRPCSeeTheSameData(t *testing.T) {
 // A timeout returns a deadline error, with an unknown outcome if the write may have taken
 // effect.
 func TestHTTPTimeouts(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{})
 		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
 		if status, body := h.HTTP(t, "GET", "/v1/kv/k?timeout=100ms", ""); status != http.StatusGatewayTimeout ||
@@ -61,7 +61,7 @@ func TestHTTPTimeouts(t *testing.T) {
 
 // A stopping router reports not ready, keeps serving for a while, and drains every frontend.
 func TestShutdownLosesNoRequest(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{LeaveDelay: 3 * time.Second, StopTimeout: 10 * time.Second}) // time for all that is asked meanwhile
 		// A store of the model does one thing at a time, so each call has its own.
 		keys := livetest.KeysOfStores(h, 3)

@@ -5,12 +5,13 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestEveryKeyBelongsToClients(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 1, router.Config{RedisAllowFlush: true})
 		c := redistest.Dial(t, h.Router.RedisAddr())
 		sha := strings.Fields(c.Do("script", "load", "return redis.call('get', KEYS[1])"))[1]

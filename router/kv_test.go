@@ -11,6 +11,7 @@ import (
 	reflectionpb "google.golang.org/grpc/reflection/grpc_reflection_v1"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
@@ -20,7 +21,7 @@ import (
 
 // A router without routes says so on every frontend, and does not exit.
 func TestNotReady(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := &livetest.Fixture{}
 		h.Serve(t, router.Config{Placement: routertest.Unreachable{}})
 		ctx := livetest.Within(t, 10*time.Second)
@@ -51,7 +52,7 @@ func TestNotReady(t *testing.T) {
 }
 
 func TestFrontends(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{})
 		h.Put(t, "k", "v")
 		ctx := livetest.Within(t, 10*time.Second)

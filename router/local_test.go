@@ -155,7 +155,7 @@ func (h *combined) records(t *testing.T, log *journal) string {
 func TestALocalReadIsCheckedAndRecordedLikeARemoteOne(t *testing.T) {
 	for _, kind := range kindsOfReads {
 		t.Run(kind.name, func(t *testing.T) {
-			livetest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				observe := func(cluster ident.ClusterID) (*combined, string) {
 					var log journal
 					h := openCombined(t, cluster, nil, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&log, nil))})
@@ -197,7 +197,7 @@ func TestALocalReadIsCheckedAndRecordedLikeARemoteOne(t *testing.T) {
 func TestLocalReadsUseUpAQuota(t *testing.T) {
 	for _, kind := range kindsOfReads {
 		t.Run(kind.name, func(t *testing.T) {
-			livetest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				h := openCombined(t, ownCluster, &pdpb.Quota{BytesPerSecond: 60_000}, router.Config{})
 				h.redis(t, kind.write+strings.Repeat("x", 30_000))
 				// Only the responses are large enough.
@@ -210,7 +210,7 @@ func TestLocalReadsUseUpAQuota(t *testing.T) {
 }
 
 func TestALocalReadIsTracedAndTracked(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, spans := openTraced(t, 1)
 		h := openCombined(t, ownCluster, nil, router.Config{OTLPEndpoint: spans.addr})
 		h.KV.Get(metadata.AppendToOutgoingContext(t.Context(), "traceparent", sampledParent), &kvpb.GetRequest{Key: []byte("own")})
@@ -228,7 +228,7 @@ func TestALocalReadIsTracedAndTracked(t *testing.T) {
 }
 
 func TestReadsLeaveALocalStoreThatNoLongerLeads(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := openCombined(t, ownCluster, nil, router.Config{})
 		h.Put(t, "own", "value")
 		h.Lead(1, 2)

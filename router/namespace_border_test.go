@@ -42,7 +42,7 @@ func openTenants(t *testing.T) (h *livetest.Fixture, tenant, admin string) {
 func withAndWithoutAuthentication(t *testing.T, test func(t *testing.T, h *livetest.Fixture, tenant, admin string)) {
 	for _, enabled := range []bool{true, false} {
 		t.Run(fmt.Sprint("authentication=", enabled), func(t *testing.T) {
-			livetest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				h, tenant, admin := openTenantsWith(t, enabled)
 				test(t, h, tenant, admin)
 			})
@@ -235,7 +235,7 @@ func checkBorderRoutes(t *testing.T, h *livetest.Fixture, tenant, _ string) {
 }
 
 func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, tenant, admin := openTenants(t)
 		for key, token := range map[string]string{
 			ownKey: tenant, "{__ns:shop__}0:a": admin, "{__ns:shop__}other": admin, "{__ns:wiki__}0:secret": admin, "secret": admin,
@@ -264,7 +264,7 @@ func TestTheLoadAndSizeOfOtherNamespacesAreHidden(t *testing.T) {
 }
 
 func TestATenantOfAnOpenClusterSeesTheLoadButNotTheKeysOfOthers(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, tenant, _ := openTenantsWith(t, false)
 		h.Put(t, "secret", "1")
 		h.Put(t, ownKey, "1")
@@ -276,7 +276,7 @@ func TestATenantOfAnOpenClusterSeesTheLoadButNotTheKeysOfOthers(t *testing.T) {
 }
 
 func TestAFailedLoginToANamespaceDoesNotEndInTheRoot(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, tenant, _ := openTenantsWith(t, false)
 		revoked, _ := access.NewToken("t")
 		for _, login := range []string{"auth " + revoked, "auth default " + revoked, "hello 2 auth default " + revoked, "auth tenant wrong"} {

@@ -56,7 +56,7 @@ func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
 	} {
 		for _, spread := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", spread ", spread), func(t *testing.T) {
-				livetest.InVirtualTime(t, func(t *testing.T) {
+				waittest.InVirtualTime(t, func(t *testing.T) {
 					h, connect := openNamespace(t, &pdpb.Namespace{Spread: spread})
 					pages, c := countScans(h, refusal), connect()
 					for i := range 20 {
@@ -84,7 +84,7 @@ func TestTheSizeOfANamespaceTakesAScanOnlyWithoutCounters(t *testing.T) {
 }
 
 func TestANamespaceAtItsQuotaTakesWritesRightAfterAFlush(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, connect := openNamespace(t, &pdpb.Namespace{Spread: true, Quota: &pdpb.Quota{StorageBytes: 100 << 10}})
 		pages, c, value := countScans(h, nil), connect(), strings.Repeat("x", 10<<10)
 		for i := range 200 {
@@ -114,7 +114,7 @@ func (p slowRoutes) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.R
 }
 
 func TestARouterAcceptsWritesBelowAQuotaAsSoonAsItIsReady(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := &livetest.Fixture{Cluster: routertest.New(t, 3, 1)}
 		policy := &pdpb.AccessPolicy{Quota: &pdpb.Quota{StorageBytes: 100 << 10}}
 		h.Serve(t, router.Config{Placement: slowRoutes{livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}}})

@@ -69,7 +69,7 @@ func (s *tenancy) write(ctx context.Context, value string) {
 }
 
 func TestANamespaceCannotWatchTheHistoryOfItsPredecessor(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := openTenancy(t)
 		resume := func(ctx context.Context, token []byte) *livetest.Watch {
 			return s.BeginWatch(ctx, t, &kvpb.WatchRequest{Prefix: []byte("{__ns:shop__}"), ResumeToken: token})
@@ -97,7 +97,7 @@ func TestANamespaceCannotWatchTheHistoryOfItsPredecessor(t *testing.T) {
 }
 
 func TestARouterConfirmsARemovalAfterTheRequestsInFlight(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := openTenancy(t)
 		tenant := s.create(1)
 		arrived, proceed := make(chan struct{}), make(chan struct{})

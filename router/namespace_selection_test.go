@@ -21,6 +21,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -49,7 +50,7 @@ func scannedKeys(t *testing.T, c *client.Client, r client.Range) (keys []string)
 
 // The tenant has no rights outside its namespace, so a key that is not translated is denied.
 func TestEveryCallUsesPlainKeys(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, tenant, admin := openTenants(t)
 		put := &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("1")}
 		if _, err := h.KV.Put(withToken(t, admin), put); err != nil {
@@ -146,7 +147,7 @@ func firstPlainResponse(ctx context.Context, t *testing.T, h *livetest.Fixture, 
 }
 
 func TestEveryRouteUsesPlainKeys(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, tenant, _ := openTenants(t)
 		for route, example := range borderRoutes {
 			method, _, _ := strings.Cut(route, " ")
@@ -177,7 +178,7 @@ func TestEveryRouteUsesPlainKeys(t *testing.T) {
 }
 
 func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		root, rootSecret := access.NewToken("t")
 		tenant, tenantSecret := access.NewToken("t")
 		grants := []*pdpb.Grant{{Prefix: []byte("app/"), Read: true}}
@@ -211,7 +212,7 @@ func TestASelectionGrantsNothingAndRefusalsNamePlainKeys(t *testing.T) {
 }
 
 func TestAUserOfANamespaceNeedsNoRoleForItsOwnKeysWhileAuthenticationIsOff(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		token, secret := access.NewToken("t")
 		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
@@ -233,7 +234,7 @@ func TestAUserOfANamespaceNeedsNoRoleForItsOwnKeysWhileAuthenticationIsOff(t *te
 }
 
 func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		removed, _ := access.NewToken("t")
 		root, secret := access.NewToken("t")
 		for _, namespaces := range [][]*pdpb.Namespace{{{Name: "shop", Id: 1}}, nil} {
@@ -264,7 +265,7 @@ func TestWrongCredentialsDoNotSelectTheRootWhileAuthenticationIsOff(t *testing.T
 }
 
 func TestACompleteScanOfTheRootHasNoPageToken(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED})
 		h.Put(t, "a", "v")
 		h.Put(t, "b", "v")
@@ -280,7 +281,7 @@ func TestACompleteScanOfTheRootHasNoPageToken(t *testing.T) {
 }
 
 func TestAWatchOfTheRootReadsNoKeyOfANamespace(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.OpenWithPolicy(t,
 			&pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}}})
 		large := strings.Repeat("v", 100_000) // a watch reads such a value with a get
@@ -308,7 +309,7 @@ func TestAWatchOfTheRootReadsNoKeyOfANamespace(t *testing.T) {
 }
 
 func TestOpenRangesStayInsideTheirDatabase(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.OpenWithPolicy(t, &pdpb.AccessPolicy{
 			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "one", Id: 1}, {Name: "many", Id: 2, Spread: true}},
 		})
@@ -394,7 +395,7 @@ func pagedKeys(t *testing.T, h *livetest.Fixture, selection string) (keys []stri
 }
 
 func TestHTTPReadsCollections(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 2, router.Config{})
 		c := h.Client(t, client.Options{})
 		for _, one := range []struct {

@@ -19,7 +19,7 @@ import (
 
 // A put that exceeds the limit is refused at once, unless it is the only one in flight.
 func TestInFlightBytesAreBounded(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{MaxInflightBytes: 10_000})
 		reached, release := make(chan struct{}, 1), make(chan struct{})
 		h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -59,7 +59,7 @@ func TestInFlightBytesAreBounded(t *testing.T) {
 
 // Requests for a store with a backlog are refused at once. Those for other stores are served.
 func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{MaxQueueDelay: 20 * time.Millisecond})
 		keys := livetest.KeysOfStores(h, 2)
 		h.Get(t, keys[0]) // the connections are there
@@ -99,7 +99,7 @@ func TestRequestsDoNotQueueForSlowStore(t *testing.T) {
 }
 
 func TestLeaderlessShardDoesNotBlockOtherShards(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 2, router.Config{MaxInflight: 100})
 		keys := livetest.KeysOfStores(h, 2)
 		h.Lead(h.ShardOf(keys[0]), 0)
@@ -121,7 +121,7 @@ func TestLeaderlessShardDoesNotBlockOtherShards(t *testing.T) {
 }
 
 func TestRouterInflightIsBounded(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 1, router.Config{MaxInflight: 1})
 		arrived := make(chan struct{}, 10)
 		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {

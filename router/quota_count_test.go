@@ -58,7 +58,7 @@ func TestConcurrentWritesExceedAQuotaOfStorageByLittle(t *testing.T) {
 		"scripts":  {"eval", fmt.Sprintf("return redis.call('hset', KEYS[1], ARGV[1], string.rep('x', %d))", size), "1", "eve", ":N"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			livetest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				two := openWithStorageQuota(t)
 				var clients sync.WaitGroup
 				var written [8]int
@@ -80,7 +80,7 @@ func TestConcurrentWritesExceedAQuotaOfStorageByLittle(t *testing.T) {
 }
 
 func TestAQuotaOfStorageRefusesOnEveryProtocolUntilDataIsDeleted(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		two := openWithStorageQuota(t)
 		admin, eve := two.Redis(two.A, "admin"), two.Redis(two.B, "eve")
 		admin.Do("set", "other", strings.Repeat("x", storageQuota))

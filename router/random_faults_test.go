@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
@@ -20,7 +21,7 @@ import (
 // refused ones never, unknown ones at most once. The test runs until an applied write has been
 // retried.
 func TestOutcomesAreCorrectUnderRandomFaults(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{DefaultTimeout: 2 * time.Second})
 		kv := h.Client(t, client.Options{Timeout: 2 * time.Second})
 		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
@@ -24,7 +25,7 @@ func sumOf(reply string) (sum int) {
 
 // Transfers by MULTI and by scripts compete for few accounts in several shards.
 func TestRedisClientsNeverSeeAPartOfATransfer(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const transfer = "redis.call('decr', KEYS[1]) redis.call('incr', KEYS[2] or ARGV[1]) return 1"
 		h := livetest.Open(t, 8, router.Config{})
 		accounts := strings.Fields("a b c d e f")
@@ -73,7 +74,7 @@ func TestRedisClientsNeverSeeAPartOfATransfer(t *testing.T) {
 }
 
 func TestRedisCommandsNeedTagsBelowTheLevelOfTransactions(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 8, router.Config{})
 		h.WithoutTransactions()
 		c := redistest.Dial(t, h.Router.RedisAddr())

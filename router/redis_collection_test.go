@@ -8,13 +8,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 func TestAJobFetchesNodesAndCommitsOpsOverShards(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := redistest.Dial(t, livetest.Open(t, 8, router.Config{}).Router.RedisAddr())
 		push := []string{"rpush", "wait"}
 		for i := range 2000 {
@@ -30,7 +31,7 @@ func TestAJobFetchesNodesAndCommitsOpsOverShards(t *testing.T) {
 }
 
 func TestPipelinedReadsOfOneCollectionTakeNoLogEntry(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 2, router.Config{})
 		c := redistest.Dial(t, h.Router.RedisAddr())
 		c.Do("hset", "h", "a", "1", "b", "2")

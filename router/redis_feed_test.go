@@ -238,7 +238,7 @@ func (c *cachingClient) fill(keys []string, read string) {
 }
 
 func TestNoCacheStaysStaleUnderWritesOfAnotherRouter(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		first, second := twoRedisRouters(t)
 		var keys []string
 		for i := range 8 {

@@ -88,7 +88,7 @@ func TestRedisRepliesAreTheSameInEveryLayout(t *testing.T) {
 }
 
 func TestEveryRedisCommandHasACaseForTheLayouts(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		used := map[string]bool{}
 		for _, c := range readLayoutCases(t) {
 			for _, s := range c.steps {

@@ -32,7 +32,7 @@ func loseShard(h *livetest.Fixture, key string) (refusals *atomic.Int64, restore
 
 // The deadline is so far away that a command which waits for the others never ends.
 func TestCommandsThatWaitForALostShardHoldUpNoOthers(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		commands := []string{
 			"mset SHARED 1 OTHER 1", "multi; incr SHARED; incr OTHER; exec",
 			"eval redis.call('incr',KEYS[1])redis.call('incr',KEYS[2]) 2 SHARED OTHER",

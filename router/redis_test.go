@@ -19,6 +19,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
@@ -26,7 +27,7 @@ import (
 )
 
 func TestRedisClientsReachEveryShard(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 8, router.Config{RedisAllowFlush: true})
 		c := redistest.Dial(t, h.Router.RedisAddr())
 		for _, step := range []struct{ command, want string }{
@@ -60,7 +61,7 @@ func TestRedisClientsReachEveryShard(t *testing.T) {
 }
 
 func TestRedisScanResumesAfterTheLongestKeys(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 8, router.Config{})
 		c := redistest.Dial(t, h.Router.RedisAddr())
 		for i := range 5 {
@@ -87,7 +88,7 @@ func TestRedisScanResumesAfterTheLongestKeys(t *testing.T) {
 
 // Batch sizes depend on timing, so the test takes the best of several pipelines.
 func TestAPipelineIsBatched(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 8, router.Config{})
 		c := redistest.Dial(t, h.Router.RedisAddr())
 		var pipeline strings.Builder
@@ -113,7 +114,7 @@ func TestAPipelineIsBatched(t *testing.T) {
 }
 
 func TestShutdownAnswersPendingRedisCommands(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 1, router.Config{})
 		c := redistest.Dial(t, h.Router.RedisAddr())
 		c.Do("set", "a", "1")

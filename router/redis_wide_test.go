@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
@@ -16,7 +17,7 @@ import (
 // The script deletes as BullMQ's drain does. Its 150,000 keys are more than a job may have, but most are absent.
 // Its first writes make it wide without any read.
 func TestAScriptDrainsAQueueOverAllShardsInFewRequests(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const (
 			jobs  = 25_000
 			drain = `for i = 1, 16384 do redis.call('set', 'other' .. i, i) end
@@ -54,7 +55,7 @@ func TestAScriptDrainsAQueueOverAllShardsInFewRequests(t *testing.T) {
 }
 
 func TestACommitOverShardsHasALimitForEachShard(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const write = "for i = 1, 12 do redis.call('set', ARGV[1] .. i, ('v'):rep(2^20)) end redis.call('set', 'other', 1) return 1"
 		c := redistest.Dial(t, livetest.Open(t, 8, router.Config{}).Router.RedisAddr())
 		if got := c.Do("eval", write, "0", "{t}"); !strings.Contains(got, "bytes for one shard") || c.Do("exists", "{t}1", "other") != ":0\r\n" {

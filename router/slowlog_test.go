@@ -56,7 +56,7 @@ func (j *journal) slow(t *testing.T) (lines []map[string]any) {
 // The log line has the shard, the store and a breakdown of the latency. Fast requests are not
 // logged.
 func TestSlowRequestsAreLogged(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var j journal
 		h := livetest.Open(t, 4, router.Config{SlowRequest: 50 * time.Millisecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
 		h.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -89,7 +89,7 @@ func TestSlowRequestsAreLogged(t *testing.T) {
 
 // A store that slows every request does not flood the log.
 func TestTheSlowLogIsBounded(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var j journal
 		h := livetest.Open(t, 4, router.Config{SlowRequest: time.Nanosecond, Log: slog.New(slog.NewJSONHandler(&j, nil))})
 		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {

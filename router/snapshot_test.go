@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
@@ -40,7 +41,7 @@ func snapshotPairs(t *testing.T, s *client.Snapshot, r client.Range) string {
 }
 
 func TestASnapshotServesOnlyItsRangeAsItWas(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, prefix := range []string{"{a}/", "a/"} {
 			h := livetest.Open(t, 4, router.Config{})
 			for _, key := range []string{prefix + "1", prefix + "2", prefix[:len(prefix)-1] + "0"} {
@@ -77,7 +78,7 @@ func TestASnapshotServesOnlyItsRangeAsItWas(t *testing.T) {
 }
 
 func TestASnapshotBelongsToItsUserAndDatabase(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, tenant, admin := openTenants(t)
 		own := h.Client(t, client.Options{Token: tenant, Database: 3})
 		if _, err := h.KV.Put(withToken(t, admin), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("1")}); err != nil {
@@ -97,7 +98,7 @@ func TestASnapshotBelongsToItsUserAndDatabase(t *testing.T) {
 }
 
 func TestASnapshotOfTheRootLeavesOutOtherNamespaces(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, _, admin := openTenants(t)
 		for _, key := range []string{"a", ownKey, "~"} {
 			if _, err := h.KV.Put(withToken(t, admin), &kvpb.PutRequest{Key: []byte(key), Value: []byte("1")}); err != nil {
@@ -132,7 +133,7 @@ func TestASnapshotOfTheRootLeavesOutOtherNamespaces(t *testing.T) {
 }
 
 func TestAWatchContinuesFromASnapshot(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, prefix := range []string{"{a}/", "a/"} {
 			h := livetest.Open(t, 4, router.Config{})
 			h.Put(t, prefix+"1", "before")
@@ -151,7 +152,7 @@ func TestAWatchContinuesFromASnapshot(t *testing.T) {
 }
 
 func TestTheCredentialsOfANamespaceSufficeForASnapshot(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, tenant, _ := openTenants(t)
 		c := h.Client(t, client.Options{Token: tenant})
 		if _, err := c.Put(t.Context(), []byte("k"), []byte("1")); err != nil {
@@ -168,7 +169,7 @@ func TestTheCredentialsOfANamespaceSufficeForASnapshot(t *testing.T) {
 }
 
 func TestAnOldStoreRefusesASnapshot(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 3, router.Config{})
 		h.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
 			unknown := r.GetCutStep().GetStep() > kvpb.CutStep_CUT_STEP_RELEASE

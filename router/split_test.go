@@ -40,7 +40,7 @@ func underSplits(t *testing.T, keys []string, test func(*testing.T, *livetest.Fi
 	splits := 0
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			livetest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				h := livetest.Open(t, int(1+seed%2), router.Config{ScanWindowBytes: 1, RedisAllowFlush: true})
 				putAll(t, h, keys)
 				s := &splitter{Fixture: h, random: rand.New(rand.NewPCG(seed, 1)), pending: map[ident.ShardID][2]ident.ShardID{}, left: splitsPerSeed}
@@ -230,7 +230,7 @@ func TestARangeDeletionCountsEachKeyOnceAcrossSplits(t *testing.T) {
 
 // A token of a first shard starts the deletion over, and one of a child resumes at its key.
 func TestARangeDeletionResumesAfterItsShardHasSplit(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 1, router.Config{})
 		keys := numberedKeys(2000)
 		for _, startsOver := range []bool{true, false} {
@@ -353,7 +353,7 @@ func TestFlushAllLeavesNoKeyAcrossSplits(t *testing.T) {
 }
 
 func TestAtomicBatchesOfSeveralHashesAreCounted(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 1, router.Config{})
 		c := redistest.Dial(t, h.Router.RedisAddr())
 		c.Do("msetnx", "{t}a", "1", "{t}b", "1")

@@ -14,7 +14,7 @@ import (
 // A stopping router answers requests in flight, announces the shutdown, refuses new requests
 // and exits in time.
 func TestGracefulStop(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const patience = 20 * time.Second // of the router, with what does not end
 		h := livetest.Open(t, 4, router.Config{StopTimeout: patience})
 		release := make(chan struct{})
@@ -52,7 +52,7 @@ func TestGracefulStop(t *testing.T) {
 
 // Requests that never end do not keep a router from stopping.
 func TestStopIsBounded(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 1, router.Config{StopTimeout: 200 * time.Millisecond})
 		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) { return nil, true })
 		s := h.Stream(t)

@@ -120,7 +120,7 @@ func openTracedClient(t *testing.T, h *livetest.Fixture) (*client.Client, *trace
 }
 
 func TestTraceOfARetriedPutShowsBothAttempts(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, spans := openTraced(t, 1)
 		kv, recorder := openTracedClient(t, h)
 		var refused atomic.Bool
@@ -158,7 +158,7 @@ func TestTraceOfARetriedPutShowsBothAttempts(t *testing.T) {
 }
 
 func TestTracesContinueInScansTransactionsAndUnaryCalls(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, spans := openTraced(t, 3)
 		kv, recorder := openTracedClient(t, h)
 		for _, err := range kv.Scan(t.Context(), client.Range{Prefix: []byte("secret")}) {
@@ -188,7 +188,7 @@ func TestTracesContinueInScansTransactionsAndUnaryCalls(t *testing.T) {
 }
 
 func TestTracesOfFailuresHaveTheReasonOnly(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, spans := openTraced(t, 1)
 		kv, recorder := openTracedClient(t, h)
 		h.Play(func(ident.StoreID, *kvpb.Request, func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -208,7 +208,7 @@ func TestTracesOfFailuresHaveTheReasonOnly(t *testing.T) {
 }
 
 func TestTraceContinuesOverHTTP(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, spans := openTraced(t, 1)
 		request, err := http.NewRequestWithContext(t.Context(), http.MethodPut, "http://"+h.Router.HTTPAddr()+"/v1/kv/secret", strings.NewReader("secret"))
 		if err != nil {
@@ -225,7 +225,7 @@ func TestTraceContinuesOverHTTP(t *testing.T) {
 }
 
 func TestTracesAreDroppedAndRequestsGoOnWithoutACollector(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, spans := openTraced(t, 1)
 		kv, _ := openTracedClient(t, h)
 		spans.silent.Store(true)

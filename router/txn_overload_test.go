@@ -29,7 +29,7 @@ func inBackground(t *testing.T, n int, call func(context.Context)) {
 }
 
 func TestTransactionsThatWaitLeaveRoomForOtherRequests(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const slots = 16
 		b := openBank(t, router.Config{MaxInflight: slots})
 		b.Put(t, b.from, "0") // the connection is there
@@ -48,7 +48,7 @@ func TestTransactionsThatWaitLeaveRoomForOtherRequests(t *testing.T) {
 }
 
 func TestTheValuesOfAbortedAttemptsAreNotCharged(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const length = 100 << 10
 		b := openBank(t, router.Config{})
 		b.Put(t, b.to, strings.Repeat("v", length))
@@ -72,7 +72,7 @@ func TestTheValuesOfAbortedAttemptsAreNotCharged(t *testing.T) {
 }
 
 func TestLargeAtomicBatchesForAnUnavailableShardHoldUpNoOtherLargeWrite(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		var tries [3]atomic.Int64 // by sequence
 		b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {

@@ -80,7 +80,7 @@ func (b *bank) abandon(t *testing.T, before request.Kind) {
 }
 
 func TestATransactionOverShardsCountsAsOneRequest(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		got, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to))
 		if err != nil || !got.Applied || got.Answers[1].GetWrite().GetIncrement().GetVersion() == 0 {
@@ -104,7 +104,7 @@ func TestATransactionOverShardsCountsAsOneRequest(t *testing.T) {
 
 // X24.
 func TestStepsAreSentAlthoughManyOtherTransactionsAreNeverAnswered(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{StopTimeout: time.Millisecond})
 		const stuck = 40
 		var reached atomic.Int32
@@ -132,7 +132,7 @@ func TestStepsAreSentAlthoughManyOtherTransactionsAreNeverAnswered(t *testing.T)
 
 // X24.
 func TestTheSixteenthTransactionWaitsForTheOthers(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{StopTimeout: time.Millisecond})
 		arrived := make(chan time.Time, 1)
 		b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -163,7 +163,7 @@ func TestTheSixteenthTransactionWaitsForTheOthers(t *testing.T) {
 }
 
 func TestBatchGetReadsAtOneMoment(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		var once sync.Once
 		b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -191,7 +191,7 @@ func TestARequestAtALockCompletesTheTransactionOfADeadRouter(t *testing.T) {
 		request.TxnDecide: {"", "aborted"}, request.TxnFinish: {"1", "committed"},
 	} {
 		t.Run(want.outcome, func(t *testing.T) {
-			livetest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				b := openBank(t, router.Config{})
 				b.abandon(t, before)
 				if got := b.Get(t, b.to); got != want.value {
@@ -206,7 +206,7 @@ func TestARequestAtALockCompletesTheTransactionOfADeadRouter(t *testing.T) {
 }
 
 func TestListedTransactionsAreCompletedWithoutARequest(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for before, want := range map[request.Kind]int{request.TxnDecide: 0, request.TxnFinish: 1} {
 			b := openBank(t, router.Config{})
 			b.abandon(t, before)
@@ -225,7 +225,7 @@ func TestListedTransactionsAreCompletedWithoutARequest(t *testing.T) {
 }
 
 func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		b.abandon(t, request.TxnFinish)
 		b.Lead(b.ShardOf(b.from), 0)
@@ -246,7 +246,7 @@ func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) 
 }
 
 func TestAStoppingRouterLeavesNoOpenTransaction(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		if _, err := b.KV.Txn(t.Context(), transferOf(b.from, b.to)); err != nil {
 			t.Fatal(err)
@@ -260,7 +260,7 @@ func TestAStoppingRouterLeavesNoOpenTransaction(t *testing.T) {
 }
 
 func TestBelowLevel6ATransactionNeedsOneTag(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		b.WithoutTransactions()
 		for _, to := range []string{b.to, "{" + b.from + "}"} {
@@ -273,7 +273,7 @@ func TestBelowLevel6ATransactionNeedsOneTag(t *testing.T) {
 }
 
 func TestRightsAreCheckedForAllKeysBeforeTheFirstStep(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		token, secret := access.NewToken("ci")
 		ann := &pdpb.User{Name: "ann", Tokens: []*pdpb.Secret{secret}, Grants: []*pdpb.Grant{{Prefix: []byte("key"), Read: true, Write: true}}}
 		h := &livetest.Fixture{Cluster: routertest.New(t, 3, 3)}
@@ -297,7 +297,7 @@ func TestRightsAreCheckedForAllKeysBeforeTheFirstStep(t *testing.T) {
 // Stores restart, leaders move, shards split, and responses are lost. Each transfer also counts
 // itself in a key of its own, so the test can tell how often it was applied.
 func TestTransfersAreAtomicUnderRandomFaults(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		b := openBank(t, router.Config{})
 		var lost atomic.Int64
 		b.Play(func(_ ident.StoreID, r *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/client"
@@ -26,7 +27,7 @@ func openForTxn(t *testing.T) (*livetest.Fixture, *client.Client) {
 }
 
 func TestInvalidTransactionsAreRefusedByTheRouter(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, kv := openForTxn(t)
 		get := []client.Op{client.GetOp(taggedA)}
 		for _, c := range []struct {
@@ -52,7 +53,7 @@ func TestInvalidTransactionsAreRefusedByTheRouter(t *testing.T) {
 }
 
 func TestATransactionWithALostAnswerReturnsItsFirstOutcome(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{})
 		var lost atomic.Bool
 		h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
@@ -74,7 +75,7 @@ func TestATransactionWithALostAnswerReturnsItsFirstOutcome(t *testing.T) {
 }
 
 func TestTransactRunsAgainAfterAConflict(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, kv := openForTxn(t)
 		interfering := []string{"created", "changed"}
 		err := kv.Transact(t.Context(), func(tx *client.Tx) error {
@@ -99,7 +100,7 @@ func TestTransactRunsAgainAfterAConflict(t *testing.T) {
 }
 
 func TestTransactReturnsAnErrorOnlyFromConsistentReads(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, kv := openForTxn(t)
 		declined := errors.New("declined")
 		err := kv.Transact(t.Context(), func(tx *client.Tx) error {
@@ -121,7 +122,7 @@ func TestTransactReturnsAnErrorOnlyFromConsistentReads(t *testing.T) {
 }
 
 func TestTransactWritesNothingAfterAFailure(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h, kv := openForTxn(t)
 		for name, fail := range map[string]func(*client.Tx, func()){
 			"an ignored error": func(tx *client.Tx, _ func()) { _, _, _ = tx.Get(nil) },
@@ -143,7 +144,7 @@ func TestTransactWritesNothingAfterAFailure(t *testing.T) {
 }
 
 func TestTransactionsThatOnlyReadAreCountedApart(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		h := livetest.Open(t, 4, router.Config{})
 		get := func(key string) *kvpb.TxnOp {
 			return &kvpb.TxnOp{Is: &kvpb.TxnOp_Get{Get: &kvpb.GetRequest{Key: []byte(key)}}}

@@ -35,7 +35,7 @@ func watchWithoutMemory(ctx context.Context, h *livetest.Fixture, r *kvpb.WatchR
 }
 
 func TestSmallChangesFlowWhileOtherClientsDoNotRead(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const keys = 500
 		h := livetest.Open(t, 1, router.Config{})
 		token := h.Watch(t, &kvpb.WatchRequest{}).Token
@@ -54,7 +54,7 @@ func TestSmallChangesFlowWhileOtherClientsDoNotRead(t *testing.T) {
 }
 
 func TestWatchesOfALargeKeyDoNotHoldItsStateWhileTheyWaitForMemory(t *testing.T) {
-	livetest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const watches, size = 32, 1 << 20
 		h := livetest.Open(t, 1, router.Config{})
 		large := strings.Repeat("v", size)

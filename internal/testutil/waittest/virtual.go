@@ -5,10 +5,16 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
+// lingerTime lets idle goroutines end by themselves, such as those that have run a router's scripts. The fake clock
+// stops with the test, and any goroutine that is left then counts as leaked.
+const lingerTime = 100 * time.Millisecond
+
 // InVirtualTime runs a test with the fake clock of [synctest], which advances only while all of the test's goroutines
-// wait.
+// wait. It does not advance while one of them spins, or waits for a socket, a mutex or C code. A test of a memory limit
+// needs real time too, because the garbage collector runs outside the test.
 //
 // Under the race detector, the process is limited to one core during the test. Otherwise the detector of Go 1.26 can
 // crash when two cores run the test's timers at once (https://go.dev/issue/78156). The detector still finds races on
@@ -19,7 +25,10 @@ func InVirtualTime(t *testing.T, test func(*testing.T)) {
 		oneCore.acquire()
 		defer oneCore.release()
 	}
-	synctest.Test(t, test) //nolint:forbidigo // This is the wrapper that all other tests must use.
+	synctest.Test(t, func(t *testing.T) { //nolint:forbidigo // This is the wrapper that all other tests must use.
+		t.Cleanup(func() { <-time.After(lingerTime) })
+		test(t)
+	})
 }
 
 var oneCore coreLimit

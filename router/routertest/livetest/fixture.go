@@ -28,17 +28,6 @@ type Fixture struct {
 	Stop   func() error // stops the router and waits for it
 }
 
-// InVirtualTime runs a test in [waittest.InVirtualTime], and then lets the idle goroutines of its routers end, such as
-// those that have run scripts. Three kinds of tests need real time: those that set a memory limit, which the garbage
-// collector enforces, those whose scripts wait for os.clock, and those that need a socket.
-func InVirtualTime(t *testing.T, test func(*testing.T)) {
-	t.Helper()
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // on the fake clock
-		test(t)
-	})
-}
-
 // Open builds a fixture of three stores.
 func Open(t testing.TB, shards int, c router.Config) *Fixture {
 	t.Helper()

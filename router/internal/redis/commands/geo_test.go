@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -82,7 +83,7 @@ func TestGeoSearchesMatchRedisAtThePolesAndTheDateLine(t *testing.T) {
 }
 
 func TestAGeoSearchReadsAllPagesOfItsAreaAndLittleElse(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		store := resptest.NewStore()
 		var received atomic.Int64
 		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -13,7 +14,7 @@ import (
 )
 
 func TestMemoryUsageCountsTheKeyAndItsElements(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		store := resptest.NewStore()
 		c := resptest.Dial(t, store, nil)
 		resptest.Exchange(t, c, "memory usage none", "$-1")

@@ -6,12 +6,13 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestAGeoSearchWaitsInNoQueue(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		blocked, open := make(chan struct{}), make(chan struct{})
 		_, addr := resptest.Serve(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if string(r.GetGet().GetKey()) == "{t}gate" {
@@ -31,7 +32,7 @@ func TestAGeoSearchWaitsInNoQueue(t *testing.T) {
 }
 
 func TestALimitOrAFilterSavesReads(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		store := resptest.NewStore()
 		var received atomic.Int64
 		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -52,7 +53,7 @@ func TestEditedStringsMatchRedisAtEachLevel(t *testing.T) {
 }
 
 func TestASmallCommandOnALargeStringMovesFewBytes(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var moved atomic.Int64
 		store := resptest.NewStore()
 		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
@@ -97,7 +98,7 @@ func scoredMembers(prefix string, n int) string {
 }
 
 func TestAlgebraReadsLittleOfALargeSortedSet(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		store := resptest.NewStore()
 		var received atomic.Int64
 		c := resptest.Dial(t, resptest.Intercept(store, func(r *kvpb.Request) *kvpb.Response {

@@ -52,7 +52,7 @@ func TestALoadedScriptOutlivesItsRouterAndUsesNoKey(t *testing.T) {
 }
 
 func TestAFlushedScriptIsNotFetchedBackFromASlowRouter(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m, peers := resptest.NewStore(), resptest.NewMesh(t, 3)
 		var flushed atomic.Bool
 		proceed := make(chan struct{})
@@ -86,7 +86,7 @@ func TestGeneratedScriptsEvictOnlyEachOther(t *testing.T) {
 
 // The fast router tries a whole script before each commit of the slow one.
 func TestASlowRouterGetsItsTurn(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const maxWins = 20
 		m, peers := resptest.NewStore(), resptest.NewMesh(t, 2)
 		fast := dialPeer(t, peers[0], m, 50*time.Millisecond)

@@ -17,7 +17,7 @@ import (
 )
 
 func TestScriptsThatWaitForOneKeyShareCommits(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var calls, want []string
 		for i := range 32 {
 			calls, want = append(calls, "eval "+resptest.Increment+" 1 {t}a"), append(want, fmt.Sprint(":", i+1))
@@ -30,7 +30,7 @@ func TestScriptsThatWaitForOneKeyShareCommits(t *testing.T) {
 
 // The cluster's level is too low for several tags and many keys.
 func TestScriptsOfOneRoundFailAlone(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		m.Old.Store(true)
 		m.Data.Put("{t}a", "0")
@@ -47,7 +47,7 @@ func TestScriptsOfOneRoundFailAlone(t *testing.T) {
 }
 
 func TestAScriptRunsAgainAfterAConflict(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		var conflicts atomic.Int64
 		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
@@ -77,7 +77,7 @@ func TestAScriptThatOnlyReadsSeesOneMoment(t *testing.T) {
 }
 
 func TestAScriptIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
 			if !resptest.IsCommit(r) {
@@ -92,7 +92,7 @@ func TestAScriptIsNotRepeatedAfterAnUnknownOutcome(t *testing.T) {
 
 // Another router is sent a plain write before each commit, which waits a while for its reply.
 func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const writes = 20
 		send, answered := make(chan struct{}, writes), make(chan struct{}, writes)
 		var commits atomic.Int64
@@ -126,7 +126,7 @@ func TestPlainWritesYieldToAScriptThatKeepsConflicting(t *testing.T) {
 
 // Each script gets its declared key, and then its shard stops answering.
 func TestScriptsThatWaitForAShardLeaveRoomForOthers(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const scripts = 300 // more than can run at once
 		var waiting atomic.Int64
 		outage, end := context.WithCancel(t.Context())

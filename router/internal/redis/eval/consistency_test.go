@@ -26,7 +26,7 @@ func dialSlowShard(t *testing.T) *redistest.Conn {
 }
 
 func TestAScriptThatWritesBackATTLKeepsTheExpiry(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, test := range []struct{ source, key string }{
 			{"redis.call('set', 'a', 1, 'px', redis.call('pttl', 'a'))", "a"},
 			{"redis.call('psetex', 'a', redis.call('pttl', 'a'), 1)", "a"},
@@ -49,7 +49,7 @@ func TestAScriptThatWritesBackATTLKeepsTheExpiry(t *testing.T) {
 
 // The lock's TTL is 90 minutes. It exists an hour after the commit only if it started there.
 func TestATTLStartsAtTheCommitUnlessTheScriptHasReadOne(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, before := range []string{
 			"redis.call('get', 'a')",
 			"redis.call('get', 'a') redis.call('pttl', KEYS[1])",
@@ -67,7 +67,7 @@ func TestATTLStartsAtTheCommitUnlessTheScriptHasReadOne(t *testing.T) {
 
 // X23.
 func TestAScriptReadsUnconfirmedOnlyWhileItKeepsWriting(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var unconfirmed atomic.Int64
 		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if r.GetGet().GetUnconfirmed() {
@@ -130,7 +130,7 @@ func TestAKilledScriptDoesNotRunAgain(t *testing.T) {
 
 // X23. Below level 3 stores take a conditional put, but no Txn. A script could then take a lock that none can release.
 func TestAScriptWhoseCommitsAreRefusedNeverCommitsAsAPut(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if r.GetTxn() == nil {
 				return nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -82,7 +83,7 @@ func onLowDisk(t *testing.T) *redistest.Conn {
 }
 
 func TestADeletingScriptPassesALowDiskAmongRefusedOnes(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := onLowDisk(t)
 		set := redistest.Encode("eval", "return redis.call('set',KEYS[1],1)", "1", "{q}n")
 		c.Send(set + set + redistest.Encode("eval", "return redis.call('del',KEYS[1])", "1", "q") + set)
@@ -244,7 +245,7 @@ func TestAScriptThatIsTooLargeToCompileDiscardsItsTransaction(t *testing.T) {
 }
 
 func TestAStringThatGrowsAfterItsLengthWasReadCutsNoTransaction(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		large := strings.Repeat("v", commands.MaxValueBytes)
 		for value, want := range map[string]string{large: "-EXECABORT :1", "short": "*2 job :6 :0"} {
 			m := resptest.NewStore()

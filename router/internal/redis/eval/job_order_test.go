@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
@@ -17,7 +18,7 @@ import (
 const incrementArgs = "if(ARGV[1])then--[[]]redis.call('incr',ARGV[1])end--[[]]return(redis.call('incr',KEYS[1]))"
 
 func TestAScriptThatMayLeaveItsTagKeepsItsPlaceInAPipeline(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if string(r.GetGet().GetKey()) == "slow" {
 				time.Sleep(20 * time.Millisecond) // lets concurrent requests overtake this one
@@ -32,7 +33,7 @@ func TestAScriptThatMayLeaveItsTagKeepsItsPlaceInAPipeline(t *testing.T) {
 }
 
 func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const call = "eval " + incrementArgs + " 1 "
 		for pipeline, want := range map[string]string{
 			call + "slow b; set b 10":                     "-TRYAGAIN +OK",
@@ -60,7 +61,7 @@ func TestAScriptThatLeavesItsTagUnexpectedlyIsNeverOutOfOrder(t *testing.T) {
 
 // The store answers no commit of a call but the first, until all the others have sent theirs.
 func TestScriptsThatKeepToTheirTagsRunConcurrently(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const calls = 10
 		var commits sync.WaitGroup
 		commits.Add(calls)
@@ -95,7 +96,7 @@ func TestBelowTheLevelOfWidePartsAScriptMayUseThousandsOfKeysWithoutTags(t *test
 
 // The store answers no read until it has been asked for all.
 func TestACommandOfAScriptReadsItsKeysInOneStep(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for command, want := range map[string]string{"'exists','a','b','c'": ":0", "'del','a','b','c'": ":0", "'msetnx','a',1,'b',1,'c',1": ":1"} {
 			var reads sync.WaitGroup
 			reads.Add(3)

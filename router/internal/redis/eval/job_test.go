@@ -59,7 +59,7 @@ func TestTheRepliesThatAScriptReadsAreCharged(t *testing.T) {
 
 // A shard refuses a whole Txn whose reads return too much.
 func TestAScriptRunsAgainIfItsKeysHaveGrownLarge(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		var grown atomic.Bool
 		c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
@@ -76,7 +76,7 @@ func TestAScriptRunsAgainIfItsKeysHaveGrownLarge(t *testing.T) {
 }
 
 func TestAnExtremeExpiryDoesNotFailTheOtherScriptsOfItsRound(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const count = "eval " + resptest.Increment + " 1 {t}a"
 		got, _ := resptest.InOneRound(t, resptest.NewStore(), count, "set {t}b v px 9000000000000000000; eval redis.call('rename',KEYS[1],'{t}c') 1 {t}b", count)
 		if fmt.Sprint(got) != "[:1 $-1 :2]" {
@@ -87,7 +87,7 @@ func TestAnExtremeExpiryDoesNotFailTheOtherScriptsOfItsRound(t *testing.T) {
 
 // A prediction assumes that each call adds one to the counter, so it finds some of these keys and misses the others.
 func TestEachScriptOfARoundReadsTheKeyThatItDerives(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const calls = 8
 		const call = "eval return(tonumber(redis.call('get','{t}job:'..redis.call('incrby',KEYS[1],2)))) 1 {t}next"
 		m := resptest.NewStore()

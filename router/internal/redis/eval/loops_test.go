@@ -7,13 +7,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
 
 func TestALoopOverArgumentsLooksThemUpTogether(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var fetches atomic.Int64
 		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
 			if r.GetFetchNodes() != nil {
@@ -49,7 +50,7 @@ func copiesDuring(f func()) uint64 {
 }
 
 func TestALoopDoesNotCopyALargeStringForEachCommand(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const loop = `for i = 0, 299 do
 		redis.call('setbit', 'k', i, 1)
 		assert(redis.call('getbit', 'k', i) == 1 and redis.call('bitpos', 'k', 0) == i + 1)
@@ -71,7 +72,7 @@ func TestALoopDoesNotCopyALargeStringForEachCommand(t *testing.T) {
 
 // Only high offsets show the router that the string is large. With low ones, the store refuses the first attempt.
 func TestManyEditsOfALargeStringSucceedInAPipelineOrTransaction(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, scene := range []struct {
 			pipelines, begin, end string
 			offset                int

@@ -59,7 +59,7 @@ func TestStatisticsCountTheCommandsOfTheirNamespace(t *testing.T) {
 }
 
 func TestInfoCountsHitsAndMissesAsRedisDoes(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := serveTenants(t, true)
 		shop, wiki := s.dial("shop"), s.dial("wiki")
 		resptest.Run(wiki, "get other")
@@ -89,7 +89,7 @@ func TestScriptsCannotMakeUpManyErrorCodes(t *testing.T) {
 }
 
 func TestInfoKeyspaceShowsWhatTheUserMayRead(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := &tenants{fakeFeed: newFakeFeed(), t: t, guard: guard.Open()}
 		s.guard.Enforce(resptest.NamespacePolicy(true))
 		s.server, s.addr = s.serve(t, func(c *resp.Config) {
@@ -106,7 +106,7 @@ func TestInfoKeyspaceShowsWhatTheUserMayRead(t *testing.T) {
 }
 
 func TestLatencyShowsTheSlowCommandsOfItsNamespace(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := serveTenantsWithHold(t, func(_ *resptest.Store, carryOut func()) bool {
 			time.AfterFunc(time.Second, carryOut)
 			return true
@@ -169,7 +169,7 @@ func TestMonitorShowsWhatTheUserMayReadAndNoPasswords(t *testing.T) {
 
 func TestASlowMonitorSkipsCommandsAndDelaysNoClient(t *testing.T) {
 	slowtest.Skip(t)
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := serveTenants(t, true)
 		slow, c := s.dial("shop"), s.dial("shop")
 		resptest.Exchange(t, slow, "monitor", "+OK")

@@ -137,7 +137,7 @@ func TestClientKillNeedsAnAdministratorAndIsAudited(t *testing.T) {
 }
 
 func TestClientKillWithMaxAgeSparesYoungerConnections(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := resptest.Dial(t, resptest.NewStore(), nil)
 		resptest.Exchange(t, c, "client kill maxage 9999 skipme no; client kill maxage 0; client kill maxage x", ":0 -ERR -ERR")
 		waittest.Until(t, "the connection is a second old", func() bool { return resptest.Run(c, "client kill maxage 1 skipme no") == ":1\r\n" })

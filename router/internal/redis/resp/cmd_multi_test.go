@@ -40,7 +40,7 @@ func TestNoCommandRunsBeforeExec(t *testing.T) {
 }
 
 func TestBelowItsLevelATransactionOverSeveralTagsHasNoEffect(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		m.Old.Store(true)
 		c := resptest.Dial(t, m, nil)
@@ -136,7 +136,7 @@ func TestConditionsOnValues(t *testing.T) {
 }
 
 func TestSlowLogKeepsCommandAndKeyButNoValue(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(*kvpb.Request) *kvpb.Response {
 			time.Sleep(11 * time.Millisecond) // a slow shard
 			return nil

@@ -71,7 +71,7 @@ func TestAMessageWaitsForTheEarlierWritesOfItsPipeline(t *testing.T) {
 }
 
 func TestOnlyACommitPublishesAndOnlyOnce(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		var conflicts atomic.Int64
 		_, addr := resptest.Serve(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -50,7 +51,7 @@ const (
 )
 
 func TestAtAQuotaEachCommandIsRefusedOrRepliesAsWithoutOne(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, row := range resp.RowsWithKeys() {
 			if row.Writes && !strings.Contains("; "+refusedAtQuota+"; "+allowedAtQuota, "; "+strings.ReplaceAll(row.Name, "|", " ")+" ") {
 				t.Errorf("decide whether %s is refused at a quota", row.Name)

@@ -94,7 +94,7 @@ func holdCommit(t *testing.T) (store resptest.Intercepted, held <-chan struct{},
 }
 
 func TestAPushJoinsTheQueueOfTheScriptsOnItsKey(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		store, held, release := holdCommit(t)
 		s, addr := resptest.Serve(t, store, nil)
 		scripted, plain := redistest.Dial(t, addr), redistest.Dial(t, addr)
@@ -110,7 +110,7 @@ func TestAPushJoinsTheQueueOfTheScriptsOnItsKey(t *testing.T) {
 }
 
 func TestOpsHaveTheEventsOfTheirType(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		_, addr := f.serve(t, withEvents("Klg"))
 		const channel = "__keyspace@0__:k"
@@ -126,7 +126,7 @@ func TestOpsHaveTheEventsOfTheirType(t *testing.T) {
 }
 
 func TestReadsOfCollectionsAreTracked(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for read, want := range map[string]string{"scard k": ":0", "sintercard 2 other k": ":0", resptest.CallArgs + "sintercard 2 other k": ":0"} {
 			f := newFakeFeed()
 			_, addr := f.serve(t, nil)

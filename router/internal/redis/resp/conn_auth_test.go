@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -84,7 +85,7 @@ func TestAFreeCommandDoesNotAdmitATransaction(t *testing.T) {
 }
 
 func TestAScriptIsChargedForTheKeysThatItUses(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const quota = 20
 		for _, test := range []struct {
 			source, keys string

@@ -174,7 +174,7 @@ func writesKey(r *kvpb.Request, suffix string) bool {
 }
 
 func TestAMessageFollowsTheCommitBeforeItOnce(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, pipeline := range []string{
 			"set held 1; publish news 1; set b 1",
 			evalIncr + "a; set held 1; publish news 1; " + evalIncr + "a; get a",
@@ -212,7 +212,7 @@ func TestAMessageFollowsTheCommitBeforeItOnce(t *testing.T) {
 
 // The SETRANGE is too long for a chain, so that it cannot share the commit of the failing write.
 func TestAFailedCommitOfAChainKeepsTheOrder(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const pipeline = evalIncr + "a; set bad 1; publish news 1; setrange long 5000 x; multi; publish news 2; exec; " + evalIncr + "a; get a"
 		for reason, want := range map[kvpb.Reason]string{
 			kvpb.Reason_REASON_TOO_LARGE:       ":1 -ERR :0 :5001 +OK +QUEUED *1 :0 :2 2",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -105,7 +106,7 @@ func TestARunThatIsTooLargeRunsOneCommandAfterTheOther(t *testing.T) {
 
 // The write could still take effect, after the later commands.
 func TestNoCommandFollowsAWriteInDoubt(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, first := range []string{"set a 1", "eval redis.call('set','a',1) 1 a"} {
 			for _, later := range []string{"set b 1", "eval redis.call('set','b',1) 0", "publish news 1", "flushall", "blpop b 0"} {
 				var failed atomic.Bool

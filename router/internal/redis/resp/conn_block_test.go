@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
@@ -132,7 +133,7 @@ func TestNothingBlocksInATransactionOrAScript(t *testing.T) {
 }
 
 func TestATimeoutGivesNullAndIsNotSlow(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := newBlockScene(t, nil)
 		s.do("blmove q r left left 0.001; xread block 1 streams s $; blpop q 0.25", "*-1 *-1 *-1")
 		if slow := s.server.SlowTimes(); len(slow) > 0 {

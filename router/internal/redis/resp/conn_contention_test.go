@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 )
@@ -25,7 +26,7 @@ func TestTransactionsThatBecomeJobsMatchRedis(t *testing.T) {
 }
 
 func TestWritesToTheKeysOfAQueueShareItsCommit(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var calls []string
 		for i := range 10 {
 			calls = append(calls, fmt.Sprintf("mset {t}a %d b %[1]d", i), "multi; incr {t}a; incr b; exec")
@@ -39,7 +40,7 @@ func TestWritesToTheKeysOfAQueueShareItsCommit(t *testing.T) {
 }
 
 func TestBelowItsLevelAWriteToTheKeysOfAQueueRunsAsUsual(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := resptest.NewStore()
 		m.Old.Store(true)
 		if got, _ := resptest.InOneRound(t, m, "mset {t}a 1 b 1", "msetnx {t}c 1 d 1"); fmt.Sprint(got) != "[+OK :1]" || m.Data.Len() != 4 {
@@ -92,7 +93,7 @@ func TestPlainWritesDoNotDefeatATransactionThatBecameAJob(t *testing.T) {
 		"multi; incr a; incr b; exec": "+OK +QUEUED +QUEUED *2 :6 :1",
 	} {
 		t.Run(commands, func(t *testing.T) {
-			resptest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				m := resptest.NewStore()
 				var defeats atomic.Int64
 				c := dialLockedOnce(t, m, func(r *kvpb.Request) *kvpb.Response {

@@ -87,7 +87,7 @@ func TestLargeReadsEndWhenTheirClientDisconnects(t *testing.T) {
 
 // Some clients close their sending side after the last command, as "printf ... | nc -N" does.
 func TestAHalfClosedConnectionGetsItsReplies(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		m := &endless{Store: resptest.NewStore(), release: make(chan struct{})}
 		time.AfterFunc(900*time.Millisecond, func() { close(m.release) })
 		if got := play(t, m, strings.NewReader(resptest.Pipeline("keys *"))).heard.String(); got != "*0\r\n" {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -56,7 +57,7 @@ func (l once) Addr() net.Addr { return &net.TCPAddr{} }
 // runs in virtual time, because a server has little patience after the end of the input.
 func converse(t *testing.T, store resp.Store, input io.Reader) (heard string) {
 	t.Helper()
-	resptest.InVirtualTime(t, func(t *testing.T) { heard = play(t, store, input).heard.String() })
+	waittest.InVirtualTime(t, func(t *testing.T) { heard = play(t, store, input).heard.String() })
 	return heard
 }
 

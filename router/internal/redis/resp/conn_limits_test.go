@@ -25,7 +25,7 @@ import (
 )
 
 func TestExcessClientIsRejected(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxClients = 2 })
 		first := redistest.Dial(t, addr)
 		first.Do("ping")
@@ -131,7 +131,7 @@ func TestClientThatDoesNotReadIsDisconnected(t *testing.T) {
 
 // The reply to a multi-key command is never buffered whole in addition to its values.
 func TestALargeReplyIsStreamed(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const value, keys = 1 << 20, 20
 		c := play(t, generous{resptest.NewStore(), make([]byte, value)}, strings.NewReader(resptest.Commands("mget"+strings.Repeat(" a", keys))))
 		if c.heard.Len() < keys*value || c.largest > 3*value {
@@ -142,7 +142,7 @@ func TestALargeReplyIsStreamed(t *testing.T) {
 
 // The write timeout applies to each part of a reply, not to the whole.
 func TestSlowReaderStaysConnected(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		const patience = time.Second // less than the whole takes
 		_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.WriteTimeout = patience })
 		redistest.Dial(t, addr).Do("set", "a", strings.Repeat("v", 4<<20))
@@ -178,7 +178,7 @@ func TestClientDisconnectsMidRequest(t *testing.T) {
 
 // A partial command must make progress. An idle connection never times out.
 func TestAPartialCommandTimesOut(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 100 * time.Millisecond })
 		silent := redistest.Dial(t, addr)
 		silent.Do("ping")
@@ -210,7 +210,7 @@ func TestAPartialCommandTimesOut(t *testing.T) {
 
 // A client is served as long as it makes progress.
 func TestASlowClientIsServed(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.CommandTimeout = 3 * time.Second })
 		c := redistest.Dial(t, addr)
 		whole := redistest.Encode("set", "a", strings.Repeat("v", 1<<20)) + redistest.Encode("get", "b")
@@ -282,7 +282,7 @@ func TestProtocolErrorsMatchRedis(t *testing.T) {
 
 // Rejecting a TLS client needs its handshake. A silent one must not block others.
 func TestSilentRejectedClientDoesNotBlockAccept(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		encryption := tlstest.Certificate(t)
 		encryption.ServerName = "127.0.0.1"
 		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxClients, c.TLS = 1, encryption })

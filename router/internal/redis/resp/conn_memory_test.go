@@ -69,7 +69,7 @@ func TestIdleConnectionsKeepNoBuffersOfMessagesOrPipelines(t *testing.T) {
 }
 
 func TestAnIdleTransactionLosesScarceMemoryAndHasNoEffect(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s, addr := resptest.Serve(t, resptest.NewStore(), func(c *resp.Config) { c.MaxHeldBytes, c.CommandTimeout = 16<<20, time.Second })
 		c := redistest.Dial(t, addr)
 		c.Do("multi")

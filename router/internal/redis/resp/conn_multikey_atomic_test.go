@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
@@ -96,7 +97,7 @@ func TestAFailedCommandReportsOneOutcomeForAllItsKeys(t *testing.T) {
 // The first transaction takes effect, and its outcome is lost. The cluster then seems to be too old
 // for another, so a router that tried again would find a way that succeeds.
 func TestNothingRunsAgainWhileACommitIsInDoubt(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, command := range []string{
 			"mset a 1 b 1",
 			"multi; incr a; incr b; exec",

@@ -204,7 +204,7 @@ func TestEachNamespaceHasItsOwnChannels(t *testing.T) {
 }
 
 func TestEventsAndInvalidationsNameTheClientsKeys(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := serveTenants(t, true)
 		events, caches := map[string]*redistest.Conn{}, map[string]*redistest.Conn{}
 		for _, user := range []string{"root", "shop"} {
@@ -299,7 +299,7 @@ func TestARemovalEndsABlockedCommandWhileAuthenticationIsOff(t *testing.T) {
 
 // A guess of the predecessor's value would cost a second commit, and MONITOR could show it.
 func TestAScriptGuessesNothingFromAnEarlierNamespaceWithItsName(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		var commits atomic.Int64
 		s := serveTenantsWithHold(t, func(*resptest.Store, func()) bool {
 			commits.Add(1)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -66,7 +67,7 @@ func TestOneUserCannotTakeAllOfARoutersRoom(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			resptest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				s := newBlockScene(t, func(c *resp.Config) {
 					twoUsers(c)
 					c.Feed = newFakeFeed().follow

@@ -39,7 +39,7 @@ func TestAChangeThatOvertakesAReadIsReportedAfterItsReply(t *testing.T) {
 		{"", "multi; eval return(redis.call('get','{t}a')) 0; exec", "+OK +QUEUED *1 old"},
 	} {
 		t.Run(fmt.Sprintf("%s %.40s", test.options, test.commands), func(t *testing.T) {
-			resptest.InVirtualTime(t, func(t *testing.T) {
+			waittest.InVirtualTime(t, func(t *testing.T) {
 				f := newFakeFeed()
 				f.Data.Put("{t}a", "old")
 				var changed atomic.Bool
@@ -59,7 +59,7 @@ func TestAChangeThatOvertakesAReadIsReportedAfterItsReply(t *testing.T) {
 }
 
 func TestAChangeThatTheReadHasShownIsNotReported(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		_, addr := f.serve(t, nil)
 		c := dialTracking(t, addr)
@@ -78,7 +78,7 @@ func TestAChangeThatTheReadHasShownIsNotReported(t *testing.T) {
 }
 
 func TestAScriptsReadIsNotHiddenByALaterRead(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		f.Data.Put("a", "old")
 		var changed atomic.Bool
@@ -96,7 +96,7 @@ func TestAScriptsReadIsNotHiddenByALaterRead(t *testing.T) {
 }
 
 func TestOwnWritesAreReportedWithoutTheFeed(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, write := range []string{
 			"set {t}a 2", "del {t}a", "incr {t}a", "expire {t}a 100", "set {t}a 2 ifne 3", "rename {t}a {t}b", "mset {t}a 2 b 2",
 			"multi; set {t}a 2; exec", "eval redis.call('del','{t}a') 0",
@@ -115,7 +115,7 @@ func TestOwnWritesAreReportedWithoutTheFeed(t *testing.T) {
 }
 
 func TestNoLoopLeavesOutOnlyOwnChanges(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, options := range [][]string{{"noloop"}, {"noloop", "bcast"}} {
 			f := newFakeFeed()
 			f.Data.Put("a", "1")
@@ -141,7 +141,7 @@ func TestNoLoopLeavesOutOnlyOwnChanges(t *testing.T) {
 }
 
 func TestWithoutTheFeedNothingStaysCached(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		_, addr := f.serve(t, nil)
 		before := dialTracking(t, addr)
@@ -168,7 +168,7 @@ func TestWithoutTheFeedNothingStaysCached(t *testing.T) {
 }
 
 func TestTrackingThatBeginsInsideExecFlushes(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, addr := newFakeFeed().serve(t, nil)
 		c := redistest.Dial(t, addr)
 		c.Do("hello", "3")
@@ -178,7 +178,7 @@ func TestTrackingThatBeginsInsideExecFlushes(t *testing.T) {
 }
 
 func TestPrefixesNameOnlyReadableKeysAndARevocationFlushes(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		g, grant := guardWithReadable("own:")
 		_, addr := f.serve(t, func(c *resp.Config) { c.Guard = g })
@@ -203,7 +203,7 @@ func TestPrefixesNameOnlyReadableKeysAndARevocationFlushes(t *testing.T) {
 }
 
 func TestRedirectReachesAnIdleConnectionOfTheSameUser(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		g, _ := guardWithReadable("")
 		s, addr := f.serve(t, func(c *resp.Config) { c.Guard = g })
@@ -235,7 +235,7 @@ func TestRedirectReachesAnIdleConnectionOfTheSameUser(t *testing.T) {
 }
 
 func TestACacheIsFlushedWhenItsReadingConnectionEnds(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		_, addr := newFakeFeed().serve(t, nil)
 		target, c := redistest.Dial(t, addr), redistest.Dial(t, addr)
 		resptest.Exchange(t, c, "client tracking on redirect "+clientID(target)+"; get a", "+OK $-1")
@@ -246,7 +246,7 @@ func TestACacheIsFlushedWhenItsReadingConnectionEnds(t *testing.T) {
 }
 
 func TestClientReplyOffDoesNotSilenceInvalidations(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		_, addr := f.serve(t, nil)
 		c := dialTracking(t, addr)

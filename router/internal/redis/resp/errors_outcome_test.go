@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -44,7 +45,7 @@ func TestAWriteGetsUNKNOWNExactlyIfItMayHaveTakenEffect(t *testing.T) {
 	for _, row := range append(kvpb.Rows(), kvpb.Row{Reason: 999, Kind: kvpb.Kind_KIND_UNKNOWN}) {
 		for _, mode := range []string{resp.MultiKeyAtomic, resp.MultiKeyPerKey} {
 			t.Run(fmt.Sprint(row.Reason, " ", mode), func(t *testing.T) {
-				resptest.InVirtualTime(t, func(t *testing.T) {
+				waittest.InVirtualTime(t, func(t *testing.T) {
 					store := newFailingWrites(row.Reason)
 					resptest.Exchange(t, resptest.Dial(t, store.Store, nil), "set s 1; rpush l a b", "+OK :2")
 					c := resptest.Dial(t, store, func(c *resp.Config) { c.MultiKey, c.RetryTime = mode, 100*time.Millisecond })

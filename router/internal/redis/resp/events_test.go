@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
@@ -24,7 +25,7 @@ func withEvents(classes string) func(*resp.Config) {
 const setChannel = "__keyevent@0__:set"
 
 func TestEventsReachOnlyPatternsThatAskForThem(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		_, addr := f.serve(t, withEvents("KEA"))
 		all, events := redistest.Dial(t, addr), redistest.Dial(t, addr)
@@ -38,7 +39,7 @@ func TestEventsReachOnlyPatternsThatAskForThem(t *testing.T) {
 }
 
 func TestAnEventNeedsTheRightToItsKey(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		g, grant := guardWithReadable("own:")
 		_, addr := f.serve(t, func(c *resp.Config) { c.Guard, c.KeyspaceEvents = g, "KEA" })
@@ -59,7 +60,7 @@ func TestAnEventNeedsTheRightToItsKey(t *testing.T) {
 }
 
 func TestAGapEndsTheConnectionsThatGetEvents(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		_, addr := f.serve(t, withEvents("KEA"))
 		listener, other := resptest.SubscribeTo(t, addr, setChannel), resptest.SubscribeTo(t, addr, "news")
@@ -78,7 +79,7 @@ func TestAGapEndsTheConnectionsThatGetEvents(t *testing.T) {
 }
 
 func TestWithoutEventsAGapEndsNoConnection(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		_, addr := f.serve(t, nil)
 		listener, cache := resptest.SubscribeTo(t, addr, setChannel), dialTracking(t, addr)
@@ -92,7 +93,7 @@ func TestWithoutEventsAGapEndsNoConnection(t *testing.T) {
 }
 
 func TestTheSettingReachesEveryRouter(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f, peers := newFakeFeed(), resptest.NewMesh(t, 3)
 		start := func(i int) string {
 			_, addr := f.serve(t, func(c *resp.Config) { c.Mesh = peers[i].Mesh })
@@ -114,7 +115,7 @@ func TestTheSettingReachesEveryRouter(t *testing.T) {
 }
 
 func TestOnlyAnAdministratorChangesTheSetting(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		g, _ := guardWithReadable("")
 		_, addr := newFakeFeed().serve(t, func(c *resp.Config) { c.Guard, c.KeyspaceEvents = g, "Egx" })
 		const set = "config set notify-keyspace-events "
@@ -147,7 +148,7 @@ func serveStoredEvents(t *testing.T, enabled bool) (s *tenants, driverDown *atom
 const setEvents, getEvents = "config set notify-keyspace-events ", "config get notify*"
 
 func TestEachNamespaceHasItsOwnEvents(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		for _, enabled := range []bool{false, true} {
 			s, _ := serveStoredEvents(t, enabled)
 			resptest.Exchange(t, s.dial("shop"), setEvents+"E$", "+OK")
@@ -165,7 +166,7 @@ func TestEachNamespaceHasItsOwnEvents(t *testing.T) {
 }
 
 func TestWhoMayStoreTheEventsOfANamespace(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		resptest.Exchange(t, serveTenants(t, true).dial("shop"), setEvents+"m", "-NOPERM") // below the level all share one value
 
 		s, driverDown := serveStoredEvents(t, true)
@@ -187,7 +188,7 @@ func TestWhoMayStoreTheEventsOfANamespace(t *testing.T) {
 }
 
 func TestALateSettingEndsTheSubscribersThatMissedEvents(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		s, _ := serveStoredEvents(t, true)
 		inShop, inWiki := s.dial("shop"), s.dial("wiki")
 		inShop.Do("subscribe", setChannel)

@@ -164,7 +164,7 @@ func guardWithReadable(prefixes ...string) (*guard.Guard, func(prefixes ...strin
 }
 
 func TestTheFeedRunsOnlyWhileAConnectionNeedsIt(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		s, addr := f.serve(t, withEvents("KEA"))
 		expectFollowers := func(want int) {
@@ -195,7 +195,7 @@ func TestTheFeedRunsOnlyWhileAConnectionNeedsIt(t *testing.T) {
 }
 
 func TestBelowTheLevelOnlyWhatWasRefusedBeforeIsRefused(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		f := newFakeFeed()
 		f.refuse(errOldLevel)
 		for _, classes := range []string{"", "KEA"} {

@@ -12,7 +12,6 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
-	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
@@ -25,7 +24,7 @@ func TestTheLinksOfRoutersAreListedWithAName(t *testing.T) {
 }
 
 func TestASlowRequestHasTheNameThatItsUserKnows(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		two := openSlow(t)
 		two.Redis(two.A, "ann").Do("hset", "ann/h", "f", "v")
 		two.Redis(two.A, "ann").Do("scan", "0")

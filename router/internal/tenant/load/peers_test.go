@@ -19,7 +19,6 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
-	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
@@ -59,7 +58,7 @@ func (f *foreignRouter) KillClients(context.Context, *loadpb.KillClientsRequest)
 }
 
 func TestARouterOfAnotherClusterGetsNoCredentialsAndNoCall(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		two, foreign := livetest.OpenTwo(t, router.Config{}), &foreignRouter{}
 		two.Placement.List(&pdpb.RouterReport{PeerAddr: foreign.serve(t)})
 		two.AwaitRouters(3)

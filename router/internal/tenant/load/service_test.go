@@ -26,7 +26,6 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router"
-	"github.com/miruvor/miruvor/router/internal/redis/resp/resptest"
 	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
@@ -80,7 +79,7 @@ func putOverHTTP(two *livetest.TwoRouters, h *livetest.Fixture, user, key string
 }
 
 func TestLoadCoversAllRoutersAndProtocols(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		two := livetest.OpenTwo(t, router.Config{})
 		redis := two.Redis(two.B, "ann")
 		for range 20 {
@@ -124,7 +123,7 @@ func openSlow(t *testing.T) *livetest.TwoRouters {
 }
 
 func TestLoadShowsOnlyWhatTheCallerMaySee(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		two := openSlow(t)
 		for user, key := range map[string]string{"ann": "ann/1", "bob": "bob/1", "admin": "ann/2"} {
 			two.Redis(two.B, user).Do("get", key)
@@ -162,7 +161,7 @@ func TestLoadShowsOnlyWhatTheCallerMaySee(t *testing.T) {
 }
 
 func TestUsageIsComparedWithQuotas(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		two := livetest.OpenTwo(t, router.Config{})
 		redis := two.Redis(two.B, "bob")
 		redis.Do("set", "bob/1", strings.Repeat("v", 200_000))
@@ -181,7 +180,7 @@ func TestUsageIsComparedWithQuotas(t *testing.T) {
 }
 
 func TestRoutersThatDoNotAnswerAreNamed(t *testing.T) {
-	resptest.InVirtualTime(t, func(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
 		two := livetest.OpenTwo(t, router.Config{})
 		old := oldRouter(t)
 		two.Placement.List(&pdpb.RouterReport{GrpcAddr: old})

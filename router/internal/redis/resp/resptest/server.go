@@ -23,17 +23,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 )
 
-// InVirtualTime runs a test in [waittest.InVirtualTime], and then waits until the idle goroutines of its servers have
-// ended. A test needs it if a timer of the server could change the result: for example the time of a round, the wait
-// for the feed, or the threshold of the slow log. A script that loops without a request stops virtual time.
-func InVirtualTime(t *testing.T, test func(*testing.T)) {
-	t.Helper()
-	waittest.InVirtualTime(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // on the fake clock
-		test(t)
-	})
-}
-
 // Serve starts a server for the test and returns its address. Jobs get a minute to run and a minute for their retries,
 // so that a busy machine does not end them.
 func Serve(t testing.TB, store resp.Store, change func(*resp.Config)) (*resp.Server, string) {
@@ -126,7 +115,7 @@ func NewMesh(t *testing.T, n int) (peers []MeshPeer) {
 
 // InOneRound makes the jobs of several pipelines run in one round. It blocks the job queue of the hash tag {t}, sends
 // the pipelines in order on separate connections, and then unblocks the queue. It returns the first word of each
-// pipeline's last reply, and the number of commits. Call it in [InVirtualTime], because a round has a time limit.
+// pipeline's last reply, and the number of commits. Call it in virtual time, because a round has a time limit.
 func InOneRound(t *testing.T, m *Store, pipelines ...string) (last []string, commits int64) {
 	t.Helper()
 	blocked, open := make(chan struct{}), make(chan struct{})
