@@ -105,23 +105,26 @@ func (r runner) runWithPauses(cmd *exec.Cmd) error {
 }
 
 // pauseUntil stops and continues a group of processes, as a busy or virtual machine does. Every order of magnitude of
-// the pauses is equally likely. The group runs for about as long as it is stopped.
+// the pauses is equally likely. After each, the group runs at least as long, so that pauses do not add up
+// to a longer one. The embedded etcd gives up a request after some seconds, and no setting lifts that limit.
 func (r runner) pauseUntil(ended <-chan struct{}, group int) {
 	if r.longestPause == 0 {
 		return
 	}
-	wait := func() bool {
+	draw := func() time.Duration { return time.Duration(float64(r.longestPause) / math.Pow(1000, rand.Float64())) }
+	wait := func(d time.Duration) bool {
 		select {
-		case <-time.After(time.Duration(float64(r.longestPause) / math.Pow(1000, rand.Float64()))):
+		case <-time.After(d):
 			return true
 		case <-ended:
 			return false
 		}
 	}
-	for wait() {
+	for pause := time.Duration(0); wait(max(draw(), pause)); {
+		pause = draw()
 		// An error only means that the processes have ended.
 		_ = syscall.Kill(-group, syscall.SIGSTOP)
-		wait()
+		wait(pause)
 		_ = syscall.Kill(-group, syscall.SIGCONT)
 	}
 }

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// processesPerCore keeps every core busy, although each process is paused for about half of its time.
+	// processesPerCore keeps every core busy, although each process is paused for almost half of its time.
 	processesPerCore = 6
 	// batchTime is about how long the tests of one process should take without pauses. Starting it then costs little.
 	batchTime = 2 * time.Second
