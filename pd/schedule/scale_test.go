@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -26,7 +27,7 @@ func TestCostGrowsWithTheClusterAndNoFaster(t *testing.T) {
 	const (
 		growth = 16
 		// Sorting and the CPU's caches make linear work cost more per shard too.
-		cpuSlack = 8
+		cpuSlack = 5
 		// Larger IDs take more bytes.
 		trafficSlack = 1.2
 	)
@@ -91,8 +92,8 @@ type driver struct {
 	removals map[ident.ShardID]*metapb.Fence
 	status   *pdpb.ClusterStatusResponse
 	cost     *cost
-	// ballast is larger than the caches of one core.
-	ballast [4 << 20]byte
+	// ballast is as large as the cache that the cores share.
+	ballast [32 << 20]byte
 }
 
 // cost is what a period of simulated time took.
@@ -164,9 +165,11 @@ func (d *driver) runUntil(done func() bool) *cost {
 	return nil
 }
 
-// measure records the CPU time of this thread, which other processes hardly affect. It empties the
-// caches first, as a second of other work would: otherwise they would favour a small cluster.
+// measure records the CPU time of this thread, which other processes hardly affect. Two things would favour a small
+// cluster: it fits into the caches, and seldom has to help the garbage collector. So measure empties the caches
+// first, as a second of other work would, and holds the collector off.
 func (d *driver) measure(part string, work func()) {
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	for i := 0; i < len(d.ballast); i += 64 {
