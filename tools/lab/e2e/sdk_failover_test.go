@@ -12,7 +12,7 @@ import (
 // prints how long each client pauses.
 func TestSDKFailoverTimes(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it compares times with a limit")
+		t.Skip("measures wall time: run it with MIRUVOR_BIN and without -short")
 	}
 	runtimes, c := sdkRuntimes(t), startSDKCluster(t)
 	var group sync.WaitGroup
@@ -62,7 +62,7 @@ func expectFailover(t *testing.T, b *tcpBalancer) {
 // Every command begins with new connections, which a balancer may send to a dead machine.
 func TestEndToEndMiructlPassesADeadMachineBehindOneAddress(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it compares times with a limit")
+		t.Skip("measures wall time: run it with MIRUVOR_BIN and without -short")
 	}
 	c, _ := planProtected(t, tlstest.NewAuthority(t))
 	c.beginBehindTunnel()

@@ -127,7 +127,7 @@ func TestEndToEndASlowScriptItsTokenAndALargeKeyAreFound(t *testing.T) {
 
 func TestEndToEndNoScriptFollowsOneInDoubt(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it waits for the timeout of a command")
+		t.Skip("too long for -short: make e2e runs it")
 	}
 	d := startDemo(t)
 	sha := strings.Fields(d.redis.Do("script", "load", "return redis.call('incr', KEYS[1])"))[1]

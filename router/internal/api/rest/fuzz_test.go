@@ -25,7 +25,7 @@ func FuzzRequests(f *testing.F) {
 	f.Fuzz(func(t *testing.T, method, target, body, name, value string) {
 		where, err := url.ParseRequestURI(target)
 		if err != nil || where.Host != "" || !strings.HasPrefix(where.Path, "/") {
-			t.Skip()
+			return
 		}
 		h, err := newHandler(Config{KV: newStore(), MaxValueBytes: 1 << 10, MaxBatchBytes: 4 << 10})
 		if err != nil {
@@ -53,7 +53,7 @@ func FuzzChildren(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		var want any
 		if json.Unmarshal(text, &want) != nil {
-			t.Skip()
+			return
 		}
 		if got := rebuild(t, bytes.TrimSpace(text)); !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %v, want %v", text, got, want)
