@@ -49,7 +49,7 @@ func TestRepliesMatchTheTranscripts(t *testing.T) {
 	}
 }
 
-// dialWithoutClock starts a server whose shard's time stands still, and whose jobs have no deadline that a pause of
+// dialWithoutClock starts a server whose shard's clock is frozen, and whose jobs have no deadline that a pause of
 // the process could reach.
 func dialWithoutClock(t *testing.T, place func(*resp.Config)) *redistest.Conn {
 	now := time.Now()

@@ -34,7 +34,7 @@ type Router struct {
 	collection bool
 }
 
-// latency delays each answer. Without it, virtual time would stand still during a load.
+// latency delays each answer. Without it, virtual time would not advance during a load.
 const latency = 250 * time.Microsecond
 
 // NewRouter starts a fake router, which serves until the test ends.
