@@ -11554,7 +11554,7 @@ type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
 	// Earlier requests are still answered; later ones are refused. With open_txns a store lists
-	// abandoned transactions.
+	// abandoned transactions, and with policy_notice it passes on what the placement driver has told it.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// The time spent in the store, for latency diagnosis.
 	TookUs uint32 `protobuf:"varint,3,opt,name=took_us,json=tookUs,proto3" json:"took_us,omitempty"`
@@ -11597,6 +11597,7 @@ type Response struct {
 	//	*Response_SetMode
 	//	*Response_SetGate
 	//	*Response_Evict
+	//	*Response_PolicyNotice
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -11955,6 +11956,15 @@ func (x *Response) GetEvict() *EvictResponse {
 	return nil
 }
 
+func (x *Response) GetPolicyNotice() *PolicyNotice {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_PolicyNotice); ok {
+			return x.PolicyNotice
+		}
+	}
+	return nil
+}
+
 type isResponse_Answer interface {
 	isResponse_Answer()
 }
@@ -12087,6 +12097,10 @@ type Response_Evict struct {
 	Evict *EvictResponse `protobuf:"bytes,45,opt,name=evict,proto3,oneof"`
 }
 
+type Response_PolicyNotice struct {
+	PolicyNotice *PolicyNotice `protobuf:"bytes,60,opt,name=policy_notice,json=policyNotice,proto3,oneof"`
+}
+
 func (*Response_Error) isResponse_Answer() {}
 
 func (*Response_Get) isResponse_Answer() {}
@@ -12151,6 +12165,54 @@ func (*Response_SetGate) isResponse_Answer() {}
 
 func (*Response_Evict) isResponse_Answer() {}
 
+func (*Response_PolicyNotice) isResponse_Answer() {}
+
+// PolicyNotice goes from a store to every router, each time that the placement driver answers the store.
+type PolicyNotice struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The revision of the access policy.
+	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PolicyNotice) Reset() {
+	*x = PolicyNotice{}
+	mi := &file_kvpb_kv_proto_msgTypes[138]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PolicyNotice) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PolicyNotice) ProtoMessage() {}
+
+func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[138]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PolicyNotice.ProtoReflect.Descriptor instead.
+func (*PolicyNotice) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
+}
+
+func (x *PolicyNotice) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type Requests struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Requests      []*Request             `protobuf:"bytes,1,rep,name=requests,proto3" json:"requests,omitempty"`
@@ -12160,7 +12222,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12172,7 +12234,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12185,7 +12247,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -12204,7 +12266,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12216,7 +12278,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12229,7 +12291,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -12253,7 +12315,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12265,7 +12327,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12278,7 +12340,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -12345,7 +12407,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12357,7 +12419,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12370,7 +12432,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -12495,7 +12557,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12507,7 +12569,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12520,7 +12582,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -12541,7 +12603,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12553,7 +12615,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12566,7 +12628,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -12596,7 +12658,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12608,7 +12670,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12621,7 +12683,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -13475,7 +13537,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValue\x12 \n" +
 	"\vtraceparent\x18< \x01(\tR\vtraceparent\x12#\n" +
 	"\rstandby_epoch\x18= \x01(\x04R\fstandbyEpochB\x06\n" +
-	"\x04call\"\x88\x10\n" +
+	"\x04call\"\xcc\x10\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x12\x12\n" +
@@ -13520,8 +13582,11 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\apin_get\x18* \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x06pinGet\x120\n" +
 	"\bset_mode\x18+ \x01(\v2\x13.miruvor.kv.v1.ModeH\x00R\asetMode\x12;\n" +
 	"\bset_gate\x18, \x01(\v2\x1e.miruvor.kv.v1.SetGateResponseH\x00R\asetGate\x124\n" +
-	"\x05evict\x18- \x01(\v2\x1c.miruvor.kv.v1.EvictResponseH\x00R\x05evictB\b\n" +
-	"\x06answer\">\n" +
+	"\x05evict\x18- \x01(\v2\x1c.miruvor.kv.v1.EvictResponseH\x00R\x05evict\x12B\n" +
+	"\rpolicy_notice\x18< \x01(\v2\x1b.miruvor.kv.v1.PolicyNoticeH\x00R\fpolicyNoticeB\b\n" +
+	"\x06answer\"*\n" +
+	"\fPolicyNotice\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x04R\brevision\">\n" +
 	"\bRequests\x122\n" +
 	"\brequests\x18\x01 \x03(\v2\x16.miruvor.kv.v1.RequestR\brequests\"B\n" +
 	"\tResponses\x125\n" +
@@ -13713,7 +13778,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 146)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
@@ -13862,17 +13927,18 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*Target)(nil),                  // 144: miruvor.kv.v1.Target
 	(*Request)(nil),                 // 145: miruvor.kv.v1.Request
 	(*Response)(nil),                // 146: miruvor.kv.v1.Response
-	(*Requests)(nil),                // 147: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 148: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 149: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 150: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 151: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 152: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 153: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 154: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 155: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 156: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 157: miruvor.meta.v1.Peer
+	(*PolicyNotice)(nil),            // 147: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 148: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 149: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 150: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 151: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 152: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 153: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 154: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 155: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 156: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 157: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 158: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -13899,7 +13965,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	11,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	31,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	14,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	150, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	151, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	9,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	10,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	12,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -13911,7 +13977,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	25,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	27,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	32,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	150, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	151, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	16,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	18,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	20,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -13930,11 +13996,11 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	38,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	41,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	41,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	150, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	151, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	35,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	43,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	150, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	151, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
 	42,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
 	47,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
 	46,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
@@ -13972,7 +14038,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	76,  // 94: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
 	80,  // 95: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
 	77,  // 96: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	150, // 97: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	151, // 97: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 98: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
 	83,  // 99: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	11,  // 100: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
@@ -13988,18 +14054,18 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	95,  // 110: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
 	100, // 111: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
 	96,  // 112: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	150, // 113: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	151, // 113: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 114: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 115: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 116: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
 	102, // 117: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	154, // 118: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	155, // 118: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
 	104, // 119: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
 	102, // 120: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	86,  // 121: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
 	114, // 122: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
 	125, // 123: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	154, // 124: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	155, // 124: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
 	102, // 125: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
 	114, // 126: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
 	12,  // 127: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
@@ -14013,7 +14079,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	122, // 135: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
 	5,   // 136: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
 	125, // 137: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	155, // 138: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	156, // 138: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
 	125, // 139: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
 	36,  // 140: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
 	76,  // 141: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
@@ -14026,7 +14092,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	130, // 148: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
 	134, // 149: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
 	133, // 150: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	154, // 151: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	155, // 151: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
 	6,   // 152: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
 	133, // 153: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
 	102, // 154: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
@@ -14036,7 +14102,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	13,  // 158: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
 	140, // 159: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
 	141, // 160: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	156, // 161: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	157, // 161: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
 	144, // 162: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
 	13,  // 163: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
 	15,  // 164: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
@@ -14070,7 +14136,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	126, // 192: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
 	139, // 193: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
 	143, // 194: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	150, // 195: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	151, // 195: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 196: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
 	16,  // 197: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
 	18,  // 198: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
@@ -14102,87 +14168,88 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	121, // 224: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
 	127, // 225: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
 	142, // 226: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	145, // 227: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	146, // 228: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	7,   // 229: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	8,   // 230: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	149, // 231: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	156, // 232: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	153, // 233: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	64,  // 234: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	125, // 235: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	152, // 236: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	150, // 237: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	154, // 238: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	156, // 239: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	157, // 240: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	13,  // 241: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	15,  // 242: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	17,  // 243: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	19,  // 244: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	21,  // 245: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 246: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	25,  // 247: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	27,  // 248: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	29,  // 249: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	36,  // 250: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	42,  // 251: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	86,  // 252: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	88,  // 253: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	95,  // 254: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	97,  // 255: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	106, // 256: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	108, // 257: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	109, // 258: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	110, // 259: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	112, // 260: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	118, // 261: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	115, // 262: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	119, // 263: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	74,  // 264: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	76,  // 265: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	78,  // 266: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	123, // 267: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	128, // 268: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	126, // 269: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	147, // 270: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	147, // 271: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	14,  // 272: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	16,  // 273: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	18,  // 274: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	20,  // 275: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	22,  // 276: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 277: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	26,  // 278: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	28,  // 279: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	30,  // 280: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	37,  // 281: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	44,  // 282: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	87,  // 283: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	89,  // 284: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	96,  // 285: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	99,  // 286: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	107, // 287: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	30,  // 288: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	87,  // 289: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	111, // 290: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	113, // 291: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	87,  // 292: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	116, // 293: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	120, // 294: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	75,  // 295: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	77,  // 296: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	79,  // 297: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	124, // 298: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	131, // 299: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	127, // 300: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	148, // 301: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	148, // 302: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	272, // [272:303] is the sub-list for method output_type
-	241, // [241:272] is the sub-list for method input_type
-	241, // [241:241] is the sub-list for extension type_name
-	241, // [241:241] is the sub-list for extension extendee
-	0,   // [0:241] is the sub-list for field type_name
+	147, // 227: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	145, // 228: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	146, // 229: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	7,   // 230: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	8,   // 231: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	150, // 232: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	157, // 233: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	154, // 234: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	64,  // 235: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	125, // 236: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	153, // 237: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	151, // 238: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	155, // 239: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	157, // 240: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	158, // 241: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	13,  // 242: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	15,  // 243: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	17,  // 244: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	19,  // 245: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	21,  // 246: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 247: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	25,  // 248: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	27,  // 249: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	29,  // 250: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	36,  // 251: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	42,  // 252: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	86,  // 253: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	88,  // 254: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	95,  // 255: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	97,  // 256: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	106, // 257: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	108, // 258: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	109, // 259: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	110, // 260: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	112, // 261: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	118, // 262: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	115, // 263: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	119, // 264: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	74,  // 265: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	76,  // 266: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	78,  // 267: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	123, // 268: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	128, // 269: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	126, // 270: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	148, // 271: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	148, // 272: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	14,  // 273: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	16,  // 274: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	18,  // 275: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	20,  // 276: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	22,  // 277: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 278: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	26,  // 279: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	28,  // 280: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	30,  // 281: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	37,  // 282: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	44,  // 283: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	87,  // 284: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	89,  // 285: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	96,  // 286: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	99,  // 287: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	107, // 288: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	30,  // 289: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	87,  // 290: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	111, // 291: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	113, // 292: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	87,  // 293: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	116, // 294: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	120, // 295: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	75,  // 296: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	77,  // 297: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	79,  // 298: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	124, // 299: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	131, // 300: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	127, // 301: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	149, // 302: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	149, // 303: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	273, // [273:304] is the sub-list for method output_type
+	242, // [242:273] is the sub-list for method input_type
+	242, // [242:242] is the sub-list for extension type_name
+	242, // [242:242] is the sub-list for extension extendee
+	0,   // [0:242] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -14318,6 +14385,7 @@ func file_kvpb_kv_proto_init() {
 		(*Response_SetMode)(nil),
 		(*Response_SetGate)(nil),
 		(*Response_Evict)(nil),
+		(*Response_PolicyNotice)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -14325,7 +14393,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   145,
+			NumMessages:   146,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

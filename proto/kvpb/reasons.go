@@ -126,7 +126,7 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_NOT_READY, Kind_KIND_REFUSED, codes.Unavailable, http.StatusServiceUnavailable, "LOADING", ClientRetries,
-		"The router has not learned any routes yet.",
+		"The router has no routes yet, or cannot get the current routes or users.",
 		"Check that a placement driver runs and that the router's --pd names it; `/readyz` tells the cause.",
 	},
 	{

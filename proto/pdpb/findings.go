@@ -9,6 +9,7 @@ const (
 	FindingStoreMissing      = "store_missing"      // a store is disconnected or down
 	FindingStoreSucceeded    = "store_succeeded"    // a new store is taking the place of this one
 	FindingRouterLost        = "router_lost"        // a router fell silent without announcing a stop
+	FindingRouterRefused     = "router_refused"     // the placement driver gives a router no routes or no users
 	FindingRequestsTimeOut   = "requests_time_out"  // the requests of routers keep timing out
 	FindingReplicaRebuilding = "replica_rebuilding" // a suspended replica is being rebuilt from a good copy
 	FindingSyncLagWaived     = "sync_lag_waived"    // new writes reach only a minority of disks until a rebuild ends
