@@ -1360,9 +1360,12 @@ type Drain struct {
 	Store        uint64                 `protobuf:"varint,1,opt,name=store,proto3" json:"store,omitempty"`
 	ReplicasLeft uint32                 `protobuf:"varint,2,opt,name=replicas_left,json=replicasLeft,proto3" json:"replicas_left,omitempty"`
 	BytesLeft    uint64                 `protobuf:"varint,3,opt,name=bytes_left,json=bytesLeft,proto3" json:"bytes_left,omitempty"`
-	LeftMs       uint64                 `protobuf:"varint,4,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
+	// An estimate. Zero unless replicas are leaving, and all of them can.
+	LeftMs uint64 `protobuf:"varint,4,opt,name=left_ms,json=leftMs,proto3" json:"left_ms,omitempty"`
 	// The store may be shut down.
-	Empty         bool `protobuf:"varint,5,opt,name=empty,proto3" json:"empty,omitempty"`
+	Empty bool `protobuf:"varint,5,opt,name=empty,proto3" json:"empty,omitempty"`
+	// Why the drain cannot end at present, human-readable. Empty if it can.
+	Obstacle      string `protobuf:"bytes,6,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1430,6 +1433,13 @@ func (x *Drain) GetEmpty() bool {
 		return x.Empty
 	}
 	return false
+}
+
+func (x *Drain) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
 }
 
 // Cancels the operation with this number, or the shard's administrator requests and running
@@ -3480,14 +3490,15 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x12\x19\n" +
 	"\bsince_ms\x18\x04 \x01(\x03R\asinceMs\x122\n" +
 	"\x06action\x18\x05 \x01(\x0e2\x1a.miruvor.pd.v1.ShardActionR\x06action\x12\x14\n" +
-	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\"\x90\x01\n" +
+	"\x05nonce\x18\x06 \x01(\x04R\x05nonce\"\xac\x01\n" +
 	"\x05Drain\x12\x14\n" +
 	"\x05store\x18\x01 \x01(\x04R\x05store\x12#\n" +
 	"\rreplicas_left\x18\x02 \x01(\rR\freplicasLeft\x12\x1d\n" +
 	"\n" +
 	"bytes_left\x18\x03 \x01(\x04R\tbytesLeft\x12\x17\n" +
 	"\aleft_ms\x18\x04 \x01(\x04R\x06leftMs\x12\x14\n" +
-	"\x05empty\x18\x05 \x01(\bR\x05empty\"E\n" +
+	"\x05empty\x18\x05 \x01(\bR\x05empty\x12\x1a\n" +
+	"\bobstacle\x18\x06 \x01(\tR\bobstacle\"E\n" +
 	"\x15CancelOperatorRequest\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\"\x18\n" +

@@ -30,6 +30,9 @@ const (
 	NoticeStoreAvoided = "store_avoided" // a slow or unsteady store gets no leaders or new replicas
 	NoticeStopGranted  = "stop_granted"  // a store holds the grant to stop
 
+	FindingDrainStuck  = "drain_stuck"   // a store is being drained, and some of its replicas cannot leave
+	NoticeReplicasStay = "replicas_stay" // a store has the weight 0, and some of its replicas cannot leave
+
 	FindingBackupLate = "backup_late" // a continuous backup writes no deltas
 	// FindingBackupLacksBase means that a continuous backup cannot restore the present. That is only a note while
 	// the first base of a chain is being written.
