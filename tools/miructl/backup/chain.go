@@ -44,6 +44,8 @@ type Chain struct {
 	// damagedEnd holds the errors of any unreadable incremental backups that come after c.Last. It is nil if c.Last
 	// really is the newest.
 	damagedEnd error
+	// rereads counts the pauses of readListed.
+	rereads    int
 	at         Location
 	identities Identities
 }
@@ -59,13 +61,6 @@ type Base struct {
 	// epoch names the directory of the backup process that wrote this full backup.
 	epoch    string
 	hasUsers bool
-}
-
-// IsFollowed reports whether a location holds a continuous backup, as written by `miructl backup follow`, rather than
-// a single backup.
-func IsFollowed(ctx context.Context, at Location) (bool, error) {
-	epochs, err := listEpochs(ctx, at)
-	return len(epochs) > 0, err
 }
 
 // ReadChains returns the chains at a location, the oldest first. To save requests, it lists only the first and last
@@ -113,7 +108,8 @@ func readChains(ctx context.Context, at Location, ids Identities,
 		}
 	}
 	if len(chains) == 0 {
-		return nil, errors.Join(unplaced...)
+		// A location that has lost all its deltas counts as empty, so that a backup process can begin again.
+		return nil, errors.Join(slices.DeleteFunc(unplaced, func(err error) bool { return errors.Is(err, errUnlisted) })...)
 	}
 	slices.Reverse(chains)
 	return chains, nil
@@ -131,13 +127,13 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 		return nil, err
 	}
 	slices.Reverse(newestFirst)
-	if c.Last, err = c.firstReadable(ctx, t, newestFirst); c.Last == nil {
+	if c.Last, err = c.firstReadable(ctx, t, newestFirst, c.ended); c.Last == nil {
 		return earlier, err
 	}
 	c.damagedEnd = errors.Join(c.Damage...)
 	c.First, t = c.Last, t.upTo(c.Last.Number)
 	for {
-		first, err := c.firstReadable(ctx, t, t.deltas)
+		first, err := c.firstReadable(ctx, t, t.deltas, true)
 		if err != nil {
 			return nil, err
 		}
@@ -168,11 +164,18 @@ func (c *Chain) read(ctx context.Context, epochs []epochFiles) (earlier []epochF
 // firstReadable tries the given deltas in order, and returns the first one with an intact manifest. It records each
 // corrupt manifest in c.Damage. If no delta is readable, it returns nil, with errListAll if the directory was only
 // partly listed.
-func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64) (*Delta, error) {
+//
+// A delta that is gone counts as damage too, unless pruning may have removed it. Pruning never takes the end of the
+// newest chain.
+func (c *Chain) firstReadable(ctx context.Context, t epochFiles, numbers []uint64, mayBePruned bool) (*Delta, error) {
 	for _, n := range numbers {
-		d, err := readDelta(ctx, c.at, t.name, n, c.identities)
+		var d *Delta
+		err := c.readListed(ctx, c.at.Sub(t.name), deltaName(n), func() (err error) {
+			d, err = readDelta(ctx, c.at, t.name, n, c.identities)
+			return err
+		})
 		switch {
-		case errors.Is(err, errMissing): // Skip a backup that was pruned after it was listed.
+		case errors.Is(err, errUnlisted) && mayBePruned:
 		case errors.Is(err, ErrDamaged):
 			c.Damage = append(c.Damage, err)
 		default:
@@ -206,8 +209,8 @@ func (c *Chain) readBases(ctx context.Context) error {
 	for _, t := range c.epochs {
 		for _, n := range t.bases {
 			b := Base{Number: n, At: c.at.Sub(t.name).Sub(baseName(n)), epoch: t.name}
-			switch err := b.read(ctx); {
-			case errors.Is(err, ErrNoBackup): // Skip a full backup that is still being written, or was interrupted.
+			switch err := c.readListed(ctx, b.At, manifestName, func() error { return b.read(ctx) }); {
+			case errors.Is(err, errUnlisted): // Skip a full backup that is still being written, or was interrupted.
 			case errors.Is(err, ErrDamaged):
 				c.Damage = append(c.Damage, err)
 			case err != nil:
@@ -258,6 +261,9 @@ func (c *Chain) Delta(ctx context.Context, number uint64) (*Delta, error) {
 func (c *Chain) has(l Link) bool {
 	return l == c.First.Previous || (c.First.Number <= l.Number && l.Number <= c.Last.Number && c.epochOf(l.Number) == l.Epoch)
 }
+
+// DamagedEnd returns the errors of the unreadable deltas after c.Last, or nil if c.Last really is the newest.
+func (c *Chain) DamagedEnd() error { return c.damagedEnd }
 
 // savesUsers reports whether the backup's newest state includes the cluster's users.
 func (c *Chain) savesUsers() bool {

@@ -43,12 +43,18 @@ func randomLetters() string { return strings.ToLower(rand.Text()[:8]) }
 
 // listEpochs returns the names of a location's epochs, the oldest first.
 func listEpochs(ctx context.Context, at Location) ([]string, error) {
-	entries, err := at.List(ctx, func(name string) bool { return epochName.MatchString(epochOf(name)) })
+	entries, err := at.List(ctx, isEpochEntry)
+	return epochsIn(entries), err
+}
+
+func isEpochEntry(name string) bool { return epochName.MatchString(epochOf(name)) }
+
+func epochsIn(entries map[string]int64) []string {
 	epochs := map[string]bool{}
 	for name := range entries {
 		epochs[epochOf(name)] = true
 	}
-	return slices.Sorted(maps.Keys(epochs)), err
+	return slices.Sorted(maps.Keys(epochs))
 }
 
 // epochOf returns the name of an epoch, which is the directory of one backup process. The argument comes from a
@@ -91,6 +97,22 @@ func mustBeNewest(ctx context.Context, at Location, epoch string) error {
 		return errSuperseded
 	}
 	return err
+}
+
+// mustOwn is mustBeNewest for the process that writes the epoch. It also needs its claim, without which the location may
+// have become that of another backup.
+func mustOwn(ctx context.Context, at Location, epoch string) error {
+	entries, err := at.List(ctx, isEpochEntry)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(epochsIn(entries), func(other string) bool { return other > epoch }) {
+		return errSuperseded
+	}
+	if _, found := entries[epoch+claimSuffix]; !found {
+		return disturbed(at, epoch+claimSuffix, "is missing")
+	}
+	return nil
 }
 
 // numberIn returns the number that the pattern's first group captures in a name, or zero if the pattern does not

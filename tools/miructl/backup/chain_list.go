@@ -36,27 +36,43 @@ var errListAll = errors.New("the epoch must be listed whole")
 type epochFiles struct {
 	name          string
 	deltas, bases []uint64
+	// implied is the highest number of a delta whose manifest must have been written, to judge by the other files.
+	implied uint64
 	// partial says that the listing has stopped early, so the directory may hold further incremental backups.
 	partial bool
 }
 
 func epochFilesOf(epoch string, names []string, partial bool) epochFiles {
 	t := epochFiles{name: epoch, partial: partial}
+	var begun uint64
 	for _, name := range names {
+		begun = max(begun, numberIn(anyDeltaFile, name))
 		if n := numberIn(deltaManifest, name); n > 0 {
 			t.deltas = append(t.deltas, n)
 		} else if n := numberIn(baseDirectory, name); n > 0 {
-			t.bases = append(t.bases, n)
+			t.bases, t.implied = append(t.bases, n), max(t.implied, n)
 		}
+	}
+	if len(t.deltas) > 0 { // Otherwise the delta before may be in another epoch.
+		t.implied = max(t.implied, begun-1)
 	}
 	slices.Sort(t.deltas)
 	slices.Sort(t.bases)
 	return t
 }
 
+// withImplied returns the numbers of the listed deltas, and that of a later one whose manifest is not listed.
+func (t epochFiles) withImplied() []uint64 {
+	deltas := slices.Clone(t.deltas)
+	if t.implied > 0 && (len(deltas) == 0 || t.implied > slices.Max(deltas)) {
+		deltas = append(deltas, t.implied)
+	}
+	return deltas
+}
+
 // listEpoch lists all incremental and full backups in an epoch.
 func listEpoch(ctx context.Context, at Location, epoch string) (epochFiles, error) {
-	entries, err := at.Sub(epoch).List(ctx, func(name string) bool { return deltaManifest.MatchString(name) || baseDirectory.MatchString(name) })
+	entries, err := at.Sub(epoch).List(ctx, func(name string) bool { return anyDeltaFile.MatchString(name) || baseDirectory.MatchString(name) })
 	return epochFilesOf(epoch, slices.Collect(maps.Keys(entries)), false), err
 }
 
@@ -83,7 +99,7 @@ func listEpochFrom(ctx context.Context, at Location, epoch string, first uint64)
 // some numbers are missing, or files are added during the search.
 func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, error) {
 	if !t.partial {
-		return slices.Clone(t.deltas), nil
+		return t.withImplied(), nil
 	}
 	present, absent := slices.Max(slices.Concat(t.deltas, t.bases)), uint64(0)
 	for i := range maxProbes {
@@ -99,7 +115,8 @@ func (t epochFiles) lastDeltas(ctx context.Context, at Location) ([]uint64, erro
 		case page.partial:
 			present = slices.Max(page.deltas)
 		default:
-			return page.deltas, nil
+			page.implied = max(page.implied, t.implied)
+			return page.withImplied(), nil
 		}
 	}
 	return nil, errListAll

@@ -55,6 +55,17 @@ func (w week) List(_ context.Context, match func(string) bool) (map[string]int64
 	return sizes, nil
 }
 
+func (w week) Sizes(_ context.Context, names ...string) (map[string]int64, error) {
+	w.requests.Add(1)
+	sizes := map[string]int64{}
+	for _, name := range names {
+		if _, found := slices.BinarySearch(w.names, name); found {
+			sizes[name] = 0
+		}
+	}
+	return sizes, nil
+}
+
 func (w week) NamesAfter(_ context.Context, after string) ([]string, bool, error) {
 	w.requests.Add(1)
 	i, _ := slices.BinarySearch(w.names, after+"\x00")
@@ -117,7 +128,7 @@ func TestASwitchListsOnePageOfDeltasWhileWritesAreRefused(t *testing.T) {
 	}
 	w.requests.Store(0)
 	tail := &Tail{At: w, After: newest.link, Final: true}
-	if _, err := tail.Next(t.Context()); !errors.Is(err, ErrNoDelta) || w.requests.Load() > 3 {
+	if _, err := tail.Next(t.Context()); !errors.Is(err, ErrNoDelta) || w.requests.Load() > 4 {
 		t.Errorf("the standby took %d requests: %v", w.requests.Load(), err)
 	}
 }

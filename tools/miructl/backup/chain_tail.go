@@ -74,14 +74,27 @@ func (t *Tail) next(ctx context.Context, number uint64) (*Delta, error) {
 	if t.misses%missesPerListing != 1 && !t.Final {
 		return nil, ErrNoDelta
 	}
-	rest, err := listEpochFrom(ctx, t.At, t.After.Epoch, t.After.Number)
-	switch {
+	switch atEnd, err := t.isAtEnd(ctx); {
 	case err != nil:
 		return nil, err
-	case !rest.partial && slices.Equal(rest.deltas, []uint64{t.After.Number}):
+	case atEnd:
 		return nil, ErrNoDelta
 	}
 	return t.search(ctx, number)
+}
+
+// isAtEnd reports whether the epoch has t.After, and no trace of a later delta. Only a final reader pays a request to look
+// for the next delta's base.
+func (t *Tail) isAtEnd(ctx context.Context) (bool, error) {
+	rest, err := listEpochFrom(ctx, t.At, t.After.Epoch, t.After.Number)
+	if err != nil || rest.partial || !slices.Equal(rest.withImplied(), []uint64{t.After.Number}) {
+		return false, err
+	}
+	if !t.Final {
+		return true, nil
+	}
+	base, err := t.At.Sub(t.After.Epoch).Sub(baseName(t.After.Number+1)).Sizes(ctx, manifestName)
+	return len(base) == 0, err
 }
 
 // search rereads the location's directories to find the incremental backup with the given number. If there is none,

@@ -94,13 +94,14 @@ func Create(ctx context.Context, from Source, to Location, o Options, done *bulk
 // createWith writes a backup. The callback supplies the records by calling creation.writeRecord.
 func createWith(ctx context.Context, to Location, o Options, done *bulk.Progress, fill func(*creation) error) (Manifest, error) {
 	ctx = beginWork(ctx)
-	c := &creation{to: to, options: o.withDefaults(), rateLimiter: newRateLimiter(o.Rate), uploads: newUploads(ctx, uploadBytes), done: done}
+	c := &creation{to: to, options: o.withDefaults(), rateLimiter: newRateLimiter(o.Rate), done: done}
+	c.uploads = newUploads(c.unknown.watch(ctx), uploadBytes)
 	err := c.run(ctx, fill)
 	c.uploads.stop()
 	if err == nil {
 		return c.manifest, nil
 	}
-	left := c.removeFiles(ctx, 0)
+	left := c.cleanUp(ctx)
 	if ctx.Err() != nil {
 		err = interrupted{cause: ctx.Err(), removed: left == nil}
 	}
@@ -129,7 +130,8 @@ func (i interrupted) Unwrap() error { return i.cause }
 //   - "claim" makes this backup the only writer of the location.
 //   - "writeParts" scans the cluster and writes the data files. If the stores lose the snapshot that it reads, this
 //     step starts over with a new one.
-//   - "complete" writes the metadata, such as settings and users, then the checksums, and the manifest last.
+//   - "complete" writes the metadata, such as settings and users, then the checksums, and the manifest last. It
+//     checks that the location has all files.
 //
 // A backup that has a manifest must be complete. So all other files are durable before it is written, and the cleanup
 // after a failure removes the manifest first.
@@ -144,6 +146,10 @@ type creation struct {
 	// The slice "written" lists the files that this backup has written or tried to write, in order. The first is the
 	// .claim file, which reserves the location for this backup.
 	written []string
+	// claimed is the name of that file once the location is reserved. It stays empty in an incremental backup.
+	claimed string
+	// unknown covers all files but the claim, whose name is never used again.
+	unknown unknownOutcomes
 	attempt
 }
 
@@ -166,7 +172,7 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 	for restarts := 0; ; restarts++ {
 		err := c.writeParts(fill)
 		if err == nil {
-			return c.complete(ctx)
+			return c.complete(c.unknown.watch(ctx))
 		}
 		if ctx.Err() != nil || !errors.Is(err, client.ErrCutLost) {
 			return err
@@ -178,6 +184,9 @@ func (c *creation) run(ctx context.Context, fill func(*creation) error) error {
 		// A cancelled upload could still arrive, and replace a file of the next attempt. So the uploads must finish.
 		if err := c.uploads.wait(); err != nil {
 			return err
+		}
+		if c.unknown.seen.Load() {
+			return fmt.Errorf("%w; the backup cannot start over here, because %w", err, errUnknownOutcome)
 		}
 		// The next attempt overwrites the data files. Removing them now would not be safe: a request to S3 with an unknown
 		// outcome could take effect later, and delete the new file of that name.
@@ -240,7 +249,7 @@ func (c *creation) writeRecord(ctx context.Context, r *kvpb.Record) error {
 			return fmt.Errorf("a restore could not read more than %d data files: back up into a directory, or use --exclude-namespace", maxParts)
 		}
 		name := partName(len(c.manifest.Files))
-		file, err := c.to.Create(name)
+		file, err := c.createPart(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -293,6 +302,9 @@ func (c *creation) abandonPart() {
 
 // complete writes the metadata files, then the checksums, and finally the manifest.
 func (c *creation) complete(ctx context.Context) error {
+	if err := c.mustHaveClaim(ctx); err != nil {
+		return err
+	}
 	if parts := len(c.manifest.Files); c.removeFiles(ctx, 1+parts) != nil { // An earlier attempt may have written more.
 		c.options.Warn(fmt.Sprintf("the files from %s on are of an earlier attempt and could not be removed: the backup does not need them",
 			pathOf(c.to, partName(parts))))
@@ -315,15 +327,32 @@ func (c *creation) complete(ctx context.Context) error {
 		return fmt.Errorf("a restore could not read a manifest of %d bytes: back up fewer namespaces at a time", len(manifest))
 	}
 	c.manifest.sum = sumOf(manifest)
+	return c.writeMetadata(ctx, attached, manifest)
+}
+
+// writeMetadata looks at the location twice. The first look keeps a damaged backup from getting a manifest, and the
+// second keeps it from reporting success.
+func (c *creation) writeMetadata(ctx context.Context, attached Attachments, manifest []byte) error {
+	files := slices.Clone(c.manifest.Files)
+	write := func(name string, data []byte) error {
+		files = append(files, File{Name: name, Stored: int64(len(data))})
+		return c.writeFile(ctx, name, data)
+	}
 	for _, name := range attached.Names() {
-		if err := c.writeFile(ctx, attachmentName(name), attached[name]); err != nil {
+		if err := write(attachmentName(name), attached[name]); err != nil {
 			return err
 		}
 	}
-	if err := c.writeFile(ctx, sumsName, c.manifest.sums(attached)); err != nil {
+	if err := write(sumsName, c.manifest.sums(attached)); err != nil {
 		return err
 	}
-	return c.writeFile(ctx, manifestName, manifest)
+	if err := c.mustBeWhole(ctx, files); err != nil {
+		return err
+	}
+	if err := write(manifestName, manifest); err != nil {
+		return err
+	}
+	return c.mustBeWhole(ctx, files)
 }
 
 func (c *creation) writeFile(ctx context.Context, name string, data []byte) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -123,6 +124,14 @@ type keepsFiles struct{ Location }
 
 func (keepsFiles) Remove(context.Context, string) error { return errors.New("access denied") }
 
+func (k keepsFiles) Create(name string) (Writer, error) { return overwrite(k.Location, name) }
+
+// overwrite makes a directory replace a file, as S3 does.
+func overwrite(in Location, name string) (Writer, error) {
+	_ = os.Remove(pathOf(in, name))
+	return in.Create(name)
+}
+
 func TestABackupStartsOverWithoutTheRightToDelete(t *testing.T) {
 	from := &cutSource{lose: 1, loss: refusalFor(kvpb.Reason_REASON_CUT_LOST)}
 	to, done := keepsFiles{Directory(t.TempDir())}, new(bulk.Progress)
@@ -141,6 +150,8 @@ type removesLate struct {
 	Location
 	pending []string
 }
+
+func (r *removesLate) Create(name string) (Writer, error) { return overwrite(r.Location, name) }
 
 func (r *removesLate) Remove(_ context.Context, name string) error {
 	r.pending = append(r.pending, name)

@@ -44,19 +44,26 @@ func (d *directory) String() string { return d.path }
 // stays small: 100 TiB take 29,000 files.
 func (d *directory) PartBytes(earlier int) int64 { return (64 << 20) * int64(1+earlier/256) }
 
-func (d *directory) List(_ context.Context, match func(string) bool) (map[string]int64, error) {
+func (d *directory) List(ctx context.Context, match func(string) bool) (map[string]int64, error) {
 	entries, err := os.ReadDir(d.path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	sizes := map[string]int64{}
+	var names []string
 	for _, entry := range entries {
-		if !match(entry.Name()) {
-			continue
+		if match(entry.Name()) {
+			names = append(names, entry.Name())
 		}
-		switch info, err := os.Stat(filepath.Join(d.path, entry.Name())); {
+	}
+	return d.Sizes(ctx, names...)
+}
+
+func (d *directory) Sizes(_ context.Context, names ...string) (map[string]int64, error) {
+	sizes := map[string]int64{}
+	for _, name := range names {
+		switch info, err := os.Stat(filepath.Join(d.path, name)); {
 		case err == nil:
-			sizes[entry.Name()] = info.Size()
+			sizes[name] = info.Size()
 		case !errors.Is(err, fs.ErrNotExist):
 			return nil, err
 		}
@@ -102,9 +109,7 @@ func (d *directory) Create(name string) (Writer, error) {
 	if err := d.ensureExists(); err != nil {
 		return nil, err
 	}
-	path := filepath.Join(d.path, name)
-	_ = os.Remove(path) // If a file remains, the next call fails.
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := os.OpenFile(filepath.Join(d.path, name), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return nil, d.explain(err)
 	}

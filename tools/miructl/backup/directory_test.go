@@ -16,6 +16,7 @@ func TestADirectoryIsRefusedOnlyIfItHasBackupFiles(t *testing.T) {
 		"lost+found": "", ".snapshot": "", "System Volume Information": "", "part-list": "", "users.json": "", "SHA256SUMS": "",
 		"miruvor-abc.claim": "cut off", attachmentName(UsersAttachment): "cut off",
 		manifestName: "holds a backup already", manifestName + ".tmp": "cut off", partName(6): "cut off",
+		"term-000001-a": "a continuous backup", "term-000001-a.claim": "a continuous backup",
 	} {
 		dir := t.TempDir()
 		if err := os.Mkdir(filepath.Join(dir, name), 0o700); err != nil {

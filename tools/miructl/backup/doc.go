@@ -2,7 +2,7 @@
 //
 // A backup is a set of files in a Location: a directory, or a prefix in S3 (package s3).
 //
-//	miruvor-ID.claim   written first; keeps other backups out (location.go)
+//	miruvor-ID.claim   written first; keeps other backups out (create_claim.go)
 //	part-000001, ...   the records (part.go)
 //	miruvor-NAME.json  attachments, such as settings, users and the cut (attachments.go)
 //	miruvor.sha256     the checksums of parts, attachments and manifest
@@ -38,6 +38,7 @@
 //	its retries; the keys that it leaves out   create_scan.go, exclude.go
 //	when it starts over or does without a cut  cut.go
 //	how collections are read; written          collection_create.go; collection_restore.go
+//	what it checks in its location; cleans up  create_claim.go, location_unknown.go
 //	the check of free space                    directory.go
 //	the batches of a restore                   restore_pass.go
 //	what is read at once; compressed at once   section.go; part_block.go
@@ -54,6 +55,7 @@
 //	how it notices lost files                  follow_inventory.go
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
 //	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go
+//	what counts as a missing manifest          chain_listed.go
 //	pruning; what a restore holds against it   chain_prune.go; chain_hold.go
 //	the retention; the age of a base           retention.go; chain_age.go
 //	the time of a delta; the delta of a time   follow_clock.go; point_time.go

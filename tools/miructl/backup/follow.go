@@ -69,7 +69,8 @@ func Follow(ctx context.Context, from FollowSource, to Location, o FollowOptions
 //  2. It reads the settings and users, and then takes a consistent snapshot (cut).
 //  3. It writes the changes since the previous delta's cut. If the stores no longer have them, it begins a new series
 //     of deltas.
-//  4. It writes the manifest, and then checks that no other process has taken over.
+//  4. It writes the manifest. Before and after that, it checks that it still has its claim and the delta's files, and
+//     that no other process has taken over.
 //  5. If a full backup is due, it starts one from the same cut. Otherwise it releases the cut.
 //
 // No file name is ever used twice. If the write of a manifest fails, the file may still appear later, so the process
@@ -169,9 +170,9 @@ func (p *backupProcess) step(ctx context.Context) error {
 	stopHolding := holdCut(ctx, p.from, cut.Token, renewCutEvery)
 	err = p.extendOrBeginChain(ctx, cut, attached)
 	stopHolding()
-	// If this process's directory has been removed, clear its name, so that the next attempt reserves a new
+	// If this process's directory or claim has been removed, clear its name, so that the next attempt reserves a new
 	// directory.
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errDisturbed) {
 		p.epoch = ""
 	}
 	if err != nil || !p.maintenance.startDueJob(ctx, p.head, cut, p.attached) {
@@ -243,7 +244,7 @@ func (p *backupProcess) beginEpoch(ctx context.Context) (err error) {
 	if p.head.link.Epoch != p.epoch {
 		return nil
 	}
-	if err := mustBeNewest(ctx, p.to, p.epoch); err != nil {
+	if err := mustOwn(ctx, p.to, p.epoch); err != nil {
 		return err
 	}
 	p.attached = Attachments{}
@@ -282,6 +283,9 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 	if err == nil {
 		err = files.attach(ctx, changed)
 	}
+	if err == nil {
+		err = p.mustHave(ctx, d.files())
+	}
 	if err != nil {
 		return errors.Join(err, files.removeFiles(ctx))
 	}
@@ -309,7 +313,23 @@ func (p *backupProcess) commit(ctx context.Context, d *Delta) error {
 	if err := d.at.WriteFile(ctx, deltaName(d.Number), text); err != nil {
 		return err
 	}
-	return mustBeNewest(ctx, p.to, p.epoch)
+	return p.mustHave(ctx, append(d.files(), File{Name: deltaName(d.Number), Stored: int64(len(text))}))
+}
+
+// mustHave fails unless the epoch has the given files of a delta with their sizes, and is still this process's (B38).
+func (p *backupProcess) mustHave(ctx context.Context, files []File) error {
+	if err := mustOwn(ctx, p.to, p.epoch); err != nil {
+		return err
+	}
+	at, names := p.to.Sub(p.epoch), make([]string, len(files))
+	for i, f := range files {
+		names[i] = f.Name
+	}
+	sizes, err := at.Sizes(ctx, names...)
+	if err != nil {
+		return err
+	}
+	return mustBeStored(at, files, sizes)
 }
 
 func sleep(ctx context.Context, d time.Duration) {

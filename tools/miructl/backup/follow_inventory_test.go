@@ -54,7 +54,6 @@ func TestAFollowerReportsALostFileAndWritesABase(t *testing.T) {
 	}{
 		"the only base":               {"*/base-*", os.RemoveAll, false},
 		"a bit of the base":           {"*/base-*/part-000001", flipBit, false},
-		"everything":                  {"*", os.RemoveAll, false},
 		"a manifest":                  {"*/" + deltaName(2), os.Remove, false},
 		"a bit of a manifest":         {"*/" + deltaName(2), flipBit, false},
 		"a part":                      {part, os.Remove, false},
@@ -93,17 +92,20 @@ func TestAFollowerReportsALostFileAndWritesABase(t *testing.T) {
 }
 
 func TestAFollowerBeginsAgainIfItsDirectoryIsRemoved(t *testing.T) {
-	x := newFollowed(t)
-	f := x.backupProcess(FollowOptions{})
-	x.step(f)
-	x.harm(".", os.RemoveAll)
-	x.do(words("SET", "key", 1))
-	if err := f.step(t.Context()); err == nil {
-		t.Fatal("a delta was written")
-	}
-	x.mustRestore(x.step(f))
-	if s := f.status(nil); !strings.Contains(s.Gap.Cause, "all its files are missing") {
-		t.Errorf("%+v", s)
+	for _, removed := range []string{".", "*", "term-*/delta-*"} {
+		x := newFollowed(t)
+		f := x.backupProcess(FollowOptions{})
+		x.step(f)
+		x.harm(removed, os.RemoveAll)
+		_ = os.Remove(pathOf(x.at, f.epoch+claimSuffix))
+		x.do(words("SET", "key", 1))
+		if err := f.step(t.Context()); err == nil {
+			t.Fatalf("a delta was written without %s", removed)
+		}
+		x.mustRestore(x.step(f))
+		if s := f.status(nil); !strings.Contains(s.Gap.Cause, "all its files are missing") {
+			t.Errorf("without %s: %+v", removed, s)
+		}
 	}
 }
 

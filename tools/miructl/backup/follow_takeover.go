@@ -27,6 +27,8 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 		}
 		releaseCut(ctx, p.from, cut.Token)
 		p.mayHavePredecessor = false
+	} else if _, err := p.newestChain(ctx); err != nil {
+		return err // The location has become that of another backup, which a claim would disturb.
 	}
 	epoch, err := claimEpoch(ctx, p.to)
 	if err != nil {
@@ -34,6 +36,7 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 	}
 	c, err := p.newestChain(ctx)
 	if err != nil {
+		_ = p.to.Remove(ctx, epoch+claimSuffix) // An epoch without files does no harm if it stays.
 		return err
 	}
 	if err := p.applyKeep(ctx, c == nil); err != nil {
@@ -64,16 +67,12 @@ func (p *backupProcess) takeOver(ctx context.Context) error {
 // newestChain returns the location's newest chain, or nil if there is none. It fails if this backup process must not
 // continue the chain. For example, the chain may be the backup of another cluster.
 func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
-	single, err := p.to.List(ctx, ownFile.MatchString)
+	chains, err := ReadChains(ctx, p.to, nil)
 	if err != nil {
 		return nil, err
 	}
-	if len(single) > 0 {
-		return nil, fmt.Errorf("%s holds the files of a single backup: choose another location", p.to)
-	}
-	chains, err := ReadChains(ctx, p.to, nil)
 	if len(chains) == 0 {
-		return nil, err
+		return nil, p.mustFindNoSingleBackup(ctx)
 	}
 	switch c := chains[len(chains)-1]; {
 	case c.Last.Cluster != p.options.Cluster:
@@ -85,6 +84,16 @@ func (p *backupProcess) newestChain(ctx context.Context) (*Chain, error) {
 	default:
 		return c, nil
 	}
+}
+
+// mustFindNoSingleBackup keeps a continuous backup from beginning beside a single one. One that is there already goes
+// on, because the two share no file.
+func (p *backupProcess) mustFindNoSingleBackup(ctx context.Context) error {
+	single, err := p.to.List(ctx, ownFile.MatchString)
+	if err == nil && len(single) > 0 {
+		return fmt.Errorf("%s holds the files of a single backup: choose another location", p.to)
+	}
+	return err
 }
 
 // applyKeep extends the retention of the location as the process was asked to. A location that has lost all its

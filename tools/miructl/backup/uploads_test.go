@@ -26,7 +26,7 @@ type slowCommits struct {
 var errUpload = errors.New("the upload has failed")
 
 func (s *slowCommits) Create(name string) (Writer, error) {
-	file, err := s.Location.Create(name)
+	file, err := overwrite(s.Location, name)
 	return slowCommit{file, s, name}, err
 }
 

@@ -2,6 +2,7 @@ package cli_test
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/clustertest"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
 // pastCluster makes its cuts at an earlier time, and has no history.
@@ -36,17 +38,22 @@ func twoChains(t *testing.T) (dir string) {
 	dir, cluster := t.TempDir(), clustertest.New(t)
 	for _, ago := range []time.Duration{3 * time.Hour, time.Hour} {
 		cluster.Redis.Incr(t.Context(), "counter")
-		ctx, cancel := context.WithCancel(t.Context())
-		o := backup.FollowOptions{Every: 100 * time.Millisecond, Report: func(_ context.Context, s backup.Status) {
-			if s.HasBase && !s.Written.IsZero() {
-				cancel()
-			}
-		}}
-		if err := backup.Follow(ctx, pastCluster{cluster.Client, ago}, backup.Directory(dir), o); err != nil {
-			t.Fatal(err)
-		}
+		followUntilBase(t, pastCluster{cluster.Client, ago}, dir)
 	}
 	return dir
+}
+
+func followUntilBase(t *testing.T, from backup.FollowSource, dir string) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	o := backup.FollowOptions{Every: 100 * time.Millisecond, Report: func(_ context.Context, s backup.Status) {
+		if s.HasBase && !s.Written.IsZero() {
+			cancel()
+		}
+	}}
+	if err := backup.Follow(ctx, from, backup.Directory(dir), o); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // The endpoint is unreachable, so a restore that begins fails there.
@@ -93,4 +100,56 @@ func TestABackupProcessTriesItsLocationBeforeTheCluster(t *testing.T) {
 			t.Errorf("got %+v", got)
 		}
 	})
+}
+
+// addSingle puts a single backup into a location, as releases up to 1.0.0-rc.3 did.
+func addSingle(t *testing.T, dir string) {
+	single := t.TempDir()
+	_, err := backup.Create(t.Context(), clustertest.New(t).Client, backup.Directory(single), backup.Options{}, new(bulk.Progress))
+	if err := errors.Join(err, os.CopyFS(dir, os.DirFS(single))); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// The endpoint is unreachable, so a restore that begins fails there.
+func TestALocationWithBothKindsShowsBothAndRestoresTheNewer(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		const begins = 5
+		dir := twoChains(t)
+		addSingle(t, dir)
+		expect := func(code int, says string, args ...string) {
+			t.Helper()
+			if got := run(append(args, dir, "--endpoints=127.0.0.1:1", "--timeout=50ms")...); got.code != code || !strings.Contains(got.err, says) {
+				t.Errorf("%s: %+v, want %d and %q", args, got, code, says)
+			}
+		}
+		expect(begins, "takes the single one", "backup", "restore")
+		expect(begins, "restoring the state of", "backup", "restore", "--at=5m ago", "--allow-incomplete")
+
+		time.Sleep(time.Second) // in simulated time
+		cluster := clustertest.New(t)
+		cluster.Redis.IncrBy(t.Context(), "counter", 1)
+		followUntilBase(t, pastCluster{Client: cluster.Client}, dir)
+		expect(begins, "restoring the state of", "backup", "restore")
+		got := run("backup", "ls", "--verify", dir)
+		if got.code != 0 || strings.Count(got.out, "verified") != 4 || !strings.Contains(got.err, "holds both") {
+			t.Errorf("three chains and a single backup: %+v", got)
+		}
+
+		bases, _ := filepath.Glob(dir + "/*/base-*")
+		os.RemoveAll(bases[2])
+		expect(7, "is newer, but has no base", "backup", "restore")
+		os.Truncate(dir+"/manifest.json", 1)
+		expect(7, "may be newer", "backup", "restore")
+		expect(6, "manifest.json", "backup", "ls")
+	})
+}
+
+func TestTheClaimOfARefusedBackupProcessDoesNotHideASingleBackup(t *testing.T) {
+	dir := t.TempDir()
+	addSingle(t, dir)
+	os.WriteFile(dir+"/term-000001-a.claim", nil, 0o600)
+	if got := run("backup", "ls", "--verify", dir); got.code != 0 || got.err != "" {
+		t.Errorf("got %+v", got)
+	}
 }

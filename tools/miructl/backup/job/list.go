@@ -81,18 +81,32 @@ func (l *List) Check() error {
 const maxVerifications = 3
 
 func (l *List) add(ctx context.Context, at backup.Location) error {
+	kinds, err := backup.KindsAt(ctx, at)
+	if err != nil {
+		return l.addUnreadable(at, err)
+	}
+	if !kinds.Continuous {
+		return l.addSingle(ctx, at)
+	}
+	chains, err := l.describeChains(ctx, at)
+	for attempt := 1; attempt < maxVerifications && errors.Is(err, backup.ErrPruned); attempt++ {
+		chains, err = l.describeChains(ctx, at)
+	}
+	if kinds.Single && errors.Is(err, errNoDeltaYet) { // A backup process was refused here, and has left its claim.
+		return l.addSingle(ctx, at)
+	}
+	l.Listing.Chains = append(l.Listing.Chains, chains...)
+	if !kinds.Single {
+		return err
+	}
+	l.Terminal.Warnf("%s holds both a continuous and a single backup, and a restore takes the newer: %s", at, separateKinds)
+	return errors.Join(err, l.addSingle(ctx, at))
+}
+
+func (l *List) addSingle(ctx context.Context, at backup.Location) error {
 	m, err := backup.ReadManifest(ctx, at)
-	switch {
-	case isFollowed(ctx, at, err):
-		chains, err := l.describeChains(ctx, at)
-		for attempt := 1; attempt < maxVerifications && errors.Is(err, backup.ErrPruned); attempt++ {
-			chains, err = l.describeChains(ctx, at)
-		}
-		l.Listing.Chains = append(l.Listing.Chains, chains...)
-		return err
-	case err != nil:
-		l.Listing.Backups = append(l.Listing.Backups, Summary{Dir: at.String(), State: "unreadable", Error: err.Error()})
-		return err
+	if err != nil {
+		return l.addUnreadable(at, err)
 	}
 	m.Identities = l.Identities
 	single, err := l.describeBackup(ctx, at, m)
@@ -100,15 +114,9 @@ func (l *List) add(ctx context.Context, at backup.Location) error {
 	return err
 }
 
-// isFollowed reports whether a location holds a continuous backup. The caller first tries backup.ReadManifest, and
-// passes its error. A continuous backup has no manifest at the top level, so the error must be ErrNoBackup.
-func isFollowed(ctx context.Context, at backup.Location, manifestErr error) bool {
-	if !errors.Is(manifestErr, backup.ErrNoBackup) {
-		return false
-	}
-	// Ignore an error here. The result is then false, and the caller reports manifestErr.
-	followed, _ := backup.IsFollowed(ctx, at)
-	return followed
+func (l *List) addUnreadable(at backup.Location, err error) error {
+	l.Listing.Backups = append(l.Listing.Backups, Summary{Dir: at.String(), State: "unreadable", Error: err.Error()})
+	return err
 }
 
 func (l *List) describeBackup(ctx context.Context, at backup.Location, m backup.Manifest) (Summary, error) {

@@ -34,12 +34,14 @@ type ChainSummary struct {
 	Behind string `json:"behind,omitempty"`
 }
 
+var errNoDeltaYet = errors.New("its follower has written no delta yet")
+
 // describeChains returns a summary of each chain in a location, including damaged ones.
 func (l *List) describeChains(ctx context.Context, at backup.Location) (views []ChainSummary, failed error) {
 	began := time.Now()
 	chains, err := backup.ListChains(ctx, at, l.Identities)
 	if err == nil && len(chains) == 0 {
-		err = fmt.Errorf("%w in %s: its follower has written no delta yet", backup.ErrNoBackup, at)
+		err = fmt.Errorf("%w in %s: %w", backup.ErrNoBackup, at, errNoDeltaYet)
 	}
 	if err != nil {
 		return []ChainSummary{{Dir: at.String(), State: "unreadable", Error: err.Error()}}, err

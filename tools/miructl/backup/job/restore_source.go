@@ -21,12 +21,65 @@ type restoreSource struct {
 	release  func()        // allows the backup's files to be pruned again; may be nil
 }
 
+// separateKinds is the remedy for a location with both kinds of backups.
+const separateKinds = "move the single one (manifest.json, miruvor* and part-*) to a location of its own"
+
 // openSource opens the backup and checks its files. It returns the backup's metadata.
 func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
-	m, err := backup.ReadManifest(ctx, r.From)
-	if isFollowed(ctx, r.From, err) {
-		return r.openPoint(ctx)
+	kinds, err := backup.KindsAt(ctx, r.From)
+	if err != nil {
+		return nil, err
 	}
+	if !kinds.Continuous {
+		return r.openSingle(ctx)
+	}
+	chains, err := backup.ReadChains(ctx, r.From, r.Identities)
+	switch {
+	case err != nil:
+		return nil, err
+	case !kinds.Single:
+		return r.openPoint(ctx, chains)
+	case len(chains) == 0:
+		return r.openSingle(ctx)
+	}
+	return r.openEither(ctx, chains)
+}
+
+// openEither chooses in a location that holds both kinds of backups. A time names a state of the continuous one.
+// Without a time it takes the newer backup, and an older state only as a shortfall.
+func (r *Restore) openEither(ctx context.Context, chains []*backup.Chain) (backup.Attachments, error) {
+	takes := func(which string) {
+		r.Terminal.Warnf("%s holds both a continuous and a single backup, and this restore takes %s; %s", r.From, which, separateKinds)
+	}
+	if r.At != backup.Latest {
+		takes("the continuous one, because of --at")
+		return r.openPoint(ctx, chains)
+	}
+	newest := chains[len(chains)-1]
+	m, err := backup.ReadManifest(ctx, r.From)
+	switch {
+	case err != nil:
+		r.Shortfalls.Addf("the single backup beside the continuous one may be newer: %v", err)
+		return r.openPoint(ctx, chains)
+	case newest.DamagedEnd() != nil && m.Started.After(newest.Last.Time):
+		r.Shortfalls.Addf("the continuous backup beside the single one may be newer: %v", newest.DamagedEnd())
+	case m.Started.After(newest.Last.Time):
+	case len(newest.Bases) == 0 && !slices.ContainsFunc(chains, func(c *backup.Chain) bool { return len(c.Bases) > 0 && c.Last.Time.After(m.Started) }):
+		r.Shortfalls.Addf("the continuous backup beside the single one is newer, but has no base")
+	default:
+		takes("the continuous one, which is newer than the single one of " + m.Started.In(r.Zone).Format(backup.TimeFormat))
+		return r.openPoint(ctx, chains)
+	}
+	if err := r.Shortfalls.Err("nothing was restored"); err != nil {
+		return nil, err
+	}
+	takes(fmt.Sprintf("the single one of %s, while the continuous one ends at %s",
+		m.Started.In(r.Zone).Format(backup.TimeFormat), newest.Last.Time.In(r.Zone).Format(backup.TimeFormat)))
+	return r.openSingle(ctx)
+}
+
+func (r *Restore) openSingle(ctx context.Context) (backup.Attachments, error) {
+	m, err := backup.ReadManifest(ctx, r.From)
 	if err != nil {
 		return nil, err
 	}
@@ -38,12 +91,8 @@ func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
 	return m.Unlock(ctx, r.From)
 }
 
-func (r *Restore) openPoint(ctx context.Context) (backup.Attachments, error) {
+func (r *Restore) openPoint(ctx context.Context, chains []*backup.Chain) (_ backup.Attachments, err error) {
 	s := &r.source
-	chains, err := backup.ReadChains(ctx, r.From, r.Identities)
-	if err != nil {
-		return nil, err
-	}
 	if s.point, err = backup.PointAt(ctx, chains, r.At); err != nil {
 		return nil, err
 	}

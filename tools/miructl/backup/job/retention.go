@@ -22,8 +22,8 @@ type Retention struct {
 
 // Run returns the retention that the location has afterwards.
 func (r *Retention) Run(ctx context.Context) (time.Duration, error) {
-	followed, err := backup.IsFollowed(ctx, r.At)
-	if err == nil && !followed {
+	kinds, err := backup.KindsAt(ctx, r.At)
+	if err == nil && !kinds.Continuous {
 		err = fmt.Errorf("%w in %s: name the location of a miructl backup follow", backup.ErrNoBackup, r.At)
 	}
 	if err != nil {
