@@ -44,7 +44,7 @@ var allowedFields = byField(map[rule]string{
 		ProcessStatus.certificate_issue ProcessStatus.certificate_todo ReplicaReport.reason ReplicaReport.suspended
 		SealReport.suspect ShardStatus.outage Formation.loss Loss.what Split.cancel_reason Split.why SplitReport.reason
 		SplitProgress.steps SplitProgress.waits Operator.why Operator.steps Operator.waits Operator.outcome
-		ListSchedulersResponse.halted Setting.value DriverLink.name DriverLink.cause`,
+		ListSchedulersResponse.halted Setting.value DriverLink.name DriverLink.cause Drain.obstacle`,
 	asAlias: `Store.labels Store.given_labels Store.directory_id ProcessReport.machine ProcessReport.cgroup BackupStatus.location
 		BackupStatus.error BackupStatus.broken_by BackupProcess.location BackupProcess.name ProcessReport.kernel StoreStats.kernel`,
 	omit: `ClusterStatusResponse.findings RouterReport.peer_id RouterState.instance RouterState.keyspaces_blocked_by
