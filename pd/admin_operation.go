@@ -62,7 +62,7 @@ func (c *coordinator) described(op *operation.Operation, sh *cluster.ShardInfo) 
 		return o
 	}
 	o.BytesDone = min(op.Received(sh), o.BytesTotal)
-	if took := time.Since(op.Began); took > time.Second && o.BytesDone > 0 {
+	if took := time.Since(op.Began); took > time.Second && o.BytesDone > 0 && op.Advances(c.placing.snapshot.At) {
 		o.BytesRate = uint64(float64(o.BytesDone) / took.Seconds())
 		o.LeftMs = uint64(1000 * float64(o.BytesTotal-o.BytesDone) / max(1, float64(o.BytesRate)))
 	}

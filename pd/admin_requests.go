@@ -100,9 +100,13 @@ func (c *coordinator) requestIssues(now time.Time) []health.Issue {
 	if len(idle) == 0 {
 		return nil
 	}
+	what := fmt.Sprintf("%s; the first is for shard %d: %v",
+		plural.Choose(len(idle), "requested change waits", "requested changes wait"), idle[0].Shard, requestOf(idle[0]))
+	if why := schedule.WhyRequestWaits(c.input(), requestOf(idle[0])); why != "" {
+		what += ", but " + why
+	}
 	return []health.Issue{{
-		What: fmt.Sprintf("%s; the first is for shard %d: %v",
-			plural.Choose(len(idle), "requested change waits", "requested changes wait"), idle[0].Shard, requestOf(idle[0])),
+		What: what,
 		Todo: fmt.Sprintf("`miructl scheduler why shard %d` says why; `miructl op cancel --shard %d` cancels it", idle[0].Shard, idle[0].Shard),
 	}}
 }

@@ -1,11 +1,9 @@
 package pd
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -186,7 +184,7 @@ func chooseHost(pc *placement.PlanContext, sh *cluster.ShardInfo, from, to ident
 		if best, ok := pc.Host(q); ok {
 			return best, nil
 		}
-		return 0, meta.Refuse("no store can take a replica of shard %v (%s): add a store, or make one of these fit", sh.ID, refusals(pc.HostVerdicts(q)))
+		return 0, meta.Refuse("no store can take a replica of shard %v (%s): add a store, or make one of these fit", sh.ID, placement.Refusals(pc.HostVerdicts(q)))
 	}
 	at := pc.Place(to)
 	if at < 0 {
@@ -198,35 +196,6 @@ func chooseHost(pc *placement.PlanContext, sh *cluster.ShardInfo, from, to ident
 	return to, nil
 }
 
-// refusals formats the reasons why stores were rejected as targets, such as "stores 1, 2: it has a replica of the
-// shard".
-func refusals(verdicts []placement.Verdict) string {
-	const most = 8 // Show at most this many reasons, and this many stores for each reason.
-	var reasons []string
-	stores := map[string][]string{}
-	for _, v := range verdicts {
-		why := cmp.Or(v.Why, "it has no voter of the shard")
-		if stores[why] == nil {
-			reasons = append(reasons, why)
-		}
-		stores[why] = append(stores[why], fmt.Sprint(v.Store))
-	}
-	abridge := func(list []string, separator string) string {
-		if len(list) <= most {
-			return strings.Join(list, separator)
-		}
-		return fmt.Sprintf("%s and %d more", strings.Join(list[:most], separator), len(list)-most)
-	}
-	for i, why := range reasons {
-		noun := "store"
-		if len(stores[why]) > 1 {
-			noun = "stores"
-		}
-		reasons[i] = fmt.Sprintf("%s %s: %s", noun, abridge(stores[why], ", "), why)
-	}
-	return cmp.Or(abridge(reasons, "; "), "it has no other replica")
-}
-
 func chooseLeader(pc *placement.PlanContext, sh *cluster.ShardInfo, to ident.StoreID) (ident.StoreID, error) {
 	q := &placement.Question{Shard: sh, Urgent: true}
 	if to == 0 {
@@ -234,7 +203,7 @@ func chooseLeader(pc *placement.PlanContext, sh *cluster.ShardInfo, to ident.Sto
 			return best, nil
 		}
 		others := slices.DeleteFunc(pc.LeaderVerdicts(q), func(v placement.Verdict) bool { return v.Store == sh.Leader.Store() })
-		return 0, meta.Refuse("no other store can lead shard %v (%s)", sh.ID, refusals(others))
+		return 0, meta.Refuse("no other store can lead shard %v (%s)", sh.ID, placement.Refusals(others))
 	}
 	for _, v := range pc.LeaderVerdicts(q) {
 		if v.Store == to && v.Filter != "" && to != sh.Leader.Store() {

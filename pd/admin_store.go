@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/placement"
+	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -21,6 +22,7 @@ import (
 // SteerStore implements pdpb.PlacementServer.
 func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error) {
 	resp := &pdpb.SteerStoreResponse{}
+	var preview func() []string
 	err := a.do(ctx, func(c *coordinator) (err error) {
 		c.updateSnapshot(time.Now()) // Refresh the cluster snapshot, because the store may have registered a moment ago.
 		id := ident.StoreID(req.Store)
@@ -39,7 +41,7 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 		case pdpb.StoreAction_STORE_ACTION_LABEL:
 			resp.Statement, change = relabel(info, c.placing.rules, req.Labels)
 		case pdpb.StoreAction_STORE_ACTION_WEIGH:
-			resp.Statement, change, err = weigh(info, req.Weight)
+			resp.Statement, change, err = c.weigh(info, req.Weight)
 		case pdpb.StoreAction_STORE_ACTION_RESET_WEIGHT:
 			resp.Statement, change = resetWeight(info)
 		case pdpb.StoreAction_STORE_ACTION_REPLACE:
@@ -48,12 +50,53 @@ func (a *admin) SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*p
 		default:
 			return meta.Refuse("this version does not know the action %v", req.Action)
 		}
-		if err != nil || req.DryRun {
+		if err != nil {
+			return err
+		}
+		if preview, err = c.previewStore(id, change, req.DryRun); err != nil || req.DryRun {
+			return err
+		}
+		// Fix the scale first, so that the change cannot shift it.
+		if err := c.storeWeightScale(ctx); err != nil {
 			return err
 		}
 		return c.changeStore(ctx, id, change)
 	})
+	if err == nil && preview != nil {
+		resp.Statement = append(resp.Statement, preview()...)
+	}
 	return resp, err
+}
+
+// previewStore returns a function that warns of what the schedulers could not do after a change of a store's record. For
+// a dry run it also lists the moves. The function takes time and shares no state, so the caller runs it on its own
+// goroutine.
+func (c *coordinator) previewStore(id ident.StoreID, change func(*metapb.Store) error, dryRun bool) (_ func() []string, err error) {
+	actual, running := c.input(), c.placing.controller.Running()
+	paused := map[string]bool{}
+	for _, s := range schedule.All() {
+		paused[s.Name] = actual.Paused(s.Name)
+	}
+	actual.Paused = func(name string) bool { return paused[name] }
+	snap, supposed := actual.Snapshot, actual
+	c.withView(func(v *cluster.View) { supposed.Snapshot, err = v.SnapshotIf(id, change, snap.At) })
+	if err != nil {
+		return nil, err
+	}
+	supposed.Snapshot.WeightScale = snap.WeightScale.Or(snap.Stores)
+	return func() []string {
+		switch {
+		case !snap.Settled && dryRun:
+			return []string{"the moves are not known yet: " + snap.Obstacle}
+		case !snap.Settled:
+			return nil
+		}
+		preview := schedule.NewPreview(supposed, running)
+		if !dryRun {
+			return preview.Warnings()
+		}
+		return append(preview.Moves(schedule.NewPreview(actual, running)), preview.Warnings()...)
+	}, nil
 }
 
 // changeStore changes a store's record, in etcd and in the in-memory cluster.View.
@@ -84,22 +127,23 @@ func (c *coordinator) drain(info *cluster.StoreInfo, dryRun bool) ([]string, fun
 	}
 	left := c.drainProgress(info.ID)
 	toMove := fmt.Sprintf("%s, %s to move", plural.Of(left.ReplicasLeft, "replica"), humanize.IBytes(left.BytesLeft))
+	change := func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_DRAINING) }
 	if dryRun {
-		return []string{fmt.Sprintf("store %v will be drained: %s; it will get no new replicas", info.ID, toMove)}, nil, nil
+		return []string{fmt.Sprintf("store %v will be drained: %s; it will get no new replicas", info.ID, toMove)}, change, nil
 	}
 	notes := []string{
 		fmt.Sprintf("store %v is draining: %s; it gets no new replicas", info.ID, toMove),
 		fmt.Sprintf("`miructl op watch` shows the progress; `miructl store undrain %v` cancels the drain", info.ID),
 	}
-	return notes, func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_DRAINING) }, nil
+	return notes, change, nil
 }
 
 func undrain(info *cluster.StoreInfo, dryRun bool) ([]string, func(*metapb.Store) error) {
+	change := func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
 	if dryRun {
-		return []string{fmt.Sprintf("store %v will stop draining, and get its share again", info.ID)}, nil
+		return []string{fmt.Sprintf("store %v will stop draining, and get its share again", info.ID)}, change
 	}
-	return []string{fmt.Sprintf("store %v is no longer draining; it gets its share again", info.ID)},
-		func(s *metapb.Store) error { return setState(s, metapb.StoreState_STORE_STATE_UP) }
+	return []string{fmt.Sprintf("store %v is no longer draining; it gets its share again", info.ID)}, change
 }
 
 // setState changes the state in a store's etcd record. It refuses if the store was removed. The caller cannot rule
@@ -146,7 +190,7 @@ func (c *coordinator) remove(info *cluster.StoreInfo) ([]string, func(*metapb.St
 	}
 	says := []string{fmt.Sprintf("store %v is removed permanently: its data directory is refused from now on", info.ID)}
 	if left.ReplicasLeft > 0 {
-		says = append(says, fmt.Sprintf("its %s rebuilt elsewhere at once", plural.Choose(left.ReplicasLeft, "replica is", "replicas are")))
+		says = append(says, fmt.Sprintf("its %s rebuilt as soon as other stores can take over", plural.Choose(left.ReplicasLeft, "replica is", "replicas are")))
 	}
 	return says, func(s *metapb.Store) error {
 		s.State = metapb.StoreState_STORE_STATE_REMOVED
@@ -186,24 +230,6 @@ func relabel(info *cluster.StoreInfo, rules placement.Rules, labels map[string]s
 		if len(s.GivenLabels) > maxLabels {
 			return meta.Refuse("%d labels: at most %d", len(s.GivenLabels), maxLabels)
 		}
-		return nil
-	}
-}
-
-func weigh(info *cluster.StoreInfo, weight float64) ([]string, func(*metapb.Store) error, error) {
-	if !(weight >= 0 && weight <= 100) {
-		return nil, nil, meta.Refuse("weight %v: choose 0 (excludes the store) to 100", weight)
-	}
-	statement := fmt.Sprintf("store %v carries %v times what a store of weight 1 does, whatever the size of its disk", info.ID, weight)
-	return []string{statement}, func(s *metapb.Store) error {
-		s.Weight = &weight
-		return nil
-	}, nil
-}
-
-func resetWeight(info *cluster.StoreInfo) ([]string, func(*metapb.Store) error) {
-	return []string{fmt.Sprintf("the weight of store %v follows the size of its disk", info.ID)}, func(s *metapb.Store) error {
-		s.Weight = nil
 		return nil
 	}
 }

@@ -192,6 +192,11 @@ func (c *coordinator) loadRecords(ctx context.Context) error {
 		return err
 	}
 	c.applyConfig(config)
+	scale, err := c.metaTerm.ReadWeightScale(ctx)
+	if err != nil {
+		return err
+	}
+	c.withView(func(v *cluster.View) { v.SetWeightScale(cluster.WeightScale(scale)) })
 	durability, err := c.metaTerm.ReadDurability(ctx)
 	if err != nil {
 		return err

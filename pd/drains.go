@@ -2,31 +2,57 @@ package pd
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/health"
+	"github.com/miruvor/miruvor/pd/operation"
+	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// noteDrains records how many bytes each store holds when this driver first sees it draining. It forgets the stores
-// that are no longer draining.
+// drains tracks the stores that should become empty.
+type drains struct {
+	// moving has an entry for each draining store while replicas are leaving it.
+	moving map[ident.StoreID]drainStart
+	stuck  map[ident.StoreID]stuckStore
+}
+
+// drainStart records since when replicas have been leaving a store without a pause, and what it held then.
+type drainStart struct {
+	at       time.Time
+	replicas uint32
+	bytes    uint64
+}
+
+// stuckStore records why a store cannot become empty, and since when.
+type stuckStore struct {
+	obstacle string
+	since    time.Time
+}
+
+// noteDrains updates the starting points of the drains' estimates. The caller has just started the due operations.
 func (c *coordinator) noteDrains(now time.Time) {
-	for i := range c.placing.snapshot.Stores {
-		s := &c.placing.snapshot.Stores[i]
-		if _, known := c.placing.drains[s.ID]; known == s.Draining {
+	moving, running := map[ident.StoreID]drainStart{}, c.placing.controller.Running()
+	for _, d := range c.drained() {
+		id := ident.StoreID(d.Store)
+		leaves := func(op *operation.Operation) bool { return op.From.Has(id) && !op.Wants(id) && op.Advances(now) }
+		if !slices.ContainsFunc(running, leaves) {
 			continue
 		}
-		delete(c.placing.drains, s.ID)
-		if s.Draining {
-			c.placing.drains[s.ID] = drain{began: now, bytes: float64(c.drainProgress(s.ID).BytesLeft)}
+		start, known := c.placing.drains.moving[id]
+		if !known {
+			start = drainStart{at: now, replicas: d.ReplicasLeft, bytes: d.BytesLeft}
 		}
+		moving[id] = start
 	}
+	c.placing.drains.moving = moving
 }
 
 // drainProgress returns what a draining store still holds.
 func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
-	d := &pdpb.Drain{Store: uint64(store), Empty: true}
+	d := &pdpb.Drain{Store: uint64(store), Empty: true, Obstacle: c.placing.drains.stuck[store].obstacle}
 	for i := range c.placing.snapshot.Shards {
 		sh := &c.placing.snapshot.Shards[i]
 		if sh.Peer(store) != nil {
@@ -39,9 +65,9 @@ func (c *coordinator) drainProgress(store ident.StoreID) *pdpb.Drain {
 			d.Empty = d.Empty && host != store
 		}
 	}
-	if began, ok := c.placing.drains[store]; ok && float64(d.BytesLeft) < began.bytes {
-		took := c.placing.snapshot.At.Sub(began.began)
-		rate := (began.bytes - float64(d.BytesLeft)) / max(1, took.Seconds())
+	// Fewer bytes alone are no progress, because shards also shrink in compactions.
+	if start := c.placing.drains.moving[store]; d.Obstacle == "" && d.ReplicasLeft < start.replicas && d.BytesLeft < start.bytes {
+		rate := float64(start.bytes-d.BytesLeft) / max(1, c.placing.snapshot.At.Sub(start.at).Seconds())
 		d.LeftMs = uint64(1000 * float64(d.BytesLeft) / rate)
 	}
 	return d
@@ -57,8 +83,23 @@ func (c *coordinator) drained() []*pdpb.Drain {
 	return all
 }
 
-func (c *coordinator) drainIssues() []health.Issue {
+// reviewDrains notes which stores cannot become empty. It returns their issues, and those of the finished drains.
+func (c *coordinator) reviewDrains(now time.Time) []health.Issue {
 	var issues []health.Issue
+	stuck := map[ident.StoreID]stuckStore{}
+	for _, s := range schedule.FindStuck(c.input()) {
+		since := now
+		if was, known := c.placing.drains.stuck[s.Store]; known {
+			since = was.since
+		}
+		stuck[s.Store] = stuckStore{obstacle: s.Obstacle(), since: since}
+		issue := s.Issue()
+		if s.Draining && now.Sub(since) < drainStuckAfter {
+			issue.Todo = ""
+		}
+		issues = append(issues, issue)
+	}
+	c.placing.drains.stuck = stuck
 	for _, d := range c.drained() {
 		if d.Empty {
 			issues = append(issues, health.Issue{

@@ -38,6 +38,8 @@ type fakeStore struct {
 	idle bool
 	// room is how many replicas it says that it takes, zero if it does not say.
 	room uint32
+	// diskBytes is the size of its empty disk, zero if it does not say.
+	diskBytes uint64
 	// groups, if any, let replicas move; discarded are those that are to be told
 	// of as gone.
 	groups    *fakeGroups
@@ -51,14 +53,7 @@ type fakeStore struct {
 // is called.
 func startStore(t *testing.T, endpoints []string, directory string) (s *fakeStore, stop func()) {
 	t.Helper()
-	return startMovingStore(t, endpoints, directory, nil)
-}
-
-// startMovingStore does so for a store whose replicas move.
-func startMovingStore(t *testing.T, endpoints []string, directory string, groups *fakeGroups) (s *fakeStore, stop func()) {
-	t.Helper()
 	s = newFakeStore(t, endpoints, directory)
-	s.groups = groups
 	return s, s.run()
 }
 
@@ -126,7 +121,7 @@ func (s *fakeStore) restart() (stop func()) {
 func (s *fakeStore) report(full bool) *pdpb.StoreReport {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	report := &pdpb.StoreReport{StoresVersion: s.version, Stats: &pdpb.StoreStats{MaxReplicas: s.room}}
+	report := &pdpb.StoreReport{StoresVersion: s.version, Stats: &pdpb.StoreStats{MaxReplicas: s.room, CapacityBytes: s.diskBytes, AvailableBytes: s.diskBytes}}
 	if s.groups != nil {
 		clear(s.changed)
 		return s.reportMoves(report)

@@ -90,7 +90,7 @@ func (c *coordinator) updateIssues(now time.Time) {
 		schedule.Issues(c.input()),
 		c.settingIssues(),
 		placement.LabelIssues(c.placing.snapshot, c.placing.rules),
-		c.drainIssues(),
+		c.reviewDrains(now),
 		c.requestIssues(now),
 		c.placing.controller.Notices(c.placing.snapshot),
 	)

@@ -21,6 +21,11 @@ const (
 	// An administrator's request counts as stuck if no operation has started for it within requestStuckAfter. Cluster
 	// health then reports the request.
 	requestStuckAfter = time.Minute
+	// drainStuckAfter is how long a drain must have been unable to end before cluster health asks for action. It outlasts
+	// an election, and the removal of a former replica from a target.
+	drainStuckAfter = 10 * time.Second
+	// maxWeight is the highest weight that an administrator may set, unless the store's disk has a higher one.
+	maxWeight = 100
 )
 
 // The limit on the labels that an administrator may give one store (admin_store.go).

@@ -39,7 +39,7 @@ type placing struct {
 	// pendingRemovals holds, for each shard, the stores that are leaving it. Each entry also has the fence that the
 	// shard must apply before these stores are dropped from its record.
 	pendingRemovals map[ident.ShardID]pendingRemoval
-	drains          map[ident.StoreID]drain
+	drains          drains
 	// hostsChanged means that stores must still be told of a change to a shard's list of stores. Telling them is
 	// expensive, because the driver then scans all replicas of every store. The flag lets many changes share one
 	// notification.
@@ -58,18 +58,11 @@ type pendingRemoval struct {
 	stores []ident.StoreID
 }
 
-// drain records when this driver first saw a store draining, and how many bytes the store held then.
-type drain struct {
-	began time.Time
-	bytes float64
-}
-
 func newPlacing() placing {
 	return placing{
 		controller:      operation.NewController(),
 		rules:           placement.Rules{}.WithDefaults(),
 		pendingRemovals: make(map[ident.ShardID]pendingRemoval),
-		drains:          make(map[ident.StoreID]drain),
 	}
 }
 
@@ -224,6 +217,9 @@ func (c *coordinator) pass(ctx context.Context, now time.Time) error {
 		c.placing.locality = schedule.Locality{}
 	} else {
 		c.placing.locality = c.placing.locality.Observe(c.placing.snapshot, c.placing.rules)
+	}
+	if err := c.storeDueWeightScale(ctx); err != nil {
+		return err
 	}
 	in := c.input()
 	if err := c.dropFinishedRequests(ctx, now); err != nil {

@@ -34,8 +34,12 @@ func startMoving(t *testing.T, addr string, stores, shards int) *moving {
 	return m
 }
 
-func (m *moving) join() (stop func()) {
-	s, stop := startMovingStore(m.t, []string{m.addr}, fmt.Sprintf("dir-%d", len(m.stores)+1), m.groups)
+func (m *moving) join() (stop func()) { return m.joinWithDisk(0) }
+
+func (m *moving) joinWithDisk(gib uint64) (stop func()) {
+	s := newFakeStore(m.t, []string{m.addr}, fmt.Sprintf("dir-%d", len(m.stores)+1))
+	s.groups, s.diskBytes = m.groups, gib<<30
+	stop = s.run()
 	m.stores = append(m.stores, s)
 	waittest.UntilNil(m.t, "the store has an id", func() error { // so ids are in order
 		if s.id() == 0 {
@@ -118,7 +122,7 @@ func TestReplicasMoveToANewStoreAndOffADrainedOne(t *testing.T) {
 	m.join()
 	m.rests(1, 2, 3, 4)
 	plan, err := m.client.Placement().SteerStore(slowCall(t), &pdpb.SteerStoreRequest{Store: 1, Action: pdpb.StoreAction_STORE_ACTION_DRAIN, DryRun: true})
-	if len(plan.GetStatement()) != 1 || !strings.HasPrefix(plan.Statement[0], "store 1 will be drained") {
+	if !strings.Contains(fmt.Sprint(plan.GetStatement()), "store 1 would lose") || !strings.HasPrefix(plan.Statement[0], "store 1 will be drained") {
 		t.Errorf("the plan of a drain is %v: %v", plan, err)
 	}
 

@@ -187,6 +187,9 @@ const (
 	maxConflicts  = 64
 )
 
-// sameSizeRatio is the factor by which a disk may differ from the median and still count as equal to it (weights.go).
+// sameSizeRatio is the factor by which a disk may differ from the unit and still count as equal to it (weights.go).
 // It covers 960 GB beside 1,000 GB, also if one file system reserves 5 % of its blocks.
 const sameSizeRatio = 1.1
+
+// EstimateLife is how long after its last progress a move or a split still has an estimate of its remaining time.
+const EstimateLife = 10 * time.Second

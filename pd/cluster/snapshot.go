@@ -29,6 +29,8 @@ type Snapshot struct {
 	// there is no such risk (S28).
 	SplitHazard string
 	Origins     Origins
+	// WeightScale is zero until the driver has stored one.
+	WeightScale WeightScale
 
 	// place maps a store ID to that store's index in Stores, plus one. Zero means that there is no such store. A
 	// slice works as the map because store IDs count up from one.
@@ -46,8 +48,8 @@ type StoreInfo struct {
 	// Kernel is an ID of the running OS kernel, so stores on the same machine have the same value. It is empty if
 	// unknown.
 	Kernel string
-	// Weight is the weight that an administrator has set if HasWeight is true, and otherwise 1. A store of weight 2
-	// leads twice as many shards as a store of weight 1. [ReplicaWeights] gives its share of the replicas.
+	// Weight is the weight that an administrator has set if HasWeight is true, and otherwise 1.
+	// [WeightScale.Weigh] gives the store's shares of the replicas and leaders.
 	Weight    float64
 	HasWeight bool
 

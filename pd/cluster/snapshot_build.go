@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
@@ -19,6 +21,7 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 	snap.Settled = snap.Obstacle == ""
 	snap.SplitHazard = v.splitHazard()
 	snap.Origins = v.originsOf(now)
+	snap.WeightScale = v.weightScale
 	for _, s := range v.sortedStores() {
 		snap.Stores = append(snap.Stores, v.storeInfo(s, now))
 	}
@@ -30,6 +33,18 @@ func (v *View) Snapshot(now time.Time) *Snapshot {
 		snap.Shards = append(snap.Shards, info)
 	}
 	return NewSnapshot(snap)
+}
+
+// SnapshotIf returns the Snapshot that the cluster would have after a change of a registered store's record.
+func (v *View) SnapshotIf(id ident.StoreID, change func(*metapb.Store) error, now time.Time) (*Snapshot, error) {
+	s := v.stores[id]
+	actual, supposed := s.record, proto.CloneOf(s.record)
+	if err := change(supposed); err != nil {
+		return nil, err
+	}
+	s.record = supposed
+	defer func() { s.record = actual }()
+	return v.Snapshot(now), nil
 }
 
 // unsettled returns the reason why scheduling must wait in the whole cluster, or "" if the schedulers may plan.

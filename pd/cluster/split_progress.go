@@ -119,7 +119,9 @@ func (v *View) SplitProgress(id ident.ShardID, now time.Time) *pdpb.SplitProgres
 		return p
 	}
 	p.BytesDone, _ = v.copyProgress(sh)
-	if pace := &sh.pace; !pace.firstSeen.IsZero() && now.Sub(pace.firstSeen) > time.Second && p.BytesDone > pace.firstCopied {
+	pace := &sh.pace
+	advances := now.Sub(pace.progressed) <= EstimateLife
+	if advances && !pace.firstSeen.IsZero() && now.Sub(pace.firstSeen) > time.Second && p.BytesDone > pace.firstCopied {
 		rate := float64(p.BytesDone-pace.firstCopied) / now.Sub(pace.firstSeen).Seconds()
 		p.BytesRate, p.LeftMs = uint64(rate), uint64(1000*float64(bytes-p.BytesDone)/rate)
 	}

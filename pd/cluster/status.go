@@ -148,8 +148,8 @@ func (v *View) StoreStatuses(now time.Time) []*pdpb.StoreStatus {
 		}
 		all = append(all, status)
 	}
-	for i, weight := range ReplicaWeights(infos) {
-		all[i].Weight = &weight
+	for i, weights := range v.weightScale.Weigh(infos) {
+		all[i].Weight = &weights.Replicas
 	}
 	return all
 }

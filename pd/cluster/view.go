@@ -57,7 +57,8 @@ type View struct {
 	// downAfter is how long a store may be silent before it counts as down.
 	downAfter time.Duration
 	// replicas is the configured number of voters per shard, zero for the default.
-	replicas int
+	replicas    int
+	weightScale WeightScale
 	// txnSyncOff is set if stores may answer the steps of a transaction without syncing them to disk (setting
 	// txn.sync).
 	txnSyncOff bool

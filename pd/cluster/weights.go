@@ -1,36 +1,86 @@
 package cluster
 
 import (
+	"math"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// ReplicaWeights returns each store's relative share of the replicas. A weight that an administrator has set counts as
-// it is. The other stores get the size of their disk divided by the median of these sizes, so that all disks fill at
-// the same rate, and a usual store has the weight 1. So has a store that has not reported a size.
-//
-// The weight ignores the free space, which changes with every compaction and would keep replicas moving.
-func ReplicaWeights(stores []StoreInfo) []float64 {
-	var sizes []uint64
-	for i := range stores {
-		if stores[i].followsDisk() {
-			sizes = append(sizes, stores[i].CapacityBytes)
-		}
-	}
-	slices.Sort(sizes)
-	weights := make([]float64, len(stores))
-	for i := range stores {
-		weights[i] = stores[i].Weight
-		if stores[i].followsDisk() {
-			weights[i] *= weightOfRatio(float64(stores[i].CapacityBytes) / float64(sizes[len(sizes)/2]))
-		}
-	}
-	return weights
+// WeightScale says what the weights of stores mean. The driver takes it from the stores once, and keeps it in etcd. So
+// a store's [Weights] depend on no other store.
+type WeightScale struct {
+	// UnitBytes is the size of a disk of weight 1, or zero if no disk has given a measure yet.
+	UnitBytes uint64
+	// Earlier holds the weights that administrators had set when the scale was taken. Until one of them is changed, it
+	// is also the store's weight for leaders, so that an upgrade moves no leader.
+	Earlier map[ident.StoreID]float64
 }
 
-func (s *StoreInfo) followsDisk() bool {
-	return !s.HasWeight && s.CapacityBytes > 0 && s.State != metapb.StoreState_STORE_STATE_REMOVED
+// Weights are a store's relative shares of the replicas and of the leaders.
+type Weights struct{ Replicas, Leaders float64 }
+
+// SetWeightScale applies the scale from etcd, which is zero if there is none.
+func (v *View) SetWeightScale(scale WeightScale) { v.weightScale = scale }
+
+// Or returns the scale, or if it is zero, the one that the stores suggest. Its unit is the median of the disks whose
+// stores have no set weight.
+func (scale WeightScale) Or(stores []StoreInfo) WeightScale {
+	if scale.UnitBytes > 0 {
+		return scale
+	}
+	scale.Earlier = map[ident.StoreID]float64{}
+	var sizes []uint64
+	for i := range stores {
+		if s := &stores[i]; s.HasWeight {
+			scale.Earlier[s.ID] = s.Weight
+		} else if s.hasDisk() {
+			sizes = append(sizes, s.CapacityBytes)
+		}
+	}
+	if len(sizes) > 0 {
+		slices.Sort(sizes)
+		scale.UnitBytes = sizes[len(sizes)/2]
+	}
+	return scale
+}
+
+// Weigh returns the weights of the stores.
+//
+// Without a set weight, a store gets replicas by the size of its disk, so that all disks fill at the same rate, and has
+// the weight 1 for leaders, which cost CPU and no space. A set weight between these two numbers therefore leaves the
+// leaders alone. Beyond them, it changes the leaders by the same factor as the replicas.
+func (scale WeightScale) Weigh(stores []StoreInfo) []Weights {
+	scale = scale.Or(stores)
+	all := make([]Weights, len(stores))
+	for i := range stores {
+		s := &stores[i]
+		disk := scale.weightOfDisk(s)
+		switch earlier, found := scale.Earlier[s.ID]; {
+		case !s.HasWeight:
+			all[i] = Weights{s.Weight * disk, s.Weight}
+		case found && earlier == s.Weight:
+			all[i] = Weights{s.Weight, s.Weight}
+		default:
+			nearest := min(max(s.Weight, min(1, disk)), max(1, disk))
+			all[i] = Weights{s.Weight, s.Weight / nearest}
+		}
+	}
+	return all
+}
+
+// weightOfDisk returns the size of a store's disk in units, or 1 if it is unknown. It is rounded as `miructl store ls`
+// shows it. It ignores the free space, which changes with every compaction and would keep replicas moving.
+func (scale WeightScale) weightOfDisk(s *StoreInfo) float64 {
+	if scale.UnitBytes == 0 || !s.hasDisk() {
+		return 1
+	}
+	return max(1, math.Round(1000*weightOfRatio(float64(s.CapacityBytes)/float64(scale.UnitBytes)))) / 1000
+}
+
+func (s *StoreInfo) hasDisk() bool {
+	return s.CapacityBytes > 0 && s.State != metapb.StoreState_STORE_STATE_REMOVED
 }
 
 // weightOfRatio returns 1 for a ratio within sameSizeRatio of 1, and the ratio itself from the square of that factor

@@ -37,6 +37,8 @@ const (
 	routersKey = root + "routers"
 	// driversKey holds the expected number of placement drivers.
 	driversKey = root + "drivers"
+	// weightScaleKey holds the size of a disk of weight 1.
+	weightScaleKey = root + "weight-scale"
 	// The keys under directoryPrefix map the ID of a data directory to the ID of the store that owns it.
 	directoryPrefix = root + "directories/"
 	// termBaseKey holds an offset for the drivers' term numbers. These numbers come from etcd revisions, which start

@@ -75,6 +75,9 @@ func (op *Operation) Step() (at int, step Step, waits string) {
 	return op.at + 1, op.Steps[min(op.at, len(op.Steps)-1)], op.waits
 }
 
+// Advances reports whether the operation has lately begun a step, or copied more bytes.
+func (op *Operation) Advances(now time.Time) bool { return now.Sub(op.since) <= cluster.EstimateLife }
+
 // Received returns how many bytes of the shard the operation's new replicas have received so far.
 func (op *Operation) Received(sh *cluster.ShardInfo) (bytes uint64) {
 	for _, s := range op.Steps {

@@ -2,7 +2,9 @@ package placement
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
@@ -104,7 +106,7 @@ func (pc *PlanContext) Proximity(at int, others []ident.StoreID) float64 {
 func (pc *PlanContext) Labelled() bool { return pc.topology.labelled }
 
 // Leader chooses a shard's next leader among the candidate stores that may lead. It takes the store that leads the
-// fewest shards, relative to its configured weight. It returns false if no candidate may lead.
+// fewest shards, relative to its weight for leaders. It returns false if no candidate may lead.
 func (pc *PlanContext) Leader(q *Question, candidates []ident.StoreID) (ident.StoreID, bool) {
 	best, bestShare := -1, 0.0
 	for _, id := range candidates {
@@ -122,10 +124,10 @@ func (pc *PlanContext) Leader(q *Question, candidates []ident.StoreID) (ident.St
 	return pc.Stores[best].ID, true
 }
 
-// LeaderShare returns the number of shards that the store at the given index leads, divided by the store's configured
-// weight. Pass 1 or -1 as "more" to get the result after the store has gained or lost a leader.
+// LeaderShare returns the number of shards that the store at the given index leads, divided by its weight for
+// leaders. Pass 1 or -1 as "more" to get the result after the store has gained or lost a leader.
 func (pc *PlanContext) LeaderShare(at, more int) float64 {
-	return share(float64(pc.Accounts[at].Leaders+more), pc.Stores[at].Weight)
+	return share(float64(pc.Accounts[at].Leaders+more), pc.LeaderWeight(at))
 }
 
 // Verdict says whether a store may take a replica or the leadership of a shard, and if not, why.
@@ -170,6 +172,35 @@ func sorted(all []Verdict) []Verdict {
 	refused := func(v Verdict) int { return min(1, len(v.Filter)) }
 	slices.SortStableFunc(all, func(a, b Verdict) int { return cmp.Compare(refused(a), refused(b)) })
 	return all
+}
+
+// Refusals formats the reasons why stores were rejected as targets, such as "stores 1, 2: it has a replica of the
+// shard".
+func Refusals(verdicts []Verdict) string {
+	const most = 8 // Show at most this many reasons, and this many stores for each reason.
+	var reasons []string
+	stores := map[string][]string{}
+	for _, v := range verdicts {
+		why := cmp.Or(v.Why, "it has no voter of the shard")
+		if stores[why] == nil {
+			reasons = append(reasons, why)
+		}
+		stores[why] = append(stores[why], fmt.Sprint(v.Store))
+	}
+	abridge := func(list []string, separator string) string {
+		if len(list) <= most {
+			return strings.Join(list, separator)
+		}
+		return fmt.Sprintf("%s and %d more", strings.Join(list[:most], separator), len(list)-most)
+	}
+	for i, why := range reasons {
+		noun := "store"
+		if len(stores[why]) > 1 {
+			noun = "stores"
+		}
+		reasons[i] = fmt.Sprintf("%s %s: %s", noun, abridge(stores[why], ", "), why)
+	}
+	return cmp.Or(abridge(reasons, "; "), "it has no other replica")
 }
 
 // limit scales n, a limit on concurrent snapshots or leader transfers. It returns n if q is urgent. Otherwise it

@@ -11,8 +11,8 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// CanDrain returns nil if the other stores could take over the replicas of the given store. Otherwise the error says
-// why not.
+// CanDrain returns an error if the other stores are too few or too small in total to take over the replicas of the given
+// store. Other obstacles concern single shards, and may pass. pd/schedule finds those, and the drain moves the rest.
 func CanDrain(snap *cluster.Snapshot, r Rules, id ident.StoreID) error {
 	without := *snap
 	without.Stores = slices.Clone(snap.Stores)
@@ -40,7 +40,7 @@ func CanDrain(snap *cluster.Snapshot, r Rules, id ident.StoreID) error {
 	return pc.roomFor(at)
 }
 
-// roomFor returns an error if the other stores lack the disk space for the data of the given store.
+// roomFor returns an error if the other stores together lack the disk space for the data of the given store.
 func (pc *PlanContext) roomFor(at int) error {
 	var room float64
 	known := true

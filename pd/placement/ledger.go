@@ -40,9 +40,8 @@ type Ledger struct {
 	//
 	// A store's load is its data size plus one unit per replica. If size and replica count were balanced separately,
 	// replicas could move back and forth for ever.
-	unit float64
-	// weights holds the result of [cluster.ReplicaWeights].
-	weights []float64
+	unit    float64
+	weights []cluster.Weights
 	// afterNarrow has the hash that follows each shard that is too narrow to split.
 	afterNarrow map[uint64]bool
 }
@@ -52,7 +51,7 @@ type Ledger struct {
 const emptyBytes = 8 << 20
 
 func newLedger(snap *cluster.Snapshot) *Ledger {
-	l := &Ledger{Accounts: make([]Account, len(snap.Stores)), weights: cluster.ReplicaWeights(snap.Stores), afterNarrow: map[uint64]bool{}}
+	l := &Ledger{Accounts: make([]Account, len(snap.Stores)), weights: snap.WeightScale.Weigh(snap.Stores), afterNarrow: map[uint64]bool{}}
 	for i := range snap.Shards {
 		if r := snap.Shards[i].Split.Range; cluster.TooNarrow(r) {
 			l.afterNarrow[uint64(r.Last)+1] = true
@@ -84,10 +83,13 @@ func (l *Ledger) Burden(sh *cluster.ShardInfo) float64 { return float64(sh.Bytes
 
 // Load returns the figure that balancing evens out between stores. It is the store's bytes plus a fixed cost per
 // replica, divided by [Ledger.ReplicaWeight]. A store of weight zero counts as full while it has replicas.
-func (l *Ledger) Load(at int) float64 { return share(l.burden(at), l.weights[at]) }
+func (l *Ledger) Load(at int) float64 { return share(l.burden(at), l.ReplicaWeight(at)) }
 
 // ReplicaWeight returns a store's relative share of the replicas.
-func (l *Ledger) ReplicaWeight(at int) float64 { return l.weights[at] }
+func (l *Ledger) ReplicaWeight(at int) float64 { return l.weights[at].Replicas }
+
+// LeaderWeight returns a store's relative share of the leaders.
+func (l *Ledger) LeaderWeight(at int) float64 { return l.weights[at].Leaders }
 
 func share(what, weight float64) float64 {
 	if weight <= 0 {

@@ -11,6 +11,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
+const adminScheduler = "admin"
+
 // AdminRequest is a shard change that an administrator requested (pdpb.AdminRequest).
 type AdminRequest struct {
 	Shard ident.ShardID

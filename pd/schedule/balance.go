@@ -15,7 +15,10 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
-const balanceScheduler = "balance"
+const (
+	balanceScheduler = "balance"
+	notMovable       = "a shard moves for balance only when all its voters are live and caught up, and it has no operation"
+)
 
 // planBalance first moves replicas off full disks. It then moves replicas from the most loaded stores to the least
 // loaded stores. A store's load is relative to its weight, which by default follows the size of its disk.
@@ -182,6 +185,35 @@ func (ps *pass) mayReplace(sh *cluster.ShardInfo, from, to int) bool {
 	return ps.Admits(&q, to) && ps.Proximity(to, q.Staying) <= ps.Proximity(from, q.Staying)
 }
 
+// replaceVerdicts gives the answer of [pass.mayReplace] for each store, with its reason.
+func (ps *pass) replaceVerdicts(sh *cluster.ShardInfo, from int) []placement.Verdict {
+	all := ps.HostVerdicts(&placement.Question{Shard: sh, Staying: otherVoters(sh, ps.Stores[from].ID, nil)})
+	for i := range all {
+		if v := &all[i]; v.Filter == "" && !ps.mayReplace(sh, from, ps.Place(v.Store)) {
+			v.Filter, v.Why = "isolation", "it would leave the replicas in fewer failure domains"
+		}
+	}
+	return all
+}
+
+// moveAnywhere plans to move the replica of shard i off a store of weight 0, for which loads and margins do not count.
+func (ps *pass) moveAnywhere(i, from int, targets []int) {
+	sh := &ps.Shards[i]
+	if !ps.movable(i) {
+		ps.say(notMovable)
+		return
+	}
+	ps.probes -= len(targets) / hostProbes
+	for _, to := range targets {
+		if ps.mayReplace(sh, from, to) {
+			ps.move(i, from, to, "the store has the weight 0")
+			return
+		}
+	}
+	ps.say("no store can take the place of store %v", ps.Stores[from].ID)
+	ps.show(func() []placement.Verdict { return ps.replaceVerdicts(sh, from) })
+}
+
 // canSend reports whether the leader's store may send another snapshot.
 func (ps *pass) canSend(sh *cluster.ShardInfo) bool {
 	at := ps.Place(sh.Leader.Store())
@@ -211,7 +243,7 @@ func (ps *pass) carried(at int) string {
 func explainBalance(ps *pass, sh *cluster.ShardInfo) {
 	i := ps.Index(sh.ID)
 	if !ps.movable(i) {
-		ps.say("a shard moves for balance only when all its voters are live and caught up, and it has no operation")
+		ps.say(notMovable)
 		return
 	}
 	targets := ps.byLoad()
@@ -220,11 +252,10 @@ func explainBalance(ps *pass, sh *cluster.ShardInfo) {
 		if from < 0 {
 			continue
 		}
-		q := &placement.Question{Shard: sh, Staying: otherVoters(sh, sh.Peers[j].Store(), nil)}
 		ps.say("off store %v, which carries %s", sh.Peers[j].Store(), ps.carried(from))
-		ps.show(func() []placement.Verdict { return ps.HostVerdicts(q) })
+		ps.show(func() []placement.Verdict { return ps.replaceVerdicts(sh, from) })
 		for _, to := range targets {
-			if ps.Admits(q, to) {
+			if ps.mayReplace(sh, from, to) {
 				ps.sayGap(sh, from, to)
 				break
 			}

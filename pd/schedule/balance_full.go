@@ -79,7 +79,7 @@ func (ps *pass) reliefOf(from int) string {
 		return "its replicas are moving to stores with room"
 	case len(targets) == 0:
 		return "its replicas stay, because no other store has room"
-	case ps.balancePaused:
+	case ps.paused(balanceScheduler):
 		return "its replicas stay, because the scheduler balance is paused"
 	}
 	if i, _ := ps.pickRelief(from, targets); i >= 0 {

@@ -19,6 +19,7 @@
 //	how much traffic a store may attract           locality_headroom.go
 //	how near a router is to a store                pd/placement/locality.go
 //	drains; moves that an administrator asked for  drain.go; admin.go
+//	stuck requests; the preview of a store change  stuck.go; preview.go
 //	when a shard splits; on which stores           split.go; pd/placement/split.go
 //	the split point; the steps of a split          split_cut.go, split_namespaces.go; pd/cluster/split.go
 //	the forecast of a rebalance; a health issue    forecast.go; issues.go, issues_namespaces.go

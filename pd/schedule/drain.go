@@ -8,6 +8,8 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
+const drainScheduler = "drain"
+
 func planDrain(ps *pass) {
 	draining := false
 	for at := range ps.Stores {
@@ -20,20 +22,24 @@ func planDrain(ps *pass) {
 		if ps.full(true) {
 			return
 		}
-		if leaver := ps.drained(&ps.Shards[i]); leaver != 0 && ps.idle(i) {
-			ps.evacuate(i, leaver)
-		}
+		ps.drain(i)
 	}
 }
 
-// drained checks whether any of the shard's stores is being drained. It returns the first such store, or zero.
-func (ps *pass) drained(sh *cluster.ShardInfo) ident.StoreID {
-	for i := range sh.Peers {
-		if store := ps.Store(sh.Peers[i].Store()); store != nil && store.Draining {
-			return store.ID
+// drain plans to move one replica of shard i off a draining store. It tries each such store, so that a drain that
+// cannot end holds up no other.
+func (ps *pass) drain(i int) {
+	sh := &ps.Shards[i]
+	for j := range sh.Peers {
+		store := ps.Store(sh.Peers[j].Store())
+		if store == nil || !store.Draining {
+			continue
 		}
+		if !ps.idle(i) {
+			return
+		}
+		ps.evacuate(i, store.ID)
 	}
-	return 0
 }
 
 func (ps *pass) evacuate(i int, leaver ident.StoreID) {
@@ -53,15 +59,7 @@ func (ps *pass) evacuate(i int, leaver ident.StoreID) {
 	}
 }
 
-func explainDrain(ps *pass, sh *cluster.ShardInfo) {
-	leaver := ps.drained(sh)
-	if leaver == 0 {
-		return
-	}
-	if i := ps.Index(sh.ID); ps.idle(i) {
-		ps.evacuate(i, leaver)
-	}
-}
+func explainDrain(ps *pass, sh *cluster.ShardInfo) { ps.drain(ps.Index(sh.ID)) }
 
 func explainDrainOf(ps *pass, at int) {
 	store := &ps.Stores[at]

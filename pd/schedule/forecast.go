@@ -16,26 +16,34 @@ import (
 // It returns the new operations and the final load of each store. The last result is true if the preview was cut
 // short at maxForecast operations. Input.Controller is ignored.
 func Forecast(in Input, running []*operation.Operation) (ops []*operation.Operation, after []placement.Account, cut bool) {
+	ops, end, cut := forecast(finish(in, running))
+	return ops, Accounts(end), cut
+}
+
+// forecast returns the operations that the schedulers would start, and their input afterwards.
+func forecast(in Input) (ops []*operation.Operation, end Input, cut bool) {
+	for len(ops) < maxForecast {
+		planned := Pass(in)
+		if len(planned) == 0 {
+			return ops, in, false
+		}
+		in = finish(in, planned)
+		ops = append(ops, planned...)
+	}
+	return ops, in, true
+}
+
+// finish returns a copy of the input in which the operations have finished, and none runs.
+func finish(in Input, ops []*operation.Operation) Input {
 	snap := *in.Snapshot
 	snap.Stores, snap.Shards = slices.Clone(snap.Stores), slices.Clone(snap.Shards)
-	for _, op := range running {
+	for _, op := range ops {
 		if snap.Shard(op.Shard) != nil {
 			carryOut(&snap, op)
 		}
 	}
-	in.Controller = operation.NewController()
-	for len(ops) < maxForecast {
-		in.Snapshot = &snap
-		planned := Pass(in)
-		if len(planned) == 0 {
-			return ops, Accounts(in), false
-		}
-		for _, op := range planned {
-			carryOut(&snap, op)
-		}
-		ops = append(ops, planned...)
-	}
-	return ops, Accounts(in), true
+	in.Snapshot, in.Controller = &snap, operation.NewController()
+	return in
 }
 
 // Accounts returns the load of each store, in the order of Snapshot.Stores.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/placement"
 )
@@ -17,14 +17,14 @@ func Issues(in Input) []health.Issue {
 		return nil
 	}
 	ps := open(in)
-	return slices.Concat(ps.findUnplaceable(), ps.findFull(), ps.findUnreached(), ps.findUnsplit(),
+	return slices.Concat(ps.findUnplaceable(), findUnisolated(in), ps.findFull(), ps.findUnreached(), ps.findUnsplit(),
 		ps.findLargeNamespaces(), ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
 }
 
 // findUnplaceable reports the shards that need another replica, but have no suitable store for it.
 func (ps *pass) findUnplaceable() []health.Issue {
 	short := 0
-	var first ident.ShardID
+	var first *cluster.ShardInfo
 	least := ""
 	for i := range ps.Shards {
 		// Stop when the allowed search steps (ps.probes) are used up, so that this check cannot block the driver for
@@ -38,15 +38,16 @@ func (ps *pass) findUnplaceable() []health.Issue {
 			continue
 		}
 		short++
-		first = cmp.Or(first, sh.ID)
+		first = cmp.Or(first, sh)
 	}
 	if short == 0 {
 		return nil
 	}
+	refusals := ps.refusalsOf(first, ps.HostVerdicts(questionFor(first, ps.worstLost(first))))
 	return []health.Issue{{
-		What: fmt.Sprintf("%s%s fewer live voters than %d, and no store can take another",
-			least, plural.Choose(short, "shard has", "shards have"), ps.Rules.Replicas),
-		Todo: fmt.Sprintf("add a store, or see `miructl scheduler why shard %v`", first),
+		What: fmt.Sprintf("%s%s fewer live voters than %d, and no store can take another replica of shard %v%s",
+			least, plural.Choose(short, "shard has", "shards have"), ps.Rules.Replicas, first.ID, refusals),
+		Todo: fmt.Sprintf("add a store, or see `miructl scheduler why shard %v`", first.ID),
 	}}
 }
 

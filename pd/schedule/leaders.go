@@ -205,7 +205,7 @@ func explainLeadersOf(ps *pass, at int) {
 	for i := range ps.Accounts {
 		sum += ps.Accounts[i].Leaders
 	}
-	ps.say("it leads %d of %s, its weight for leaders is %v", ps.Accounts[at].Leaders, plural.Of(sum, "shard"), ps.Stores[at].Weight)
+	ps.say("it leads %d of %s, its weight for leaders is %.3g", ps.Accounts[at].Leaders, plural.Of(sum, "shard"), ps.LeaderWeight(at))
 	if chain := ps.chain(at); len(chain) > 0 {
 		var via []ident.StoreID
 		for _, h := range chain {

@@ -55,7 +55,7 @@ func why(in Input, explain func(*pass, *Scheduler)) Note {
 	}
 	for _, s := range All() {
 		ps.by = s.Name
-		if in.Paused != nil && in.Paused(s.Name) {
+		if ps.paused(s.Name) {
 			ps.say("is paused")
 		}
 		explain(ps, &s)

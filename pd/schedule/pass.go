@@ -26,9 +26,9 @@ type Scheduler struct {
 // All lists the schedulers in the order of their importance.
 func All() []Scheduler {
 	return []Scheduler{
-		{"admin", "carries out the shard changes that an administrator requested", planRequests, explainRequests, nil},
+		{adminScheduler, "carries out the shard changes that an administrator requested", planRequests, explainRequests, nil},
 		{"repair", "keeps every shard at its target number of live, isolated voters", planRepair, explainRepair, nil},
-		{"drain", "empties stores that are being drained", planDrain, explainDrain, explainDrainOf},
+		{drainScheduler, "empties stores that are being drained", planDrain, explainDrain, explainDrainOf},
 		{LocalityScheduler, "moves leaders near the routers that send most of their requests", planLocality, explainLocality, explainLocalityOf},
 		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
 		{balanceScheduler, "balances replicas in proportion to the disks, and moves them off full ones", planBalance, explainBalance, explainBalanceOf},
@@ -73,7 +73,7 @@ func Pass(in Input) []*operation.Operation {
 	}
 	ps := open(in)
 	for _, s := range All() {
-		if s.plan != nil && (in.Paused == nil || !in.Paused(s.Name)) {
+		if s.plan != nil && !ps.paused(s.Name) {
 			ps.by, ps.probes = s.Name, maxProbes
 			s.plan(ps)
 		}
@@ -90,8 +90,7 @@ type pass struct {
 	history    *History
 	locality   Locality
 	maySplit   func(ident.ShardID) error
-	// balancePaused is set while an administrator has paused the scheduler "balance".
-	balancePaused bool
+	isPaused   func(name string) bool
 	// busy marks, by index, the shards that have an operation or were given one in this pass.
 	busy    []bool
 	planned []*operation.Operation
@@ -116,10 +115,10 @@ func open(in Input) *pass {
 		history:     cmp.Or(in.History, &History{}),
 		locality:    in.Locality,
 		maySplit:    in.MaySplit,
+		isPaused:    in.Paused,
 		busy:        make([]bool, len(in.Snapshot.Shards)),
 		probes:      maxProbes,
 	}
-	ps.balancePaused = in.Paused != nil && in.Paused(balanceScheduler)
 	in.Controller.Book(ps.PlanContext)
 	for i := range ps.Shards {
 		ps.busy[i] = in.Controller.On(ps.Shards[i].ID) != nil
@@ -127,6 +126,8 @@ func open(in Input) *pass {
 	}
 	return ps
 }
+
+func (ps *pass) paused(scheduler string) bool { return ps.isPaused != nil && ps.isPaused(scheduler) }
 
 // idle reports whether shard i is free for a new operation: it has a leader, nothing blocks it, and no other change
 // is under way.

@@ -71,6 +71,31 @@ func TestEndToEndReplicasLeaveADiskThatAnotherProgramFills(t *testing.T) {
 	}
 }
 
+func TestEndToEndADrainThatCannotEndSaysWhyAndGoesOnLater(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := startOnDisks(t, 1, 512, 512, 512, 512)
+	c.putRandom("k", 8)
+	members := map[uint64]bool{}
+	for _, r := range c.shardList()[0].Replicas {
+		members[r.Store] = true
+	}
+	spare := slices.IndexFunc([]uint64{1, 2, 3, 4}, func(id uint64) bool { return !members[id] })
+	leaver, reason := uint64((spare+1)%4+1), fmt.Sprintf("store %d: its disk of", spare+1)
+	c.ctl("scheduler", "pause", "balance")
+	c.ctl("config", "set", "placement.disk-stop", "0.4")
+	free := occupyDisk(t, c.stores[spare].dataDir, 280<<20)
+	eventually(t, time.Minute, "the dry run to warn", func() error {
+		return lacksText(c.ctl("store", "drain", fmt.Sprint(leaver), "--dry-run"), reason)
+	})
+	expectText(t, c.ctl("store", "drain", fmt.Sprint(leaver)), reason)
+	expectText(t, c.ctl("op", "ls"), reason)
+	c.healthNames(reason)
+
+	free()
+	c.healthNames("is drained and empty")
+}
+
 // moveBeside moves another replica of one of a full store's shards, in a cluster of four stores. The full store never
 // learns of that. So the store that has left cannot finish its removal, and is the only one that could take over.
 func (c *cluster) moveBeside(full uint64) {

@@ -67,7 +67,11 @@ func (f *fakePlacement) ListOperators(_ context.Context, r *pdpb.ListOperatorsRe
 	answer := &pdpb.ListOperatorsResponse{
 		Running: []*pdpb.Operator{moving()},
 		Wishes:  []*pdpb.AdminRequest{{Shard: 9, From: 1, To: 4, SinceMs: 1}},
-		Drains:  []*pdpb.Drain{{Store: 2, ReplicasLeft: 5, BytesLeft: 3 << 20, LeftMs: 61_000}, {Store: 3, Empty: true}},
+		Drains: []*pdpb.Drain{
+			{Store: 2, ReplicasLeft: 5, BytesLeft: 3 << 20, LeftMs: 61_000},
+			{Store: 3, Empty: true},
+			{Store: 5, ReplicasLeft: 1, BytesLeft: 1 << 20, Obstacle: "it cannot leave shard 7"},
+		},
 	}
 	if r.History > 0 {
 		answer.History = []*pdpb.Operator{ended}
@@ -147,6 +151,7 @@ func TestPlacementCommandsAsText(t *testing.T) {
 			{"shard transfer-leader 7", []string{"operation 12, shard 7"}},
 			{"shard rebalance --dry-run", []string{"store 3 carries more", "8 -> 7", "6 -> 7"}},
 			{"op ls", []string{
+				"store 5 is draining: 1 replica, 1.0 MiB left, but it cannot leave shard 7",
 				"1/2 add learner on store 4", "1.0 MiB of 4.0 MiB, 1.0 MiB/s, 3s left", "shard 9: move from store 1 to store 4",
 				"5 replicas, 3.0 MiB left, about 1m1s", "store 3 is empty: switch it off",
 			}},

@@ -244,6 +244,9 @@ func (d drainView) text() string {
 		return fmt.Sprintf("store %d is empty: switch it off, then miructl store remove %d", d.Store, d.Store)
 	}
 	text := fmt.Sprintf("store %d is draining: %s, %s left", d.Store, plural.Of(d.ReplicasLeft, "replica"), bytesText(d.BytesLeft))
+	if d.Obstacle != "" {
+		return text + ", but " + d.Obstacle
+	}
 	if d.LeftMs > 0 {
 		text += fmt.Sprintf(", about %v", (time.Duration(d.LeftMs) * time.Millisecond).Round(time.Second))
 	}

@@ -28,7 +28,7 @@ func storeAdminCommands(e *env) []*cobra.Command {
 		Args: cobra.MinimumNArgs(2),
 	}
 	weight := &cobra.Command{
-		Use: "weight ID WEIGHT", Short: "Set a store's share of replicas and leaders: 1 is usual, 0 is none, and auto follows its disk",
+		Use: "weight ID WEIGHT", Short: "Set a store's share of replicas and leaders, in the unit of \"store ls\": 0 is none, and auto follows its disk",
 		Args: cobra.ExactArgs(2),
 	}
 	for c, action := range map[*cobra.Command]pdpb.StoreAction{
