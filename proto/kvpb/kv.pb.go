@@ -4360,7 +4360,10 @@ type TxnBranch struct {
 	// With too_large: as ErrorDetail.result_not_kept.
 	ResultNotKept bool `protobuf:"varint,5,opt,name=result_not_kept,json=resultNotKept,proto3" json:"result_not_kept,omitempty"`
 	// In a quiet part, from feature level 14: the Refusal of the write at failed_op.
-	Refusal       uint32 `protobuf:"varint,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	Refusal uint32 `protobuf:"varint,6,opt,name=refusal,proto3" json:"refusal,omitempty"`
+	// Set by routers in the TxnOthers of a quiet transaction: the lowest and highest hash of the home's
+	// operations. They tell a retry which operations the home had, even if it has split since.
+	HomeHashes    *metapb.HashRange `protobuf:"bytes,7,opt,name=home_hashes,json=homeHashes,proto3" json:"home_hashes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4435,6 +4438,13 @@ func (x *TxnBranch) GetRefusal() uint32 {
 		return x.Refusal
 	}
 	return 0
+}
+
+func (x *TxnBranch) GetHomeHashes() *metapb.HashRange {
+	if x != nil {
+		return x.HomeHashes
+	}
+	return nil
 }
 
 // TxnPrepareRequest locks the keys of a part and stores it. It needs a session. At a conflicting
@@ -7954,8 +7964,11 @@ func (x *Change) GetEndsCommit() bool {
 type FeedPosition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of the leader that served it.
-	Generation    uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
-	Version       uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Generation uint32 `protobuf:"varint,1,opt,name=generation,proto3" json:"generation,omitempty"`
+	Version    uint64 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	// Tells this history from one that has the same versions, as after a return to volume snapshots.
+	// It is zero below feature level 15, and for a moment after a recovery or split.
+	HistoryId     uint32 `protobuf:"fixed32,3,opt,name=history_id,json=historyId,proto3" json:"history_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8000,6 +8013,13 @@ func (x *FeedPosition) GetGeneration() uint32 {
 func (x *FeedPosition) GetVersion() uint64 {
 	if x != nil {
 		return x.Version
+	}
+	return 0
+}
+
+func (x *FeedPosition) GetHistoryId() uint32 {
+	if x != nil {
+		return x.HistoryId
 	}
 	return 0
 }
@@ -9506,7 +9526,8 @@ type SetGateResponse struct {
 	Gate *Gate `protobuf:"bytes,2,opt,name=gate,proto3" json:"gate,omitempty"`
 	// The lowest time of the shards.
 	TimeMs uint64 `protobuf:"varint,3,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
-	// Changes whenever one of the shards is recovered with a possible loss, and not when one splits.
+	// Changes whenever one of the shards is recovered, and not when one splits. Below feature level 15,
+	// only a recovery with a known risk of a loss changes it.
 	Losses uint64 `protobuf:"varint,4,opt,name=losses,proto3" json:"losses,omitempty"`
 	// The highest version of the shards.
 	Version       uint64 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
@@ -12990,14 +13011,16 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\atime_ms\x18\t \x01(\x04R\x06timeMs\x126\n" +
 	"\tunchanged\x18\n" +
 	" \x01(\v2\x18.miruvor.kv.v1.TxnResultR\tunchanged\x12\x1a\n" +
-	"\bposition\x18\v \x01(\rR\bposition\"\xd5\x01\n" +
+	"\bposition\x18\v \x01(\rR\bposition\"\x92\x02\n" +
 	"\tTxnBranch\x12\x18\n" +
 	"\aapplied\x18\x01 \x01(\bR\aapplied\x12\x1b\n" +
 	"\tfailed_op\x18\x02 \x01(\rR\bfailedOp\x12\x1b\n" +
 	"\ttoo_large\x18\x03 \x01(\bR\btooLarge\x122\n" +
 	"\aresults\x18\x04 \x03(\v2\x18.miruvor.kv.v1.TxnResultR\aresults\x12&\n" +
 	"\x0fresult_not_kept\x18\x05 \x01(\bR\rresultNotKept\x12\x18\n" +
-	"\arefusal\x18\x06 \x01(\rR\arefusal\"\x88\x01\n" +
+	"\arefusal\x18\x06 \x01(\rR\arefusal\x12;\n" +
+	"\vhome_hashes\x18\a \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
+	"homeHashes\"\x88\x01\n" +
 	"\x11TxnPrepareRequest\x123\n" +
 	"\aattempt\x18\x01 \x01(\v2\x19.miruvor.kv.v1.TxnAttemptR\aattempt\x12*\n" +
 	"\x04part\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TxnPartR\x04part\x12\x12\n" +
@@ -13272,12 +13295,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05event\x18\n" +
 	" \x01(\tR\x05event\x12\x1f\n" +
 	"\vends_commit\x18\v \x01(\bR\n" +
-	"endsCommit\"H\n" +
+	"endsCommit\"g\n" +
 	"\fFeedPosition\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x01 \x01(\rR\n" +
 	"generation\x12\x18\n" +
-	"\aversion\x18\x02 \x01(\x04R\aversion\"\xb4\x02\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1d\n" +
+	"\n" +
+	"history_id\x18\x03 \x01(\aR\thistoryId\"\xb4\x02\n" +
 	"\x0fFeedPageRequest\x121\n" +
 	"\x05after\x18\x01 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\x05after\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x1b\n" +
@@ -14009,247 +14034,248 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	12,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
 	51,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
 	51,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	49,  // 68: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 69: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	52,  // 70: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	52,  // 71: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	49,  // 72: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 73: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	55,  // 74: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	55,  // 75: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	49,  // 76: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	143, // 77: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	59,  // 78: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	64,  // 79: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	52,  // 80: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	49,  // 81: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	49,  // 82: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	49,  // 83: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	14,  // 84: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	71,  // 85: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	49,  // 86: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	0,   // 87: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	73,  // 88: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	11,  // 89: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	72,  // 90: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	72,  // 91: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	10,  // 92: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	9,   // 93: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	76,  // 94: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	80,  // 95: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	77,  // 96: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	151, // 97: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 98: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	83,  // 99: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	11,  // 100: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	12,  // 101: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	143, // 102: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	11,  // 103: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	91,  // 104: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	12,  // 105: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	117, // 106: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	102, // 107: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	101, // 108: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	98,  // 109: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	95,  // 110: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	100, // 111: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	96,  // 112: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	151, // 113: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 114: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 115: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 116: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	102, // 117: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	155, // 118: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	104, // 119: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	102, // 120: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	86,  // 121: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	114, // 122: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	125, // 123: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	155, // 124: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	102, // 125: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	114, // 126: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 127: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	117, // 128: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	102, // 129: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	86,  // 130: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 131: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	122, // 132: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	121, // 133: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	121, // 134: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	122, // 135: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 136: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	125, // 137: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	156, // 138: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	125, // 139: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	36,  // 140: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	76,  // 141: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	78,  // 142: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	129, // 143: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	10,  // 144: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	37,  // 145: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	77,  // 146: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	79,  // 147: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	130, // 148: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	134, // 149: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	133, // 150: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	155, // 151: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 152: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	133, // 153: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	102, // 154: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	125, // 155: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	90,  // 156: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	114, // 157: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 158: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	140, // 159: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	141, // 160: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	157, // 161: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	144, // 162: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	13,  // 163: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	15,  // 164: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	17,  // 165: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	19,  // 166: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	90,  // 167: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	21,  // 168: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 169: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	25,  // 170: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	27,  // 171: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	36,  // 172: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	93,  // 173: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	32,  // 174: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	42,  // 175: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	103, // 176: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	45,  // 177: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	53,  // 178: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	56,  // 179: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	60,  // 180: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	57,  // 181: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	62,  // 182: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	65,  // 183: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	69,  // 184: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	81,  // 185: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	84,  // 186: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	67,  // 187: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	135, // 188: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	137, // 189: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	138, // 190: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	123, // 191: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	126, // 192: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	139, // 193: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	143, // 194: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	151, // 195: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 196: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	16,  // 197: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	18,  // 198: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	20,  // 199: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	92,  // 200: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	22,  // 201: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 202: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	26,  // 203: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	28,  // 204: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	37,  // 205: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	94,  // 206: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	33,  // 207: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	44,  // 208: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	105, // 209: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	48,  // 210: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	54,  // 211: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	58,  // 212: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	61,  // 213: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	58,  // 214: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	63,  // 215: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	66,  // 216: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	70,  // 217: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	82,  // 218: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	85,  // 219: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	68,  // 220: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	136, // 221: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	92,  // 222: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	14,  // 223: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	121, // 224: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	127, // 225: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	142, // 226: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	147, // 227: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	145, // 228: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	146, // 229: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	7,   // 230: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	8,   // 231: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	150, // 232: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	157, // 233: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	154, // 234: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	64,  // 235: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	125, // 236: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	153, // 237: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	151, // 238: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	155, // 239: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	157, // 240: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	158, // 241: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	13,  // 242: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	15,  // 243: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	17,  // 244: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	19,  // 245: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	21,  // 246: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 247: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	25,  // 248: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	27,  // 249: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	29,  // 250: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	36,  // 251: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	42,  // 252: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	86,  // 253: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	88,  // 254: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	95,  // 255: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	97,  // 256: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	106, // 257: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	108, // 258: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	109, // 259: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	110, // 260: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	112, // 261: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	118, // 262: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	115, // 263: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	119, // 264: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	74,  // 265: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	76,  // 266: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	78,  // 267: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	123, // 268: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	128, // 269: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	126, // 270: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	148, // 271: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	148, // 272: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	14,  // 273: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	16,  // 274: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	18,  // 275: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	20,  // 276: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	22,  // 277: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 278: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	26,  // 279: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	28,  // 280: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	30,  // 281: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	37,  // 282: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	44,  // 283: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	87,  // 284: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	89,  // 285: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	96,  // 286: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	99,  // 287: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	107, // 288: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	30,  // 289: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	87,  // 290: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	111, // 291: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	113, // 292: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	87,  // 293: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	116, // 294: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	120, // 295: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	75,  // 296: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	77,  // 297: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	79,  // 298: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	124, // 299: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	131, // 300: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	127, // 301: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	149, // 302: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	149, // 303: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	273, // [273:304] is the sub-list for method output_type
-	242, // [242:273] is the sub-list for method input_type
-	242, // [242:242] is the sub-list for extension type_name
-	242, // [242:242] is the sub-list for extension extendee
-	0,   // [0:242] is the sub-list for field type_name
+	155, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	49,  // 69: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 70: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	52,  // 71: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	52,  // 72: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	49,  // 73: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 74: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	55,  // 75: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	55,  // 76: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	49,  // 77: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	143, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	59,  // 79: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	64,  // 80: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	52,  // 81: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	49,  // 82: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	49,  // 83: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	49,  // 84: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	14,  // 85: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	71,  // 86: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	49,  // 87: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 88: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	73,  // 89: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	11,  // 90: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	72,  // 91: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	72,  // 92: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	10,  // 93: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	9,   // 94: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	76,  // 95: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	80,  // 96: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	77,  // 97: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	151, // 98: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 99: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	83,  // 100: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	11,  // 101: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	12,  // 102: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	143, // 103: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	11,  // 104: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	91,  // 105: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	12,  // 106: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	117, // 107: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	102, // 108: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	101, // 109: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	98,  // 110: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	95,  // 111: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	100, // 112: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	96,  // 113: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	151, // 114: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 115: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 116: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 117: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	102, // 118: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	155, // 119: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	104, // 120: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	102, // 121: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	86,  // 122: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	114, // 123: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	125, // 124: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	155, // 125: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	102, // 126: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	114, // 127: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 128: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	117, // 129: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	102, // 130: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	86,  // 131: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 132: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	122, // 133: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	121, // 134: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	121, // 135: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	122, // 136: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	5,   // 137: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	125, // 138: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	156, // 139: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	125, // 140: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	36,  // 141: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	76,  // 142: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	78,  // 143: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	129, // 144: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	10,  // 145: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	37,  // 146: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	77,  // 147: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	79,  // 148: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	130, // 149: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	134, // 150: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	133, // 151: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	155, // 152: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 153: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	133, // 154: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	102, // 155: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	125, // 156: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	90,  // 157: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	114, // 158: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 159: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	140, // 160: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	141, // 161: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	157, // 162: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	144, // 163: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	13,  // 164: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	15,  // 165: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	17,  // 166: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	19,  // 167: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	90,  // 168: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	21,  // 169: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 170: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	25,  // 171: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	27,  // 172: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	36,  // 173: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	93,  // 174: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	32,  // 175: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	42,  // 176: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	103, // 177: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	45,  // 178: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	53,  // 179: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	56,  // 180: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	60,  // 181: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	57,  // 182: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	62,  // 183: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	65,  // 184: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	69,  // 185: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	81,  // 186: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	84,  // 187: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	67,  // 188: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	135, // 189: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	137, // 190: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	138, // 191: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	123, // 192: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	126, // 193: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	139, // 194: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	143, // 195: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	151, // 196: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 197: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	16,  // 198: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	18,  // 199: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	20,  // 200: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	92,  // 201: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	22,  // 202: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 203: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	26,  // 204: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	28,  // 205: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	37,  // 206: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	94,  // 207: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	33,  // 208: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	44,  // 209: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	105, // 210: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	48,  // 211: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	54,  // 212: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	58,  // 213: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	61,  // 214: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	58,  // 215: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	63,  // 216: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	66,  // 217: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	70,  // 218: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	82,  // 219: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	85,  // 220: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	68,  // 221: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	136, // 222: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	92,  // 223: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	14,  // 224: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	121, // 225: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	127, // 226: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	142, // 227: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	147, // 228: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	145, // 229: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	146, // 230: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	7,   // 231: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	8,   // 232: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	150, // 233: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	157, // 234: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	154, // 235: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	64,  // 236: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	125, // 237: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	153, // 238: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	151, // 239: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	155, // 240: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	157, // 241: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	158, // 242: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	13,  // 243: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	15,  // 244: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	17,  // 245: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	19,  // 246: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	21,  // 247: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 248: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	25,  // 249: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	27,  // 250: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	29,  // 251: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	36,  // 252: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	42,  // 253: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	86,  // 254: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	88,  // 255: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	95,  // 256: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	97,  // 257: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	106, // 258: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	108, // 259: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	109, // 260: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	110, // 261: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	112, // 262: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	118, // 263: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	115, // 264: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	119, // 265: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	74,  // 266: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	76,  // 267: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	78,  // 268: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	123, // 269: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	128, // 270: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	126, // 271: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	148, // 272: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	148, // 273: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	14,  // 274: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	16,  // 275: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	18,  // 276: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	20,  // 277: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	22,  // 278: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 279: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	26,  // 280: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	28,  // 281: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	30,  // 282: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	37,  // 283: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	44,  // 284: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	87,  // 285: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	89,  // 286: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	96,  // 287: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	99,  // 288: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	107, // 289: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	30,  // 290: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	87,  // 291: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	111, // 292: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	113, // 293: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	87,  // 294: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	116, // 295: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	120, // 296: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	75,  // 297: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	77,  // 298: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	79,  // 299: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	124, // 300: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	131, // 301: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	127, // 302: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	149, // 303: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	149, // 304: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	274, // [274:305] is the sub-list for method output_type
+	243, // [243:274] is the sub-list for method input_type
+	243, // [243:243] is the sub-list for extension type_name
+	243, // [243:243] is the sub-list for extension extendee
+	0,   // [0:243] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }

@@ -54,7 +54,7 @@ func TestOpsOverShardsEqualTheSameInOneShard(t *testing.T) {
 			}
 			one.nowMs += rapid.Uint64Range(0, 3).Draw(t, "passes")
 			many.nowMs = one.nowMs
-			expectSame(t, "a retry", many.do(r), want, "failed_op")
+			expectSame(t, "a retry", many.do(r), want)
 		}
 		for _, key := range testKeys {
 			expectSame(t, key, many.storeOf(key).Do(opRequest(key, everything)), one.storeOf(key).Do(opRequest(key, everything)))
@@ -65,6 +65,21 @@ func TestOpsOverShardsEqualTheSameInOneShard(t *testing.T) {
 			}
 		}
 	})
+}
+
+// X42. The home stores the index of the failed write among its own operations, and a split gives the first to another shard.
+func TestTheRetryOfAQuietTransactionNamesTheSameWriteAfterASplit(t *testing.T) {
+	c := newCluster(t, 2)
+	home, beside, elsewhere := testKeys[0], testKeys[1], testKeys[2]
+	c.run(beside, push(1, 1))
+	increment := write.Write{Op: command.Increment, Key: []byte(beside), Number: 1}
+	r := c.largeTxn(true, putOp(elsewhere, ""), write.ToTxn(increment.Request()), putOp(home, ""))
+	first := c.do(r)
+	if got := first.GetLargeTxn().GetTxn(); got.GetFailedOp() != 1 || got.GetRefusal() == nil {
+		t.Fatalf("the first response is %v", first)
+	}
+	c.splitAll()
+	expectSame(t, "the retry", c.do(r), first)
 }
 
 // C21.

@@ -206,9 +206,9 @@ func without(r *kvpb.Response, names ...protoreflect.Name) *kvpb.Response {
 }
 
 // Versions and shard IDs differ by design, and any failed comparison may be named.
-func expectSame(t rapid.TB, what string, got, want *kvpb.Response, ignored ...protoreflect.Name) {
+func expectSame(t rapid.TB, what string, got, want *kvpb.Response) {
 	t.Helper()
-	ignored = append(ignored, "version", "shard", "failed_hash")
+	ignored := []protoreflect.Name{"version", "shard", "failed_hash"}
 	if !proto.Equal(without(got, ignored...), without(want, ignored...)) {
 		t.Fatalf("%s:\ngot  %v\nwant %v", what, got, want)
 	}
@@ -223,16 +223,12 @@ func TestATransactionOverShardsEqualsTheSameInOneShard(t *testing.T) {
 			want := one.do(r)
 			expectSame(t, "the first response", many.do(r), want)
 
-			var ignored []protoreflect.Name
 			if len(many.stores) < 4 && rapid.IntRange(0, 3).Draw(t, "splits") == 3 {
 				many.splitAll()
-				if r.GetLargeTxn().GetQuiet() {
-					ignored = append(ignored, "failed_op")
-				}
 			}
 			one.nowMs += rapid.Uint64Range(0, 3).Draw(t, "passes")
 			many.nowMs = one.nowMs
-			expectSame(t, "a retry", many.do(r), want, ignored...)
+			expectSame(t, "a retry", many.do(r), want)
 			if got, want := many.contents(), one.contents(); got != want {
 				t.Fatalf("the shards hold %s, want %s", got, want)
 			}

@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -182,6 +183,9 @@ const othersFormat = 1
 
 func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 	b := d.others(succeeded)
+	if d.whole.Quiet {
+		b.HomeHashes = hashesOfOps(branchOf(d.Parts[0].Message.Txn, succeeded))
+	}
 	returned := 0
 	for _, r := range b.Results {
 		returned += len(r.Previous.GetValue())
@@ -202,6 +206,20 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 	}
 	return m
 }
+
+// hashesOfOps returns the smallest range that has the keys of all operations, or nil if there are none.
+func hashesOfOps(ops []*kvpb.TxnOp) (hashes *metapb.HashRange) {
+	for _, op := range ops {
+		hash := hashOfOp(op)
+		if hashes == nil {
+			hashes = &metapb.HashRange{First: hash, Last: hash}
+		}
+		hashes.First, hashes.Last = min(hashes.First, hash), max(hashes.Last, hash)
+	}
+	return hashes
+}
+
+func hashOfOp(op *kvpb.TxnOp) uint32 { return uint32(partition.Of(ofTxnOp(op).Key)) }
 
 func isOp(op *kvpb.TxnOp) bool { return Of(op.GetWrite()).Op == command.Collection }
 

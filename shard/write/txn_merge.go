@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/effect"
 )
 
@@ -97,7 +98,7 @@ func (d *Division) merge(outcome *kvpb.TxnOutcome) (*kvpb.TxnResponse, bool) {
 	if !txn.Applied {
 		why := others.Refusal
 		txn.FailedOp = others.FailedOp
-		if at := d.failedAtHome(outcome, atHome); at < txn.FailedOp {
+		if at := d.failedAtHome(outcome, atHome, others.HomeHashes); at < txn.FailedOp {
 			txn.FailedOp, why = at, outcome.Home.GetRefusal()
 		}
 		txn.Refusal = refusedIf(effect.Refusal(why), d.Parts[0].Shard)
@@ -133,21 +134,34 @@ func (d *Division) othersOf(outcome *kvpb.TxnOutcome) (others *kvpb.TxnBranch, o
 
 // failedAtHome returns the index of the write that made the transaction roll back, counted over the whole transaction.
 // It looks only at the home shard. If no write failed there, it returns effect.FailedElsewhere.
-func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32) uint32 {
+func (d *Division) failedAtHome(outcome *kvpb.TxnOutcome, atHome []uint32, homeHashes *metapb.HashRange) uint32 {
 	failed := outcome.Home.GetFailedOp()
 	if len(outcome.Id) == 0 || failed == effect.FailedElsewhere {
 		return failed
 	}
 	if d.whole.Quiet {
 		// In a Quiet transaction, writes return no results, so the caller has left them out of atHome. But "failed"
-		// counts writes too. So use the full list of this shard's operations. The list also fits the stored outcome
-		// that a retry gets, unless the shard has split in between.
-		atHome = d.Parts[0].positions(outcome.Succeeded)
+		// counts writes too. So use the full list of this shard's operations.
+		atHome = d.positionsAtHome(outcome.Succeeded, homeHashes)
 	}
 	if int(failed) >= len(atHome) {
 		return 0
 	}
 	return atHome[failed]
+}
+
+// positionsAtHome lists the operations that the home had when it decided. The hashes are nil if that was in this
+// attempt. Otherwise the home may have split since.
+func (d *Division) positionsAtHome(succeeded bool, hashes *metapb.HashRange) (positions []uint32) {
+	if hashes == nil {
+		return d.Parts[0].positions(succeeded)
+	}
+	for i, op := range branchOf(d.whole.Txn, succeeded) {
+		if hash := hashOfOp(op); hashes.First <= hash && hash <= hashes.Last {
+			positions = append(positions, uint32(i))
+		}
+	}
+	return positions
 }
 
 // rolledBack corrects the result r of one operation, after the transaction was rolled back. The operation's shard may
