@@ -17,6 +17,7 @@ func Formats() []version.Format {
 		{Name: "log files", Version: segment.Format},
 		{Name: "store records", Version: localspace.Format},
 		{Name: "applied state", Version: fsm.StateFormat},
+		{Name: "ancestries", Version: fsm.AncestryFormat},
 		{Name: "driver records", Version: pdcopy.Format},
 		{Name: "directory summary", Version: summaryFormat},
 	}

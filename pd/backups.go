@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -193,7 +194,15 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []hea
 	case b.Error != "":
 		issues = append(issues, health.Issue{Kind: pdpb.NoticeBackupFailed, Notice: true, What: name + " will try again: " + b.Error})
 	}
-	if now.Sub(b.Broken).Abs() < brokenChainNotice {
+	switch {
+	case now.Sub(b.Broken).Abs() >= brokenChainNotice:
+	case lineage.SaysRolledBack(b.BrokenBy):
+		issues = append(issues, health.Issue{
+			Kind: pdpb.FindingRolledBack,
+			What: fmt.Sprintf("the cluster has lost writes, as %s has found at %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy),
+			Todo: "the chain before that time has them; restore it into another cluster or namespace, or promote a standby that has stopped",
+		})
+	default:
 		what := fmt.Sprintf("%s cannot restore some times before %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy)
 		issues = append(issues, health.Issue{Kind: pdpb.NoticeBackupBroken, Notice: true, What: what})
 	}

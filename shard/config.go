@@ -28,6 +28,8 @@ type Config struct {
 	// AgreedTime returns the time on which the stores' clocks agree, or zero if there is none yet (R85). A shard's sole
 	// voter must get a time without the other stores. The default is Clock.
 	AgreedTime func(soleVoter bool) uint64
+	// HistoryID returns the value for command.Header.HistoryID. The default returns zero.
+	HistoryID func() uint32
 	// Newest is the highest feature level that the replica supports. The default is the highest level of this build.
 	// Tests lower it to make a replica behave like an earlier release (L1).
 	Newest level.Level
@@ -50,6 +52,9 @@ func (c Config) withDefaults() Config {
 	}
 	if clock := c.Clock; c.AgreedTime == nil {
 		c.AgreedTime = func(bool) uint64 { return clock() }
+	}
+	if c.HistoryID == nil {
+		c.HistoryID = func() uint32 { return 0 }
 	}
 	if c.Log == nil {
 		c.Log = discardLogger{}

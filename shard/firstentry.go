@@ -21,7 +21,7 @@ func (r *Replica) proposeFirstEntry() {
 	if len(r.writes.queued) > 0 {
 		return
 	}
-	h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.AgreedTime()}
+	h := command.Header{Proposer: r.id, First: r.writes.next, Time: r.AgreedTime(), HistoryID: r.config.HistoryID()}
 	// Use up a proposal number although this entry has no commands. Otherwise the next entry would have the same
 	// Header.First, which must identify an entry.
 	r.writes.next++

@@ -97,7 +97,7 @@ func (r *Replica) proposeEntry() {
 		if len(proposals) == 0 {
 			continue
 		}
-		h := command.Header{Proposer: r.id, First: r.writes.next, Time: agreedMs, Count: len(proposals)}
+		h := command.Header{Proposer: r.id, First: r.writes.next, Time: agreedMs, Count: len(proposals), HistoryID: r.config.HistoryID()}
 		r.writes.next += uint64(len(proposals))
 		entry := fsm.EncodeEntry(h, proposals, bytes)
 		if err := r.node.Propose(entry); err != nil {

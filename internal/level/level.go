@@ -90,8 +90,11 @@ const (
 	// NamedLimits lets the error reply of an op, which a shard may store, name the limit that it has met.
 	NamedLimits Level = 14
 
+	// Ancestry lets a shard tell a position of its own history from one that it has lost by going back.
+	Ancestry Level = 15
+
 	// Newest is the highest level that this build reads and writes.
-	Newest = TimeJumps
+	Newest = Ancestry
 )
 
 // Remedy ends the refusal of a request that needs a higher level. It holds whether or not something blocks the raise.

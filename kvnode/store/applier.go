@@ -235,6 +235,7 @@ func (a *applier) commitRuns(runs []job, states []fsm.State) bool {
 		}
 		a.committed(runs[i].replica)
 		runs[i].replica.publishTimeline()
+		runs[i].replica.recoveries.Store(runs[i].replica.machine.Recoveries())
 		runs[i].replica.publishApplied(states[i], runs[i].replica.machine.NextDue())
 		if runs[i].run.Reconfigured() {
 			runs[i].replica.publishEnd(runs[i].replica.machine.Configuration().End)

@@ -82,6 +82,7 @@
 //	a snapshot's chunks and timeouts                see package kvnode/snapshot
 //	idle time before quiescing; whether it is safe  quiesce.go; shard/quiesce.go
 //	the agreed time and clock skew; resets          clocks*.go; time_reset.go
+//	the history ID in entries                       history_id.go
 //	which replicas may lead                         eligibility.go
 //	the rules of votes; of early elections          shard/votes.go; shard/failover.go
 //	a split; what its children inherit              split.go; shard/fsm/split_inherit.go

@@ -76,6 +76,7 @@ type replicaHandle struct {
 	level        risingLevel
 	reset        atomic.Pointer[fsm.TimeReset] // nil if the time was never reset
 	timeline     atomic.Pointer[fsm.Timeline]  // nil until an entry is applied
+	recoveries   atomic.Uint64                 // as in fsm.Ancestry, once an entry is applied
 	gates        atomic.Pointer[command.Gates] // nil if there has never been one
 	end          atomic.Pointer[shardEnd]      // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.

@@ -275,7 +275,7 @@ func (e *created) handle(w *worker) {
 	}
 	h := &replicaHandle{shard: id.Shard, row: e.row, view: e.view, rejoinReason: e.rejoinReason, damage: e.damage, maxVote: e.maxVote}
 	h.machine = fsm.NewMachine(id.Shard, id.Peer, e.machineView, e.state, e.conf)
-	replica, err := shard.NewReplica(id, e.log, e.state.Applied, e.conf, w.store.firstNumber(), false, w.raftConfig())
+	replica, err := shard.NewReplica(id, e.log, e.state.Applied, e.conf, w.store.firstNumber(), false, w.raftConfig(h))
 	invariant.NoError(err, "start a new replica")
 	h.raft = replica
 	replica.Durable(e.state.Applied.Index) // the state was synced when the replica was created

@@ -175,7 +175,8 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 			"shard", row.Shard.Id, "former", former, "replica", ident.PeerID(row.Peer), "applied", state.Applied.Index, "cause", lost)
 	}
 	id := shard.Identity{Shard: ident.ShardID(row.Shard.Id), Generation: state.Generation, Peer: ident.PeerID(row.Peer)}
-	replica, err := shard.NewReplica(id, log, state.Applied, conf, s.firstNumber(), lost == nil, s.workerOf(id.Shard).raftConfig())
+	h := &replicaHandle{shard: id.Shard, row: row.Shard, view: view, damage: k.damages[id.Shard]}
+	replica, err := shard.NewReplica(id, log, state.Applied, conf, s.firstNumber(), lost == nil, s.workerOf(id.Shard).raftConfig(h))
 	if err != nil {
 		return nil, err
 	}
@@ -185,11 +186,7 @@ func (s *Store) resumeReplica(row *localpb.Replica, recovery *segment.Recovery, 
 		replica.Retire(s.noReplica(id.Shard))
 	}
 	view.Retain() // the state machine and the handle each hold a reference
-	h := &replicaHandle{
-		shard: id.Shard, row: row.Shard, view: view, raft: replica,
-		machine: fsm.NewMachine(id.Shard, id.Peer, view, state, conf),
-		damage:  k.damages[id.Shard],
-	}
+	h.raft, h.machine = replica, fsm.NewMachine(id.Shard, id.Peer, view, state, conf)
 	h.restoreVote(k, log.HardState())
 	switch {
 	case removed || conf.Index == 0:

@@ -98,6 +98,7 @@ type Store struct {
 	active        atomic.Bool
 	quiescedCount atomic.Int64
 	clocks        atomic.Pointer[clockStatus]
+	historyID     atomic.Pointer[historyID]
 	resetUntilMs  atomic.Uint64 // until when shards may be set back in time, on the monotonic clock
 	runs          atomic.Uint64 // counts applied batches
 	// syncedRuns is the value of "runs" at the last sync. If the two fields differ, some applied batches are not

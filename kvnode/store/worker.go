@@ -109,8 +109,9 @@ func newWorker(s *Store, index int) *worker {
 	return w
 }
 
-func (w *worker) raftConfig() shard.Config {
+func (w *worker) raftConfig(h *replicaHandle) shard.Config {
 	c := w.store.config.Raft
+	c.HistoryID = func() uint32 { return w.store.historyIDOf(h) }
 	c.Quickest = &w.quickest
 	c.StoreConditions = w.eligibility.ofStore
 	return c

@@ -39,6 +39,7 @@ const (
 	FindingBackupLacksBase = "backup_lacks_base"
 	NoticeBackupFailed     = "backup_failed"      // a backup process has met an error, and will try again
 	NoticeBackupBroken     = "backup_chain_ended" // a continuous backup has begun a new chain
+	FindingRolledBack      = "rolled_back"        // the cluster has gone back, and lacks writes that its continuous backup has
 
 	FindingReplicaDiffers   = "replica_differs"   // a replica holds other data than the majority
 	FindingReplicasDisagree = "replicas_disagree" // replicas differ, and no majority agrees

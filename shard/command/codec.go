@@ -15,6 +15,7 @@ import (
 //	format  u8: the feature level + 1
 //	flags   u8, from format 3 on: bit 0 boundary
 //	proposer, first, time, count
+//	history ID  u32, from format 16 on
 //	count commands
 //
 // Each command is encoded as below. "guard" is the kind of its Condition, and "lifetime" is the kind of its Expiry.
@@ -39,7 +40,7 @@ import (
 // Format 1 supports only Put, Delete, Increment and RaiseFence.
 const (
 	// Format is the number of the newest log entry format.
-	Format = 15
+	Format = 16
 
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
@@ -69,6 +70,9 @@ var ErrMalformed = errors.New("malformed entry")
 
 // AppendHeader begins a log entry. The caller must then append h.Count commands.
 func AppendHeader(b []byte, h Header) []byte {
+	if h.HistoryID != 0 {
+		h.Level = max(h.Level, level.Ancestry)
+	}
 	format := byte(level.Of(h.Level)) + 1
 	b = append(b, format)
 	if format >= firstFlagsFormat {
@@ -81,7 +85,11 @@ func AppendHeader(b []byte, h Header) []byte {
 	b = binary.AppendUvarint(b, uint64(h.Proposer))
 	b = binary.AppendUvarint(b, h.First)
 	b = binary.AppendUvarint(b, h.Time)
-	return binary.AppendUvarint(b, uint64(h.Count))
+	b = binary.AppendUvarint(b, uint64(h.Count))
+	if h.Level >= level.Ancestry {
+		b = binary.LittleEndian.AppendUint32(b, h.HistoryID)
+	}
+	return b
 }
 
 // AppendTo encodes the command, and appends it to the log entry that is being built in b.
@@ -220,6 +228,9 @@ func Decode(entry []byte) (Header, Decoder, error) {
 		Level: d.level(), Boundary: d.flags&boundaryBit != 0,
 	}
 	count := d.uvarint()
+	if h.Level >= level.Ancestry {
+		h.HistoryID = binary.LittleEndian.Uint32([]byte{d.byte(), d.byte(), d.byte(), d.byte()})
+	}
 	if count > MaxCommands || (h.Boundary && count != 1) || d.flags&^boundaryBit != 0 {
 		d.fail("%d commands with flags %#x", count, d.flags)
 	}

@@ -157,8 +157,11 @@ type Header struct {
 	// replica that applies the entry uses this time, not its own clock, to decide which keys have expired (R34).
 	Time  uint64
 	Count int
-	// Level is the highest feature level that any of the entry's commands needs. It determines the entry's format.
-	// Zero means level.First.
+	// HistoryID is a random number of the proposer's store, which no copy of that store repeats (F28). It needs
+	// level.Ancestry, and is zero in a shard below that level.
+	HistoryID uint32
+	// Level is the highest feature level that the entry's commands and its HistoryID need. It determines the entry's
+	// format. Zero means level.First.
 	Level level.Level
 	// Boundary is set if the entry's command must be applied on its own, as RaiseLevel must. Such an entry holds no
 	// other command.

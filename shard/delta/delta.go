@@ -49,7 +49,7 @@ func Spans(earlier, later []*kvpb.CutPosition) (spans []*Span, err error) {
 	for first := uint32(0); len(earlier) > 0; {
 		from, to := earlier[0].Position, later[0].Position
 		last := min(earlier[0].Range.Last, later[0].Range.Last)
-		if from.Generation != to.Generation || from.Version != to.Version {
+		if !SameHistory(from, to) || from.Version != to.Version {
 			next := &kvpb.CutPosition{Range: &metapb.HashRange{First: first, Last: last}, Position: from}
 			spans = append(spans, &Span{Next: next, since: from.Version, edits: map[string]*edits{}})
 		}
@@ -62,6 +62,12 @@ func Spans(earlier, later []*kvpb.CutPosition) (spans []*Span, err error) {
 		first = last + 1
 	}
 	return spans, nil
+}
+
+// SameHistory reports whether two positions are known to be of one history, so that their versions order them (F28). If
+// not, only the shard can tell whether one follows the other.
+func SameHistory(a, b *kvpb.FeedPosition) bool {
+	return a.GetGeneration() == b.GetGeneration() && a.GetHistoryId() == b.GetHistoryId()
 }
 
 // Check validates the list of shard positions that describes a cut. Each position has a hash range. The ranges must be

@@ -38,6 +38,8 @@ type feed struct {
 	// "trimmed" is how many old records the next Flush must delete. Their numbers come directly before History.First.
 	trimmed       uint64
 	boundsChanged bool
+	// ancestryChanged is set while History.Ancestry differs from the stored one.
+	ancestryChanged bool
 	// newValues holds the values that were kept since the last Flush, whose numbers come directly before Values.Next.
 	// trimmedValues is to the values what "trimmed" is to the records.
 	newValues     []historyRecord
@@ -61,6 +63,9 @@ type History struct {
 	// recordedBytes is the total size of all changes ever added to the history. trimmedBytes is how much of that has
 	// been deleted again.
 	recordedBytes, trimmedBytes uint64
+
+	// Ancestry is kept whether or not the shard records.
+	Ancestry *Ancestry
 
 	Values KeptValues
 	recent recent
@@ -283,6 +288,9 @@ func (m *Machine) loadFeed() error {
 	f := &m.feed
 	var err error
 	if f.History, err = readBounds(m.view); err != nil {
+		return err
+	}
+	if f.Ancestry, err = readAncestry(m.view); err != nil {
 		return err
 	}
 	f.Version = m.state.Version()

@@ -58,7 +58,7 @@ func ReadPage(view engine.View, h History, q PageQuery) (*kvpb.FeedPageResponse,
 }
 
 func readPage(view getter, h *History, q *PageQuery) (*kvpb.FeedPageResponse, error) {
-	out := &kvpb.FeedPageResponse{Reached: &kvpb.FeedPosition{Generation: q.Generation, Version: max(q.After, h.Version)}, Hint: q.Hint}
+	out := &kvpb.FeedPageResponse{Reached: h.Ancestry.Position(q.Generation, max(q.After, h.Version)), Hint: q.Hint}
 	if q.After >= h.Version {
 		return out, nil
 	}

@@ -56,5 +56,5 @@ func (h *History) RecentPage(q PageQuery) (*kvpb.FeedPageResponse, error) {
 			return nil, err
 		}
 	}
-	return &kvpb.FeedPageResponse{Changes: page.Bytes, Reached: &kvpb.FeedPosition{Generation: q.Generation, Version: reached}, Hint: h.Next - 1}, nil
+	return &kvpb.FeedPageResponse{Changes: page.Bytes, Reached: h.Ancestry.Position(q.Generation, reached), Hint: h.Next - 1}, nil
 }

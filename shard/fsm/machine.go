@@ -188,6 +188,7 @@ func (m *Machine) Flush(b engine.Batch) error {
 	m.flushSessions(b)
 	m.flushTxns(b)
 	m.flushTimeline(b)
+	m.flushAncestry(b)
 	if m.feed.tailChanged || m.feed.boundsChanged {
 		m.flushFeed(b)
 	}
@@ -305,7 +306,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	d.Buffers = command.BorrowBuffers()
 	defer d.Buffers.Release()
 	var c command.Command
-	n := 0
+	n, before := 0, m.state.counter()
 	for ; err == nil && d.Next(&c); n++ {
 		// Refuse the command if its entry needs a higher feature level than the shard has (L3). RaiseLevel is exempt,
 		// because it is the command that takes the shard to the higher level.
@@ -341,6 +342,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 			proposals[n].Cost = m.cost(workBefore)
 		}
 	}
+	m.extendAncestry(h.HistoryID, before)
 	m.sessions.finishEntry(m.state.Time)
 	m.dropLapsedAborts()
 	m.dropLapsedUploads()

@@ -29,6 +29,8 @@ type harness struct {
 	run   Run
 	index uint64
 	now   uint64 // the time of the next entry
+	// historyID is that of the next entry.
+	historyID uint32
 }
 
 // emptySpace is a space of its own with nothing in it.
@@ -73,7 +75,7 @@ func (h *harness) endEntry() {
 		return
 	}
 	h.index++
-	data := EncodeEntry(command.Header{Proposer: 1, First: h.index, Time: h.now, Count: len(h.entry)}, h.entry, 0)
+	data := EncodeEntry(command.Header{Proposer: 1, First: h.index, Time: h.now, Count: len(h.entry), HistoryID: h.historyID}, h.entry, 0)
 	h.run.Entries = append(h.run.Entries, raftpb.Entry{Index: h.index, Term: 1, Data: data})
 	h.run.Bound = append(h.run.Bound, Bound{Index: h.index, Proposals: h.entry})
 	h.entry = nil

@@ -39,6 +39,7 @@ func (m *Machine) Inherit(b engine.Batch, child engine.Space, voters []ident.Pee
 	}
 	m.inheritHistory(b, child)
 	m.inheritTimeline(b, child)
+	m.inheritAncestry(b, child)
 	if m.trees.hadNodes {
 		putHadNodes(b, child)
 	}

@@ -51,4 +51,10 @@ func (s *State) Version() uint64 {
 	return s.VersionBase + s.Sequence
 }
 
+// versionCounter is a version as the sum of its two parts. Only a recovery or a command that raises the versions
+// changes the base.
+type versionCounter struct{ base, sequence uint64 }
+
+func (s *State) counter() versionCounter { return versionCounter{s.Version() - s.Sequence, s.Sequence} }
+
 func versionAt(ms uint64) uint64 { return versionOrigin + ms*1000 }

@@ -69,6 +69,8 @@ var (
 	HadNodes = []byte{byte(Meta), 'n'}
 	// Timeline holds the jumps of the shard's time, and what wrong clocks have cost (fsm.Timeline).
 	Timeline = []byte{byte(Meta), 'j'}
+	// Ancestry says which leaders have written the shard's history, and how far (fsm.Ancestry).
+	Ancestry = []byte{byte(Meta), 'a'}
 )
 
 // CountCursor is the engine key that stores how far a shard has got in counting its existing keys and bytes by

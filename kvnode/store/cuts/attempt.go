@@ -220,7 +220,7 @@ func (a *attempt) completePin(p *Pin, err error) {
 		p.cut, p.shard, p.row = a.cut, r.shard, r.row
 		step := &kvpb.CutStepResponse{Index: p.index, Gates: p.ownGates()}
 		if a.holdsHistory {
-			step.Position = &kvpb.FeedPosition{Generation: r.row.Generation, Version: p.history.Version}
+			step.Position = p.position(p.history.Version)
 		}
 		a.takeWaiting().Respond(r.service.response(step))
 	}

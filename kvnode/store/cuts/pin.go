@@ -115,6 +115,10 @@ func (p *Pin) Space() engine.Space { return p.space }
 // so they agree on which keys have expired.
 func (p *Pin) TimeMs() uint64 { return p.timeMs }
 
+func (p *Pin) position(version uint64) *kvpb.FeedPosition {
+	return p.history.Ancestry.Position(p.row.Generation, version)
+}
+
 // ReadChanged returns a page of the records that were written since an earlier backup (B9). "after" is the earlier
 // backup's position in the shard's history of changes. ReadChanged fails if the history cannot be continued from that
 // position (F5). The callback reports whether a record of the given size still fits in the page.
@@ -128,23 +132,24 @@ func (p *Pin) ReadChanged(after *kvpb.CutPosition, room func(bytes int) bool) (*
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the position is missing, or its hashes are not those of one shard in the cut")
 	case from.Generation < p.row.GetFormation().NewestLoss():
 		return nil, p.changesGone("was recovered, and may have lost writes that the backup has")
-	case from.Generation > p.row.Generation || (p.history.Recording && from.Version > p.history.Version):
-		return nil, p.changesGone("has not reached the position of the backup, so it has been rolled back")
+	}
+	kinship := p.history.Ancestry.Kinship(from)
+	if kinship == fsm.Foreign || from.Generation > p.row.Generation || from.Version > p.version {
+		return nil, p.changesGone("lacks writes that the backup has, so it has been rolled back")
 	}
 	q := fsm.PageQuery{
 		After: from.Version, Generation: p.row.Generation,
 		Hashes: partition.Range{First: partition.Hash(hashes.First), Last: partition.Hash(hashes.Last)},
 	}
 	page, err := fsm.Pinned{Snapshot: p.snapshot, History: p.history, TimeMs: p.timeMs}.ReadChanged(q, room)
-	if errors.Is(err, fsm.ErrHistoryGone) {
+	if errors.Is(err, fsm.ErrHistoryGone) || kinship == fsm.Forgotten {
 		return nil, p.changesGone("no longer has all changes since the last delta: there were too many, or it was too long ago")
 	}
 	return page, err
 }
 
 // changesGone returns a HISTORY_GONE error. The argument completes a sentence that begins with "shard N".
-// Backups store it as the reason for a new chain, in which standbys of all releases look for "lost writes" and
-// "rolled back". These words are thus part of the backup format.
+// Backups store it as the reason for a new chain, so some of its words are part of their format (lineage.SaysLoss).
 func (p *Pin) changesGone(why string) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_HISTORY_GONE, "shard %v %s", p.shard, why)
 }

@@ -292,7 +292,7 @@ func (a *snapshotAttempt) completePin(p *Pin, err error) {
 }
 
 func (a *snapshotAttempt) reportPin() {
-	step := &kvpb.CutStepResponse{Index: a.pin.index, Position: &kvpb.FeedPosition{Generation: a.pin.row.Generation, Version: a.pin.version}}
+	step := &kvpb.CutStepResponse{Index: a.pin.index, Position: a.pin.position(a.pin.version)}
 	switch {
 	case a.step == stepTake:
 		a.keep(step)

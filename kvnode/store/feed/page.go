@@ -57,7 +57,7 @@ func (r *Replica) NewPage(request Request, ask *kvpb.FeedPageRequest) *Page {
 //	the shard keeps no values        if the request wants that, it is turned on, and the request waits for that
 //	the shard records no changes     recording is turned on, and the request waits for that
 //	the request has no position      a ReadIndex round, then the shard's present position
-//	the position is in the future    a ReadIndex round, then HISTORY_GONE if that is still so
+//	the position is in the future    a ReadIndex round, then HISTORY_GONE if that is still so; also for another history
 //	the position is lost or trimmed  HISTORY_GONE
 //	the position is at the end       the request waits for a change, or until its time is up
 //	the position is near the end     the request is answered from memory
@@ -84,7 +84,7 @@ func (p *Page) Serve() {
 	case !history.Recording:
 		r.holdPage(p)
 		r.proposeSet(recordingOn)
-	case !p.confirmed && (after == nil || after.Version > history.Version || after.Generation > r.row.Generation):
+	case !p.confirmed && (after == nil || after.Generation > r.row.Generation || history.Lacks(after)):
 		p.request.Confirm()
 	case after == nil:
 		p.respondAt(history.Version)
@@ -92,9 +92,9 @@ func (p *Page) Serve() {
 	// its leadership with ReadIndex, so no later generation exists.
 	case after.Generation > r.row.Generation:
 		p.request.Refuse(p.gone("has not reached the generation of the watch's position, so the token is not of this history"))
-	case after.Version > history.Version:
-		p.request.Refuse(p.gone("has not reached the watch's position, so it has been rolled back"))
-	case after.Version < history.Floor:
+	case history.Lacks(after):
+		p.request.Refuse(p.gone("lacks changes that the watch has seen, so it has been rolled back"))
+	case after.Version < history.Floor, history.Ancestry.Kinship(after) == fsm.Forgotten:
 		p.refuseTrimmed()
 	case history.HasRecent(after.Version):
 		p.finish(history.RecentPage(p.query()))
@@ -180,7 +180,7 @@ func (p *Page) finish(page *kvpb.FeedPageResponse, err error) {
 
 // respondAt sends a response without changes, which tells the watch to continue after the given version.
 func (p *Page) respondAt(version uint64) {
-	reached := &kvpb.FeedPosition{Generation: p.replica.row.Generation, Version: version}
+	reached := p.replica.history.Ancestry.Position(p.replica.row.Generation, version)
 	p.respond(&kvpb.FeedPageResponse{Reached: reached, Hint: p.ask.Hint, MarksCommits: p.replica.marksCommits()})
 }
 

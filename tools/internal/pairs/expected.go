@@ -74,7 +74,7 @@ func expectations() []expectation {
 		},
 		{
 			one: []string{"restore-all"}, loss: silentLoss,
-			why: "No process knows of the writes after the snapshots. They remain on the original volumes.",
+			why: "Only a continuous backup knows of the writes after the snapshots, and then health reports them. They remain on the original volumes.",
 		},
 		{
 			one: []string{"restore-all"}, other: slices.Concat(unmounts, destroys), loss: reportedLoss,

@@ -73,7 +73,7 @@ func (c *Claim) NextGate(prefix []byte, kind kvpb.GateKind) *kvpb.SetGateRequest
 	return &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: prefix, Kind: kind, Epoch: epoch, NamespaceId: c.Record.Id}}
 }
 
-// SetGate also fails if writes may have been lost since an earlier answer for the same prefix, which may be nil (G6).
+// SetGate also fails if a shard was recovered, and so may have lost writes, since an earlier answer for the same prefix, which may be nil (G6).
 func (c *Claim) SetGate(ctx context.Context, r *kvpb.SetGateRequest, since *kvpb.SetGateResponse) (*kvpb.SetGateResponse, error) {
 	set, err := c.Send(ctx, r)
 	switch {

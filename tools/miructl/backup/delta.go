@@ -68,6 +68,9 @@ type Delta struct {
 	// Positions says how far this backup covers the writes of each shard. The next incremental backup continues from
 	// there. Each element describes one shard as [first hash, last hash, generation, version].
 	Positions [][4]uint64 `json:"positions"`
+	// HistoryIDs has the history ID of each of the Positions. It is empty below feature level 15, and if a release up to
+	// 1.0.0-rc.3 has written the delta.
+	HistoryIDs []uint32 `json:"history_ids,omitempty"`
 	// Batches lists the groups of data files that hold the changed keys. Each group is sorted by key. A key may
 	// appear in several groups, always with the same record.
 	Batches []Batch `json:"batches,omitempty"`
@@ -212,6 +215,9 @@ func (d *Delta) positions() []*kvpb.CutPosition {
 			Range:    &metapb.HashRange{First: uint32(p[0]), Last: uint32(p[1])},
 			Position: &kvpb.FeedPosition{Generation: uint32(p[2]), Version: p[3]},
 		}
+		if i < len(d.HistoryIDs) {
+			all[i].Position.HistoryId = d.HistoryIDs[i]
+		}
 	}
 	return all
 }
@@ -220,6 +226,10 @@ func (d *Delta) setPositions(all []*kvpb.CutPosition) {
 	for _, p := range all {
 		r, at := p.GetRange(), p.GetPosition()
 		d.Positions = append(d.Positions, [4]uint64{uint64(r.GetFirst()), uint64(r.GetLast()), uint64(at.GetGeneration()), at.GetVersion()})
+		d.HistoryIDs = append(d.HistoryIDs, at.GetHistoryId())
+	}
+	if !slices.ContainsFunc(d.HistoryIDs, func(id uint32) bool { return id != 0 }) {
+		d.HistoryIDs = nil
 	}
 }
 

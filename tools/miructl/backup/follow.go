@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -277,6 +278,9 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 	if p.head != nil && brokenBy == "" {
 		d.Previous = p.head.link
 		err = files.writeChanges(ctx, p.head)
+		if errors.Is(err, client.ErrHistoryGone) && !lineage.SaysLoss(err.Error()) {
+			err = files.gravestGap(ctx, p.head, err)
+		}
 	}
 	changed := maps.Clone(attached)
 	maps.DeleteFunc(changed, func(name string, text []byte) bool { return bytes.Equal(text, p.attached[name]) })

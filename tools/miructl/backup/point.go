@@ -92,7 +92,7 @@ func (c *Chain) pointFrom(ctx context.Context, base Base, limit pointLimit) (*Po
 		case p.Last != nil:
 			// To save memory, drop the previous incremental backup's Positions, which has an entry for every shard.
 			// Only the newest backup keeps that list.
-			p.Last.Positions = nil
+			p.Last.Positions, p.Last.HistoryIDs = nil, nil
 			p.deltas = append(p.deltas, d)
 		}
 		p.Last = d

@@ -23,7 +23,7 @@ var (
 	ErrNoStandby = errors.New("the cluster is no usable standby")
 	// ErrDiverged says that the standby may hold acknowledged writes that the primary has lost. Loading the primary's
 	// backup again would discard these writes, so an administrator must decide.
-	ErrDiverged = errors.New("the primary was recovered, and may lack writes that the standby has: miructl standby reload discards them")
+	ErrDiverged = errors.New("the primary was recovered or rolled back, and may lack writes that the standby has: miructl standby reload discards them")
 
 	errPromoting = errors.New("a promotion has begun: if it was interrupted, run miructl standby promote again")
 )

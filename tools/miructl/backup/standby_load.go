@@ -8,11 +8,11 @@ import (
 	"fmt"
 	"iter"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 )
@@ -212,8 +212,7 @@ func (s *Standby) primaryMayLackWrites(ctx context.Context, chains []*Chain) boo
 		return false
 	}
 	for _, c := range chains {
-		why := c.First.BrokenBy
-		if s.note.precedes(chains, c, c.First.Number, c.First.Time) && (strings.Contains(why, "lost writes") || strings.Contains(why, "rolled back")) {
+		if s.note.precedes(chains, c, c.First.Number, c.First.Time) && lineage.SaysLoss(c.First.BrokenBy) {
 			return true
 		}
 	}

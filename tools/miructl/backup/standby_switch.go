@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/delta"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
@@ -224,7 +225,8 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 		return nil, err
 	}
 	_ = kv.ReleaseCut(ctx, now.Token) // An error is ignored, because the cut (a snapshot of all shards) expires by itself.
-	for !d.covers(now.Positions) || !d.hasAccess(accessRevision, newest) {
+	// Delta newest+1 may have begun before this call. A later one has all writes, whatever its positions are.
+	for (d.Number <= newest+1 && !d.covers(now.Positions)) || !d.hasAccess(accessRevision, newest) {
 		switch next, err := tail.Next(ctx); {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
@@ -251,13 +253,15 @@ func (d *Delta) hasAccess(revision, newest uint64) bool {
 	return *d.AccessRevision >= revision
 }
 
-// covers reports whether the incremental backup d has reached all given positions. A position is a shard's hash
-// range, with the version of that shard's latest write.
+// covers reports whether the positions prove that the delta d has all writes of a cut. Without history IDs, it
+// has to trust the versions.
 func (d *Delta) covers(positions []*kvpb.CutPosition) bool {
+	own := d.positions()
 	for _, want := range positions {
-		for _, has := range d.Positions {
-			overlaps := has[0] <= uint64(want.Range.Last) && uint64(want.Range.First) <= has[1]
-			if overlaps && has[3] < want.Position.Version {
+		for _, has := range own {
+			overlaps := has.Range.First <= want.Range.Last && want.Range.First <= has.Range.Last
+			isOther := has.Position.HistoryId != 0 && !delta.SameHistory(has.Position, want.Position)
+			if overlaps && (isOther || has.Position.Version < want.Position.Version) {
 				return false
 			}
 		}

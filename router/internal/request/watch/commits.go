@@ -104,7 +104,7 @@ func (r *commitReader) read(from *page) (whole bool, d *kvpb.ErrorDetail) {
 		if rest.Version <= r.at.version || !w.selects(r.part, change.Key) {
 			continue
 		}
-		r.at = position{from.reached.generation, rest.Version - 1}
+		r.at = position{from.reached.history, rest.Version - 1}
 		if commit.isOpen() && rest.Version > commit.end {
 			if r.continues {
 				return false, nil

@@ -117,7 +117,7 @@ func (c *cursor) distribute(p *page) *kvpb.ErrorDetail {
 			continue
 		}
 		c.pace.wanted = true
-		at, hash := position{p.reached.generation, rest.Version}, partition.Of(change.Key)
+		at, hash := position{p.reached.history, rest.Version}, partition.Of(change.Key)
 		var whole, bare *event
 		for _, w := range c.matches {
 			e := &whole

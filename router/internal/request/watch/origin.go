@@ -58,6 +58,5 @@ func (o *Origin) Token(pins []*kvpb.CutPosition) []byte {
 		b = appendMark(b, m)
 		next = uint64(m.hashes.Last) + 1
 	}
-	o.issuer.sign(hashes.First, b)
-	return endToken(b)
+	return o.issuer.issue(hashes.First, b)
 }

@@ -25,6 +25,8 @@ type part struct {
 	// verified is set once a store has confirmed that the watch can continue from this position. A position from a
 	// resume token may be too old, or refer to changes that the shard has lost in a recovery.
 	verified bool
+	// rebound is set from the loss of a cursor until the next one has a position. The shard may have gone back between them.
+	rebound bool
 	// listed is true if this part is in the list watch.ahead, and prevents duplicates there.
 	listed bool
 	// The field "until" is the shard version that a starting watch must reach before it tells its client that it is
@@ -137,7 +139,7 @@ func (w *watch) unbind(parts []part) {
 			p.cursor.valueUsers.Add(-1)
 		}
 		p.cursor.release()
-		p.cursor = nil
+		p.cursor, p.rebound = nil, true
 		w.unbound = true
 	}
 }
@@ -184,10 +186,10 @@ func (w *watch) offer(c *cursor, hash partition.Hash, at position, e *event) {
 		switch p := &parts[i]; {
 		case p.cursor != c || !p.live || at.version <= p.version:
 		case w.wholeCommits:
-			w.fallBehind(p, position{at.generation, at.version - 1})
+			w.fallBehind(p, position{at.history, at.version - 1})
 			w.notify()
 		case w.queuedBytes >= maxQueueBytes:
-			w.fallBehind(p, position{at.generation, at.version - 1})
+			w.fallBehind(p, position{at.history, at.version - 1})
 			w.hub.metrics.overflows.Inc()
 			// Wake the watch so that it catches up. Otherwise it could sleep without noticing that it has just fallen
 			// behind.
@@ -215,6 +217,11 @@ func (w *watch) enqueue(e *event) {
 func (w *watch) goLive(p *part, at *position) (from position, verified, live bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if at != nil && p.rebound {
+		// Spare the stores a request for each watch after a split. A recovery would have raised the version.
+		onlySplit := p.version == at.version && p.generation < at.generation
+		p.verified, p.rebound = p.verified && onlySplit, false
+	}
 	if at != nil && p.position == *at {
 		p.verified = true
 	}
@@ -322,7 +329,7 @@ func (w *watch) replay(p *part, next []page, room int) (int, *kvpb.ErrorDetail) 
 				e := newEvent(&change, rest.Version, w.keysOnly)
 				events = append(events, e)
 				room -= e.queuedBytes()
-				at = position{next[i].reached.generation, rest.Version}
+				at = position{next[i].reached.history, rest.Version}
 			}
 		}
 		if len(rest.Bytes) == 0 {

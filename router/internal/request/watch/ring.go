@@ -15,13 +15,12 @@ type page struct {
 const pageOverhead = 96
 
 // continues reports whether this page holds the next changes for a watch at the given position. The position's
-// version and generation must both lie between the page's start (p.after) and its end (p.reached).
+// version must lie between the page's start (p.after) and its end (p.reached).
 //
-// Normally a store must confirm that a position has survived any recovery of the shard. That is unnecessary here. A
-// store has accepted the page's first generation, and so would accept the page's later generations too.
+// Normally a store must confirm that a position is of its shard's history. A store has done so for both ends of the
+// page. The start vouches only for its own version, because its leader may have gone on in a history that is lost.
 func (p *page) continues(at position) bool {
-	return p.after.version <= at.version && at.version < p.reached.version &&
-		p.after.generation <= at.generation && at.generation <= p.reached.generation
+	return p.after.version <= at.version && at.version < p.reached.version && (at == p.after || at.history == p.reached.history)
 }
 
 // ring buffers a shard's recent changes, so that lagging watches can catch up from memory (F14).

@@ -26,13 +26,17 @@ type issuer struct {
 // markFor returns the signature for a resume token. If tokens are not signed, it returns the cluster's ID instead.
 //
 // A token stores only the upper end of each hash range. So the watch's lowest hash, "first", is added to the signed
-// data. Without it, a signature for the single hash 500 would also be valid for the range 0-500.
-func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
+// data. Without it, a signature for the single hash 500 would also be valid for the range 0-500. The format
+// is signed too, because the same bytes hold other positions in another.
+func (i *issuer) markFor(format byte, first partition.Hash, ranges []byte) uint64 {
 	if i.mac == nil {
 		return uint64(i.cluster)
 	}
 	i.scratch = binary.BigEndian.AppendUint64(i.scratch[:0], uint64(i.cluster))
 	i.scratch = binary.BigEndian.AppendUint32(i.scratch, uint32(first))
+	if format != tokenFormatWithoutIDs {
+		i.scratch = append(i.scratch, format)
+	}
 	i.mac.Reset()
 	i.mac.Write(i.scratch)
 	i.mac.Write(ranges)
@@ -40,15 +44,17 @@ func (i *issuer) markFor(first partition.Hash, ranges []byte) uint64 {
 	return binary.BigEndian.Uint64(i.scratch)
 }
 
-// sign writes a signature into the header of a resume token. If tokens are not signed, it writes the cluster's ID
-// there instead. The token must be uncompressed, and complete except for its checksum.
-func (i *issuer) sign(first partition.Hash, token []byte) {
-	binary.BigEndian.PutUint64(token[1:], i.markFor(first, token[tokenHeadBytes:]))
+// issue completes a resume token to which all ranges have been appended. It writes a signature into the header, or the
+// cluster's ID if tokens are not signed.
+func (i *issuer) issue(first partition.Hash, token []byte) []byte {
+	token = dropUnusedIDs(token)
+	binary.BigEndian.PutUint64(token[1:], i.markFor(token[0], first, token[tokenHeadBytes:]))
+	return endToken(token)
 }
 
-func (i *issuer) check(from ident.ClusterID, first partition.Hash, ranges []byte) *kvpb.ErrorDetail {
+func (i *issuer) check(from ident.ClusterID, format byte, first partition.Hash, ranges []byte) *kvpb.ErrorDetail {
 	switch {
-	case uint64(from) == i.markFor(first, ranges):
+	case uint64(from) == i.markFor(format, first, ranges):
 		return nil
 	case i.mac != nil:
 		return kvpb.Detail(kvpb.Reason_REASON_HISTORY_GONE, "the resume token was not issued to a user of this namespace: %s", startOver)

@@ -13,7 +13,11 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-const testCluster = 0x1234
+const (
+	testCluster = 0x1234
+	// maxPlainRanges is that of a token without history IDs.
+	maxPlainRanges = 350
+)
 
 var allKeys = selection{hashes: partition.Whole}
 
@@ -22,7 +26,7 @@ func plainToken(marks []mark) []byte {
 	for _, m := range marks {
 		b = appendMark(b, m)
 	}
-	return endToken(b)
+	return (&issuer{cluster: testCluster}).issue(0, b)
 }
 
 // marksOf are those of a cluster that began with some shards and has grown to n by splits. The
@@ -31,7 +35,7 @@ func marksOf(began, n int, spread uint64) []mark {
 	random := rand.New(rand.NewPCG(1, 2))
 	var marks []mark
 	for _, hashes := range partition.Even(began) {
-		marks = append(marks, mark{hashes, position{generation: 1}})
+		marks = append(marks, mark{hashes, position{history: history{generation: 1}}})
 	}
 	for i := 0; len(marks) < n; i = (i + 1) % len(marks) {
 		if random.IntN(4) == 0 {
@@ -68,19 +72,25 @@ func wantRoundTrip(t *testing.T, marks []mark) (packed []byte) {
 // docs/guides/watch.md gives the lowest of these figures.
 func TestPackedTokensFitAHeaderOf8KiB(t *testing.T) {
 	for _, c := range []struct {
-		began, shards int
-		spread        uint64
+		began, shards, stores int
+		spread                uint64
 	}{
-		{4096, 4096, 500},
-		{2200, 2200, 1e6},
-		{1500, 1500, 1e9},
-		{900, 900, 1e15},
-		{16, 3600, 500},
-		{16, 2000, 1e6},
-		{16, 1400, 1e9},
-		{16, 850, 1e15},
+		{3600, 3600, 3, 500},
+		{2000, 2000, 3, 1e6},
+		{1400, 1400, 3, 1e9},
+		{850, 850, 3, 1e15},
+		{16, 3000, 3, 500},
+		{16, 1800, 3, 1e6},
+		{16, 1300, 3, 1e9},
+		{16, 800, 3, 1e15},
+		{16, 2100, 100, 500},
+		{16, 700, 100, 1e15},
 	} {
-		packed := wantRoundTrip(t, marksOf(c.began, c.shards, c.spread))
+		marks := marksOf(c.began, c.shards, c.spread)
+		for i := range marks {
+			marks[i].id = 1 + uint32(i%c.stores)
+		}
+		packed := wantRoundTrip(t, marks)
 		line := len("Last-Event-ID: \r\n") + base64.RawURLEncoding.EncodedLen(len(packed))
 		if line > 8192 {
 			t.Errorf("%+v: the header has %d bytes", c, line)
@@ -96,6 +106,7 @@ func TestAnyPositionsSurvivePacking(t *testing.T) {
 		for i := range marks {
 			marks[i].version = random.Uint64() >> random.IntN(round+1)
 			marks[i].generation = random.Uint32() >> (round % 33)
+			marks[i].id = random.Uint32() >> (round % 35)
 		}
 		wantRoundTrip(t, marks)
 	}
@@ -131,10 +142,13 @@ func FuzzAForgedPackedTokenIsRefusedOrCoversAllHashes(f *testing.F) {
 		f.Add(changed)
 	}
 	f.Fuzz(func(t *testing.T, packed []byte) {
-		forged := endToken(append(beginToken(nil, packedMark, allKeys.checksum(), 0), packed...))
-		marks, d := parseToken(forged, &issuer{cluster: testCluster}, &allKeys)
-		if d == nil && (len(marks) > maxParts || marks[0].hashes.First != 0 || marks[len(marks)-1].hashes.Last != partition.Whole.Last) {
-			t.Errorf("%d marks from %v to %v", len(marks), marks[0], marks[len(marks)-1])
+		for _, format := range []byte{tokenFormatWithoutIDs, tokenFormat} {
+			forged := append(beginToken(nil, packedMark, allKeys.checksum(), 0), packed...)
+			forged[0] = format
+			marks, d := parseToken(endToken(forged), &issuer{cluster: testCluster}, &allKeys)
+			if d == nil && (len(marks) > maxParts || marks[0].hashes.First != 0 || marks[len(marks)-1].hashes.Last != partition.Whole.Last) {
+				t.Errorf("%d marks from %v to %v", len(marks), marks[0], marks[len(marks)-1])
+			}
 		}
 	})
 }

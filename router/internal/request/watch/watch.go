@@ -314,8 +314,7 @@ var (
 func (w *watch) token() *[]byte {
 	buffer := tokenBuffers.Get().(*[]byte)
 	b := w.appendMarks(beginToken(*buffer, w.issuer.cluster, w.checksum, len(w.parts)))
-	w.issuer.sign(w.selection.hashes.First, b)
-	*buffer = endToken(b)
+	*buffer = w.issuer.issue(w.selection.hashes.First, b)
 	return buffer
 }
 

@@ -77,10 +77,13 @@ func (w *World) checkLevel(what string, l level.Level) {
 }
 
 // checkEntry checks that an entry is well formed, and that its header names exactly the feature level that its
-// commands need (L2, L5).
+// commands and its history ID need (L2, L5).
 func (w *World) checkEntry(h command.Header, d command.Decoder) {
 	w.checkLevel("an entry", h.Level)
 	needed := level.First
+	if h.HistoryID != 0 {
+		needed = level.Ancestry
+	}
 	for c := new(command.Command); d.Next(c); {
 		needed = max(needed, c.Level())
 	}
