@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/net/listen"
@@ -28,6 +29,8 @@ import (
 type Config struct {
 	// DataDir holds the engine's files, which include the node's identity. Required.
 	DataDir string
+	// Capacity limits the size of the files in DataDir. See [NewCapacity]. By default the store has the whole file system.
+	Capacity *diskspace.Capacity
 	// Addr is where routers and other stores reach the node. Default
 	// 127.0.0.1:7610; port 0 takes a free one.
 	Addr string

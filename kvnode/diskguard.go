@@ -2,21 +2,32 @@ package kvnode
 
 import (
 	"fmt"
+	"path/filepath"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/peerpb"
 )
 
+// NewCapacity returns the capacity of a store, which it shares with its engine. Zero bytes mean no limit.
+func NewCapacity(bytes uint64, dataDir string) (*diskspace.Capacity, error) {
+	if bytes > 0 && bytes < minCapacityBytes {
+		return nil, fmt.Errorf("--capacity is %d bytes: give at least %d MiB, with a unit, such as 200GiB", bytes, minCapacityBytes>>20)
+	}
+	// The two subdirectories may be symbolic links.
+	return diskspace.NewCapacity(bytes, dataDir, filepath.Join(dataDir, "db"), filepath.Join(dataDir, "raft")), nil
+}
+
 // diskGuard checks the free space of a store's data and log directories. Only the node's monitor uses it.
 type diskGuard struct {
 	dataDir, logDir string
 	measure         func(dir string) (diskspace.Space, error)
+	capacity        *diskspace.Capacity
 	// reserve returns the free disk space that the engine needs now. The function may be nil.
 	reserve func() diskspace.Reserve
 
 	// These fields describe the data disk as of the last check.
-	space diskspace.Space
+	space diskspace.Space // within the capacity
 	low   bool
 	room  peerpb.DiskRoom
 	tight bool // the engine reclaims space
@@ -35,7 +46,10 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 		return nil, fmt.Errorf("the disk is full: %s has %d MiB free: make room on its file system, then start again",
 			g.dataDir, g.space.FreeBytes>>20)
 	}
-	if p := g.judgeRoom(); p != nil {
+	// Only a full file system stops the store. Above its capacity, it must go on to delete data.
+	disk := g.space
+	g.space = g.capacity.Limit(disk)
+	if p := g.judgeRoom(disk); p != nil {
 		problems = append(problems, p)
 	}
 	// An error is ignored here, because the store itself reports a missing log directory.
@@ -51,7 +65,7 @@ func (g *diskGuard) check() (problems []*pdpb.StoreProblem, err error) {
 
 // judgeRoom decides how short of space the data disk is, and saves the result in g.tight, g.low and g.room. It returns a
 // problem if the disk is low on space.
-func (g *diskGuard) judgeRoom() *pdpb.StoreProblem {
+func (g *diskGuard) judgeRoom(disk diskspace.Space) *pdpb.StoreProblem {
 	reserve := diskspace.ReserveOf(g.space)
 	if g.reserve != nil {
 		reserve = g.reserve()
@@ -69,9 +83,14 @@ func (g *diskGuard) judgeRoom() *pdpb.StoreProblem {
 	default:
 		g.room = peerpb.DiskRoom_DISK_ROOM_LOW
 	}
+	cause, remedy := fmt.Sprintf("%s has %d MiB free", g.dataDir, g.space.FreeBytes>>20), "make room"
+	if !disk.Below(reserve.Resume()) {
+		cause = fmt.Sprintf("its files take %d MiB, and its capacity is %d MiB", g.capacity.UsedBytes()>>20, g.capacity.Bytes()>>20)
+		remedy = "raise --capacity"
+	}
 	return &pdpb.StoreProblem{
 		Kind: pdpb.ProblemDiskLow,
-		What: fmt.Sprintf("its disk is almost full: %s has %d MiB free; %s", g.dataDir, g.space.FreeBytes>>20, effect),
-		Todo: fmt.Sprintf("delete data or make room until %d MiB are free, or add a store", reserve.Resume()>>20),
+		What: fmt.Sprintf("its disk is almost full: %s; %s", cause, effect),
+		Todo: fmt.Sprintf("delete data or %s until %d MiB are free, or add a store", remedy, reserve.Resume()>>20),
 	}
 }

@@ -8,6 +8,9 @@ const (
 	// build of RocksDB aborts in an assertion after a failed write. Opening the database requires more free space
 	// than this, so a store never starts only to stop at once.
 	fullBytes = 16 << 20
+	// minCapacityBytes is the smallest capacity. A store with less would hold no replica, because it keeps twice the
+	// reserve free, and its logs need room too.
+	minCapacityBytes = 512 << 20
 )
 
 // Sizes for choosing the number of workers (join.go).

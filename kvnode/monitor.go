@@ -49,7 +49,7 @@ type monitor struct {
 func (n *Node) startMonitor(ctx context.Context) {
 	n.monitor = &monitor{
 		store: withNodeProblems{n.store, n}, log: n.config.Log, changed: func() { signal(n.reportNow) },
-		disk:   diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.log.dir, measure: diskspace.Of},
+		disk:   diskGuard{dataDir: filepath.Join(n.config.DataDir, "db"), logDir: n.log.dir, measure: diskspace.Of, capacity: n.config.Capacity},
 		kernel: client.KernelID(),
 	}
 	if e, ok := n.engine.(interface{ DiskReserve() diskspace.Reserve }); ok {
@@ -64,6 +64,12 @@ func (n *Node) startMonitor(ctx context.Context) {
 func (n *Node) freeBytes() uint64 { return n.monitor.latest.Load().AvailableBytes }
 
 func (m *monitor) register(r prometheus.Registerer) {
+	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "miruvor_store_disk_capacity_bytes", Help: "Size of the data disk, or --capacity if that is less.",
+	}, func() float64 { return float64(m.latest.Load().GetCapacityBytes()) })
+	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "miruvor_store_disk_free_bytes", Help: "Free space of the data disk, or what the store's files leave of --capacity if that is less.",
+	}, func() float64 { return float64(m.latest.Load().GetAvailableBytes()) })
 	for _, kind := range pdpb.ProblemKinds() {
 		promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{
 			Name: "miruvor_store_problem", ConstLabels: prometheus.Labels{"kind": kind},

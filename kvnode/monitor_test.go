@@ -1,9 +1,11 @@
 package kvnode
 
 import (
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -75,7 +77,7 @@ func raised(t *testing.T, registry *prometheus.Registry) (kinds []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, m := range families[0].Metric {
+	for _, m := range families[len(families)-1].Metric { // the others are about the disk
 		if m.Gauge.GetValue() == 1 {
 			kinds = append(kinds, m.Label[0].GetValue())
 		}
@@ -98,6 +100,35 @@ func TestAFillingDiskRefusesWritesBeforeItStopsTheStore(t *testing.T) {
 	r.freeMiB["/data"] = 15
 	if r.check(); !strings.Contains(fmt.Sprint(r.failed), "the disk is full: /data has 15 MiB free") {
 		t.Errorf("failed with %v", r.failed)
+	}
+}
+
+func TestACapacityRefusesWritesButNeverStopsTheStore(t *testing.T) {
+	dir, r, registry := t.TempDir(), newMonitorRig(), prometheus.NewRegistry()
+	r.register(registry)
+	r.disk.capacity = diskspace.NewCapacity(200<<20, dir)
+	r.check()
+	if s := r.stats(); s.CapacityBytes != 200<<20 || s.AvailableBytes > 200<<20 || s.DiskLow {
+		t.Errorf("within the capacity, the report is %v", s)
+	}
+	if families, err := registry.Gather(); err != nil || families[0].Metric[0].Gauge.GetValue() != 200<<20 {
+		t.Errorf("the metrics are %v, %v", families, err)
+	}
+	if err := os.WriteFile(filepath.Join(dir, "table"), []byte(strings.Repeat(rand.Text(), 1000)), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	r.disk.capacity = diskspace.NewCapacity(1, dir)
+	r.check()
+	if s := r.stats(); s.AvailableBytes != 0 || !r.low || r.failed != nil || !strings.Contains(r.logged.String(), "raise --capacity") {
+		t.Errorf("above the capacity: report %v, failed %v, log:\n%s", s, r.failed, &r.logged)
+	}
+}
+
+func TestACapacityWithoutAUnitIsRefused(t *testing.T) {
+	for bytes, valid := range map[uint64]bool{0: true, 200: false, minCapacityBytes - 1: false, minCapacityBytes: true} {
+		if _, err := NewCapacity(bytes, "/data"); (err == nil) != valid {
+			t.Errorf("%d bytes: %v", bytes, err)
+		}
 	}
 }
 

@@ -22,6 +22,8 @@ type ballast struct {
 	// mustWrite is true if fallocate does not reserve disk space, so the ballast file must be filled with real
 	// writes. On ZFS, for example, fallocate reports success but makes a sparse file.
 	mustWrite bool
+	// overQuota is set once the file has met a quota. It then stays away, because the room left is unknown.
+	overQuota bool
 }
 
 func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") }
@@ -31,8 +33,12 @@ func (b *ballast) path() string { return filepath.Join(b.config.Dir, "BALLAST") 
 // take that space too.
 func (b *ballast) adjust(tableBytes uint64) {
 	c := b.config
-	space, err := c.measure(c.Dir)
-	if err != nil {
+	space, err := c.ownSpace()
+	if err != nil || b.overQuota {
+		return
+	}
+	if c.nearQuota {
+		b.yieldToQuota()
 		return
 	}
 	if space.Below(c.reserve.Breached()) {
@@ -49,9 +55,18 @@ func (b *ballast) adjust(tableBytes uint64) {
 	case target > size && space.FreeBytes >= c.reserve.Tight()+target-size:
 		err = b.grow(size, target)
 	}
-	if err != nil {
+	switch {
+	case errors.Is(err, unix.EDQUOT):
+		b.yieldToQuota()
+	case err != nil:
 		c.Log.Warn("cannot resize the ballast file; the store may not start on a full disk", "file", b.path(), "cause", err)
 	}
+}
+
+func (b *ballast) yieldToQuota() {
+	b.overQuota = true
+	b.release()
+	b.config.Log.Warn("the disk quota is almost used up, so the store has no ballast file until its next start", "remedy", quotaRemedy)
 }
 
 // size returns how much disk space the ballast file holds.

@@ -22,6 +22,8 @@ type Config struct {
 	Log *slog.Logger
 	// Quarantine receives copies of the write-ahead logs that Open truncates. By default no copies are kept.
 	Quarantine *quarantine.Dir
+	// Capacity limits the disk space of the store that the database belongs to. By default it has the whole file system.
+	Capacity *diskspace.Capacity
 	// NoCompactions turns compactions off, so that a store with a corrupt table file can keep running while an
 	// administrator rescues its data.
 	NoCompactions bool
@@ -61,10 +63,14 @@ type Config struct {
 	// the rest are for compactions. The default is the number of usable cores, but at least 2 and at most 7.
 	BackgroundJobs int
 
+	// nearQuota is set by checkRoom if a quota leaves little room.
+	nearQuota bool
+
 	// Only tests set the fields below.
 	tableBytes uint64 // the size at which a compaction or an import begins a new table file
 	reserve    diskspace.Reserve
 	measure    func(dir string) (diskspace.Space, error)
+	allocate   func(dir string, bytes uint64) error
 	flushWait  time.Duration // replaces maxFlushWait
 	emptying   func()        // is called before the compaction that empties the family of a dropped space
 }
@@ -93,7 +99,10 @@ func (c Config) withDefaults() Config {
 	if c.measure == nil {
 		c.measure = diskspace.Of
 	}
-	disk, _ := c.measure(c.Dir) // checkRoom measures again later, and reports any error
+	if c.allocate == nil {
+		c.allocate = allocateBriefly
+	}
+	disk, _ := c.ownSpace() // checkRoom measures again later, and reports any error
 	return c.withShape(disk)
 }
 

@@ -45,6 +45,6 @@
 //	damaged tables; writes lost in a power cut   damage.go; gaps.go, mark.go
 //	reading the journal; how long it is kept     journal.go; journal_archive.go
 //	how a full disk gets space back              reclaim.go, ballast.go
-//	the free space needed to open; open errors   room.go; errors.go
+//	the free space needed to open; open errors   room.go, quota.go; errors.go
 //	a metric                                     collector.go
 package rocks

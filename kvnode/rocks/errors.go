@@ -32,6 +32,8 @@ func openError(dir string, err error) error {
 		return fmt.Errorf("%w: %s has %s open: stop it, or give this node a directory of its own: %w", ErrLocked, holder(dir), dir, err)
 	case says("No space left on device"):
 		return fmt.Errorf("%w: %s: make room on its file system, then start again: %w", ErrDiskFull, dir, err)
+	case exceedsQuota(err):
+		return fmt.Errorf("%w: %s: %s: %w", ErrDiskFull, dir, quotaRemedy, err)
 	case says("Permission denied"):
 		return fmt.Errorf("%w: %s must belong to the user that runs this process: %w", ErrDenied, dir, err)
 	case says("Not implemented"), says("unknown footer version"), says("Unsupported"), says("not linked with the binary"):
@@ -51,8 +53,11 @@ func unusable(dir string, cause error) error {
 // faultOf wraps the error of a read or write with a description of the operation. If the disk is full, the result
 // matches ErrDiskFull.
 func faultOf(doing string, err error) error {
-	if contains(err, "No space left on device") {
+	switch {
+	case contains(err, "No space left on device"):
 		return fmt.Errorf("%w: %s: %w", ErrDiskFull, doing, err)
+	case exceedsQuota(err):
+		return fmt.Errorf("%w: %s: %w; %s", ErrDiskFull, doing, err, quotaRemedy)
 	}
 	return fmt.Errorf("rocks: %s: %w", doing, err)
 }

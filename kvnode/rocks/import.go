@@ -83,7 +83,7 @@ func (i *importer) Add(key, value []byte) error {
 }
 
 func (i *importer) begin() error {
-	if err := i.engine.needRoom(i.engine.config.reserve.Floor() + i.engine.config.tableBytes); err != nil {
+	if err := i.engine.needCapacity(i.engine.config.reserve.Floor() + i.engine.config.tableBytes); err != nil {
 		return err
 	}
 	name := filepath.Join(i.dir, fmt.Sprintf("%06d.sst", len(i.tables)+1))

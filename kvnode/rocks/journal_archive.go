@@ -104,7 +104,8 @@ func (a *archive) retentions() (own, inherited retention) {
 	// If the disk is so full that a compaction may not fit, keep only the archived logs from before the last restart.
 	case err == nil && space.Below(c.reserve.Breached()):
 		return retention{}, retention{tightInheritedAge, c.MaxTotalWALBytes}
-	case err == nil && space.Below(c.reserve.Tight()):
+	// A capacity only shortens the retention, because recoveries need the logs more than it needs their space.
+	case err == nil && c.Capacity.Limit(space).Below(c.reserve.Tight()):
 		return retention{tightArchiveAge, c.MaxTotalWALBytes / 2}, retention{tightInheritedAge, c.MaxTotalWALBytes}
 	}
 	return retention{archiveAge, c.MaxTotalWALBytes}, retention{inheritedAge, c.MaxTotalWALBytes}
@@ -157,7 +158,7 @@ func (a *archive) warn(err error) {
 // disk has neededBytes free.
 func releaseArchive(c *Config, neededBytes uint64) {
 	for _, l := range slices.Backward(listWALs(c.Dir)) {
-		if space, err := c.measure(c.Dir); err == nil && space.Below(neededBytes) && l.archived {
+		if l.archived && errors.Is(c.needToOpen(neededBytes), ErrDiskFull) {
 			_ = os.Remove(l.path) // Ignore an error. If the disk stays too full, the caller reports that.
 		}
 	}

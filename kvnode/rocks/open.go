@@ -59,7 +59,7 @@ func openWithoutLoops(c Config) (*Engine, error) {
 	}
 	// Apply the defaults only now that the directory exists, because they depend on the size of its disk.
 	c = c.withDefaults()
-	if err := checkRoom(c); err != nil {
+	if err := checkRoom(&c); err != nil {
 		return nil, err
 	}
 	if err := checkManifest(c.Dir); err != nil {

@@ -71,7 +71,8 @@ func (f *family) reclaim() {
 // hasRoomToCompact reports whether the disk has room for the flush with which a compaction begins. Unlike the
 // compaction, the flush cannot be cancelled.
 func (f *family) hasRoomToCompact() bool {
-	return !f.engine.freeBelow(f.engine.config.reserve.Floor() + f.property("rocksdb.cur-size-all-mem-tables"))
+	c := &f.engine.config
+	return c.needRoom(c.reserve.Floor()+f.property("rocksdb.cur-size-all-mem-tables")) == nil
 }
 
 // compactWithinRoom compacts a key range. If the disk is about to fill up, it cancels the compaction and returns
@@ -97,7 +98,7 @@ func (f *family) compactWithinRoom(r grocksdb.Range, lastLevel grocksdb.Bottommo
 	}()
 	e, tick := f.engine, time.NewTicker(roomCheckEvery)
 	defer tick.Stop()
-	for !e.freeBelow(e.config.reserve.Floor()) {
+	for e.config.needRoom(e.config.reserve.Floor()) == nil {
 		select {
 		case <-done:
 			return true

@@ -109,7 +109,7 @@ func TestTheBallastGrowsWithTheDataAndMakesRoomOnAFullDisk(t *testing.T) {
 	c := Config{Dir: t.TempDir(), measure: disk.measure}.withDefaults()
 	b := ballast{config: &c, fallocate: unix.Fallocate}
 	for name, makeRoom := range map[string]func(){
-		"at a start": func() { check(t, checkRoom(c)) },
+		"at a start": func() { check(t, checkRoom(&c)) },
 		"in service": func() {
 			for range ballastReleaseChecks - 1 {
 				b.adjust(ballastFromBytes)

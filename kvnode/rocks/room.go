@@ -1,9 +1,12 @@
 package rocks
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 )
@@ -60,41 +63,71 @@ func (f *family) level0CompactionBytes() (bytes uint64) {
 	return bytes
 }
 
+// ownSpace returns the part of the file system that lies within the store's capacity. It decides when to reclaim space
+// and to refuse data. Work that frees space asks the file system alone; see [diskspace.Capacity].
+func (c *Config) ownSpace() (diskspace.Space, error) {
+	disk, err := c.measure(c.Dir)
+	return c.Capacity.Limit(disk), err
+}
+
 // checkRoom fails if the disk is too full to open the database. Opening needs space, because it flushes the content
 // of the write-ahead log to table files. Without this check, Debian's RocksDB would abort in an assertion when its
 // first write fails, with a message that names no remedy.
-func checkRoom(c Config) error {
+func checkRoom(c *Config) error {
 	logBytes := walBytesIn(c.Dir)
-	space, err := c.measure(c.Dir)
 	// Opening the database needs logBytes of disk space to flush the write-ahead logs. Saving a copy of a corrupt log
 	// may take another smallWALBytes. If less is free, make room. First delete the ballast file. Then delete old logs
 	// that are kept only for the journal.
-	if err == nil && space.Below(logBytes+smallWALBytes) {
-		(&ballast{config: &c}).release()
-		releaseArchive(&c, logBytes+smallWALBytes)
-		space, err = c.measure(c.Dir)
+	ample := logBytes + smallWALBytes
+	err := c.needToOpen(ample)
+	if !errors.Is(err, ErrDiskFull) {
+		return err
 	}
-	if err != nil {
-		return fmt.Errorf("rocks: %w", err)
-	}
-	if needed := max(logBytes, smallWALBytes); space.Below(needed) {
-		return fmt.Errorf("%w: %s: %d MiB are free, an open may need %d MiB: make room on its file system",
-			ErrDiskFull, c.Dir, space.FreeBytes>>20, needed>>20)
-	}
-	return nil
+	c.nearQuota = errors.Is(err, unix.EDQUOT)
+	(&ballast{config: c}).release()
+	releaseArchive(c, ample)
+	return c.needToOpen(max(logBytes, smallWALBytes))
 }
 
-func (e *Engine) freeBelow(bytes uint64) bool { return e.needRoom(bytes) != nil }
+// needToOpen fails if the file system or a quota leaves less than the given number of bytes.
+func (c *Config) needToOpen(bytes uint64) error {
+	space, err := c.measure(c.Dir)
+	switch {
+	case err != nil:
+		return fmt.Errorf("rocks: %w", err)
+	case space.Below(bytes):
+		return fmt.Errorf("%w: %s: %d MiB are free, an open may need %d MiB: make room on its file system",
+			ErrDiskFull, c.Dir, space.FreeBytes>>20, bytes>>20)
+	case space.Below(2 * bytes):
+		return nil // The test for a quota could take the last room from other programs.
+	}
+	return c.needQuota(bytes)
+}
+
+// freeBelow reports whether the store has less than the given number of bytes free within its capacity.
+func (e *Engine) freeBelow(bytes uint64) bool {
+	space, err := e.config.ownSpace()
+	return err == nil && space.Below(bytes)
+}
+
+// needCapacity is needRoom for new data, which must also stay within the store's capacity.
+func (e *Engine) needCapacity(bytes uint64) error {
+	if err := e.config.needRoom(bytes); err != nil || !e.freeBelow(bytes) {
+		return err
+	}
+	return fmt.Errorf("%w: %s: less than %d MiB of the store's capacity are free: delete data, or raise --capacity",
+		ErrDiskFull, e.config.Dir, bytes>>20)
+}
 
 // needManifestRoom fails if the disk is too full to create or remove a column family. Both operations write the
 // MANIFEST. Before RocksDB 9.5, a failure of that write can leave the database without a MANIFEST.
-func (e *Engine) needManifestRoom() error { return e.needRoom(manifestRoomBytes) }
+func (e *Engine) needManifestRoom() error { return e.config.needRoom(manifestRoomBytes) }
 
-// needRoom returns ErrDiskFull if the disk is known to have less than the given number of bytes free.
-func (e *Engine) needRoom(bytes uint64) error {
-	if space, err := e.config.measure(e.config.Dir); err == nil && space.Below(bytes) {
+// needRoom returns ErrDiskFull if the file system is known to have less than the given number of bytes free.
+func (c *Config) needRoom(bytes uint64) error {
+	if space, err := c.measure(c.Dir); err == nil && space.Below(bytes) {
 		return fmt.Errorf("%w: %s: %d MiB are free and %d MiB are needed: make room on its file system",
-			ErrDiskFull, e.config.Dir, space.FreeBytes>>20, bytes>>20)
+			ErrDiskFull, c.Dir, space.FreeBytes>>20, bytes>>20)
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 // space for two reasons. Its data must still be written to table files. And if a crash corrupts it, the store saves a
 // copy before repairing it.
 func (e *Engine) fitWALToDisk() {
-	space, err := e.config.measure(e.config.Dir)
+	space, err := e.config.ownSpace()
 	if err == nil && space.Below(freePerWALByte*e.config.MaxTotalWALBytes) && !e.flushing() {
 		limit := max(space.FreeBytes/freePerWALByte, smallWALBytes)
 		if reserve := e.config.reserve; space.Below(reserve.Tight()) {
@@ -41,7 +41,7 @@ func (e *Engine) releaseWALAbove(limit uint64) bool {
 	}
 	e.gate.RLock()
 	defer e.gate.RUnlock()
-	if e.writable() != nil || e.needRoom(e.sumOverSpaces("rocksdb.cur-size-all-mem-tables")+manifestRoomBytes) != nil {
+	if e.writable() != nil || e.config.needRoom(e.sumOverSpaces("rocksdb.cur-size-all-mem-tables")+manifestRoomBytes) != nil {
 		return false
 	}
 	for _, f := range e.writtenFamilies() {

@@ -42,7 +42,7 @@ func TestTheLogShrinksAsTheDiskFills(t *testing.T) {
 		}
 	}
 	e.config.measure = largeDiskWith(70 << 20)
-	if err := checkRoom(e.config); !errors.Is(err, ErrDiskFull) {
+	if err := checkRoom(&e.config); !errors.Is(err, ErrDiskFull) {
 		t.Errorf("an open without room for the log: %v", err)
 	}
 	e.config.measure = largeDiskWith(1 << 30)

@@ -95,6 +95,8 @@ store:
   memory: 2Gi # includes the Raft log
   storage: {size: 20Gi, className: ""}
   stopWaitSeconds: 600 # how long a stopping pod waits for the other stores to catch up
+  # If the volumes are directories of a larger disk, add "capacity: 20Gi". The chart does not pass storage.size,
+  # because the volumes may have been enlarged since.
   config: {}
 
 router:

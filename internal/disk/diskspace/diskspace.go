@@ -1,5 +1,5 @@
-// Package diskspace measures the file system of a directory. It has no state and
-// imports no other package of the project.
+// Package diskspace measures the file system of a directory, and the part of it that a store may use. Its only state is
+// the last count of a [Capacity]. It imports no other package of the project.
 package diskspace
 
 import (

@@ -21,10 +21,15 @@ type options struct {
 	config kvnode.Config
 	rocks  rocks.Config
 	node   *kvnode.Node // set by the start method
+
+	capacityBytes uint64
 }
 
 func (o *options) start(c daemon.Common) (_ daemon.Runner, err error) {
 	o.config.Log, o.config.TLS, o.config.MetricsReach = c.Log, c.TLS, c.MetricsReach
+	if o.config.Capacity, err = kvnode.NewCapacity(o.capacityBytes, o.config.DataDir); err != nil {
+		return nil, err
+	}
 	o.node, err = kvnode.New(o.config)
 	return o.node, err
 }
@@ -34,7 +39,7 @@ func (o *options) openEngine(dir string, metrics prometheus.Registerer) (engine.
 		return o.openKeptEngine(dir)
 	}
 	o.rocks.Dir, o.rocks.MaxFamilies = dir, o.config.MaxReplicas
-	o.rocks.Log = o.config.Log
+	o.rocks.Log, o.rocks.Capacity = o.config.Log, o.config.Capacity
 	o.rocks.Quarantine = quarantine.In(o.config.DataDir, o.config.Log)
 	o.rocks.DataLower, o.rocks.DataUpper = keys.DataBounds(nil, nil)
 	e, err := rocks.Open(o.rocks)
@@ -67,6 +72,9 @@ func (o *options) check(daemon.Common) error {
 	if err := o.config.Check(); err != nil {
 		return err
 	}
+	if _, err := kvnode.NewCapacity(o.capacityBytes, o.config.DataDir); err != nil {
+		return err
+	}
 	r := o.rocks
 	r.Dir, r.MaxFamilies = o.config.DataDir, o.config.MaxReplicas
 	return r.Check()
@@ -92,6 +100,8 @@ func (o *options) flags(f *pflag.FlagSet) {
 	c := &o.config
 	defaults := kvnode.DefaultConfig()
 	f.StringVar(&c.DataDir, "data-dir", "", "`directory` of the data and the node's identity (required)")
+	f.Uint64Var(&o.capacityBytes, "capacity", 0,
+		"`bytes` of disk space for the files in --data-dir, at least 512 MiB; set it on a shared disk, or a tenth below a quota (default the whole file system)")
 	f.StringVar(&c.Addr, "addr", defaults.Addr, "serve routers and other nodes on this `address`")
 	f.StringVar(&c.AdvertiseAddr, "advertise-addr", "", "the `address` that other processes dial, if it is not --addr")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr,
