@@ -67,7 +67,7 @@ func (l *Records) DescribeCopy(row *localpb.Replica) (Copy, error) {
 		return Copy{}, fmt.Errorf("open the space of shard %d: %w", row.Shard.Id, err)
 	}
 	defer view.Release()
-	c := Copy{Space: view.Space(), Bytes: view.Size().Bytes}
+	c := Copy{Space: view.Space(), Bytes: view.Size().HeldBytes}
 	state, conf, err := fsm.Load(view)
 	if errors.Is(err, engine.ErrDamaged) {
 		c.State = &metapb.CopyState{Shard: row.Shard.Id, Generation: cmp.Or(row.Seal.GetGeneration(), row.Shard.Generation), Unreadable: true}

@@ -25,7 +25,8 @@ type batch struct {
 	bytes   int
 	journal journalWriter
 
-	changes []keyChange // the puts and deletions of user keys, for estimating the number of keys
+	changes []keyChange // the puts and deletions, for estimating the number of keys and the size
+	sampled []byte      // holds the keys of the changes
 	// suspects is a sample of the keys that this batch deletes. A background loop later checks whether each key is
 	// surrounded by enough tombstones to be worth a compaction.
 	suspects []deletedKey
@@ -46,7 +47,7 @@ func (b *batch) Put(s engine.Space, key, value []byte) {
 	b.bytes += len(key) + len(value)
 	if f := b.family(s); f != nil {
 		b.image.PutCF(f.handle, key, value)
-		b.note(f, key, false)
+		b.note(f, key, recordBytes(key, value))
 	}
 }
 
@@ -55,24 +56,27 @@ func (b *batch) Delete(s engine.Space, key []byte) {
 	b.bytes += len(key)
 	if f := b.family(s); f != nil {
 		b.image.DeleteCF(f.handle, key)
-		b.note(f, key, true)
+		b.note(f, key, 0)
 		f.deletions.Add(1)
 	}
 }
 
-// note remembers a written key for the commit.
-func (b *batch) note(f *family, key []byte, deleted bool) {
+// note remembers a written key and the size of its record for the commit. A deletion has the size zero.
+func (b *batch) note(f *family, key []byte, size uint64) {
 	b.counted = append(b.counted, b.engine.hot.counter(f.space, key))
-	if f.space == engine.Local || !b.engine.config.isData(key) {
+	if f.space == engine.Local {
 		return
 	}
-	b.changes = append(b.changes, keyChange{f, keyHash(key), deleted})
-	if deleted && rand.IntN(suspectEvery) == 0 {
+	c := keyChange{f.keys.sizes.draw(key, keyHash(key), size), f, b.engine.config.isData(key), size == 0}
+	b.sampled = append(b.sampled, c.key...)
+	c.key = b.sampled[len(b.sampled)-len(c.key):]
+	b.changes = append(b.changes, c)
+	if c.isData && c.deleted && rand.IntN(suspectEvery) == 0 {
 		b.suspects = append(b.suspects, deletedKey{&f.tombstones, bytes.Clone(key)})
 	}
 }
 
-// committed runs after the batch has been committed. It updates the estimated key count of each column family that
+// committed runs after the batch has been committed. It updates the estimates of each column family that
 // was written to. It also passes a sample of the deleted keys to the loop that compacts tombstones.
 func (b *batch) committed() {
 	for _, f := range b.families {
@@ -140,7 +144,7 @@ func (b *batch) Reset() {
 		f.Release()
 	}
 	clear(b.families)
-	b.counted, b.changes, b.suspects = b.counted[:0], b.changes[:0], nil
+	b.counted, b.changes, b.sampled, b.suspects = b.counted[:0], b.changes[:0], b.sampled[:0], nil
 	b.last, b.err = nil, nil
 	b.writes, b.bytes, b.journal.end = 0, 0, 0
 }

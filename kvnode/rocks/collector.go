@@ -34,7 +34,7 @@ func (e *Engine) Collector() prometheus.Collector {
 	gauge("memtable_bytes", "Memtables of all families.", sum("rocksdb.cur-size-all-mem-tables"))
 	gauge("table_bytes", "Table files of all families.", sum("rocksdb.total-sst-files-size"))
 	gauge("keys", "Keys of all replicas on the store, estimated from a sample.", func() uint64 {
-		return e.sum(func(f *family) uint64 { return f.keys.estimate() })
+		return e.sum(func(f *family) uint64 { return f.Size().Keys })
 	})
 	gauge("pending_compaction_bytes", "Estimated bytes that compactions have to rewrite.", sum("rocksdb.estimate-pending-compaction-bytes"))
 	gauge("spaces", "Column families in use, at most max-replicas.", func() uint64 { return uint64(len(e.Spaces()) - 1) })

@@ -209,7 +209,7 @@ func TestADamagedImportDoesNotCondemnTheLiveTableOfTheSameName(t *testing.T) {
 	staged := filepath.Join(e.staged(), "1", filepath.Base(tableOf(t, e, ownName)))
 	check(t, os.MkdirAll(filepath.Dir(staged), 0o700))
 	check(t, os.WriteFile(staged, []byte("cut short"), 0o600))
-	err := e.ingest(created(t, e), []string{staged}, keySample{})
+	err := e.ingest(created(t, e), []string{staged}, &keyCount{})
 	if err == nil || !contains(err, "Corruption") || !contains(err, staged) {
 		t.Fatalf("the import: %v, want a corruption of %s", err, staged)
 	}

@@ -37,6 +37,7 @@
 //	syncing the write-ahead log                  kvnode/store/store.go (syncLoop), kvnode/durability.go
 //	the default interval of that sync            pd/cmd/miruvor-pd/flags.go, pd/config.go
 //	the read cache; the count of keys            hot.go; keycount.go, keycount_scan.go
+//	the size of a shard                          size.go, size_measure.go
 //	iterators that are kept for the next scan    iterator_kept.go
 //	the compaction of deleted keys               tombstones.go, rangedeletions.go
 //	when dead values return their space          deadbytes.go, deadbytes_weigh.go

@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // Stalled reports whether RocksDB has stopped writes. delayedRate is RocksDB's current limit on writes in bytes per
@@ -28,14 +26,6 @@ func (e *Engine) Stalled() (stopped bool, delayedRate uint64) {
 	delayedRate = e.property("rocksdb.actual-delayed-write-rate")
 	e.delayed.Store(delayedRate > 0)
 	return e.property("rocksdb.is-write-stopped") > 0, delayedRate
-}
-
-// Size estimates what the space holds.
-func (f *family) Size() engine.Size {
-	return engine.Size{
-		Bytes: f.property("rocksdb.estimate-live-data-size") + f.property("rocksdb.cur-size-all-mem-tables"),
-		Keys:  f.keys.estimate(),
-	}
 }
 
 // property reads a numeric RocksDB property of the whole database. It returns 0 if the property does not exist.

@@ -28,7 +28,7 @@ type importer struct {
 	table  *grocksdb.SSTFileWriter // the table file that is being written; nil between two files
 	native unsafe.Pointer          // the C object behind it
 	tables []string
-	keys   keySample
+	keys   keyCount
 	last   []byte
 	added  bool
 	done   bool
@@ -73,8 +73,12 @@ func (i *importer) Add(key, value []byte) error {
 	if err != nil {
 		return faultOf("stage an import", err)
 	}
+	hash := keyHash(key)
 	if i.engine.config.isData(key) {
-		i.keys.add(keyHash(key))
+		i.keys.sample.add(hash)
+	}
+	if c := i.keys.sizes.draw(key, hash, recordBytes(key, value)); c.weight > 0 {
+		i.keys.sizes.apply(&c)
 	}
 	if fileBytes >= i.engine.config.tableBytes {
 		return i.end()
@@ -123,13 +127,13 @@ func (i *importer) Finish() (engine.Space, error) {
 	if err != nil || len(i.tables) == 0 {
 		return s, err
 	}
-	if err := i.engine.ingest(s, i.tables, i.keys); err != nil {
+	if err := i.engine.ingest(s, i.tables, &i.keys); err != nil {
 		return 0, errors.Join(err, i.engine.DropSpace(s))
 	}
 	return s, nil
 }
 
-func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
+func (e *Engine) ingest(s engine.Space, tables []string, keys *keyCount) error {
 	f, err := e.pin(s)
 	if err != nil {
 		return err
@@ -151,7 +155,7 @@ func (e *Engine) ingest(s engine.Space, tables []string, keys keySample) error {
 		return e.writeFault("ingest an import", err)
 	}
 	e.recordManifest()
-	f.keys.reset(keys, nil)
+	f.keys.adopt(keys, f.property("rocksdb.live-sst-files-size"))
 	return nil
 }
 

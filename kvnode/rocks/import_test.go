@@ -17,7 +17,7 @@ func TestNoIteratorIsKeptAcrossAnIngestion(t *testing.T) {
 	check(t, i.Add(dataKey(1), nil))
 	check(t, i.end())
 	before := hasKeys()
-	check(t, e.ingest(f.space, i.tables, i.keys))
+	check(t, e.ingest(f.space, i.tables, &i.keys))
 	if after := hasKeys(); before || !after {
 		t.Errorf("the space has keys: %v before the ingestion, %v after it", before, after)
 	}

@@ -16,9 +16,12 @@ import (
 //
 // The sample is not persisted. A background scan of the keys rebuilds it after a start, and when deletions have made
 // it too small. The zero value describes an empty family.
+//
+// The same writes and the same scan maintain the family's [sizeSample], which also covers the other keys.
 type keyCount struct {
 	mu     sync.Mutex
 	sample keySample
+	sizes  sizeSample
 	// The key count is estimated from k.sample, which must sometimes be rebuilt by reading all keys. scan holds the
 	// progress of that rebuild, or is nil if none is under way.
 	scan *keyScan
@@ -51,46 +54,55 @@ func (s *keySample) add(hash uint64) {
 
 func (s *keySample) keys() uint64 { return uint64(len(s.hashes)) << s.shift }
 
-// keyChange is a put or a deletion of a user key. It serves to update the estimated number of keys.
+// keyChange is a put or a deletion. It serves to update the estimates of its family.
 type keyChange struct {
-	family  *family
-	hash    uint64
-	deleted bool
+	recordChange
+
+	family          *family
+	isData, deleted bool
 }
 
-// apply updates the estimated key count with committed puts and deletions, in order. It reports whether any change is
-// a deletion.
+// apply updates the estimates with committed puts and deletions, in order. It reports whether any change deletes a
+// user key.
 func (k *keyCount) apply(changes []keyChange) (deleted bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, c := range changes {
-		deleted = deleted || c.deleted
+	for i := range changes {
+		c := &changes[i]
+		k.sizes.apply(&c.recordChange)
+		if k.scan != nil && k.scan.written != nil {
+			k.scan.written[c.hash] = true
+		}
+		deleted = deleted || (c.isData && c.deleted)
 		switch {
-		case !k.sample.covers(c.hash):
-		case !c.deleted:
-			k.sample.add(c.hash)
-		default:
+		case !c.isData, !k.sample.covers(c.hash):
+		case c.deleted:
 			delete(k.sample.hashes, c.hash)
-			if k.scan != nil && k.scan.deleted != nil {
-				k.scan.deleted[c.hash] = true
-			}
+		default:
+			k.sample.add(c.hash)
 		}
 	}
 	return deleted
 }
 
-// reset replaces the sample. If scan is not nil, the sample is incomplete until that scan has finished.
-func (k *keyCount) reset(s keySample, scan *keyScan) {
+// adopt takes over the samples of an import, whose table files have the given size.
+func (k *keyCount) adopt(from *keyCount, tableBytes uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.sample, k.scan = s, scan
+	k.sample = from.sample
+	k.sizes.entries, k.sizes.unmeasuredBytes = from.sizes.entries, from.sizes.unmeasuredBytes
+	k.sizes.shift.Store(from.sizes.shift.Load())
+	if k.sizes.unmeasuredBytes > 0 {
+		k.sizes.recent.add(float64(tableBytes) / float64(k.sizes.unmeasuredBytes))
+	}
 }
 
-func (k *keyCount) estimate() uint64 {
+func (k *keyCount) estimate() (keys, bytes uint64) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	keys, bytes = k.sample.keys(), k.sizes.estimate()
 	if k.scan != nil {
-		return max(k.scan.guess, k.sample.keys())
+		return max(k.scan.guess, keys), max(k.scan.size.guess(&k.sizes.recent), bytes)
 	}
-	return k.sample.keys()
+	return keys, bytes
 }

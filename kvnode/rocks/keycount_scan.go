@@ -2,6 +2,7 @@ package rocks
 
 import (
 	"bytes"
+	"cmp"
 	"time"
 
 	"github.com/linxGnu/grocksdb"
@@ -9,27 +10,44 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// keyScan rebuilds the sample of keys from which keyCount estimates the number of keys. It reads all user keys of a
-// column family in short steps, concurrently with writes. As a side effect, it finds long stretches of tombstones
-// from before the last restart, so that they can be compacted.
+// keyScan rebuilds the samples of a [keyCount]. It reads all keys of a column family in short steps, concurrently with
+// writes. As a side effect, it finds long stretches of tombstones from before the last restart, so that they can be
+// compacted.
 type keyScan struct {
-	// keyCount.mu guards the next two fields.
+	// keyCount.mu guards the next three fields.
 	guess uint64 // the key count to report until the scan has finished
-	// deleted has the hashes of the keys that were deleted since the scan began to read its current batch of keys.
-	// The iterator for that batch still sees these keys, but they must not be counted.
-	deleted map[uint64]bool
+	size  sizeGuess
+	// written has the hashes of the keys that were written since the scan began to read its current batch of keys.
+	// The iterator for that batch still sees their former state, which must not be counted.
+	written map[uint64]bool
 
 	// The background loop that counts keys owns the remaining fields.
-	first, next []byte // The scan has so far read the key range [first, next).
-	keys        uint64 // the number of keys read so far
+	first, next []byte // The scan has so far read the keys before next. The first user key among them is first.
+	keys, bytes uint64 // the number of user keys and the size of all records read so far
 	retryAt     time.Time
+}
+
+// sizeGuess is the size to report after a start, until the scan has finished. Later scans need none, because they keep
+// the sample.
+type sizeGuess struct {
+	// The size lies between RocksDB's estimate of live data and the size of the table files.
+	least, most uint64
+	recordBytes uint64 // extrapolated from the part that is read, or zero
+}
+
+func (g sizeGuess) guess(ratio *recentRatio) uint64 {
+	if g.recordBytes == 0 {
+		return g.most
+	}
+	return min(max(ratio.apply(g.recordBytes), g.least), g.most)
 }
 
 // beginKeyScans schedules a scan of each space to count its keys. It runs when the database has just been opened.
 func (e *Engine) beginKeyScans() {
 	for s, f := range e.spaces {
 		if s != engine.Local {
-			f.keys.reset(keySample{}, &keyScan{guess: f.property("rocksdb.estimate-num-keys")})
+			size := sizeGuess{least: f.property("rocksdb.estimate-live-data-size"), most: f.property("rocksdb.live-sst-files-size")}
+			f.keys.scan = &keyScan{guess: f.property("rocksdb.estimate-num-keys"), size: size}
 		}
 	}
 }
@@ -52,50 +70,49 @@ func (e *Engine) countKeys(b *budget) {
 	}
 }
 
-// beginStep prepares the next step, and returns the scan. If the sample has become too small, it first starts a new
+// beginStep prepares the next step, and returns the scan. If a sample has become too small, it first starts a new
 // scan. It returns nil if no step is due.
 func (k *keyCount) beginStep() *keyScan {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.scan == nil && k.sample.shift > 0 && len(k.sample.hashes) < minSample {
+	fewKeys := k.sample.shift > 0 && len(k.sample.hashes) < minSample
+	if k.scan == nil && (fewKeys || k.sizes.isSparse()) {
 		k.scan = &keyScan{guess: k.sample.keys()}
 		k.sample = keySample{}
+		k.sizes.shift.Store(0)
 	}
 	if k.scan == nil || time.Now().Before(k.scan.retryAt) {
 		return nil
 	}
-	k.scan.deleted = map[uint64]bool{}
+	k.scan.written = map[uint64]bool{}
 	return k.scan
 }
 
 // keyScanStep is the result of reading one batch of keys during a scan that counts a column family's keys.
 type keyScanStep struct {
-	hashes []uint64
-	guess  uint64 // guess is a new estimate of the family's total number of keys, or 0 if this step gave no estimate.
-	last   bool
+	records []keyChange
+	// These are new estimates for the whole family, or 0 if this step gave none.
+	keys, bytes uint64
+	last        bool
 }
 
 func (scan *keyScan) read(f *family) (step keyScanStep) {
-	s, began := newCountingIterator(f, f.engine.config.dataRange()), time.Now()
+	s, began := newCountingIterator(f, grocksdb.Range{}), time.Now()
 	defer s.Close()
 	from := scan.next
-	if from == nil {
-		from = f.engine.config.DataLower
-	}
-	if s.SeekGE(from) && scan.first == nil {
-		scan.first = bytes.Clone(s.Key())
-	}
+	s.SeekGE(from)
 	for {
-		if s.window(func(key []byte) { step.hashes = append(step.hashes, keyHash(key)) }) >= longRun {
-			f.tombstones.suspect(from)
+		tombstones := s.window(func(key []byte) { step.records = append(step.records, scan.count(f, key, s.Value())) })
+		if tombstones >= longRun && bytes.Compare(from, f.engine.config.DataUpper) < 0 {
+			f.tombstones.suspect([]byte(max(string(from), string(f.engine.config.DataLower))))
 		}
 		if !s.Valid() {
 			break
 		}
 		from = bytes.Clone(s.Key())
-		if len(step.hashes) >= keyScanStepKeys || time.Since(began) >= keyScanStepTime {
-			scan.next, scan.keys = from, scan.keys+uint64(len(step.hashes))
-			step.guess = scan.extrapolate(f)
+		if len(step.records) >= keyScanStepKeys || time.Since(began) >= keyScanStepTime {
+			scan.next = from
+			step.keys, step.bytes = scan.extrapolate(f)
 			return step
 		}
 	}
@@ -108,30 +125,53 @@ func (scan *keyScan) read(f *family) (step keyScanStep) {
 	return step
 }
 
-// extrapolate estimates the column family's total number of keys before the scan has finished. For example, if the
-// keys read so far take a tenth of the bytes on disk, the estimate is ten times their number.
-func (scan *keyScan) extrapolate(f *family) uint64 {
-	sizes, err := f.engine.db.GetApproximateSizesCF(f.handle, []grocksdb.Range{
-		{Start: scan.first, Limit: scan.next}, {Start: scan.first, Limit: f.engine.config.DataUpper},
-	})
-	if err != nil || sizes[0] == 0 {
-		return 0
+func (scan *keyScan) count(f *family, key, value []byte) keyChange {
+	size := recordBytes(key, value)
+	c := keyChange{recordChange: f.keys.sizes.draw(key, keyHash(key), size), isData: f.engine.config.isData(key)}
+	c.key = bytes.Clone(c.key)
+	scan.bytes += size
+	if c.isData {
+		scan.keys++
 	}
-	return uint64(float64(scan.keys) * float64(sizes[1]) / float64(sizes[0]))
+	if c.isData && scan.first == nil {
+		scan.first = bytes.Clone(key)
+	}
+	return c
+}
+
+// extrapolate estimates the column family's user keys and the size of its records before the scan has finished. For
+// example, if the keys read so far take a tenth of the bytes on disk, the estimate is ten times their number.
+func (scan *keyScan) extrapolate(f *family) (keys, size uint64) {
+	scale := func(n uint64, start, limit []byte) uint64 {
+		read := f.storedBytes(start, []byte(min(string(scan.next), string(limit))))
+		if read == 0 {
+			return 0
+		}
+		return uint64(float64(n) * float64(f.storedBytes(start, limit)) / float64(read))
+	}
+	size = scale(scan.bytes, []byte(firstOfAll), []byte(lastOfAll))
+	if scan.first == nil {
+		return 0, size
+	}
+	return scale(scan.keys, scan.first, f.engine.config.DataUpper), size
 }
 
 func (k *keyCount) endStep(scan *keyScan, step keyScanStep) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, hash := range step.hashes {
-		if !scan.deleted[hash] {
-			k.sample.add(hash)
+	for i := range step.records {
+		c := &step.records[i]
+		if scan.written[c.hash] {
+			continue
+		}
+		k.sizes.apply(&c.recordChange)
+		if c.isData {
+			k.sample.add(c.hash)
 		}
 	}
-	scan.deleted = nil
-	if step.guess > 0 {
-		scan.guess = step.guess
-	}
+	scan.written = nil
+	scan.guess = cmp.Or(step.keys, scan.guess)
+	scan.size.recordBytes = cmp.Or(step.bytes, scan.size.recordBytes)
 	if step.last {
 		k.scan = nil
 	}

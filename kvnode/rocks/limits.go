@@ -74,6 +74,23 @@ const (
 	maxSample, minSample = 4096, 1024
 )
 
+// Limits for estimating the size of a space (size.go, size_measure.go).
+const (
+	// The size is estimated from between minSizeSample and maxSizeSample records, with a standard error of 3 % to 5.6 %.
+	maxSizeSample, minSizeSample = 1024, 320
+	// maxSampledKeyBytes bounds the sample's memory. Of keys with a longer common prefix, the first is measured for all.
+	maxSampledKeyBytes = 128
+	// measuresPerSecond is how many blocks a store reads at most to learn how well its records are compressed.
+	measuresPerSecond = 256
+	measureBurst      = 100 * time.Millisecond
+	// recentRatios is about how many of those measurements stand in for the records that still await theirs.
+	recentRatios = 64
+	// A block ends early after maxMeasureSteps times maxSkipped dead values.
+	maxMeasureSteps = 64
+	// Of a large value, only excerptParts parts are compressed. LZ4 looks back no further than one part.
+	excerptParts, excerptPartBytes = 4, 64 << 10
+)
+
 // Limits of the background scans that count keys (keycount_scan.go).
 const (
 	// A scan that counts keys works in steps. A step ends after keyScanStepKeys keys or after keyScanStepTime.

@@ -134,7 +134,7 @@ func TestHealth(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if size := view.Size(); size.Keys != 100 || size.Bytes < 100_000 {
+	if size := view.Size(); size.Keys != 100 || size.Bytes == 0 || size.HeldBytes < 100_000 {
 		t.Errorf("size %+v, want 100 keys in 100 kB or more", size)
 	}
 	view.Release()

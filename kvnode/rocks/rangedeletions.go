@@ -31,7 +31,7 @@ func (f *family) purgeRangeDeletions() error {
 			return fmt.Errorf("rocks: the compaction of column family %s failed, and %s/LOG names the cause: "+
 				"make room if the disk is full, or replace the store if a file is damaged", name(f.number), c.Dir)
 		}
-		c.Log.Info("compacting a column family to remove its range deletions", "family", name(f.number), "bytes", f.Size().Bytes)
+		c.Log.Info("compacting a column family to remove its range deletions", "family", name(f.number), "bytes", f.heldBytes())
 		f.compact(grocksdb.Range{}, grocksdb.KForce)
 	}
 }

@@ -142,7 +142,7 @@ func (e *Engine) empty(f *family) (bool, error) {
 	if f.blank() {
 		return true, nil
 	}
-	if f.Size().Bytes > e.config.maxRecycledBytes() || !f.mayCompact() {
+	if f.heldBytes() > e.config.maxRecycledBytes() || !f.mayCompact() {
 		return false, nil
 	}
 	last, _, err := f.lastKey()

@@ -12,8 +12,9 @@ import (
 
 // A loop can block, for example during a write stall, so each loop has its own goroutine.
 func (e *Engine) startUpkeep() {
-	var counting, compacting budget
+	var counting, measuring, compacting budget
 	e.every(time.Second, func() { e.countKeys(&counting) })
+	e.every(time.Second, func() { e.measureRecords(&measuring) })
 	e.every(time.Second, func() { e.compactTombstones(&compacting) })
 	e.every(time.Second, (&deadBytes{engine: e}).step)
 	e.every(recordManifestEvery, e.recordManifest)

@@ -84,6 +84,8 @@ type replicaHandle struct {
 	// reportedBytes is the size of the replica's data as of the last report to the placement driver. The worker uses
 	// this cached size, because a worker must not query the engine.
 	reportedBytes atomic.Uint64
+	// heldBytes is the space that removing the data would have freed at that time.
+	heldBytes atomic.Uint64
 	// served counts the admitted requests.
 	served served
 	// The worker writes these, and any goroutine may read them.

@@ -82,6 +82,7 @@ func (s *Store) Generations() map[uint64]uint32 {
 func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 	st, size := h.status.Load(), h.estimateSize(nowMs)
 	h.reportedBytes.Store(size.Bytes)
+	h.heldBytes.Store(size.HeldBytes)
 	r := &pdpb.ReplicaReport{
 		Shard: uint64(st.Shard), Peer: uint64(st.Peer), State: pdpb.ReplicaState_REPLICA_STATE_RUNNING,
 		Epoch: h.epoch(), Term: st.Term, Leader: uint64(st.Leader),
@@ -122,7 +123,7 @@ func (h *replicaHandle) report(nowMs uint64) *pdpb.ReplicaReport {
 }
 
 // sizeEstimate is the engine's last answer about a replica's size. Asking takes about half the CPU of a report.
-// While a replica applies nothing and publishes no status, only flushes and compactions change the answer.
+// While a replica applies nothing and publishes no status, only background work changes the answer.
 type sizeEstimate struct {
 	engine.Size
 	status        *replicaStatus

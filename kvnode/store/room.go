@@ -176,7 +176,7 @@ func (wr *workerRoom) review() {
 // checkRoom applies to a snapshot whose transfer began on an almost full disk. It aborts the transfer once the
 // snapshot is as large as the replica's old data. Installing such a snapshot would free no space.
 func (r *incomingSnapshot) checkRoom() error {
-	if r.replica == nil || !r.beganScarce || r.bytes.Load() < r.replica.reportedBytes.Load() {
+	if r.replica == nil || !r.beganScarce || r.bytes.Load() < r.replica.heldBytes.Load() {
 		return nil
 	}
 	return fmt.Errorf("the disk of store %v is almost full, and the snapshot of shard %v would free no space", r.store.config.Store, r.header.Shard)

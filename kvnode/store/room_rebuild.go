@@ -100,7 +100,7 @@ func (r *incomingSnapshot) missingBytes() uint64 {
 	if state, _, err := fsm.Load(view); err == nil && state.Applied.Index == 0 {
 		return 0 // the replica is empty, so dropping its data would free nothing
 	}
-	if free+view.Size().Bytes < r.header.Bytes+reserve.Floor() {
+	if free+view.Size().HeldBytes < r.header.Bytes+reserve.Floor() {
 		return 0
 	}
 	return ample - free

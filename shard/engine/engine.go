@@ -153,11 +153,13 @@ type Snapshot interface {
 	Release()
 }
 
-// Size estimates how much data a space holds. Its bytes may include overwritten and deleted values until a compaction
-// removes them.
+// Size estimates how much data a space holds.
 type Size struct {
-	Keys  uint64 // Keys counts the live keys. An engine may be configured to count only user keys.
-	Bytes uint64 // the compressed bytes on disk plus the bytes in memory
+	Keys uint64 // Keys counts the live keys. An engine may be configured to count only user keys.
+	// Bytes is the disk space that a copy of the space needs: its live records, compressed.
+	Bytes uint64
+	// HeldBytes is what the space takes now, on disk and in memory, with its overwritten and deleted values.
+	HeldBytes uint64
 }
 
 // Iterator walks a snapshot of a space. It starts unpositioned: call First, Last or a Seek method before Key. Every

@@ -132,5 +132,6 @@ func (v *view) Size() engine.Size {
 		s.Bytes += uint64(len(key) + len(value))
 		return true
 	})
+	s.HeldBytes = s.Bytes
 	return s
 }
