@@ -10,13 +10,12 @@ import (
 var mayReadErrors = map[string]string{
 	"tools/lab": "a test rig", "tools/miruchaos": "a test rig", "tools/miruload": "it reads the errors of other products", "tools/internal/pairs": "a test rig",
 
-	"kvnode/rocks":                           "RocksDB's errors",
-	"pd/meta/etcd":                           "etcd's log",
-	"pd/client/takeover.go":                  "older releases",
-	"router/client/endpoint.go":              "gRPC's errors",
-	"tools/miructl/backup/s3/credentials.go": "the errors of the S3 library",
-	"tools/miructl/importer":                 "Redis's errors",
-	"tools/miructl/report/causes.go":         "the errors of gRPC, TLS and older releases",
+	"kvnode/rocks":                   "RocksDB's errors",
+	"pd/meta/etcd":                   "etcd's log",
+	"pd/client/takeover.go":          "older releases",
+	"router/client/endpoint.go":      "gRPC's errors",
+	"tools/miructl/importer":         "Redis's errors",
+	"tools/miructl/report/causes.go": "the errors of gRPC, TLS and older releases",
 }
 
 // Wording finds code that searches the text of an error, which any release may reword. Code must decide by a type or a

@@ -47,7 +47,7 @@ preflight:
 # With a location, two pods run miructl backup follow --users, one of them as a spare. They are placed like routers.
 backup:
   location: "" # s3://BUCKET/PREFIX
-  existingSecret: "" # with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION
+  existingSecret: "" # with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION; perhaps MIRUVOR_S3_ADDRESSING
   serviceAccountName: "" # an existing account that is bound to a role for the bucket, in place of the keys
   caSecret: "" # with the key ca.crt, if a private CA signs the certificate of the S3 server
   recipients: [] # public keys from miructl backup keygen; without one the files are not encrypted

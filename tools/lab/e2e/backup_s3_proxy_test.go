@@ -69,7 +69,7 @@ func (p *s3Proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		refusals := []struct {
 			status int
 			code   string
-		}{{400, "ThrottlingException"}, {409, "OperationAborted"}, {400, "ExpiredToken"}, {500, "InternalError"}}
+		}{{400, "ThrottlingException"}, {409, "OperationAborted"}, {400, "ExpiredToken"}, {500, "InternalError"}, {404, ""}} // The last is not from S3.
 		if n := int(p.failures.Add(1)) % (len(refusals) + 1); n != 1 {
 			refusal := refusals[max(n-1, 0)]
 			http.Error(w, "<Error><Code>"+refusal.code+"</Code></Error>", refusal.status)

@@ -24,6 +24,8 @@ type Backup struct {
 type S3 struct {
 	Endpoint string `json:"endpoint"`
 	Region   string `json:"region,omitempty"`
+	// Addressing is the value of --s3-addressing.
+	Addressing string `json:"addressing,omitempty"`
 	// CA holds, in PEM, the CA certificates that are trusted instead of the system's.
 	CA string `json:"ca,omitempty"`
 	// These are the credentials for S3. If they are empty, each machine authenticates with its own IAM role.
@@ -102,6 +104,9 @@ func (b *Backup) arguments() []string {
 	}
 	if b.S3.Region != "" {
 		args = append(args, "--s3-region="+b.S3.Region)
+	}
+	if b.S3.Addressing != "" {
+		args = append(args, "--s3-addressing="+b.S3.Addressing)
 	}
 	if b.S3.CA != "" {
 		args = append(args, "--s3-ca="+s3CAFile)

@@ -160,6 +160,7 @@ func (t *Target) readBackup() (*Backup, error) {
 		b.S3 = &S3{
 			Endpoint:    cmp.Or(env.value("--s3-endpoint"), env.value("AWS_ENDPOINT_URL_S3"), env.value("AWS_ENDPOINT_URL")),
 			Region:      cmp.Or(env.value("--s3-region"), env.value("AWS_REGION")),
+			Addressing:  cmp.Or(env.value("--s3-addressing"), env.value("MIRUVOR_S3_ADDRESSING")),
 			AccessKeyID: env.value("AWS_ACCESS_KEY_ID"), SecretAccessKey: env.value("AWS_SECRET_ACCESS_KEY"),
 		}
 		if path := cmp.Or(env.value("--s3-ca"), env.value("AWS_CA_BUNDLE")); path != "" {

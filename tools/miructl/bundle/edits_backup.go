@@ -19,7 +19,7 @@ const (
 // plannedSettings lists the arguments and environment variables that `cluster install` manages for the backup
 // service. They are stored in the file backup.env.
 var plannedSettings = []string{
-	locationSetting, "--users", recipientSetting, "--s3-endpoint", "--s3-region", "--s3-ca", "--s3-instance-role",
+	locationSetting, "--users", recipientSetting, "--s3-endpoint", "--s3-region", "--s3-addressing", "--s3-ca", "--s3-instance-role",
 	"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY",
 }
 

@@ -38,6 +38,8 @@ func addS3ServerFlags(cmd *cobra.Command) *s3.Options {
 	o := &s3.Options{}
 	cmd.Flags().StringVar(&o.Endpoint, "s3-endpoint", "", "`URL` of the S3 server (default $AWS_ENDPOINT_URL, else that of the AWS profile, else Amazon's)")
 	cmd.Flags().StringVar(&o.Region, "s3-region", "", "`region` of the bucket (default $AWS_REGION, else that of the AWS profile, else the server is asked)")
+	cmd.Flags().StringVar(&o.Addressing, "s3-addressing", "",
+		"`style` of the bucket's address: path, virtual (in the host name) or auto (default $MIRUVOR_S3_ADDRESSING, else that of the AWS profile, else auto)")
 	cmd.Flags().StringVar(&o.CA, "s3-ca", "", "PEM `file` of the CAs that sign the S3 server's certificate (default $AWS_CA_BUNDLE, else the system's)")
 	cmd.Flags().BoolVar(&o.InstanceRole, "s3-instance-role", false,
 		"take the credentials for S3 from the role of this machine, container or pod "+

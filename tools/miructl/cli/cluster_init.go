@@ -45,6 +45,7 @@ and AWS_SECRET_ACCESS_KEY.`,
 			return exit.Misuse(errors.New("the flags for S3 need --backup s3://BUCKET/PREFIX"))
 		}
 		if cmd.Flags().Changed("backup") {
+			s3Options.Terminal = dialog{cmd}
 			if o.Backup, err = bundledBackup(*location, *s3Options); err != nil {
 				return exit.Misuse(err)
 			}
@@ -82,7 +83,7 @@ func bundledBackup(location string, o s3.Options) (*bundle.Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	bucket := &bundle.S3{Endpoint: o.Endpoint, Region: o.Region}
+	bucket := &bundle.S3{Endpoint: o.Endpoint, Region: o.Region, Addressing: o.Addressing}
 	if o.CA != "" {
 		text, err := tlsconfig.ReadPEM(o.CA)
 		if err != nil {

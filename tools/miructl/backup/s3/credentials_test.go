@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/credentials/ssocreds"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -26,11 +27,17 @@ func acceptOnly(t *testing.T, id string) string {
 }
 
 func TestAProfileAssumesItsRole(t *testing.T) {
-	withProfile(t, "role_arn = arn:aws:iam::123456789012:role/backups\nsource_profile = user\n[profile user]\n"+someKeys)
-	t.Setenv("AWS_ENDPOINT_URL_STS", serve(t, func(w http.ResponseWriter, _ *http.Request) {
+	sts := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(r.Header.Get("Authorization"), "Credential=id/") || r.FormValue("ExternalId") != `a"b` {
+			t.Errorf("STS gets %v with %v", r.Form, r.Header)
+		}
 		fmt.Fprint(w, "<AssumeRoleResponse><AssumeRoleResult><Credentials><AccessKeyId>of-role</AccessKeyId><SecretAccessKey>s</SecretAccessKey>",
 			"<SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>")
-	}))
+	})
+	// Amazon's library would reject the retry mode, and overlook the profile with quotes.
+	withProfile(t, "role_arn = arn:aws:iam::123456789012:role/backups\nsource_profile = the user\nexternal_id = a\"b\nretry_mode = legacy\nservices = s\n"+
+		"endpoint_url = "+acceptOnly(t, "none")+"\n[services s]\nsts =\n  endpoint_url = "+sts+"\n[profile \"the user\"]\n"+someKeys)
+	t.Setenv("AWS_ENDPOINT_URL_STS", "")
 	p, err := Open("s3://bucket/b", Options{Endpoint: acceptOnly(t, "of-role"), Region: "here"})
 	if err != nil {
 		t.Fatal(err)
@@ -40,30 +47,18 @@ func TestAProfileAssumesItsRole(t *testing.T) {
 	}
 }
 
-func TestKeysAreFoundInAProfileThatAmazonsLibraryRejects(t *testing.T) {
-	printed := filepath.Join(t.TempDir(), "printed")
-	os.WriteFile(printed, []byte(`{"AccessKeyId": "id", "SecretAccessKey": "s"}`), 0o600)
-	const keys = "[default]\n" + someKeys
-	for name, c := range map[string]struct {
-		config, credentials string
-		found               bool
-	}{
-		"a retry mode of the CLI":     {"retry_mode = legacy", keys, true},
-		"a byte order mark":           {"", "\ufeff" + keys, true},
-		"a source without a role":     {"source_profile = default", keys, true},
-		"a process without a version": {"credential_process = cat " + printed, "", true},
-		"a role must not be ignored":  {"retry_mode = legacy\nrole_arn = arn:aws:iam::1:role/r\nsource_profile = default", keys, false},
-		"nor one beside the keys":     {"retry_mode = legacy", keys + "\nrole_arn = arn:aws:iam::1:role/r", false},
-	} {
-		withProfile(t, c.config)
-		os.WriteFile(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), []byte(c.credentials), 0o600)
-		p, err := Open("s3://bucket/b", Options{Endpoint: acceptOnly(t, "id"), Region: "here"})
-		if err == nil {
-			err = p.WriteFile(t.Context(), "f", nil)
-		}
-		if (err == nil) != c.found {
-			t.Errorf("%s: %v", name, err)
-		}
+func TestAProfileUsesItsSingleSignOn(t *testing.T) {
+	withProfile(t, "sso_session = work\nsso_account_id = 1\nsso_role_name = backups\nretry_mode = legacy\n"+
+		"[sso-session work]\nsso_region = here\nsso_start_url = https://sso.test/start#/")
+	t.Setenv("HOME", t.TempDir())
+	token, _ := ssocreds.StandardCachedTokenFilepath("work")
+	os.MkdirAll(filepath.Dir(token), 0o700)
+	os.WriteFile(token, []byte(`{"accessToken": "t", "expiresAt": "2100-01-01T00:00:00Z"}`), 0o600)
+	t.Setenv("AWS_ENDPOINT_URL_SSO", serve(t, func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"roleCredentials": {"accessKeyId": "of-sso", "secretAccessKey": "s", "sessionToken": "t", "expiration": 4102444800000}}`)
+	}))
+	if keys, err := fetchProfileKeys(t.Context(), ""); keys.AccessKeyID != "of-sso" {
+		t.Errorf("the access key is %q: %v", keys.AccessKeyID, err)
 	}
 }
 

@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/minio/minio-go/v7"
@@ -21,29 +22,38 @@ type download struct {
 }
 
 // request asks S3 for the rest of the object, starting at d.position.
-func (d *download) request() error {
+func (d *download) request(ctx context.Context) error {
 	var options minio.GetObjectOptions
 	if d.position > 0 {
 		if err := options.SetRange(d.position, 0); err != nil {
 			return err
 		}
 	}
-	body, rest, _, err := d.from.client.Load().GetObject(d.ctx, d.from.bucket, d.from.prefix+d.name, options)
+	body, rest, header, err := d.from.client.Load().GetObject(ctx, d.from.bucket, d.from.prefix+d.name, options)
 	if err != nil {
-		return err
+		return d.from.checkAbsence(ctx, d.name, err)
+	}
+	if header.Get("Content-Range") == "" { // This is the whole object. A proxy may ignore the range.
+		d.size = rest.Size
+		if _, err := io.CopyN(io.Discard, body, d.position); err != nil {
+			return errors.Join(err, body.Close())
+		}
 	}
 	d.body = body
-	if d.position == 0 {
-		d.size = rest.Size
-	}
 	return nil
 }
 
 func (d *download) Read(into []byte) (n int, err error) {
 	ended := d.position == d.size
-	if !ended {
-		err = d.from.retry(d.ctx, "read", d.name, func() (err error) {
-			n, ended, err = d.readOnce(into)
+	if !ended && d.body != nil {
+		n, ended, _ = d.readBody(into) // A failure closes the body, so a new request follows.
+	}
+	if !ended && n == 0 && d.body == nil {
+		err = d.from.retry(d.ctx, d.from.downloads, "read", d.name, func(ctx context.Context) (err error) {
+			if err := d.request(ctx); err != nil {
+				return err
+			}
+			n, ended, err = d.readBody(into)
 			return err
 		})
 	}
@@ -53,14 +63,8 @@ func (d *download) Read(into []byte) (n int, err error) {
 	return n, err
 }
 
-// readOnce makes one attempt to read the object's next bytes. If no response from S3 is open, it sends a new request.
-// It returns an error only if it has read no bytes.
-func (d *download) readOnce(into []byte) (n int, ended bool, err error) {
-	if d.body == nil {
-		if err := d.request(); err != nil {
-			return 0, false, err
-		}
-	}
+// readBody reads the next bytes of the open response. It returns an error only if it has read none.
+func (d *download) readBody(into []byte) (n int, ended bool, err error) {
 	n, err = d.body.Read(into)
 	d.position += int64(n)
 	if err == nil || err == io.EOF {

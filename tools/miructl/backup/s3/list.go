@@ -3,6 +3,7 @@ package s3
 import (
 	"context"
 	"errors"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -66,8 +67,8 @@ type listing struct {
 // next reads the next page, and returns the size of each of its entries by name.
 func (l *listing) next(ctx context.Context) (map[string]int64, error) {
 	var page minio.ListBucketV2Result
-	err := l.of.retry(ctx, "list", "", func() (err error) {
-		page, err = l.of.requestPage(ctx, l.after, l.token)
+	err := l.of.retry(ctx, nil, "list", "", func(ctx context.Context) (err error) {
+		page, err = l.of.requestPage(ctx, l.of.prefix, l.after, l.token)
 		return err
 	})
 	if err != nil {
@@ -88,14 +89,28 @@ func (l *listing) next(ctx context.Context) (map[string]int64, error) {
 	return sizes, nil
 }
 
+// checkAbsence turns a [foreignAnswer] with the status 404 into NoSuchKey if a listing shows that the object is absent. It
+// returns other errors unchanged. Some proxies replace each 404 of S3 with a page of their own, so waiting would not help.
+func (p *Prefix) checkAbsence(ctx context.Context, name string, err error) error {
+	if foreign, _ := errors.AsType[foreignAnswer](err); foreign.status != http.StatusNotFound {
+		return err
+	}
+	key := p.prefix + name
+	page, failure := p.requestPage(ctx, key, "", "")
+	if failure != nil || page.IsTruncated || slices.ContainsFunc(page.Contents, func(object minio.ObjectInfo) bool { return object.Key == key }) {
+		return err
+	}
+	return minio.ErrorResponse{StatusCode: http.StatusNotFound, Code: minio.NoSuchKey}
+}
+
 // requestPage requests one page of object names from S3. ListObjectsV2 takes no context, so it runs in a separate
 // goroutine. If ctx ends, requestPage returns at once, and leaves that goroutine to finish or time out.
-func (p *Prefix) requestPage(ctx context.Context, after, token string) (minio.ListBucketV2Result, error) {
+func (p *Prefix) requestPage(ctx context.Context, prefix, after, token string) (minio.ListBucketV2Result, error) {
 	var page minio.ListBucketV2Result
 	done := make(chan error, 1)
 	go func() {
 		var err error
-		page, err = p.client.Load().ListObjectsV2(p.bucket, p.prefix, after, token, "/", pageNames)
+		page, err = p.client.Load().ListObjectsV2(p.bucket, prefix, after, token, "/", pageNames)
 		done <- err
 	}()
 	select {

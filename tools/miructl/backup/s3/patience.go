@@ -2,6 +2,7 @@ package s3
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -34,8 +35,8 @@ type patience struct {
 	fixed time.Duration
 	warn  func(format string, args ...any)
 
-	// answered is set once the server has served or throttled a request. Before that, a failure more likely means a
-	// wrong endpoint than an outage.
+	// answered is set once the server has answered as S3. Before that, a failure more likely means a wrong endpoint
+	// than an outage.
 	answered atomic.Bool
 	// outage covers the failures since the last success, or is nil. It keeps the waits of consecutive requests from adding
 	// up.
@@ -49,19 +50,17 @@ type outage struct{ began, latest time.Time }
 // failures are those of one request.
 type failures struct {
 	attempts, keysRefused int
-	since                 time.Time
-}
-
-func (p *patience) succeeded() {
-	p.answered.Store(true)
-	p.outage.Store(nil)
+	// since is the time of the first failure, plus the time for which the request has queued in its lane since then.
+	since time.Time
+	// sent is the start of the latest attempt.
+	sent time.Time
 }
 
 // endure counts a failure. It returns nil while the request may be repeated, and then an error with the cause.
 func (p *patience) endure(ctx context.Context, f *failures, cause error) error {
 	now := time.Now()
 	current := outage{began: now, latest: now}
-	if known := p.outage.Load(); known != nil && now.Sub(known.latest) < outageGap {
+	if known := p.outage.Load(); known != nil && f.sent.Sub(known.latest) < outageGap {
 		current.began = known.began
 	}
 	p.outage.Store(&current)
@@ -69,11 +68,16 @@ func (p *patience) endure(ctx context.Context, f *failures, cause error) error {
 	if f.attempts == 1 {
 		f.since = now
 	}
-	if f.attempts < firstAttempts {
+	// An attempt that has timed out has taken too long to be repeated as freely as others.
+	timedOut := errors.As(cause, new(timeoutError))
+	if p.fixed == 0 && !p.answered.Load() {
+		if f.attempts >= firstAttempts || (timedOut && f.attempts > 1) {
+			return cause
+		}
 		return nil
 	}
-	if p.fixed == 0 && !p.answered.Load() {
-		return cause
+	if f.attempts < firstAttempts && !timedOut {
+		return nil
 	}
 	since := f.since
 	if current.began.Before(since) {
@@ -83,7 +87,7 @@ func (p *patience) endure(ctx context.Context, f *failures, cause error) error {
 	if waited > limit {
 		return fmt.Errorf("%w; gave up after %v, which --s3-patience changes", cause, waited.Round(time.Second))
 	}
-	if waited >= warnAfter {
+	if waited >= warnAfter || timedOut {
 		p.warnings.Do(func() { p.warn("waiting for S3, for up to %v more: %v", (limit - waited).Round(time.Second), cause) })
 	}
 	return nil

@@ -87,6 +87,8 @@ func TestThePatienceGrowsWithTheWork(t *testing.T) {
 				io.WriteString(w, "<ListBucketResult></ListBucketResult>")
 			} else if r.Method != http.MethodDelete {
 				refuse(w, http.StatusServiceUnavailable, "ServiceUnavailable")
+			} else {
+				w.WriteHeader(http.StatusNoContent)
 			}
 		})}, nil)
 		waittest.InVirtualTime(t, func(t *testing.T) {

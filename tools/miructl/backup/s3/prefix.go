@@ -30,6 +30,9 @@ const (
 	largePartBytes = 36 << 20
 )
 
+// queuedUploadBytes is the size from which an upload needs a turn in its [lane].
+const queuedUploadBytes = 1 << 20
+
 // Prefix is a backup.Location that consists of the objects under one prefix of a bucket.
 type Prefix struct {
 	*connection
@@ -50,7 +53,11 @@ type connection struct {
 	bucket   string
 	// fixedKeys says that the credentials cannot be fetched again.
 	fixedKeys bool
-	patience  patience
+	// keysWorked is set once a request has succeeded.
+	keysWorked atomic.Bool
+	patience   patience
+	// Small uploads, listings and removals use neither lane, so that they do not queue behind data files.
+	uploads, downloads *lane
 }
 
 // Open returns the location s3://BUCKET/PREFIX. It finds the credentials, and does not contact S3.
@@ -59,11 +66,10 @@ func Open(location string, o Options) (*Prefix, error) {
 	if err != nil {
 		return nil, err
 	}
-	profile, err := readProfile()
+	o, err = Resolve(location, o)
 	if err != nil {
 		return nil, err
 	}
-	o = o.withDefaults(profile)
 	endpoint, err := parseEndpoint(o.Endpoint)
 	if err != nil {
 		return nil, err
@@ -79,9 +85,16 @@ func Open(location string, o Options) (*Prefix, error) {
 	if o.transport == nil {
 		o.transport = newTransport(trust, o.Timeout)
 	}
-	p := &Prefix{&connection{endpoint: endpoint, dualStack: wantsDualStack(endpoint, profile), bucket: bucket, fixedKeys: fixed}, prefix}
+	p := &Prefix{&connection{
+		endpoint: endpoint, dualStack: o.dualStack || strings.Contains(endpoint.Host, ".dualstack."), bucket: bucket, fixedKeys: fixed,
+		uploads: newLane(o.Timeout), downloads: newLane(o.Timeout),
+	}, prefix}
 	p.patience.fixed, p.patience.warn, p.patience.warnings.Interval = o.Patience, o.warnf, warnEvery
-	p.options = minio.Options{Creds: secrets, Secure: endpoint.Scheme == "https", Transport: o.transport, MaxRetries: 1} // Prefix.retry does the retries
+	p.options = minio.Options{
+		Creds: secrets, Secure: endpoint.Scheme == "https", BucketLookup: o.bucketLookup(endpoint, bucket),
+		Transport:  &answerFilter{next: watchedTransport{o.transport, newLane(o.Timeout)}, answered: &p.patience.answered},
+		MaxRetries: 1, // Prefix.retry does the retries.
+	}
 	p.regionUnknown.Store(o.Region == "" && s3utils.GetRegionFromURL(*endpoint) == "")
 	if err := p.useRegion(o.Region); err != nil {
 		return nil, err
@@ -116,7 +129,7 @@ func (p *Prefix) PartBytes(earlier int) int64 {
 // Open starts to download an object. If the object is missing, the error matches fs.ErrNotExist.
 func (p *Prefix) Open(ctx context.Context, name string) (io.ReadCloser, error) {
 	d := &download{ctx: ctx, from: p, name: name}
-	if err := p.retry(ctx, "read", name, d.request); err != nil {
+	if err := p.retry(ctx, p.downloads, "read", name, d.request); err != nil {
 		return nil, err
 	}
 	return d, nil
@@ -136,7 +149,11 @@ func (p *Prefix) put(ctx context.Context, name string, chunks net.Buffers) error
 		strong.Write(chunk)
 		size += int64(len(chunk))
 	}
-	return p.retry(ctx, "write", name, func() error {
+	var in *lane
+	if size >= queuedUploadBytes {
+		in = p.uploads
+	}
+	return p.retry(ctx, in, "write", name, func(ctx context.Context) error {
 		body := slices.Clone(chunks) // Reading consumes the list.
 		_, err := p.client.Load().PutObject(ctx, p.bucket, p.prefix+name, &body, size,
 			base64.StdEncoding.EncodeToString(weak.Sum(nil)), hex.EncodeToString(strong.Sum(nil)), minio.PutObjectOptions{DisableContentSha256: true})
@@ -149,8 +166,8 @@ func (p *Prefix) Create(name string) (backup.Writer, error) { return &upload{to:
 
 // Remove deletes an object. A missing object is not an error.
 func (p *Prefix) Remove(ctx context.Context, name string) error {
-	err := p.retry(ctx, "remove", name, func() error {
-		return p.client.Load().RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{})
+	err := p.retry(ctx, nil, "remove", name, func(ctx context.Context) error {
+		return p.checkAbsence(ctx, name, p.client.Load().RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{}))
 	})
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

@@ -6,71 +6,88 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"time"
 
 	awsretry "github.com/aws/aws-sdk-go-v2/aws/retry"
 	"github.com/cenkalti/backoff/v5"
 	"github.com/minio/minio-go/v7"
-
-	"github.com/miruvor/miruvor/tools/miructl/backup"
 )
 
-// ErrUnreachable says that the S3 server did not respond.
+// ErrUnreachable says that the S3 server did not respond, or that something else responded in its place.
 var ErrUnreachable = errors.New("cannot reach S3")
 
 // retry runs a request, and repeats it after temporary failures, for as long as the [patience] lasts. If it gives up, it
-// returns the last error with advice for the user.
+// returns the last error with advice for the user. Each attempt takes a turn in the lane, unless that is nil.
 //
 // The S3 library's own retries are not enough, because they end after a few seconds. A short outage would then abort
 // a backup that has run for hours.
-func (p *Prefix) retry(ctx context.Context, verb, name string, request func() error) error {
+func (p *Prefix) retry(ctx context.Context, in *lane, verb, name string, request func(context.Context) error) error {
 	pauses := backoff.NewExponentialBackOff()
 	pauses.InitialInterval, pauses.MaxInterval = 100*time.Millisecond, 5*time.Second
 	var failed failures
+	var cause error
 	for {
-		err := request()
-		if p.followRegion(err) {
-			err = request()
-		}
+		err := p.attempt(ctx, in, &failed, request)
 		if err == nil {
-			p.patience.succeeded()
+			p.keysWorked.Store(true)
+			p.patience.outage.Store(nil)
 			return nil
 		}
 		if ctx.Err() == nil {
-			if err := p.judge(ctx, &failed, err); err != nil {
+			cause = p.explain(err)
+			if err := p.judge(ctx, &failed, err, cause); err != nil {
 				return fmt.Errorf("%s %s/%s: %w", verb, p, name, err)
 			}
 		}
 		select {
 		case <-time.After(pauses.NextBackOff()):
 		case <-ctx.Done():
+			if cause != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				return fmt.Errorf("%s %s/%s: %w: %w", verb, p, name, ctx.Err(), cause)
+			}
 			return fmt.Errorf("%s %s/%s: %w", verb, p, name, ctx.Err())
 		}
 	}
 }
 
-// judge returns nil if a failed request is to be repeated, and otherwise the error for the user.
-func (p *Prefix) judge(ctx context.Context, failed *failures, err error) error {
+// attempt waits for a turn before the request is signed, because a signature expires.
+func (p *Prefix) attempt(ctx context.Context, in *lane, failed *failures, request func(context.Context) error) error {
+	if in != nil {
+		queued := time.Now()
+		turn, err := in.enter(ctx)
+		if err != nil {
+			return err
+		}
+		defer turn.leave()
+		ctx = context.WithValue(ctx, turnKey{}, turn)
+		failed.since = failed.since.Add(time.Since(queued))
+	}
+	failed.sent = time.Now()
+	err := request(ctx)
+	if p.followRegion(err) {
+		err = request(ctx)
+	}
+	return err
+}
+
+// judge returns nil if a failed request is to be repeated, and otherwise the error for the user. The cause explains err.
+func (p *Prefix) judge(ctx context.Context, failed *failures, err, cause error) error {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)
 	switch {
 	case refusesKeys(answer.Code):
 		failed.keysRefused++
-		if (p.fixedKeys || !p.patience.answered.Load()) && failed.keysRefused >= firstAttempts {
-			return p.explain(err)
+		if (p.fixedKeys || !p.keysWorked.Load()) && failed.keysRefused >= firstAttempts {
+			return cause
 		}
 		p.options.Creds.Expire()
-	case throttles(answer.Code):
-		p.patience.answered.Store(true)
-	case !temporary(err):
+	case !throttles(answer.Code) && !temporary(err):
 		p.patience.outage.Store(nil) // An answer such as NoSuchKey ends an outage too.
-		return p.explain(err)
+		return cause
 	}
-	return p.patience.endure(ctx, failed, p.explain(err))
+	return p.patience.endure(ctx, failed, cause)
 }
 
 // followRegion switches to the region that the server's error names, and reports whether it did. The library can
@@ -104,6 +121,9 @@ const statusClientClosed = 499
 // temporary reports whether another error may pass. With refusesKeys and throttles, it covers all that Amazon's SDK or
 // the S3 library would retry.
 func temporary(err error) bool {
+	if foreign, found := errors.AsType[foreignAnswer](err); found {
+		return foreign.status != http.StatusRequestEntityTooLarge
+	}
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
 		return !errors.As(err, new(*tls.CertificateVerificationError)) && !errors.Is(err, http.ErrSchemeMismatch)
@@ -124,11 +144,13 @@ func temporary(err error) bool {
 }
 
 // explain rewrites the error of a request so that it names cause and remedy. It omits the server's message if the
-// server has rejected the credentials, or if the response is not in S3's error format. Such messages may quote the
-// request's headers, and so reveal credentials.
+// server has rejected the credentials. Such a message may quote the request's headers, and so reveal credentials.
 func (p *Prefix) explain(err error) error {
 	if failed, ok := errors.AsType[credentialsError](err); ok {
 		return failed
+	}
+	if foreign, ok := errors.AsType[foreignAnswer](err); ok {
+		return p.explainForeign(foreign.status)
 	}
 	answer, answered := errors.AsType[minio.ErrorResponse](err)
 	if !answered {
@@ -150,12 +172,20 @@ func (p *Prefix) explain(err error) error {
 	case "RequestTimeTooSkewed":
 		return fmt.Errorf("the clocks of this machine and of %s differ too much: run NTP", p.endpoint)
 	}
-	// Detect a response that is not an S3 error. The S3 library then sets Code to the HTTP status, such as "400 Bad
-	// Request".
-	if answer.Code == "" || strings.Contains(answer.Code, " ") {
-		return fmt.Errorf("%s answers with HTTP status %d: is it an S3 server, and is the scheme of --s3-endpoint right?", p.endpoint, answer.StatusCode)
-	}
 	return fmt.Errorf("%s answers %.64s: %.200s", p.endpoint, answer.Code, answer.Message)
+}
+
+func (p *Prefix) explainForeign(status int) error {
+	advice := "is it an S3 server, and are --s3-endpoint and --s3-addressing right?"
+	switch {
+	case status == http.StatusRequestEntityTooLarge:
+		return fmt.Errorf("a proxy at %s refuses so large a file (HTTP status %d): raise its limit, such as nginx's client_max_body_size", p.endpoint, status)
+	case isTimeoutStatus(status):
+		advice = "if S3 is slow, raise the timeouts of the proxy before it"
+	case p.patience.answered.Load():
+		advice = "has a proxy lost its route to S3?"
+	}
+	return fmt.Errorf("%w at %s: the answer with HTTP status %d is not from S3: %s", ErrUnreachable, p.endpoint, status, advice)
 }
 
 // explainConnection explains a failure to reach the server. It names the host that was dialled, which at Amazon
@@ -171,46 +201,12 @@ func (p *Prefix) explainConnection(err error) error {
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return fmt.Errorf("the certificate of %s is not trusted (%w): give its CA as --s3-ca, and use a name that it lists", dialled, err)
+	case errors.As(err, new(timeoutError)) && p.patience.answered.Load():
+		return fmt.Errorf("%s: %w: if the bucket or the path to it is slow, raise --timeout", dialled, err)
+	case errors.As(err, new(timeoutError)):
+		return fmt.Errorf("%s: %w: check --s3-endpoint, or raise --timeout", dialled, err)
 	case errors.Is(err, http.ErrSchemeMismatch):
 		return fmt.Errorf("%s has no TLS: write http:// in --s3-endpoint", p.endpoint.Host)
 	}
 	return fmt.Errorf("%w at %s (%w): is it running, and is --s3-endpoint right?", ErrUnreachable, dialled, err)
-}
-
-// newTransport returns a transport that fails a request if no byte is transferred for 3*timeout. A request's total
-// duration is not limited, because a transfer over a slow link may take long.
-func newTransport(trust *tls.Config, timeout time.Duration) *http.Transport {
-	dialer := net.Dialer{Timeout: timeout}
-	return &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trust, TLSHandshakeTimeout: timeout, DisableCompression: true,
-		MaxIdleConnsPerHost: backup.ReadsAtOnce,
-		DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := dialer.DialContext(ctx, network, addr)
-			if err != nil {
-				return nil, err
-			}
-			return watchedConn{conn, 3 * timeout}, nil
-		},
-	}
-}
-
-// watchedConn is a connection with an idle timeout, whose length is in the field "silence". Each write also extends
-// the read deadline, so that the wait for the response does not time out during a long upload.
-type watchedConn struct {
-	net.Conn
-	silence time.Duration
-}
-
-func (c watchedConn) Read(b []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(c.silence)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Read(b)
-}
-
-func (c watchedConn) Write(b []byte) (int, error) {
-	if err := c.SetDeadline(time.Now().Add(c.silence)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(b)
 }

@@ -23,7 +23,7 @@ const secret = "very-secret"
 // isolate hides this machine's AWS configuration, and returns the directory for the test's own.
 func isolate(t *testing.T) string {
 	for _, entry := range os.Environ() {
-		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") || name == roleVariable {
+		if name, _, _ := strings.Cut(entry, "="); strings.HasPrefix(name, "AWS_") || strings.HasPrefix(name, "MIRUVOR_S3_") {
 			t.Setenv(name, "")
 		}
 	}
@@ -66,6 +66,7 @@ func TestADownloadContinuesAfterABreakAndAStall(t *testing.T) {
 	var requests atomic.Int32
 	p := openOn(t, Options{Timeout: 100 * time.Millisecond}, func(w http.ResponseWriter, r *http.Request) {
 		whole := httptest.NewRecorder()
+		whole.Header().Set("Content-Type", "application/octet-stream")
 		http.ServeContent(whole, r, "", time.Now(), bytes.NewReader(object))
 		for name, values := range whole.Header() {
 			w.Header()[name] = values
@@ -135,27 +136,6 @@ func TestErrorsHoldNoSecret(t *testing.T) {
 	}
 }
 
-func TestAProfileGivesCredentialsEndpointAndRegion(t *testing.T) {
-	dir := isolate(t)
-	os.WriteFile(dir+"/config", []byte("[profile p]\nregion = there\nendpoint_url = http://127.0.0.1:1\ns3 =\n  addressing_style = path\n"), 0o600)
-	os.WriteFile(dir+"/credentials", []byte("[p]\naws_access_key_id = of-p\naws_secret_access_key = s\n"), 0o600)
-	t.Setenv("AWS_PROFILE", "p")
-	profile, err := readProfile()
-	if err != nil {
-		t.Fatal(err)
-	}
-	if o := (Options{}).withDefaults(profile); o.Region != "there" || o.Endpoint != "http://127.0.0.1:1" {
-		t.Errorf("%+v", o)
-	}
-	found, _, err := findCredentials(Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if value, _ := found.GetWithContext(nil); value.AccessKeyID != "of-p" {
-		t.Errorf("the access key is %q", value.AccessKeyID)
-	}
-}
-
 func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 	isolate(t)
 	var asked atomic.Int32
@@ -168,7 +148,8 @@ func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 		}
 		fmt.Fprint(w, "name")
 	}))
-	for _, profile := range []string{"", "[default]\nregion = here\ndefaults_mode = auto", "[default]\nrole_arn = arn:aws:iam::1:role/r"} {
+	for _, profile := range []string{"", "[default]\nregion = here\ndefaults_mode = auto", "[default]\nrole_arn = arn:aws:iam::1:role/r",
+		"[default]\nsso_role_name =\ncredential_source = Ec2InstanceMetadata"} {
 		os.WriteFile(os.Getenv("AWS_CONFIG_FILE"), []byte(profile), 0o600)
 		if _, _, err := findCredentials(Options{}); err == nil || asked.Load() > 0 {
 			t.Errorf("without the option, and the profile %q: %d requests, %v", profile, asked.Load(), err)
@@ -278,7 +259,7 @@ func TestAProfileThatCannotBeFollowedIsRefused(t *testing.T) {
 func TestAFailedRenewalIsAnErrorOfTheCredentials(t *testing.T) {
 	expired := filepath.Join(t.TempDir(), "expired")
 	os.WriteFile(expired, []byte(`{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "s", "Expiration": "2000-01-01T00:00:00Z"}`), 0o600)
-	withProfile(t, "credential_process = cat "+expired)
+	withProfile(t, "credential_process = cat "+expired+" 2>/dev/null")
 	p, err := Open("s3://bucket/b", Options{Endpoint: serve(t, func(http.ResponseWriter, *http.Request) {}), Region: "here"})
 	if err != nil {
 		t.Fatal(err)
