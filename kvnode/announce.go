@@ -18,6 +18,8 @@ type notifier interface{ Notify(*kvpb.Response) bool }
 // Some routers cannot help, because they run an older release or cannot reach a shard. So the announcer cycles
 // through all routers. It shuffles them after each cycle, so that a worker's list does not always go to the same
 // router.
+//
+// The announcer also tells all routers the revision of the access policy.
 type announcer struct {
 	mu      sync.Mutex
 	streams []notifier
@@ -51,5 +53,18 @@ func (a *announcer) announce(list *kvpb.Response) {
 		if stream.Notify(list) {
 			return
 		}
+	}
+}
+
+// announcePolicy tells every router the revision of the access policy. Call it only for a response of the placement
+// driver, because routers take the notice as proof that a driver is running (L18).
+func (a *announcer) announcePolicy(revision uint64) {
+	if revision == 0 {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, stream := range a.streams {
+		stream.Notify(&kvpb.Response{Answer: &kvpb.Response_PolicyNotice{PolicyNotice: &kvpb.PolicyNotice{Revision: revision}}})
 	}
 }

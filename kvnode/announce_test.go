@@ -63,6 +63,24 @@ func TestAListReachesARouterOnItsIdleStream(t *testing.T) {
 	})
 }
 
+func TestEveryRouterHearsTheRevisionOfThePolicy(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		n := &Node{stopping: make(chan struct{}), drainer: newDrainer()}
+		notices := make(chan *kvpb.Response, 4)
+		for range 2 {
+			defer openStream(t, n, func(notice *kvpb.Response) { notices <- notice }).Close()
+		}
+		awaitStreams(t, &n.announcer, 2)
+		n.announcer.announcePolicy(0) // a response without a revision
+		n.announcer.announcePolicy(7)
+		for range 2 {
+			if got := <-notices; got.GetPolicyNotice().GetRevision() != 7 {
+				t.Errorf("a router got %v", got)
+			}
+		}
+	})
+}
+
 // openStream serves a node, and connects to it as a router does.
 func openStream(t *testing.T, n *Node, notice func(*kvpb.Response)) *callstream.Stream {
 	listener, err := nettest.Listen("127.0.0.1:0")

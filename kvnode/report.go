@@ -124,6 +124,7 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 		r.node.store.AllowTimeReset()
 	}
 	r.node.store.EvictionFence.SetRevision(o.AccessRevision)
+	r.node.announcer.announcePolicy(o.AccessRevision)
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion
 		r.node.saveAddresses(o.StoresVersion, o.Stores)

@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -10,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/routes"
@@ -47,19 +49,33 @@ func (r *Router) openGuard(registry *prometheus.Registry) error {
 // policy, the source passes each update of that policy to Router.onPolicy.
 func (r *Router) routeSource() routes.Source {
 	if p, ok := r.placement.(AccessPlacement); ok {
-		return policySource{p, r.onPolicy}
+		return policySource{p, r}
 	}
 	return r.placement
 }
 
 type policySource struct {
 	AccessPlacement
-	enforce func(*pdpb.AccessPolicy)
+	router *Router
 }
 
-// WatchRoutes passes each route update to the callback, and each update of the access policy to s.enforce.
+// WatchRoutes passes each route update to the callback, and each update of the access policy to the router. If the
+// driver refuses the router, the router's last routes and users must not serve any longer.
 func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate)) error {
-	return s.WatchRoutesAndAccess(ctx, apply, s.enforce)
+	err := s.WatchRoutesAndAccess(ctx, apply, s.router.onPolicy)
+	if pd.Refused(err) {
+		s.router.guard.Suspend(fmt.Errorf("the placement driver has refused this router: %w", err))
+	}
+	return err
+}
+
+// onNotice handles a message that a store has sent by itself.
+func (r *Router) onNotice(notice *kvpb.Response) {
+	if policy := notice.GetPolicyNotice(); policy != nil {
+		r.guard.NoticeRevision(policy.Revision)
+		return
+	}
+	r.dispatcher.Adopt(notice)
 }
 
 // keepLevel keeps the shards' feature level from falling while a new placement driver waits for their reports. Routers can

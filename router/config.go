@@ -38,6 +38,9 @@ const Off = "off"
 // of users once a second. With a lower value, a few late confirmations could make the router refuse all clients.
 const minAccessAge = 5 * time.Second
 
+// refusedPause is how long a router waits before it reports again to a placement driver that has refused it.
+const refusedPause = 2 * time.Second
+
 // maxWriteInterval is the highest value allowed for Config.WriteInterval, which delays writes in order to batch them.
 //
 // WriteInterval also delays the requests with which the router polls shard leaders for watched changes. If a poll

@@ -12,7 +12,7 @@
 //	a setting and its default; its flag           config.go; daemon_flags.go
 //	default memory budgets and connection limits  internal/process/memory/router.go
 //	the memory ceiling: its metrics and warning   ceiling.go
-//	the order of start and stop; readiness        router.go
+//	the order of start and stop; readiness        router.go; readiness.go
 //	what each listener is given                   grpc.go; redis.go, redis_store.go; http.go
 //	a store in the same process                   local.go
 //	a gRPC call; the gRPC listener                package rpc

@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/level"
@@ -19,7 +21,6 @@ import (
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	pd "github.com/miruvor/miruvor/pd/client"
-	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/api/console"
@@ -74,15 +75,16 @@ type Router struct {
 	load        *load.Service
 	keyCounts   *keycount.Counter
 
-	mesh      *pubsub.Mesh
-	claims    optimistic.Claims // the keys that scripts of any router have claimed
-	grpc      *rpc.Server
-	redis     *redis           // nil if disabled
-	http      *rest.Server     // nil if disabled
-	console   *console.Console // nil if disabled
-	frontends []frontend       // all frontends that are enabled
-	telemetry *telemetry.Server
-	hasRoutes chan struct{} // closed when the first route table has arrived
+	mesh       *pubsub.Mesh
+	claims     optimistic.Claims // the keys that scripts of any router have claimed
+	grpc       *rpc.Server
+	redis      *redis           // nil if disabled
+	http       *rest.Server     // nil if disabled
+	console    *console.Console // nil if disabled
+	frontends  []frontend       // all frontends that are enabled
+	telemetry  *telemetry.Server
+	publishing sync.Mutex    // orders the updates of the gRPC health status
+	hasRoutes  chan struct{} // closed when the first route table has arrived
 	// "leaving" signals that the router has begun to shut down. It is closed when the context passed to Run ends.
 	leaving  chan struct{}
 	stopping chan struct{} // closed when new requests are turned away
@@ -128,19 +130,6 @@ func (r *Router) Addr() string { return r.grpc.Addr() }
 // MetricsAddr returns the address on which the router serves metrics, health checks and profiles.
 func (r *Router) MetricsAddr() string { return r.telemetry.Addr() }
 
-// Ready returns why the router cannot serve, or nil.
-func (r *Router) Ready() error {
-	select {
-	case <-r.leaving:
-		return errors.New("the router is stopping")
-	default:
-	}
-	if r.guard.Outdated() {
-		return guard.ErrOutdated
-	}
-	return r.cache.Ready(r.placement)
-}
-
 // Run serves until ctx ends, then lets requests in flight finish within the
 // configured time.
 func (r *Router) Run(ctx context.Context) error {
@@ -152,6 +141,10 @@ func (r *Router) Run(ctx context.Context) error {
 	g.Go(r.telemetry.Serve)
 	g.Go(func() error {
 		r.cache.Watch(ctx, r.routeSource(), r.onRoutes, r.config.Log)
+		return nil
+	})
+	g.Go(func() error {
+		r.followSuspensions(ctx)
 		return nil
 	})
 	g.Go(func() error {
@@ -178,7 +171,7 @@ func (r *Router) Run(ctx context.Context) error {
 	}
 	if r.config.MaxAccessAge > 0 {
 		g.Go(func() error {
-			r.guard.LimitAge(ctx, r.config.MaxAccessAge, r.config.Log)
+			r.guard.LimitAge(ctx, r.config.MaxAccessAge)
 			return nil
 		})
 	}
@@ -237,7 +230,7 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 		Local:         r.config.LocalStore,
 		Cluster:       r.cache.Cluster,
 		Sent:          registerBatches(registry),
-		Notice:        func(list *kvpb.Response) { r.dispatcher.Adopt(list) },
+		Notice:        r.onNotice,
 		Log:           r.config.Log,
 	})
 	return err
@@ -304,7 +297,7 @@ func (r *Router) onRoutes(t *routes.Table) {
 	r.pool.Keep(t.Addrs())
 	r.mesh.SetRouters(t.Cluster, t.Routers)
 	r.guard.ShareAmong(len(t.Routers))
-	r.grpc.SetReady()
+	r.publishReadiness()
 	select {
 	case <-r.hasRoutes:
 	default:
@@ -335,8 +328,15 @@ func (r *Router) attach(ctx context.Context) error {
 	self.PeerAddr = r.config.peerAddr(ctx, r.Addr())
 	r.load.SetAddr(self.PeerAddr)
 	self.PeerId = r.mesh.ID()
-	if err := r.report(ctx, self); ctx.Err() == nil {
-		return fmt.Errorf("listing this router at the placement driver: %w", err)
+	for ctx.Err() == nil {
+		// A router that is unfit for the cluster is refused its routes too. It keeps running, so that it can say why.
+		if err := r.report(ctx, self); ctx.Err() == nil && status.Code(err) != codes.FailedPrecondition {
+			return fmt.Errorf("listing this router at the placement driver: %w", err)
+		}
+		select {
+		case <-time.After(refusedPause):
+		case <-ctx.Done():
+		}
 	}
 	return nil
 }

@@ -230,7 +230,10 @@ func (c *Client) runStream(ctx context.Context, what string, stream func(ctx con
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if Refused(err) || errors.Is(err, errClosed) {
+		if Refused(err) {
+			return fmt.Errorf("%s: %w", what, refusal{err})
+		}
+		if errors.Is(err, errClosed) {
 			return fmt.Errorf("%s: %w", what, err)
 		}
 		outage.recordFailure(err)

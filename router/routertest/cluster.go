@@ -200,6 +200,13 @@ func (c *Cluster) route(s *shard) *pdpb.Route {
 	return r
 }
 
+// AnnouncePolicy makes every store tell the routers a revision of the access policy.
+func (c *Cluster) AnnouncePolicy(revision uint64) {
+	for _, s := range c.Stores {
+		s.notify(&kvpb.Response{Answer: &kvpb.Response_PolicyNotice{PolicyNotice: &kvpb.PolicyNotice{Revision: revision}}})
+	}
+}
+
 // announce sends c.routes to the routers.
 func (c *Cluster) announce() {
 	c.version++

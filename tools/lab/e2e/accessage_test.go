@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -45,4 +46,45 @@ func TestEndToEndARouterWithOutdatedUsersRefusesClientsIfAskedTo(t *testing.T) {
 	c.pd.start()
 	eventually(t, time.Minute, "the router to be ready", c.router.ready)
 	eventually(t, time.Minute, "a read after the driver's return", read)
+}
+
+// L18: the placement driver moves to an address that only the store knows.
+func TestEndToEndACutOffRouterStopsAcceptingARevokedToken(t *testing.T) {
+	skipIfShort(t)
+	t.Parallel()
+	c := console{planCluster(t, 1, 1), t.TempDir()}
+	first, second := c.pd.addr, c.anotherPD(t, t.TempDir()).addr
+	moveDriver := func(addr string) {
+		terminateAll(c.pd)
+		c.pd.addr = addr
+		c.pd.replaceFlag("--addr", addr)
+		c.pd.start()
+	}
+	c.pd.spec.Args = append(c.pd.spec.Args, "--insecure")
+	c.stores[0].replaceFlag("--pd", first+","+second)
+	c.begin()
+	c.run("user add admin --role admin --no-password")
+	revoked, kept := c.save("revoked", "token create admin revoked"), c.save("kept", "token create admin kept")
+	c.run("kv put a 1", "auth enable --token-file @kept")
+	awaitRead := func(token, want string) {
+		t.Helper()
+		eventually(t, time.Minute, "a read to get "+want, func() error {
+			page, err := get("http://admin:" + token + "@" + c.router.http + "/v1/kv/a")
+			if err != nil || !strings.HasPrefix(fmt.Sprint(page.code, " ", page.body), want) {
+				return fmt.Errorf("%+v, %w", page, err)
+			}
+			return nil
+		})
+	}
+
+	moveDriver(second)
+	c.expect("cluster status --token-file @kept", 0, "running")
+	awaitRead(revoked, "200")
+	c.expect("token revoke admin revoked --token-file @kept", 0, "has not confirmed")
+	awaitRead(revoked, "503")
+	expectText(t, fmt.Sprint(c.router.ready()), "has missed a change")
+
+	moveDriver(first)
+	awaitRead(kept, "200")
+	awaitRead(revoked, "401")
 }

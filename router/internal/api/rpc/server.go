@@ -67,7 +67,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	f.services = gate.Registrar(f.server)
 	kvpb.RegisterKVServer(f.services, s)
 	registerPlainKV(f.services, s)
-	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes})
+	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes, guard: c.Guard})
 	loadpb.RegisterLoadServer(f.services, c.Load)
 	healthpb.RegisterHealthServer(f.services, f.health)
 	// The gRPC reflection service bypasses f.services, the wrapper that limits open calls. That is safe: the service
@@ -119,8 +119,14 @@ func (f *Server) KV() KV { return f.kv }
 // count towards the server's limits on open calls and on memory.
 func (f *Server) Services() grpc.ServiceRegistrar { return f.services }
 
-// SetReady makes health checks succeed, unless SetLeaving was called.
-func (f *Server) SetReady() { f.setHealth(healthpb.HealthCheckResponse_SERVING) }
+// SetReady makes health checks succeed or fail. It has no effect once SetLeaving was called.
+func (f *Server) SetReady(ready bool) {
+	if ready {
+		f.setHealth(healthpb.HealthCheckResponse_SERVING)
+	} else {
+		f.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)
+	}
+}
 
 // SetLeaving makes health checks fail from now on.
 func (f *Server) SetLeaving() { f.health.Shutdown() }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -20,9 +21,6 @@ const (
 	errWrongPass  = "WRONGPASS invalid username-password pair or user is disabled."
 	errNoPassword = "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
 )
-
-const errUsersWithheld = "WRONGPASS this router cannot check credentials, because the placement driver does not trust it with the users: " +
-	"give it a node certificate, or start the placement drivers with --insecure"
 
 // needs says which checks a command must pass, apart from rights on keys and channels. With the zero value, the
 // client only has to be authenticated.
@@ -71,9 +69,9 @@ func (c *conn) limitCommands() {
 	c.reader.OverLimit = wire.ErrCommandTooLarge
 	switch err := c.caller.Err(); {
 	case err == nil:
-	case c.server.config.Guard.Policy() == nil, c.server.config.Guard.Outdated():
+	case c.server.config.Guard.Policy() == nil, c.server.config.Guard.Suspension() != nil:
 		c.reader.Limit = budget.FreeBytes
-		c.reader.OverLimit = errLoading
+		c.reader.OverLimit = fmt.Errorf("LOADING %w", err)
 	case errors.Is(err, access.ErrNoCredentials):
 		c.reader.Limit = budget.FreeBytes
 		c.reader.OverLimit = errNoAuth
@@ -129,7 +127,7 @@ func (c *conn) admit(cmd *command, args [][]byte) error {
 //     stayed open, the next commands could succeed and run outside any transaction.
 func (c *conn) mustReconnect() bool {
 	err := c.caller.Err()
-	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Outdated()
+	return errors.Is(err, access.ErrBadCredentials) || errors.Is(err, access.ErrBusy) || c.server.config.Guard.Suspension() != nil
 }
 
 // charge counts a command towards the user's rate quotas, and returns the error reply or "". Once the quotas have
@@ -241,7 +239,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 		c.caller.LoginLater(credentials)
 		return ""
 	}
-	if p == nil || len(p.Record().Users) > 0 || p.MayBelongToNamespace(credentials) {
+	if p == nil || p.Enabled() || len(p.Record().Users) > 0 || p.MayBelongToNamespace(credentials) {
 		restore := c.caller.SaveLogin()
 		d := c.caller.Login(action, credentials)
 		// If the credentials are valid, check the connection limit of the user's namespace. If the namespace is full,
@@ -256,7 +254,7 @@ func (c *conn) login(action string, credentials access.Credentials) string {
 	}
 	namesUser := (credentials.User != "" && credentials.User != access.DefaultUser) || access.IsToken(credentials.Secret)
 	if namesUser && p != nil && p.Record().UsersWithheld {
-		return errUsersWithheld
+		return "WRONGPASS " + guard.ErrUsersWithheld.Error()
 	}
 	if credentials.User != access.DefaultUser || !c.server.ignores(credentials) {
 		return errWrongPass

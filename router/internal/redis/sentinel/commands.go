@@ -126,7 +126,7 @@ func (c *conn) authenticate(action string) bool {
 
 func (c *conn) usersUnknown() bool {
 	g := c.server.config.Guard
-	return g.Policy() == nil || g.Outdated()
+	return g.Policy() == nil || g.Suspension() != nil
 }
 
 // isGuest reports whether the client is served although it has no credentials.

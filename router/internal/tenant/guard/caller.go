@@ -99,7 +99,7 @@ func (c *Caller) Present(connection *tls.ConnectionState, header string) {
 func (c *Caller) Login(action string, credentials access.Credentials) *kvpb.ErrorDetail {
 	s := c.guard.state.Load()
 	v := &view{err: errNoPolicy}
-	if s.policy != nil {
+	if s.policy != nil || s.suspension != nil {
 		v = c.guard.identify(s, &credentials, nil)
 	}
 	if v.err != nil {
@@ -185,6 +185,8 @@ func (c *Caller) resolve() *view {
 	for {
 		s := c.guard.state.Load()
 		switch {
+		case s.suspension != nil:
+			return &view{state: s, err: s.suspension}
 		case s.policy == nil:
 			return &view{state: s, err: errNoPolicy}
 		case !s.policy.Enabled():
@@ -208,8 +210,8 @@ func (c *Caller) resolve() *view {
 }
 
 func (g *Guard) identify(s *state, credentials *access.Credentials, certificate *x509.Certificate) *view {
-	if s.outdated {
-		return &view{state: s, err: ErrOutdated}
+	if s.suspension != nil {
+		return &view{state: s, err: s.suspension}
 	}
 	v := &view{state: s}
 	var id access.Identity
@@ -246,7 +248,7 @@ func (g *Guard) identify(s *state, credentials *access.Credentials, certificate 
 // the reason.
 func (c *Caller) refuseCaller(v *view, action, target string) *kvpb.ErrorDetail {
 	switch {
-	case errors.Is(v.err, errNoPolicy), errors.Is(v.err, ErrOutdated):
+	case errors.Is(v.err, errNoPolicy), v.state != nil && v.state.suspension != nil:
 		return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "%v", v.err)
 	case errors.Is(v.err, ErrNoNamespace):
 		return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%v", v.err)

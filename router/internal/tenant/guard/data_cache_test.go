@@ -171,9 +171,9 @@ func TestACacheIsStillShrunkAfterItsPolicyWasOutdated(t *testing.T) {
 		g, _ := enforcing(p)
 		log := slog.New(slog.DiscardHandler)
 		go g.CountData(t.Context(), guard.Sources{Shrink: s.shrink}, log)
-		go g.LimitAge(t.Context(), time.Minute, log)
+		go g.LimitAge(t.Context(), time.Minute)
 		pass(2 * time.Minute)
-		if !g.Outdated() {
+		if g.Suspension() == nil {
 			t.Fatal("the policy is not outdated")
 		}
 		g.Enforce(nil)

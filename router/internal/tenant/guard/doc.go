@@ -41,7 +41,7 @@
 //	a namespace's share of the connections          connections.go; internal/net/listen/shares.go
 //	who may set notify-keyspace-events              events.go
 //	what a new policy keeps of a quota's usage      account.go
-//	the refusal of an outdated policy; its age      age.go; router/config.go (MaxAccessAge)
+//	when the router refuses all clients             suspension.go; router/config.go (MaxAccessAge)
 //	which keys a client is told of                  readable.go
 //	who may see which load and users                load.go
 //	a metric                                        guard.go

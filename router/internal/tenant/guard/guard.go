@@ -2,6 +2,7 @@ package guard
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"sync"
 	"sync/atomic"
@@ -36,6 +37,7 @@ type Guard struct {
 	// draining holds the removed namespaces that may still have requests under way. The mutex above guards this
 	// field.
 	draining  []*occupancy
+	lag       lag
 	state     atomic.Pointer[state]
 	confirmed atomic.Pointer[time.Time] // when a placement driver last sent or confirmed the policy
 	routers   atomic.Int64              // how many routers the placement driver lists
@@ -55,9 +57,9 @@ type state struct {
 	counted  []*account // the entries of "accounts" that limit keys or storage
 	open     *view      // the unrestricted permissions that callers share while authentication is off
 	logins   logins
-	// If outdated is set, all callers are refused, because no placement driver has confirmed the policy for too long.
-	outdated bool
-	replaced chan struct{} // closed when there is a newer state
+	// suspension, if not nil, is the error with which all callers are refused.
+	suspension error
+	replaced   chan struct{} // closed when there is a newer state
 
 	// occupancies counts the requests in flight in each namespace, by ID. It omits namespaces that are being removed.
 	occupancies map[uint64]*occupancy
@@ -106,21 +108,22 @@ func Open() *Guard {
 	return g
 }
 
-// Enforce installs a new access policy. A nil argument confirms that the current policy is still up to date. A policy
-// expires if it stays unconfirmed for too long, and a confirmation puts it back in force.
+// Enforce installs a new access policy. A nil argument confirms that the current policy is still up to date. Both
+// end a suspension, unless the policy itself causes it.
 func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
 	now := g.now()
 	g.confirmed.Store(&now)
-	if record == nil && g.Outdated() {
-		record = g.Policy().Record()
+	g.lag = lag{}
+	if s := g.state.Load(); record == nil && s.policy != nil && !errors.Is(s.suspension, suspensionBy(s.policy.Record())) {
+		record = s.policy.Record()
 	}
 	if record == nil {
 		return
 	}
 	old, policy := g.state.Load(), access.Compile(record)
-	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), replaced: make(chan struct{})}
+	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), suspension: suspensionBy(record), replaced: make(chan struct{})}
 	s.occupancies = occupanciesOf(policy, old.occupancies)
 	s.pause = pauseOf(policy, old.pause)
 	s.open = &view{state: s, accounts: s.accountsFor(clusterAccount)}

@@ -14,6 +14,14 @@ const (
 // this pause, the client's requests get BUSY.
 const busyPause = 100 * time.Millisecond
 
+// These constants decide when a router that misses a change of the access policy is suspended.
+const (
+	// maxLag gives a router the time to find a new leading placement driver after the stores have found it.
+	maxLag = 10 * time.Second
+	// maxNoticeGap is the most that one notice of a store adds to the lag. A store sends one each second.
+	maxNoticeGap = 2 * time.Second
+)
+
 // connectionRetryAfter is the retry delay suggested to a client whose connection is refused.
 const connectionRetryAfter = time.Second
 
