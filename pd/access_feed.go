@@ -1,8 +1,6 @@
 package pd
 
 import (
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -12,46 +10,37 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-var errOldRouter = status.Error(codes.FailedPrecondition, "this cluster has users, and this router is too old to check them: upgrade it")
-
-var errRouterWithoutPruning = status.Errorf(codes.FailedPrecondition,
-	"this router is too old to run scripts on sorted sets that are being pruned: install a release whose --version shows feature level %d or higher",
-	level.Pruning)
-
-// accessFeed adds the access policy to the route updates that are streamed to one watcher, such as a router.
+// accessFeed adds the access policy to the route updates that are streamed to one router.
 type accessFeed struct {
-	wanted  bool // wanted is true if the router has asked to receive the access policy along with its routes.
-	trusted bool // true if the router may receive password hashes
-	// knowsNamespaces is true if the router's release supports databases and namespaces.
-	knowsNamespaces bool
-	newest          level.Level // the newest that the router supports
-	sent            *access.Policy
-	sentAt          level.Level // the cluster's feature level when the policy was last sent
-	sentShardsAt    level.Level
-	sentDurability  *metapb.Durability
+	router         callingRouter
+	trusted        bool // true if the router may receive password hashes
+	sent           *access.Policy
+	sentAt         level.Level // the cluster's feature level when the policy was last sent
+	sentShardsAt   level.Level
+	sentDurability *metapb.Durability
 }
 
 // complete adds the access policy to a route update, and returns what to send, or nil. It fails for a router that is
-// too old to enforce the policy. Such a router would serve without authentication, or let a namespace's users reach
-// keys outside their namespace.
+// too old for the cluster.
 func (f *accessFeed) complete(t *term, update *pdpb.RouteUpdate) (*pdpb.RouteUpdate, error) {
 	policy := t.policy.Load()
-	switch {
-	case policy.Enabled() && !f.wanted:
-		return nil, errOldRouter
-	case policy.HasKeyspaces() && !f.knowsNamespaces:
-		return nil, errRouterWithoutNamespaces
-	case !f.wanted:
+	if err := f.router.admit(t, policy); err != nil {
+		return nil, err
+	}
+	if !f.router.checksUsers {
 		return update, nil
-	case update == nil:
+	}
+	if update == nil {
 		update = &pdpb.RouteUpdate{Cluster: uint64(t.cluster.ID), AccessOnly: true}
+	}
+	if !f.trusted && len(policy.Record().Users) > 0 {
+		f.router.noteUntrusted(t, policy)
+	} else if policy != f.sent {
+		t.withView(func(v *cluster.View) { v.NoteServedRouter(f.router.id) })
 	}
 	var at, shardsAt level.Level
 	var durability *metapb.Durability
 	t.withView(func(v *cluster.View) { at, shardsAt, durability = v.Level(), v.ShardsLevel(), v.Durability().Certain() })
-	if at >= level.Pruning && f.newest < level.Pruning { // C37
-		return nil, errRouterWithoutPruning
-	}
 	if policy != f.sent || at != f.sentAt || shardsAt != f.sentShardsAt || !proto.Equal(durability, f.sentDurability) {
 		f.sent, f.sentAt, f.sentShardsAt, f.sentDurability = policy, at, shardsAt, durability
 		update.Access = policy.Record()

@@ -2,6 +2,7 @@ package pd
 
 import (
 	"context"
+	"log/slog"
 	"net"
 	"os"
 	"path"
@@ -169,9 +170,12 @@ func TestWithoutRolesOnlyLocalCallersAreTrusted(t *testing.T) {
 	}{{"127.0.0.1", false, true}, {"192.0.2.1", false, false}, {"192.0.2.1", true, true}} {
 		s := &Server{config: Config{Insecure: c.insecure}}
 		o := s.originOf(peer.NewContext(t.Context(), &peer.Peer{Addr: &net.TCPAddr{IP: net.ParseIP(c.ip)}}))
-		current := term{view: new(cluster.View)}
+		current := term{view: cluster.New(1, &pdpb.ClusterSettings{}, 1, time.Now()), log: slog.New(slog.DiscardHandler)}
 		current.policy.Store(access.Compile(&pdpb.AccessPolicy{Users: []*pdpb.User{{Name: "ann"}}}))
-		update, _ := (&accessFeed{wanted: true, trusted: o.Trusted}).complete(&current, nil)
+		update, _ := (&accessFeed{router: callingRouter{checksUsers: true}, trusted: o.Trusted}).complete(&current, nil)
+		if refused := current.view.Inspect(time.Now()).RefusedRouters(); (len(refused) == 0) != c.want {
+			t.Errorf("%+v: health shows %v", c, refused)
+		}
 		if got := len(update.Access.Users) > 0; got != c.want || update.Access.UsersWithheld == got {
 			t.Errorf("%+v: gets the users: %v", c, got)
 		}

@@ -26,6 +26,7 @@
 //	heartbeat interval; when a store is down           kvnode/report.go; cluster/limits.go
 //	gRPC message size and keepalive                    limits.go, service.go, forward.go, client/client.go
 //	what routers receive; what they report             watch.go, access_feed.go; routers.go
+//	which routers are refused routes or users          routers_refused.go
 //	`miructl store`; `shard`; `op`; `scheduler`        admin_store.go; admin_shard.go; admin_operation.go; admin.go
 //	a drain's estimate; the unit of the weights        drains.go; weights.go
 //	how a call outlasts a change of the leader         admin_takeover.go, client/takeover.go

@@ -3,9 +3,11 @@ package pd
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/health"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -62,8 +64,8 @@ func (d *driverCount) write(t *term, n int) error {
 	return nil
 }
 
-// watchDrivers periodically updates etcd's record of how many drivers the cluster should have. It does so only while
-// this driver leads.
+// watchDrivers periodically updates etcd's record of how many drivers the cluster should have, and the view's list of
+// the absent ones, because etcd announces no change of its members. It does so only while this driver leads.
 func (s *Server) watchDrivers(ctx context.Context) error {
 	for tick := time.Tick(250 * time.Millisecond); s.member.Load() != nil; {
 		select {
@@ -72,11 +74,21 @@ func (s *Server) watchDrivers(ctx context.Context) error {
 			return nil
 		}
 		if t := s.leading(); t != nil {
+			t.withView(func(v *cluster.View) { v.SetAbsentDrivers(s.absentDrivers()) })
 			// The error is ignored: the next tick tries again, and the coordinator logs problems with etcd.
 			_ = t.runOnCoordinator(ctx, func(*coordinator) error { return s.drivers.update(t, len(s.member.Load().Members())) })
 		}
 	}
 	return nil
+}
+
+// absentDrivers names the members of the embedded etcd that take no part in the election.
+func (s *Server) absentDrivers() []string {
+	member, e := s.member.Load(), s.election.Load()
+	if member == nil || e == nil {
+		return nil
+	}
+	return slices.DeleteFunc(member.Members(), e.Has)
 }
 
 // AcceptDrivers implements pdpb.PlacementServer. It makes the current number of drivers the expected one, so that

@@ -62,7 +62,7 @@ func (s *Server) leadOnce(ctx context.Context) error {
 	s.term.Store(t)
 	s.campaignErr.Store(nil)
 	defer s.term.Store(nil)
-	t.updateDrivers(&s.election)
+	t.updateDrivers(s)
 	s.metrics.terms.Inc()
 	t.log.Info("leads the cluster", "cluster", t.cluster.ID)
 	err = c.run(ctx)
@@ -89,7 +89,7 @@ func (s *Server) publish(e meta.Election) {
 		if e.Ended(t.metaTerm.Revision()) {
 			t.end(meta.ErrDeposed)
 		}
-		t.updateDrivers(&s.election)
+		t.updateDrivers(s)
 	}
 }
 

@@ -162,6 +162,7 @@ func TestThreeDriversSurviveTheLossOfTheirLeader(t *testing.T) {
 	if after.Cluster != before.Cluster || after.StoresTotal != 3 || after.PdLeader == leader.Addr() {
 		t.Errorf("before %v, after %v", before, after)
 	}
+	wantError(t, c.Placement().RaiseLevel(slowCall(t)), "`miructl pd remove "+leader.config.Name+"`")
 }
 
 // A driver that lost its directory is replaced. Then all but one are lost, the survivor

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/level"
@@ -15,9 +13,6 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
-
-var errRouterWithoutNamespaces = status.Errorf(codes.FailedPrecondition,
-	"this router is too old to keep databases and namespaces apart: install a release whose --version shows feature level %d or higher", level.Namespaces)
 
 // ListNamespaces implements pdpb.AccessServer. It returns the status of each namespace that the caller may see.
 func (a *accessService) ListNamespaces(ctx context.Context, _ *pdpb.ListNamespacesRequest) (*pdpb.ListNamespacesResponse, error) {

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // AttachRouter implements pdpb.PDServer. It receives a router's status reports, and lists the router as running while
-// the stream is open.
+// the stream is open. It refuses a router that gets no routes, so that clients do not discover that router. A router
+// of an older release then exits, which is the only way to keep it from serving with its last routes and users.
 func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	t, err := s.leading()
 	if err != nil {
@@ -22,11 +22,9 @@ func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	if err != nil {
 		return err
 	}
-	if t.policy.Load().Enabled() && ignoresUsers(first) {
-		return errOldRouter
-	}
-	if t.policy.Load().HasKeyspaces() && level.Of(first.NewestLevel) < level.Namespaces {
-		return errRouterWithoutNamespaces
+	router := s.server.reportingRouter(stream.Context(), first)
+	if err := router.admit(t, t.policy.Load()); err != nil {
+		return err
 	}
 	var attached cluster.Attachment
 	t.withView(func(v *cluster.View) { attached = v.AttachRouter(first) })
@@ -39,7 +37,7 @@ func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	}()
 
 	received := make(chan error, 1)
-	go func() { received <- t.receiveRouter(stream, attached) }()
+	go func() { received <- t.receiveRouter(stream, attached, router) }()
 	select {
 	case err := <-received:
 		return err
@@ -48,8 +46,8 @@ func (s *service) AttachRouter(stream pdpb.PD_AttachRouterServer) error {
 	}
 }
 
-// receiveRouter applies reports until the stream breaks or the router stops.
-func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster.Attachment) error {
+// receiveRouter applies reports until the stream breaks, or the router stops or is refused.
+func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster.Attachment, router callingRouter) error {
 	for {
 		if err := stream.Send(&pdpb.RouterAck{WantsState: true}); err != nil {
 			return err
@@ -68,6 +66,9 @@ func (t *term) receiveRouter(stream pdpb.PD_AttachRouterServer, attached cluster
 			// and the next leader would otherwise report the router as missing. If the write fails, the coordinator
 			// tries again.
 			return t.runOnCoordinator(stream.Context(), func(c *coordinator) error { return c.storeRoster(t.ctx) })
+		}
+		if err := router.admit(t, t.policy.Load()); err != nil {
+			return err
 		}
 	}
 }
@@ -114,7 +115,7 @@ func (t *term) awaitRouters(ctx context.Context) (unconfirmed []*pdpb.Unconfirme
 }
 
 // ForgetRouter implements pdpb.PlacementServer. It removes a missing router from the list of expected routers, so
-// that cluster health stops reporting it.
+// that it no longer appears in cluster health or blocks a raise of the feature level.
 func (a *admin) ForgetRouter(ctx context.Context, req *pdpb.ForgetRouterRequest) (*pdpb.ForgetRouterResponse, error) {
 	return &pdpb.ForgetRouterResponse{}, a.do(ctx, func(c *coordinator) error {
 		var missing bool
@@ -136,7 +137,7 @@ func (c *coordinator) loadRoster(ctx context.Context) (err error) {
 	}
 	c.withView(func(v *cluster.View) {
 		for _, r := range c.roster {
-			v.RestoreRouter(cluster.RouterID(r))
+			v.RestoreRouter(cluster.RouterID{Addr: r.Addr, Instance: r.Instance}, r.Newest)
 		}
 	})
 	return nil
@@ -148,7 +149,7 @@ func (c *coordinator) storeRoster(ctx context.Context) error {
 	c.withView(func(v *cluster.View) {
 		v.ExpireRouters(time.Now())
 		for _, id := range v.Roster() {
-			roster = append(roster, meta.Router(id))
+			roster = append(roster, meta.Router{Addr: id.Addr, Instance: id.Instance, Newest: v.RouterLevel(id)})
 		}
 	})
 	if !c.rosterUnknown && slices.Equal(roster, c.roster) {

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
+	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
@@ -57,6 +58,11 @@ func TestChangesOfAccessNameARouterThatLeftWithoutStopping(t *testing.T) {
 	waitRoster(t, a, 1)
 	a.stop(t)
 	waitLeads(t, b)
+	b.leading().withView(func(v *cluster.View) {
+		if got := v.RouterLevel(cluster.RouterID{Addr: "stale:1"}); got != level.Newest {
+			t.Errorf("the next driver takes the router for one of level %d", got)
+		}
+	})
 	secret, _ := access.HashPassword("new", 1)
 	set, err := openAs(t, b.Addr(), tlsconfig.Files{}, "ann", "ann-secret").SetPassword(slowCall(t), secret)
 	wantStale(set.GetUnconfirmed(), err)

@@ -152,13 +152,14 @@ func (t *term) withView(do func(*cluster.View)) {
 	do(t.view)
 }
 
-// updateDrivers copies the list of live placement drivers into the in-memory cluster state. It reads the list while
+// updateDrivers copies the list of placement drivers into the in-memory cluster state. It reads the list while
 // it holds the lock on that state, so an older list cannot overwrite a newer one.
-func (t *term) updateDrivers(election *atomic.Pointer[meta.Election]) {
+func (t *term) updateDrivers(s *Server) {
 	t.withView(func(v *cluster.View) {
-		if e := election.Load(); e != nil {
+		if e := s.election.Load(); e != nil {
 			v.SetPDs(e.Addrs())
 			v.SetDrivers(driversOf(e))
+			v.SetAbsentDrivers(s.absentDrivers())
 		}
 	})
 	t.routes.notify()

@@ -3,7 +3,6 @@ package pd
 import (
 	"time"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -27,8 +26,7 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 	}
 	t.metrics.watchers.Inc()
 	defer t.metrics.watchers.Dec()
-	feed := accessFeed{wanted: req.WithAccess, trusted: s.server.originOf(stream.Context()).Trusted, knowsNamespaces: req.KnowsNamespaces}
-	feed.newest = level.Of(req.NewestLevel)
+	feed := accessFeed{router: s.server.watchingRouter(stream.Context(), req), trusted: s.server.originOf(stream.Context()).Trusted}
 	confirm := time.NewTicker(confirmInterval)
 	defer confirm.Stop()
 

@@ -168,6 +168,8 @@ func (m Impact) explain(issue Issue) Explanation {
 		e.Advice = "This entry ends 15 s after the last timeout."
 	case issue.Kind == pdpb.FindingRouterLost:
 		e.Clients = "If the router has ended, its clients must use another. If it runs, changes of users and quotas do not reach it."
+	case issue.Kind == pdpb.FindingRouterRefused:
+		e.Clients = "That router refuses its clients, or has exited. While authentication is off, one that lacks only the users refuses only credentials."
 	case issue.Kind == pdpb.NoticeLimitRefusals:
 		e.Clients = "Redis has no such limit, so the application may be stuck or lose work without reporting it."
 		e.Advice = "This entry ends 5 minutes after the last refusal."

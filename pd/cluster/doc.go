@@ -25,6 +25,7 @@
 //	when a store is slow or flapping                storehealth.go
 //	what a report changes; which leader is trusted  reports.go; leaderview.go
 //	what routers are sent; lost routers             routes.go; routers.go
+//	the routers that get no routes or users         routers_refused.go; pd/routers_refused.go
 //	how often routes are sent at most               pd/limits.go
 //	a store's instructions; joining and leaving     forming.go; moving.go
 //	when a recovery starts, and its timeouts        outage.go

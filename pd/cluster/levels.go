@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -18,11 +19,12 @@ type levels struct {
 	reported   level.Level // the highest level that any replica has reported
 	raiseAfter time.Duration
 	drivers    []Process
-	// seen lists the known stores, routers and drivers, so that a newly started process can be detected. lastStart is
-	// the time of the latest such start. The feature level is not raised before lastStart + raiseAfter. A new leading
-	// driver knows no processes yet, so it restarts this wait.
-	seen      []Process
-	lastStart time.Time
+	// absentDrivers names the members of the embedded etcd whose placement drivers do not run.
+	absentDrivers []string
+	// seen lists the known stores, routers and drivers, so that raiseIn can detect a change. The feature level is not
+	// raised before lastChange + raiseAfter. A new leading driver knows no processes yet, so it restarts this wait.
+	seen       []Process
+	lastChange time.Time
 }
 
 // Process is one run of a store, router or placement driver.
@@ -35,6 +37,12 @@ type Process struct {
 	// KnowsStorageQuotas says that the process's release supports storage quotas. It is filled in only for placement
 	// drivers.
 	KnowsStorageQuotas bool
+	// removal is the command that removes the process if it is gone for good.
+	removal string
+}
+
+func (p Process) isAmong(all []Process) bool {
+	return slices.ContainsFunc(all, func(q Process) bool { return p.Name == q.Name && p.Start == q.Start })
 }
 
 // Level is the cluster's feature level.
@@ -43,15 +51,17 @@ func (v *View) Level() level.Level { return level.Of(v.levels.stored) }
 // SetLevel gives the view the feature level that etcd holds. The view's level never decreases.
 func (v *View) SetLevel(l level.Level) { v.levels.stored = max(v.levels.stored, l) }
 
-// SetRaiseAfter sets the delay before the feature level is raised. The delay restarts whenever a store, router or
-// driver starts.
+// SetRaiseAfter sets the delay before the feature level is raised.
 func (v *View) SetRaiseAfter(d time.Duration) { v.levels.raiseAfter = d }
 
 // SetDrivers records which placement drivers are running.
 func (v *View) SetDrivers(drivers []Process) { v.levels.drivers = drivers }
 
-// DueLevel returns the feature level that the cluster should have now. Each start of a store, router or driver
-// postpones a raise of the level. Call DueLevel regularly, so that it notices those starts.
+// SetAbsentDrivers records the names of the placement drivers that belong to the cluster, but do not run.
+func (v *View) SetAbsentDrivers(names []string) { v.levels.absentDrivers = names }
+
+// DueLevel returns the feature level that the cluster should have now. Call it regularly, so that it notices the
+// changes that postpone a raise.
 func (v *View) DueLevel(now time.Time) level.Level {
 	if !v.bootstrapped || v.Level() == level.Newest {
 		return v.Level()
@@ -68,17 +78,17 @@ func (v *View) DueLevel(now time.Time) level.Level {
 	return supported
 }
 
-// raiseIn returns the time until the feature level may be raised. Each process that has started since the last
-// call restarts the wait.
+// raiseIn returns the time until the feature level may be raised. The wait restarts when a process has started since
+// the last call, or when one has left that was not known to support the newest level. That one may be about to return.
 func (v *View) raiseIn(now time.Time) time.Duration {
 	l, all := &v.levels, v.processes(now)
-	for _, p := range all {
-		if !slices.ContainsFunc(l.seen, func(q Process) bool { return p.Name == q.Name && p.Start == q.Start }) {
-			l.lastStart = now
-		}
+	started := slices.ContainsFunc(all, func(p Process) bool { return !p.isAmong(l.seen) })
+	oldOneLeft := slices.ContainsFunc(l.seen, func(p Process) bool { return p.Newest < level.Newest && !p.isAmong(all) })
+	if started || oldOneLeft {
+		l.lastChange = now
 	}
 	l.seen = all
-	return max(0, l.raiseAfter-now.Sub(l.lastStart))
+	return max(0, l.raiseAfter-now.Sub(l.lastChange))
 }
 
 // SupportedLevel returns the highest feature level that all processes support. It also returns a health issue for
@@ -91,7 +101,8 @@ func (v *View) SupportedLevel(now time.Time) (supported level.Level, blockers []
 	for _, p := range v.processes(now) {
 		switch {
 		case p.Newest == 0:
-			blockers = append(blockers, &pdpb.Finding{What: fmt.Sprintf("%s is not connected, so its release is unknown", p.Name), Todo: "start it, or remove it"})
+			todo := fmt.Sprintf("start it; if it is gone for good, `miructl %s`", p.removal)
+			blockers = append(blockers, &pdpb.Finding{What: fmt.Sprintf("%s is not connected, so its release is unknown", p.Name), Todo: todo})
 		case p.Newest <= v.Level():
 			blockers = append(blockers, &pdpb.Finding{What: fmt.Sprintf("%s supports only level %d", p.Name, p.Newest), Todo: "upgrade it"})
 		}
@@ -113,18 +124,34 @@ func (v *View) BootstrapLevel(stores []ident.StoreID) level.Level {
 	return max(l, v.Level())
 }
 
+// processes lists all that belong to the cluster, whether or not they run.
 func (v *View) processes(now time.Time) []Process {
 	all, running := slices.Clone(v.levels.drivers), v.RunningStores(now)
+	for _, name := range v.levels.absentDrivers {
+		all = append(all, Process{Name: "placement driver " + name, removal: "pd remove " + name})
+	}
 	for _, id := range v.StoreIDs() {
-		p := Process{Name: fmt.Sprintf("store %v", id), Start: v.stores[id].record.Boot}
+		p := Process{Name: fmt.Sprintf("store %v", id), Start: v.stores[id].record.Boot, removal: fmt.Sprintf("store remove %v", id)}
 		if slices.Contains(running, id) {
 			p.Newest = v.stores[id].newest
 		}
 		all = append(all, p)
 	}
-	for _, a := range slices.Sorted(maps.Keys(v.routers)) {
-		r := v.routers[a]
-		all = append(all, Process{Name: "router " + r.GetGrpcAddr(), Start: uint64(a), Newest: level.Of(r.GetNewestLevel())})
+	return append(all, v.routerProcesses(now)...)
+}
+
+// routerProcesses lists the silent routers of the roster, which may still be serving, and then the connected ones.
+func (v *View) routerProcesses(now time.Time) (all []Process) {
+	connected := maps.Clone(v.routers)
+	for _, id := range v.Roster() {
+		if r := v.roster[id]; !v.routerPresent(r, now) && !v.routerReplaced(r, now) {
+			delete(connected, r.attachment)
+			all = append(all, Process{Name: "router " + id.Addr, Start: uint64(r.attachment), removal: "cluster forget-router " + id.Addr})
+		}
+	}
+	for _, a := range slices.Sorted(maps.Keys(connected)) {
+		r := connected[a]
+		all = append(all, Process{Name: "router " + phrase.Printable(r.GetGrpcAddr()), Start: uint64(a), Newest: level.Of(r.GetNewestLevel())})
 	}
 	return all
 }

@@ -31,12 +31,32 @@ func upgradedWorld(t *testing.T) *world {
 	return w
 }
 
+func (w *world) attachSupporting(newest level.Level) Attachment {
+	a := w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1", NewestLevel: uint32(newest)})
+	w.ApplyRouterState(a, &pdpb.RouterState{Instance: "a:1"}, w.now)
+	return a
+}
+
+// wantsDueAfter lets time pass while the stores report, and checks which level is then due.
+func (w *world) wantsDueAfter(d time.Duration, want level.Level) {
+	w.Helper()
+	w.pass(d)
+	for store := 1; store <= 3; store++ {
+		w.report(store, false)
+	}
+	w.ExpireRouters(w.now)
+	w.wants(w.DueLevel(w.now), want)
+}
+
 func TestAnyOldProcessBlocksTheLevelRaiseAndIsListed(t *testing.T) {
 	for want, block := range map[string]func(*world){
 		"store 2 supports only level 1":    func(w *world) { w.restartAt(2, 3, 0) },
 		"store 3 is not connected":         func(w *world) { w.Hangup(w.sessions[3]) },
 		"store 1 is not connected":         func(w *world) { w.register(1, 3) },
 		"router r:1 supports only level 1": func(w *world) { w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1"}) },
+		"driver b is not connected":        func(w *world) { w.SetAbsentDrivers([]string{"b"}) },
+		"router r:1 is not connected":      func(w *world) { w.DetachRouter(w.attachSupporting(level.Newest)) },
+		"router r:2 is not connected":      func(w *world) { w.RestoreRouter(RouterID{"r:2", "a:1"}, level.First) },
 		"driver b supports only level 1":   func(w *world) { w.SetDrivers([]Process{{Name: "driver b", Newest: level.First}}) },
 	} {
 		w := upgradedWorld(t)
@@ -57,25 +77,62 @@ func TestEveryStartRestartsTheWaitingTime(t *testing.T) {
 		"router": func(w *world) { w.AttachRouter(&pdpb.RouterReport{NewestLevel: uint32(level.Newest)}) },
 		"driver": func(w *world) { w.SetDrivers([]Process{{Start: 8, Newest: level.Newest}}) },
 	} {
-		w := upgradedWorld(t)
-		w.SetRaiseAfter(time.Hour)
-		expect := func(after time.Duration, want level.Level) {
-			t.Helper()
-			w.pass(after)
-			for store := 1; store <= 3; store++ {
-				w.report(store, false)
-			}
-			if due := w.DueLevel(w.now); due != want {
-				t.Errorf("%s: level %d is due, want %d", name, due, want)
-			}
-		}
-		expect(0, level.First)
-		expect(59*time.Minute, level.First)
-		start(w)
-		expect(0, level.First)
-		expect(59*time.Minute, level.First)
-		expect(time.Minute, level.Newest)
+		t.Run(name, func(t *testing.T) {
+			w := upgradedWorld(t)
+			w.SetRaiseAfter(time.Hour)
+			w.wantsDueAfter(0, level.First)
+			w.wantsDueAfter(59*time.Minute, level.First)
+			start(w)
+			w.wantsDueAfter(0, level.First)
+			w.wantsDueAfter(59*time.Minute, level.First)
+			w.wantsDueAfter(time.Minute, level.Newest)
+		})
 	}
+}
+
+func TestTheWaitingTimeBeginsWhenTheLastOldProcessHasGone(t *testing.T) {
+	for name, stay := range map[string]func(*world) (leave func()){
+		"a router stops": func(w *world) func() {
+			a := w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1"})
+			return func() { w.DetachRouter(a) }
+		},
+		"a silent router announces its stop": func(w *world) func() {
+			a := w.attachSupporting(level.First)
+			return func() {
+				w.ApplyRouterState(a, &pdpb.RouterState{Instance: "a:1", Stopping: true}, w.now)
+				w.DetachRouter(a)
+			}
+		},
+		"a lost router is forgotten": func(w *world) func() {
+			w.DetachRouter(w.attachSupporting(level.Newest - 1))
+			return func() { w.ForgetRouter("r:1", w.now) }
+		},
+		"a driver stops": func(w *world) func() {
+			w.SetDrivers([]Process{{Name: "driver b", Newest: level.First}})
+			return func() { w.SetDrivers(nil) }
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := upgradedWorld(t)
+			w.SetRaiseAfter(time.Hour)
+			leave := stay(w)
+			w.wantsDueAfter(0, level.First)
+			w.wantsDueAfter(1000*time.Hour, level.First)
+			w.wants(len(w.Summary(w.now).Level.Blockers), 1)
+			leave()
+			w.wantsDueAfter(0, level.First)
+			w.wantsDueAfter(59*time.Minute, level.First)
+			w.wantsDueAfter(time.Minute, level.Newest)
+		})
+	}
+}
+
+func TestALostRouterOfTheNewestLevelBlocksTheRaiseForADay(t *testing.T) {
+	w := upgradedWorld(t)
+	w.DetachRouter(w.attachSupporting(level.Newest))
+	w.wantsDueAfter(24*time.Hour, level.First)
+	w.wantsPart(w.Summary(w.now).Level.Blockers[0].Todo, "`miructl cluster forget-router r:1`")
+	w.wantsDueAfter(time.Second, level.Newest)
 }
 
 func TestAReplicaAboveTheStoredLevelRaisesItAtOnce(t *testing.T) {

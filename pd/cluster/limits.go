@@ -48,13 +48,16 @@ const (
 	replacementPause = 6 * time.Hour
 )
 
-// These limits apply to the list of routers (routers.go).
+// These limits apply to the lists of routers (routers.go, routers_refused.go).
 const (
 	// routerSilentAfter is how long a router may go without reporting. After that it counts as missing, even if its
 	// stream to the driver is still open.
 	routerSilentAfter = 5 * time.Second
-	// lostRouterShown is how long a router that has stopped reporting stays in the list of routers.
+	// lostRouterShown is how long a router of the newest feature level stays in the list after its last report.
 	lostRouterShown = 24 * time.Hour
+	// refusedRouterShown is how long cluster health shows a refusal. A refused router of an older release exits, and
+	// Kubernetes waits up to 5 minutes before it starts that router again.
+	refusedRouterShown = 6 * time.Minute
 	// maxRoster bounds the list of routers, so that its record stays far below etcd's size limit.
 	maxRoster = 1024
 )

@@ -26,7 +26,7 @@ func TestAnOlderRouterMakesTheOriginsUnknown(t *testing.T) {
 
 func TestANewDriverAwaitsTheOriginsForALimitedTime(t *testing.T) {
 	w := formed(t)
-	w.RestoreRouter(RouterID{"r:1", "a:1"})
+	w.RestoreRouter(RouterID{"r:1", "a:1"}, 0)
 	w.wants(w.Snapshot(w.now).Origins.Awaited, true)
 	w.wants(w.Snapshot(w.now.Add(2*settleTime)).Origins.Awaited, false)
 	w.attach(&pdpb.RouterState{Instance: "a:1"})

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -27,9 +28,10 @@ type RouterID struct{ Addr, Instance string }
 // String names the router.
 func (id RouterID) String() string { return fmt.Sprintf("router %s (on %s)", id.Addr, id.Instance) }
 
-// rosterEntry holds the latest report of a router. It is the zero value for a router that is known only from etcd,
+// rosterEntry holds the latest report of a router. Only "newest" is set for a router that is known only from etcd,
 // and has not reported to this driver yet.
 type rosterEntry struct {
+	newest     level.Level // the highest level that the router supports; zero if an older driver has stored the entry
 	attachment Attachment
 	state      *pdpb.RouterState
 	lastReport time.Time
@@ -40,7 +42,12 @@ type rosterEntry struct {
 
 // RestoreRouter adds a router to the list of routers that may be serving. It is used to load the list that an earlier
 // leading driver has saved in etcd.
-func (v *View) RestoreRouter(id RouterID) { v.roster[id] = rosterEntry{} }
+func (v *View) RestoreRouter(id RouterID, newest level.Level) {
+	v.roster[id] = rosterEntry{newest: newest}
+}
+
+// RouterLevel returns the highest feature level that a router of the roster supported when it last reported.
+func (v *View) RouterLevel(id RouterID) level.Level { return v.roster[id].newest }
 
 // ApplyRouterState saves the latest state report of a connected router. It returns true if the router is new to the
 // roster.
@@ -58,7 +65,7 @@ func (v *View) ApplyRouterState(from Attachment, state *pdpb.RouterState, now ti
 	if !known {
 		v.succeedRouter(id.Addr)
 	}
-	v.roster[id] = rosterEntry{attachment: from, state: state, lastReport: now}
+	v.roster[id] = rosterEntry{newest: level.Of(attached.NewestLevel), attachment: from, state: state, lastReport: now}
 	return !known
 }
 
@@ -85,20 +92,22 @@ func (v *View) Roster() []RouterID {
 	})
 }
 
-// ExpireRouters forgets the routers that were replaced, or have been silent for longer than the duration
-// lostRouterShown.
+// ExpireRouters forgets the routers that were replaced, and those of the newest feature level that have been silent
+// for longer than lostRouterShown. If such a router still runs, no raise harms it, and it refuses its clients once it
+// misses a change of the access policy (L18). Only an administrator can say that an older one is gone.
 func (v *View) ExpireRouters(now time.Time) {
 	maps.DeleteFunc(v.roster, func(_ RouterID, r rosterEntry) bool {
-		return v.routerReplaced(r, now) || v.routerSilence(r, now) > lostRouterShown
+		return v.routerReplaced(r, now) || (r.newest >= level.Newest && v.routerSilence(r, now) > lostRouterShown)
 	})
 }
 
-// ForgetRouter makes the driver forget the routers at the given address that have stopped reporting. It returns their
-// number.
+// ForgetRouter makes the driver forget the routers at the given address that have stopped reporting or were refused.
+// It returns their number.
 func (v *View) ForgetRouter(addr string, now time.Time) int {
-	before := len(v.roster)
+	before := len(v.roster) + len(v.refusedRouters)
 	maps.DeleteFunc(v.roster, func(id RouterID, r rosterEntry) bool { return id.Addr == addr && !v.routerPresent(r, now) })
-	return before - len(v.roster)
+	maps.DeleteFunc(v.refusedRouters, func(r RouterCaller, _ RefusedRouter) bool { return r.Addr == addr })
+	return before - len(v.roster) - len(v.refusedRouters)
 }
 
 func (v *View) routerSilence(r rosterEntry, now time.Time) time.Duration {

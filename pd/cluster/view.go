@@ -96,6 +96,7 @@ type View struct {
 	// as its ID.
 	attachments      Attachment
 	roster           map[RouterID]rosterEntry
+	refusedRouters   map[RouterCaller]RefusedRouter
 	hasStorageQuotas bool
 	namespaces       namespaces
 	// contacts tracks the stores and routers that have called a placement driver of the wrong cluster. The value is
@@ -209,6 +210,8 @@ func New(cluster ident.ClusterID, settings *pdpb.ClusterSettings, revision uint6
 		splits:    make(map[ident.ShardID]*shard),
 		routers:   make(map[Attachment]*pdpb.RouterReport),
 		roster:    make(map[RouterID]rosterEntry),
+
+		refusedRouters: make(map[RouterCaller]RefusedRouter),
 	}
 }
 

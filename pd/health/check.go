@@ -58,6 +58,7 @@ func (c *check) findAll() []Issue {
 		c.findReplicas(),
 		c.findCatchUps(),
 		c.findSharedAddresses(),
+		findRefusedRouters(c.in),
 		findLostRouters(c.in),
 		c.findConflicts(),
 		c.findIgnoredQuotas(),

@@ -22,3 +22,13 @@ func findLostRouters(in cluster.Inspector) (all []Issue) {
 	}
 	return all
 }
+
+func findRefusedRouters(in cluster.Inspector) (all []Issue) {
+	for _, r := range in.RefusedRouters() {
+		issue := issuef("%v gets no %s, because it %s", r.Router, r.Lacks, r.Cause).
+			do("%s; if it is gone for good, `miructl cluster forget-router %s`", r.Remedy, r.Router.Addr)
+		issue.Kind, issue.Router, issue.Notice = pdpb.FindingRouterRefused, r.Router.Addr, r.Harmless
+		all = append(all, issue)
+	}
+	return all
+}

@@ -38,7 +38,7 @@ func TestARecreatedRouterReplacesItsPredecessor(t *testing.T) {
 	for name, end := range map[string]func(*world){
 		"its stream has ended":        func(w *world) { w.DetachRouter(w.attach(old)) },
 		"its stream hangs":            func(w *world) { w.attach(old) },
-		"it outlived the driver":      func(w *world) { w.RestoreRouter(cluster.RouterID{Addr: "r:1", Instance: "a:1"}) },
+		"it outlived the driver":      func(w *world) { w.RestoreRouter(cluster.RouterID{Addr: "r:1", Instance: "a:1"}, 0) },
 		"it has been recreated twice": func(w *world) { w.attach(old); w.attach(&pdpb.RouterState{Instance: "b:1"}) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -69,9 +69,32 @@ func TestARouterThatStopsOrCannotAnnounceItIsNoIssue(t *testing.T) {
 
 func TestRoutersGetTimeToFindANewDriver(t *testing.T) {
 	w := formed(t)
-	w.RestoreRouter(cluster.RouterID{Addr: "r:1", Instance: "a:1"})
+	w.RestoreRouter(cluster.RouterID{Addr: "r:1", Instance: "a:1"}, 0)
 	w.passHealthy(15)
 	w.wantsKinds()
 	w.passHealthy(1)
 	w.wantsKinds(pdpb.FindingRouterLost)
+}
+
+func TestARefusedRouterIsAnIssue(t *testing.T) {
+	router, why := cluster.RouterCaller{Addr: "r:1", Host: "a"}, cluster.RouterRefusal{Lacks: "routes", Cause: "is too old", Remedy: "upgrade it"}
+	for name, end := range map[string]func(*world){
+		"it is upgraded":  func(w *world) { w.NoteServedRouter(router) },
+		"it is forgotten": func(w *world) { w.wants(w.ForgetRouter("r:1", w.now), 1) },
+		"it stays away":   func(w *world) { w.passHealthy(61) },
+		"it can serve": func(w *world) {
+			w.NoteRefusedRouter(router, cluster.RouterRefusal{Harmless: true}, w.now)
+			w.wants(w.status().Notices[0].Kind, pdpb.FindingRouterRefused)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := formed(t)
+			w.NoteRefusedRouter(router, why, w.now)
+			w.NoteServedRouter(cluster.RouterCaller{Addr: "r:1", Host: "b"}) // behind the same address
+			w.passHealthy(300)
+			w.wantsIssues("router r:1 (on a) gets no routes, because it is too old: upgrade it; if it is gone for good, `miructl cluster forget-router r:1`")
+			end(w)
+			w.wantsKinds()
+		})
+	}
 }

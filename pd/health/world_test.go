@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -98,7 +99,7 @@ func (w *world) reportProblems(store int, problems ...*pdpb.StoreProblem) {
 }
 
 func (w *world) attach(state *pdpb.RouterState) cluster.Attachment {
-	a := w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1"})
+	a := w.AttachRouter(&pdpb.RouterReport{GrpcAddr: "r:1", NewestLevel: uint32(level.Newest)})
 	w.ApplyRouterState(a, state, w.now)
 	return a
 }

@@ -8,6 +8,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 )
 
 // The records in this file may be written at any feature level, because older drivers never read their keys.
@@ -23,6 +24,8 @@ type StopGrant struct {
 type Router struct {
 	Addr     string `json:"addr"`
 	Instance string `json:"instance"`
+	// Newest is the highest feature level that the router supports. Older drivers ignore it, and leave it out.
+	Newest level.Level `json:"newest_level,omitempty"`
 }
 
 // ReadStopGrant returns the latest permission for a store to stop, which may have expired. The result is zero if

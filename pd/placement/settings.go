@@ -63,7 +63,7 @@ func Settings() []Setting {
 		{"hot.share", "multiple of the mean traffic from which a store is hot", func(r *Rules) any { return &r.HotShare }},
 		{"hot.floor", "requests per second below which nothing is hot", func(r *Rules) any { return &r.HotFloor }},
 		{"verify.interval", "time after which the replicas of a shard are read and compared again", func(r *Rules) any { return &r.VerifyInterval }},
-		{"level.raise-after", "time without a process start after which the feature level is raised, or off", func(r *Rules) any {
+		{"level.raise-after", "time after the last start of a process, or exit of an old one, until the feature level is raised; or off", func(r *Rules) any {
 			return orOff{&r.RaiseAfter}
 		}},
 		{TxnSyncSetting, "whether transactions over several shards stay whole through a power failure: on or off", func(r *Rules) any {

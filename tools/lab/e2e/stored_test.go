@@ -220,6 +220,12 @@ func (c *cluster) startStored(build string) contents {
 	dir := unpackStored(c.t, build)
 	output(c.t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
 	c.startAgain()
+	// A router that was killed before its cluster was stored had another address, and blocks a raise.
+	for _, blocker := range c.featureLevel().Blockers {
+		if _, addr, ok := strings.Cut(blocker, "forget-router "); ok && !strings.HasPrefix(addr, c.router.addr+"`") {
+			c.ctl("cluster", "forget-router", strings.TrimSuffix(addr, "`"))
+		}
+	}
 	return storedRecords(c.t, dir)
 }
 

@@ -45,7 +45,7 @@ func newCluster(e *env) *cobra.Command {
 func newForgetRouter(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use:   "forget-router ADDRESS",
-		Short: "End the health issue of a router that is gone for good",
+		Short: "Forget a router that is gone for good, so that it needs no action and blocks no raise of the feature level",
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {

@@ -1,0 +1,87 @@
+package pd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/meta"
+	"github.com/miruvor/miruvor/pd/phrase"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// callingRouter is what the driver knows about the router at the other end of a stream. The stream of routes and the
+// stream of reports judge it by the same rules (L17).
+type callingRouter struct {
+	id cluster.RouterCaller
+	// checksUsers is true if the router enforces the access policy, and knowsNamespaces if it also supports databases
+	// and namespaces.
+	checksUsers, knowsNamespaces bool
+	newest                       level.Level // the newest that the router supports
+}
+
+func (s *Server) watchingRouter(ctx context.Context, req *pdpb.WatchRoutesRequest) callingRouter {
+	return callingRouter{id: s.routerCaller(ctx), checksUsers: req.WithAccess, knowsNamespaces: req.KnowsNamespaces, newest: level.Of(req.NewestLevel)}
+}
+
+func (s *Server) reportingRouter(ctx context.Context, report *pdpb.RouterReport) callingRouter {
+	newest := level.Of(report.NewestLevel)
+	return callingRouter{id: s.routerCaller(ctx), checksUsers: newest >= meta.AccessLevel, knowsNamespaces: newest >= level.Namespaces, newest: newest}
+}
+
+// routerCaller names a router that sends no name, as the oldest releases do, by its host.
+func (s *Server) routerCaller(ctx context.Context) cluster.RouterCaller {
+	host, _, _ := net.SplitHostPort(s.originOf(ctx).Remote) // after an error, the address alone identifies the router
+	addr := strings.TrimPrefix(s.memberOf(ctx).Member, "router at ")
+	return cluster.RouterCaller{Addr: phrase.Printable(cmp.Or(addr, host)), Host: phrase.Printable(host)}
+}
+
+// admit refuses a router that is too old for the cluster, and reports it to cluster health. Such a router would serve
+// without authentication, let a namespace's users reach keys outside their namespace, or misread the data.
+func (r callingRouter) admit(t *term, policy *access.Policy) error {
+	var at level.Level
+	t.withView(func(v *cluster.View) { at = v.Level() })
+	switch {
+	case policy.Enabled() && !r.checksUsers:
+		return r.refuseAsTooOld(t, "check the users of this cluster", meta.AccessLevel)
+	case policy.HasKeyspaces() && !r.knowsNamespaces:
+		return r.refuseAsTooOld(t, "keep databases and namespaces apart", level.Namespaces)
+	case at >= level.Pruning && r.newest < level.Pruning: // C37
+		return r.refuseAsTooOld(t, "run scripts on sorted sets that are being pruned", level.Pruning)
+	}
+	return nil
+}
+
+func (r callingRouter) refuseAsTooOld(t *term, task string, needs level.Level) error {
+	why := cluster.RouterRefusal{
+		Lacks: "routes", Cause: "is too old to " + task,
+		Remedy: fmt.Sprintf("install a release whose --version shows feature level %d or higher", needs),
+	}
+	r.noteRefusal(t, why)
+	return status.Errorf(codes.FailedPrecondition, "this router %s: %s", why.Cause, why.Remedy)
+}
+
+// noteUntrusted reports to cluster health that the router gets the policy without its users.
+func (r callingRouter) noteUntrusted(t *term, policy *access.Policy) {
+	r.noteRefusal(t, cluster.RouterRefusal{
+		Lacks: "users", Cause: "has no node certificate, and calls from another host", Harmless: !policy.Enabled(),
+		Remedy: "give it a node certificate, or start the placement drivers with --insecure",
+	})
+}
+
+func (r callingRouter) noteRefusal(t *term, why cluster.RouterRefusal) {
+	var isNew bool
+	t.withView(func(v *cluster.View) { isNew = v.NoteRefusedRouter(r.id, why, time.Now()) })
+	if isNew {
+		t.log.Warn("a router gets no "+why.Lacks+"; see miructl cluster health", "addr", r.id.Addr, "host", r.id.Host, "cause", "it "+why.Cause)
+	}
+}
