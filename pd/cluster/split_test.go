@@ -103,6 +103,24 @@ func (w *world) wantsPart(got any, part string) {
 	}
 }
 
+func TestOnlyASplitThatAdvancesHasAnEstimate(t *testing.T) {
+	w := splittable(t)
+	w.beginSplit()
+	leftMsAfter := func(d time.Duration, copied uint64) uint64 {
+		w.pass(d)
+		for s := 1; s <= 3; s++ {
+			r := parentAt(s, pdpb.SplitStage_SPLIT_STAGE_COPYING)
+			r.Split.CopiedBytes, r.Split.TotalBytes = copied, 1000
+			w.report(s, false, r, building(3, s), building(4, s))
+		}
+		w.advanceSplit()
+		return w.SplitProgress(1, w.now).LeftMs
+	}
+	w.wants(leftMsAfter(0, 0), 0)
+	w.wants(leftMsAfter(2*time.Second, 500), 2000)
+	w.wants(leftMsAfter(2*EstimateLife, 500), 0)
+}
+
 func TestASplitGoesThroughItsStates(t *testing.T) {
 	w := splittable(t)
 	w.beginSplit()
