@@ -66,11 +66,14 @@ func labelsOf(s *metapb.Store) map[string]string {
 	return labels
 }
 
-// weightOf returns a store's share of the replicas. A weight that follows from the disk is rounded to three decimals.
+// weightOf returns a store's share of the replicas. A weight that follows from the disk is rounded to three decimals,
+// unless it would keep fewer than three digits.
 func weightOf(s *pdpb.StoreStatus) float64 {
 	switch {
 	case s.GetStore() != nil && s.Store.Weight != nil:
 		return *s.Store.Weight
+	case s.Weight != nil && *s.Weight < 0.1:
+		return *s.Weight
 	case s.Weight != nil:
 		return math.Round(*s.Weight*1000) / 1000
 	}

@@ -76,7 +76,13 @@ func (scale WeightScale) weightOfDisk(s *StoreInfo) float64 {
 	if scale.UnitBytes == 0 || !s.hasDisk() {
 		return 1
 	}
-	return max(1, math.Round(1000*weightOfRatio(float64(s.CapacityBytes)/float64(scale.UnitBytes)))) / 1000
+	weight := weightOfRatio(float64(s.CapacityBytes) / float64(scale.UnitBytes))
+	// Keep three decimals and three digits. Weights are tiny if stores on a huge file system get their capacities later.
+	precision := 1000.0
+	for weight*precision < 100 {
+		precision *= 10
+	}
+	return math.Round(weight*precision) / precision
 }
 
 func (s *StoreInfo) hasDisk() bool {

@@ -36,7 +36,7 @@ func TestTheFirstScaleFollowsTheDisksWithoutASetWeight(t *testing.T) {
 		{disksOf(100, 200, 400, 400, 400, 0), "[0.25 0.5 1 1 1 1]", "[1 1 1 1 1 1]"},
 		{disksOf(912, 1000, 1099), "[1 1 1]", "[1 1 1]"},
 		{disksOf(1000, 1000, 1000, 1110, 1250), "[1 1 1 1.018 1.25]", "[1 1 1 1 1]"},
-		{disksOf(1, 1e6, 1e6), "[0.001 1 1]", "[1 1 1]"},
+		{disksOf(1, 2, 3e6, 3e6), "[3.33e-07 6.67e-07 1 1]", "[1 1 1 1]"},
 		{withWeight(withWeight(disksOf(100, 5000, 5000), 1, 2), 2, 2), "[1 2 2]", "[1 2 2]"},
 		{withWeight(withWeight(disksOf(100, 400), 0, 1), 1, 3), "[1 3]", "[1 3]"},
 		{removed, "[1 1 1]", "[1 1 1]"},
