@@ -39,7 +39,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 			return err
 		case done:
 			layout := operation.Of(sh).String()
-			resp.Operator = &pdpb.Operator{Shard: req.Shard, By: "admin", From: layout, To: layout}
+			resp.Operator = &pdpb.Operator{Shard: req.Shard, By: operation.Admin, From: layout, To: layout}
 			resp.Statement = []string{"the change is complete"}
 			return nil
 		}
@@ -54,7 +54,7 @@ func (a *admin) ChangeShard(ctx context.Context, req *pdpb.ChangeShardRequest) (
 		if err != nil {
 			return err
 		}
-		op, err := operation.New(c.placing.snapshot, sh, to, "admin", "requested by an administrator")
+		op, err := operation.New(c.placing.snapshot, sh, to, operation.Admin, "requested by an administrator")
 		if err != nil {
 			return meta.Refuse("%v", err)
 		}
@@ -90,7 +90,7 @@ func (c *coordinator) findByNonce(req *pdpb.ChangeShardRequest) *operation.Opera
 		return nil
 	}
 	for _, r := range c.placing.config.GetWishes() {
-		if op := c.placing.controller.On(ident.ShardID(r.Shard)); r.Nonce == req.Nonce && op != nil && op.By == "admin" {
+		if op := c.placing.controller.On(ident.ShardID(r.Shard)); r.Nonce == req.Nonce && op != nil && op.By == operation.Admin {
 			return op
 		}
 	}

@@ -27,7 +27,7 @@
 //	what routers are sent; lost routers             routes.go; routers.go
 //	the routers that get no routes or users         routers_refused.go; pd/routers_refused.go
 //	how often routes are sent at most               pd/limits.go
-//	a store's instructions; joining and leaving     forming.go; moving.go
+//	a store's instructions; joining and leaving     forming.go; moving*.go
 //	when a recovery starts, and its timeouts        outage.go
 //	the state it starts from; a forced recovery     reforming.go; recovery.go, recovery_tail.go
 //	when a split is refused; its steps              split_begin.go; split.go, split_instructions.go

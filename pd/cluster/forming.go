@@ -31,7 +31,15 @@ func (v *View) Instructions(to Session) []*pdpb.Order {
 	instructions = append(instructions, v.discards(s)...)
 	for _, instr := range s.scheduled {
 		// Skip the instruction if the shard has been recovered or split since a scheduler issued it.
-		if sh := v.shards[ident.ShardID(instr.Shard.Id)]; sh != nil && sh.record.Generation == instr.Shard.Generation {
+		sh := v.shards[ident.ShardID(instr.Shard.Id)]
+		if sh == nil || sh.record.Generation != instr.Shard.Generation {
+			continue
+		}
+		// A seal names no replica, so a repeated one would hit the new ID. Decide again from the newest reports.
+		if instr.GetSeal() != nil {
+			instr = v.renewal(sh, s)
+		}
+		if instr != nil {
 			instructions = append(instructions, instr)
 		}
 	}

@@ -18,6 +18,8 @@ import (
 //  5. The driver removes the old store from the shard's record.
 //  6. A Discard instruction makes the old store delete its data.
 //
+// If step 4 cannot end, the old store may return instead (moving_return.go).
+//
 // A new leading driver can resume at any step, from etcd and the stores' reports alone. The schedulers decide which
 // stores join and leave. View.Instructions derives Create and Discard from the shard's record.
 
@@ -118,7 +120,17 @@ func (v *View) MayLeave(id ident.ShardID, leaving ident.StoreID, fence *metapb.F
 	if sh == nil {
 		return fmt.Errorf("there is no shard %v", id)
 	}
-	return MayLeave(sh.record, leaving, fence, sh.leaderView.leader.Store(), v.reportsOf(id))
+	reports := v.reportsOf(id)
+	// The store's copy is not surplus while a voter's is damaged. A store that is away is not waited for, because a
+	// recovery would have to wait for it too.
+	if r := reports(leaving); r.GetApplied() > 0 && r.Suspended == "" && !v.stores[leaving].absent {
+		for _, p := range votersOf(sh.leaderView.peers) {
+			if reports(ident.StoreID(p.Store)).GetSuspended() != "" {
+				return fmt.Errorf("shard %v: the copy of voter %v is damaged", id, ident.PeerID(p.Id))
+			}
+		}
+	}
+	return MayLeave(sh.record, leaving, fence, sh.leaderView.leader.Store(), reports)
 }
 
 func (v *View) reportsOf(id ident.ShardID) Reports {

@@ -33,6 +33,8 @@ type Timing struct {
 	Unresponsive time.Duration
 	// Disconnected is how long a store may be silent before it counts as disconnected.
 	Disconnected time.Duration
+	// Stalled is how long a voter may hold up the removal of a former member. Zero means stalledAfter.
+	Stalled time.Duration
 	// Leaderless is how long a shard must be without a leader before a recovery may begin. The default is five
 	// election timeouts.
 	Leaderless time.Duration

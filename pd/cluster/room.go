@@ -49,8 +49,7 @@ func (m roomMaker) instruction(s *store) (instr *pdpb.Order, decided bool) {
 	case err != nil:
 		return nil, false
 	case r.Sealed == nil:
-		seal := &pdpb.Seal{Generation: record.Generation, Attempt: record.GetSeal().GetAttempt()}
-		return &pdpb.Order{Shard: record, Step: &pdpb.Order_Seal{Seal: seal}}, true
+		return sealAlone(record), true
 	case r.GetEpoch().GetGeneration() == record.Generation && r.Applied > held:
 		// Do not tell the store to delete the replica's data yet, because it would refuse. The other voters must
 		// first sync all entries that this replica has applied.

@@ -92,8 +92,9 @@ type ShardInfo struct {
 	Peers []PeerInfo
 	// Hosts are the stores that may have a voter of the shard, according to the shard's record in etcd (R23).
 	Hosts []ident.StoreID
-	// Waiting are the IDs of empty replicas that wait to join the group.
-	Waiting []ident.PeerID
+	// Waiting and Departed are the IDs of the replicas on Hosts that are not members. The former wait to join the
+	// group. The group has removed the latter, so these replicas need new IDs to join again (R7a).
+	Waiting, Departed []ident.PeerID
 	// Blocked says why nothing may be planned for the shard. It is empty if planning is allowed.
 	Blocked string
 
@@ -114,6 +115,8 @@ type PeerInfo struct {
 	Away time.Duration
 	// CaughtUp is set if the replica is live, is not suspended, and has nearly all entries that the leader has committed.
 	CaughtUp bool
+	// Suspended is set if the replica's copy is damaged, or differs from the others (R45).
+	Suspended bool
 	// Stalled is set if a voter on a connected store has failed for a while to sync the configuration, for example for
 	// lack of disk space. No other store can leave the shard's Hosts until it has (R23). On a quiet shard, a stalled
 	// voter lacks few entries and may count as caught up.
@@ -121,6 +124,17 @@ type PeerInfo struct {
 	// ReceivedBytes and TotalBytes give the progress of a snapshot that the replica is receiving.
 	ReceivedBytes, TotalBytes uint64
 }
+
+// Standing says how much a shard can rely on a member. More is better.
+type Standing int
+
+// The standings of a member.
+const (
+	NotLive Standing = iota
+	Damaged
+	Behind // its copy is intact, but it lags or is stalled
+	InSync
+)
 
 // NewSnapshot completes a Snapshot with the table for looking up stores by ID. The stores must be sorted by ID.
 func NewSnapshot(snap Snapshot) *Snapshot {
@@ -195,6 +209,19 @@ func (p *PeerInfo) Votes() bool { return p.Role == metapb.PeerRole_PEER_ROLE_VOT
 // Learns reports whether the peer is a learner.
 func (p *PeerInfo) Learns() bool { return p.Role == metapb.PeerRole_PEER_ROLE_LEARNER }
 
+// Standing returns how much the shard can rely on the peer.
+func (p *PeerInfo) Standing() Standing {
+	switch {
+	case !p.Live:
+		return NotLive
+	case p.Suspended:
+		return Damaged
+	case !p.CaughtUp || p.Stalled:
+		return Behind
+	}
+	return InSync
+}
+
 // Store returns the store that hosts the peer.
 func (p *PeerInfo) Store() ident.StoreID { return p.ID.Store() }
 
@@ -212,6 +239,12 @@ func (sh *ShardInfo) Peer(on ident.StoreID) *PeerInfo {
 // it is a former member whose removal is not finished.
 func (sh *ShardInfo) Leaving(store ident.StoreID) bool {
 	return sh.Peer(store) == nil && slices.Contains(sh.Hosts, store)
+}
+
+// Weakest reports whether no voter has a lower [Standing] than the given member. Only such a voter may be removed
+// without a successor.
+func (sh *ShardInfo) Weakest(member *PeerInfo) bool {
+	return !slices.ContainsFunc(sh.Peers, func(p PeerInfo) bool { return p.Votes() && p.Standing() < member.Standing() })
 }
 
 // Voters returns the number of the shard's voters, and how many of them are live.

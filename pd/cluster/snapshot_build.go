@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -135,7 +136,7 @@ func (v *View) shardInfo(sh *shard, links BrokenLinks, now time.Time) ShardInfo 
 	info.Leader, info.Bytes = sh.leaderView.leader, report.Bytes
 	info.Joint = info.Joint || report.ConfPending
 	info.Peers = v.peerInfos(sh, report, links, now)
-	info.Waiting = v.waiting(sh, now)
+	info.Waiting, info.Departed = v.outsiders(sh, report, now)
 	return info
 }
 
@@ -165,11 +166,12 @@ func (v *View) peerInfos(sh *shard, leader *pdpb.ReplicaReport, links BrokenLink
 		behind := slices.Contains(leader.GetNeedsSnapshot(), p.Id)
 		cutOff := links.Separate(ident.PeerID(leader.GetPeer()).Store(), info.Store())
 		info.Live = report.GetState() == pdpb.ReplicaState_REPLICA_STATE_RUNNING && !behind && !cutOff
-		conditions := fitness.Suspended.If(report.GetSuspended() != "") | fitness.Lagging.If(!caughtUp(leader, p.Id))
+		info.Suspended = report.GetSuspended() != ""
+		conditions := fitness.Suspended.If(info.Suspended) | fitness.Lagging.If(!caughtUp(leader, p.Id))
 		info.CaughtUp = info.Live && !conditions.Blocks(fitness.LeadUrgently)
 		missed := report == nil && v.connected(v.stores[info.ID.Store()], now)
 		info.Away = sh.away.observe(info.ID, missed, now)
-		info.Stalled = sh.stalled.observe(info.ID, sh.holdsUpRemoval(p, leader, report), now) > stalledAfter
+		info.Stalled = sh.stalled.observe(info.ID, sh.holdsUpRemoval(p, leader, report), now) > cmp.Or(v.timing.Stalled, stalledAfter)
 		if r := report.GetReceiving(); r != nil {
 			info.ReceivedBytes, info.TotalBytes = r.Bytes, r.TotalBytes
 		}
@@ -235,22 +237,26 @@ func (t *peerTimers) observe(peer ident.PeerID, holds bool, now time.Time) time.
 	return now.Sub(since)
 }
 
-// waiting lists the empty replicas that wait to join the group.
-func (v *View) waiting(sh *shard, now time.Time) []ident.PeerID {
+// outsiders lists the replicas on stores of the shard's record that are not members: those that wait to join the
+// group, and those that it has removed.
+func (v *View) outsiders(sh *shard, leader *pdpb.ReplicaReport, now time.Time) (waiting, removed []ident.PeerID) {
 	if len(sh.record.Stores) == len(sh.leaderView.peers) {
-		return nil // the usual case: every store in the shard's record is a member already
+		return nil, nil // the usual case: every store in the shard's record is a member already
 	}
-	var names []ident.PeerID
 	for _, id := range sh.record.Stores {
 		s := v.stores[ident.StoreID(id)]
 		if peerOn(sh.leaderView.peers, ident.StoreID(id)) != nil || !v.connected(s, now) {
 			continue
 		}
-		if r := s.replicas[sh.id()]; Waits(r, sh.record) {
-			names = append(names, ident.PeerID(r.Peer))
+		switch r := s.replicas[sh.id()]; {
+		case !sh.entered(r):
+		case departed(leader, ident.PeerID(r.Peer)):
+			removed = append(removed, ident.PeerID(r.Peer))
+		case Waits(r, sh.record) || r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING:
+			waiting = append(waiting, ident.PeerID(r.Peer))
 		}
 	}
-	return names
+	return waiting, removed
 }
 
 // AwaitsReports is the value of Snapshot.Obstacle while a new leading driver waits for the stores' first reports.

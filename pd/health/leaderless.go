@@ -96,7 +96,7 @@ func whyRecovering(in cluster.Inspector, shard ident.ShardID, r *cluster.Recover
 	if r.Next != nil {
 		next = fmt.Sprintf("generation %d is about to begin", r.Next.Generation)
 	}
-	why = fmt.Sprintf("most of its replicas have lost their logs; %d of %d stores have stopped and reported their state; %s",
+	why = fmt.Sprintf("it has lost its majority, and is being recovered; %d of %d stores have stopped and reported their state; %s",
 		r.Sealed, r.Sealed+len(r.Missing), next)
 	awaited := slices.DeleteFunc(slices.Clone(r.Missing), func(id ident.StoreID) bool { return in.Store(id).Removed() })
 	away := slices.DeleteFunc(slices.Clone(awaited), func(id ident.StoreID) bool { return in.Store(id).Connected })

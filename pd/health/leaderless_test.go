@@ -88,7 +88,7 @@ func (w *world) seal(store int) {
 func TestARecoveryNamesTheStoreThatItWaitsFor(t *testing.T) {
 	w := recovering(t)
 	w.passWithLinks(6, reportedLinks{1: nil, 2: nil})
-	w.wantsPart(w.outage(1), "2 of 3 stores have stopped and reported their state; store 3 has not reported")
+	w.wantsPart(w.outage(1), "it has lost its majority, and is being recovered; 2 of 3 stores have stopped and reported their state; store 3 has not reported")
 	w.wantsPart(w.outage(1), "; start store 3 again; if that is impossible, miructl shard recover 1")
 	w.ApplyStore(&metapb.Store{Id: 3, State: metapb.StoreState_STORE_STATE_REMOVED}, 100)
 	w.wantsPart(w.outage(1), "; miructl shard recover 1 shows the options")

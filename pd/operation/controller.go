@@ -161,6 +161,9 @@ func (op *Operation) advance(snap *cluster.Snapshot, sh *cluster.ShardInfo) (out
 	if at < 0 {
 		return Done, ""
 	}
+	if loss := op.weakens(op.Steps[at], sh); loss != "" {
+		return GivenUp, loss
+	}
 	if received := op.Received(sh); at != op.at || received > op.received {
 		op.at = at
 		op.since = snap.At
@@ -226,6 +229,36 @@ func (op *Operation) lostTarget(snap *cluster.Snapshot, sh *cluster.ShardInfo) s
 		case store.Draining:
 			return fmt.Sprintf("store %v is being drained", add.Store)
 		}
+	}
+	return ""
+}
+
+// weakens checks a step that removes a voter without promoting a successor. The shard may have changed since the step
+// was planned, by a fault or by the late instruction of an earlier operation. The result says why the voter is no
+// longer surplus, or is "". Only an administrator may remove such a voter.
+func (op *Operation) weakens(step Step, sh *cluster.ShardInfo) string {
+	change, ok := step.(Change)
+	if !ok || op.By == Admin || sh.Leader == 0 || sh.Joint {
+		return ""
+	}
+	var leavers []*cluster.PeerInfo
+	successors := 0
+	for i := range sh.Peers {
+		switch p := &sh.Peers[i]; {
+		case p.Votes() && slices.Contains(change.Remove, p.Store()):
+			leavers = append(leavers, p)
+		case p.Learns() && slices.Contains(change.Promote, p.Store()):
+			successors++
+		}
+	}
+	if len(leavers) <= successors {
+		return ""
+	}
+	if voters, _ := sh.Voters(); voters+successors-len(leavers) < len(op.To.Voters) {
+		return "too few voters would be left"
+	}
+	if i := slices.IndexFunc(leavers, func(p *cluster.PeerInfo) bool { return !sh.Weakest(p) }); i >= 0 {
+		return fmt.Sprintf("the voter on store %v is in a better state than one that would stay", leavers[i].Store())
 	}
 	return ""
 }

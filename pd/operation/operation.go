@@ -10,13 +10,16 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
+// Admin is the value of Operation.By for a change that an administrator has requested.
+const Admin = "admin"
+
 // Operation is a series of steps that changes which stores have a shard's replicas, or which replica leads.
 type Operation struct {
 	// Number identifies the operation, and is assigned when the operation starts. Numbers grow within a term.
 	Number     uint64
 	Shard      ident.ShardID
 	Generation uint32
-	// By names the scheduler that planned the operation, or is "admin". The field Why gives the reason in words.
+	// By names the scheduler that planned the operation, or is [Admin]. The field Why gives the reason in words.
 	By, Why string
 	// Nonce identifies the admin request that started the operation. It is zero if there was no such request.
 	Nonce    uint64

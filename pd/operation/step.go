@@ -32,7 +32,7 @@ type Act struct {
 	// store is given a replica (R23). Either Host or Instruction is set, never both.
 	Host ident.StoreID
 	// To is the store that receives the instruction. Before sending it, the caller must fill in the shard's record.
-	// For a membership change, the caller must also fill in a fence.
+	// For a membership change, the caller must also fill in a fence. [cluster.View.Instructions] completes a seal.
 	To          ident.StoreID
 	Instruction *pdpb.Order
 }
@@ -67,7 +67,8 @@ func (s AddLearner) Blocker(snap *cluster.Snapshot, _ *cluster.ShardInfo) string
 }
 
 // Act returns the next action for adding the learner. The first action adds the store to the shard's record in etcd.
-// The store reacts by creating an empty replica. The second action adds that replica to the Raft group.
+// The store reacts by creating an empty replica. If it still has a removed one, that is sealed, and so keeps its data
+// under a new ID. The last action adds the replica to the Raft group.
 func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 	if sh.Peer(s.Store) != nil {
 		return nil // the learner has been added, so wait for it to catch up
@@ -79,6 +80,9 @@ func (s AddLearner) Act(sh *cluster.ShardInfo) *Act {
 		if name.Store() == s.Store {
 			return change(sh, &pdpb.PeerChange{Kind: pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_LEARNER, Peer: uint64(name)})
 		}
+	}
+	if slices.ContainsFunc(sh.Departed, func(name ident.PeerID) bool { return name.Store() == s.Store }) {
+		return &Act{Shard: sh.ID, To: s.Store, Instruction: &pdpb.Order{Step: &pdpb.Order_Seal{Seal: &pdpb.Seal{}}}}
 	}
 	return nil // Wait for the store to create an empty replica, which it does once the shard's record lists the store.
 }

@@ -83,7 +83,11 @@ func TestANewReplicaIsRecordedCreatedAndAdded(t *testing.T) {
 	if act := step.Act(sh); act != nil {
 		t.Fatalf("before it has a name, %+v", act)
 	}
-	sh.Waiting = []ident.PeerID{ident.NewPeerID(4, 2, 1)}
+	sh.Departed = []ident.PeerID{ident.NewPeerID(4, 1, 1)}
+	if act := step.Act(sh); act == nil || act.To != 4 || act.Instruction.GetSeal() == nil {
+		t.Fatalf("a removed replica is sealed for a new name, not %+v", act)
+	}
+	sh.Departed, sh.Waiting = nil, []ident.PeerID{ident.NewPeerID(4, 2, 1)}
 	act := step.Act(sh)
 	if act == nil || act.To != 1 || act.Instruction.GetChange().GetConfIndex() != 9 || act.Instruction.GetChange().Changes[0].Peer != uint64(sh.Waiting[0]) {
 		t.Fatalf("then the leader takes it in, not %+v", act)
@@ -94,6 +98,39 @@ func TestANewReplicaIsRecordedCreatedAndAdded(t *testing.T) {
 	}
 	if sh = shardOf("1* 2 3 (4)"); !step.Done(sh) {
 		t.Error("it has caught up and is not done")
+	}
+}
+
+// The removal of the voter on store 4 was planned while it was one of four that were all well.
+func TestARemovalIsGivenUpIfItsVoterIsNoLongerSurplus(t *testing.T) {
+	for _, c := range []struct {
+		by   string
+		now  *cluster.ShardInfo
+		want string
+	}{
+		{"repair", shardOf("1* 2 3 4"), ""},
+		{"repair", shardOf("1* 2 3 4", 4), ""},
+		{"repair", shardOf("1* 2 3 4", 3), "the voter on store 4 is in a better state than one that would stay"},
+		{"repair", shardOf("1* 2 4"), "too few voters would be left"},
+		{Admin, shardOf("1* 2 3 4", 3), ""},
+	} {
+		snap, controller := stores(4), NewController()
+		op, err := New(snap, shardOf("1* 2 3 4"), parse("1 2 3"), c.by, "four are more than three")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := controller.Take(op, snap.At); err != nil {
+			t.Fatal(err)
+		}
+		snap.Shards = []cluster.ShardInfo{*c.now}
+		acts, ended := controller.Advance(snap)
+		got := ""
+		for _, r := range ended {
+			got = r.Reason
+		}
+		if got != c.want || len(acts)+len(ended) != 1 {
+			t.Errorf("%s with %+v: %d actions, and the end %q; want %q", c.by, c.now.Peers, len(acts), got, c.want)
+		}
 	}
 }
 

@@ -67,11 +67,17 @@ var holdsFilter = filter{
 	"holds",
 	func(pc *PlanContext, q *Question, at int) bool {
 		id := pc.Stores[at].ID
-		return q.Shard.Peer(id) != nil || slices.Contains(q.Shard.Hosts, id)
+		if q.Shard.Peer(id) != nil || slices.Contains(q.Staying, id) {
+			return true
+		}
+		return slices.Contains(q.Shard.Hosts, id) && !q.Shard.MayReturn(id)
 	},
 	func(pc *PlanContext, q *Question, at int) string {
 		if q.Shard.Peer(pc.Stores[at].ID) != nil {
 			return "it has a replica of the shard"
+		}
+		if slices.Contains(q.Staying, pc.Stores[at].ID) {
+			return "it is about to get a replica of the shard"
 		}
 		if i := slices.IndexFunc(q.Shard.Peers, func(p cluster.PeerInfo) bool { return p.Stalled }); i >= 0 {
 			return fmt.Sprintf("it is still removing a former replica of the shard, and waits for the stalled replica on store %v", q.Shard.Peers[i].Store())

@@ -11,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-const adminScheduler = "admin"
+const adminScheduler = operation.Admin
 
 // AdminRequest is a shard change that an administrator requested (pdpb.AdminRequest).
 type AdminRequest struct {

@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/dustin/go-humanize"
-
-	"github.com/miruvor/miruvor/pd/cluster"
 )
 
 // relieveFull moves replicas off each full disk until it is no longer full, whatever the loads and weights are. The
@@ -16,7 +14,6 @@ func (ps *pass) relieveFull(targets []int) {
 		for ps.Stores[from].Connected() && ps.IsFull(from) && !ps.full(false) {
 			i, to := ps.pickRelief(from, targets)
 			if i < 0 {
-				ps.makeWayOff(from)
 				break
 			}
 			why := fmt.Sprintf("store %v has only %s, and store %v has %s", ps.Stores[from].ID, ps.freeSpace(from), ps.Stores[to].ID, ps.freeSpace(to))
@@ -52,20 +49,6 @@ func (ps *pass) pickRelief(from int, targets []int) (shard, target int) {
 		}
 	}
 	return -1, -1
-}
-
-// makeWayOff applies [pass.makeWay] to the replicas of a full store.
-func (ps *pass) makeWayOff(from int) {
-	held, _ := ps.shardsOf()
-	id := ps.Stores[from].ID
-	suits := func(after *cluster.ShardInfo, to int) bool {
-		return ps.HasRoom(to, after.Bytes) && ps.mayReplace(after, from, to)
-	}
-	for _, i := range held[from] {
-		if !ps.full(false) && ps.movableBut(int(i), id) {
-			ps.makeWay(int(i), id, false, suits)
-		}
-	}
 }
 
 // reliefOf says whether the replicas of a full store move away, and if not, why.

@@ -45,18 +45,17 @@ func (ps *pass) drain(i int) {
 func (ps *pass) evacuate(i int, leaver ident.StoreID) {
 	sh := &ps.Shards[i]
 	layout := operation.Of(sh)
-	if p := sh.Peer(leaver); p.Learns() || len(layout.Voters) > ps.Rules.Replicas {
+	if p := sh.Peer(leaver); p.Learns() || (len(layout.Voters) > ps.Rules.Replicas && sh.Weakest(p)) {
 		ps.add(i, ps.leaderAway(sh, layout.Without(leaver), leaver), true, "store %v is being drained", leaver)
 		return
 	}
 	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, leaver, nil), Urgent: true}
 	on, ok := ps.newcomer(q)
-	switch {
-	case ok:
-		ps.add(i, ps.leaderAway(sh, layout.Without(leaver).With(on), leaver), true, "store %v is being drained", leaver)
-	case !ps.makeWay(i, leaver, true, ps.admitsAfter(q)):
+	if !ok {
 		ps.say("no store can take the place of store %v, which is being drained", leaver)
+		return
 	}
+	ps.add(i, ps.leaderAway(sh, layout.Without(leaver).With(on), leaver), true, "store %v is being drained", leaver)
 }
 
 func explainDrain(ps *pass, sh *cluster.ShardInfo) { ps.drain(ps.Index(sh.ID)) }

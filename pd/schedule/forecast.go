@@ -75,7 +75,7 @@ func carryOut(snap *cluster.Snapshot, op *operation.Operation) {
 	}
 	sh.Peers = peers
 	sh.Hosts = hosts
-	sh.Waiting = nil
+	sh.Waiting, sh.Departed = nil, nil
 	if transferee := op.Transferee(sh); transferee != 0 {
 		sh.Leader = sh.Peer(transferee).ID
 	} else if sh.Peer(sh.Leader.Store()) == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/health"
@@ -17,7 +18,7 @@ func Issues(in Input) []health.Issue {
 		return nil
 	}
 	ps := open(in)
-	return slices.Concat(ps.findUnplaceable(), findUnisolated(in), ps.findFull(), ps.findUnreached(), ps.findUnsplit(),
+	return slices.Concat(ps.findUnplaceable(), ps.findFewVoters(), findUnisolated(in), ps.findFull(), ps.findUnreached(), ps.findUnsplit(),
 		ps.findLargeNamespaces(), ps.findHotNamespaces(), ps.findSharedNamespaces(), ps.findIsolationCosts())
 }
 
@@ -77,6 +78,32 @@ func (ps *pass) willVote(q *placement.Question, at int) bool {
 		return p.Learns() && !ps.lost(p) && ps.mayStay(at, q)
 	}
 	return ps.mayStay(at, q) && slices.Contains([]string{"", "limit", "holds", "link", "steady"}, ps.HostRefusal(q, at))
+}
+
+// findFewVoters reports the shards that have fewer voters than wanted, and names the one with the fewest. It needs no
+// remedy of its own: repair adds the voters, or another issue says why it cannot.
+func (ps *pass) findFewVoters() []health.Issue {
+	short, fewest := 0, ps.Wanted()
+	var worst ident.ShardID
+	for i := range ps.Shards {
+		sh := &ps.Shards[i]
+		voters, _ := sh.Voters()
+		if sh.Leader == 0 || voters >= ps.Wanted() {
+			continue
+		}
+		short++
+		if voters < fewest {
+			worst, fewest = sh.ID, voters
+		}
+	}
+	if short == 0 {
+		return nil
+	}
+	what := fmt.Sprintf("shard %v runs with only %d of %d voters", worst, fewest, ps.Wanted())
+	if short > 1 {
+		what += fmt.Sprintf(", and %d shards in all have too few", short)
+	}
+	return []health.Issue{{What: what, Shard: worst}}
 }
 
 // findFull reports stores whose disk use exceeds placement.disk-stop, and says whether their replicas can leave.

@@ -32,6 +32,8 @@ type model struct {
 	moved, transferred int
 	// wrong is the first instruction that must never have been given.
 	wrong string
+	// replicasAt is the setting under which each operation was planned.
+	replicasAt map[*operation.Operation]int
 
 	mSplits
 	origins  cluster.Origins
@@ -47,14 +49,18 @@ type mStore struct {
 	names uint64
 	// stalledAt is when it stopped taking entries, or zero.
 	stalledAt time.Time
+	// damaged: its replicas are suspended.
+	damaged bool
 }
 
 type mShard struct {
 	cluster.ShardInfo
 	hosts   []ident.StoreID
 	waiting []ident.PeerID
-	joining []*pdpb.PeerChange // of a joint configuration that is to be left
-	behind  map[ident.PeerID]uint64
+	// departed are the removed replicas of hosts. They keep their IDs until they are sealed.
+	departed []ident.PeerID
+	joining  []*pdpb.PeerChange // of a joint configuration that is to be left
+	behind   map[ident.PeerID]uint64
 	// changedAt is when the configuration last changed.
 	changedAt time.Time
 	// oneTag of its bytes cannot be divided. toCopy is what its split has yet to copy.
@@ -64,7 +70,7 @@ type mShard struct {
 func newModel(stores, shards int) *model {
 	m := &model{
 		now: time.Unix(1_000_000, 0), rules: placement.Rules{}.WithDefaults(), controller: operation.NewController(),
-		downAfter: 30 * time.Second, bytesPerTick: 1 << 40, planned: map[string]int{},
+		downAfter: 30 * time.Second, bytesPerTick: 1 << 40, planned: map[string]int{}, replicasAt: map[*operation.Operation]int{},
 	}
 	for range stores {
 		m.join(nil)
@@ -160,6 +166,7 @@ func (m *model) tick() {
 			m.wrong = err.Error()
 		}
 		m.planned[op.By]++
+		m.replicasAt[op] = m.rules.Replicas
 	}
 	m.split(snap)
 	m.tidy()
@@ -204,11 +211,12 @@ func (m *model) paint() *cluster.Snapshot {
 func (m *model) paintShard(sh *mShard) cluster.ShardInfo {
 	info := sh.ShardInfo
 	info.Hosts, info.Waiting, info.Joint = slices.Clone(sh.hosts), slices.Clone(sh.waiting), sh.joining != nil
-	info.Peers = slices.Clone(sh.Peers)
+	info.Peers, info.Departed = slices.Clone(sh.Peers), slices.Clone(sh.departed)
 	for i := range info.Peers {
 		peer := &info.Peers[i]
 		peer.Live = m.store(peer.Store()).up || m.now.Sub(m.store(peer.Store()).downSince) <= 5*time.Second
-		peer.CaughtUp = peer.Live && sh.behind[peer.ID] == 0
+		peer.Suspended = m.store(peer.Store()).damaged
+		peer.CaughtUp = peer.Live && !peer.Suspended && sh.behind[peer.ID] == 0
 		peer.Stalled = peer.Live && peer.Votes() && len(sh.hosts) > len(sh.Peers) && sh.lacksConf(m, peer)
 	}
 	if !sh.quorum(m) {
@@ -255,10 +263,10 @@ func (sh *mShard) quorum(m *model) bool {
 	return 2*live > all
 }
 
-// all reports whether all voters live and have the configuration: only then a store may leave S.
+// all reports whether all voters live, are intact and have the configuration: only then a store may leave S.
 func (sh *mShard) all(m *model) bool {
 	for i := range sh.Peers {
-		if p := &sh.Peers[i]; p.Votes() && (!m.store(p.Store()).up || sh.lacksConf(m, p)) {
+		if p := &sh.Peers[i]; p.Votes() && (!m.store(p.Store()).up || m.store(p.Store()).damaged || sh.lacksConf(m, p)) {
 			return false
 		}
 	}
@@ -275,6 +283,8 @@ func (m *model) obey(act *operation.Act) {
 		return
 	}
 	switch instr := act.Instruction; {
+	case instr.GetSeal() != nil:
+		sh.departed = slices.DeleteFunc(sh.departed, onStore(act.To)) // tidy gives it the new ID
 	case instr.GetTransfer() != nil:
 		to := ident.PeerID(instr.GetTransfer().To)
 		if transferee := m.store(to.Store()); sh.Leader.Store() == act.To && transferee.up && !transferee.deaf && sh.joining == nil {
@@ -311,9 +321,14 @@ func (sh *mShard) apply(changes []*pdpb.PeerChange) {
 			sh.Peer(id.Store()).Role = metapb.PeerRole_PEER_ROLE_VOTER
 		case pdpb.PeerChangeKind_PEER_CHANGE_KIND_REMOVE:
 			sh.Peers = slices.DeleteFunc(sh.Peers, func(p cluster.PeerInfo) bool { return p.ID == id })
+			sh.departed = append(sh.departed, id)
 			delete(sh.behind, id)
 		}
 	}
+}
+
+func onStore(store ident.StoreID) func(ident.PeerID) bool {
+	return func(id ident.PeerID) bool { return id.Store() == store }
 }
 
 // tidy does what follows from S: stores of it create a replica, and those that
@@ -321,7 +336,7 @@ func (sh *mShard) apply(changes []*pdpb.PeerChange) {
 func (m *model) tidy() {
 	for _, sh := range m.shards {
 		for _, s := range sh.hosts {
-			created := sh.Peer(s) != nil || slices.ContainsFunc(sh.waiting, func(w ident.PeerID) bool { return w.Store() == s })
+			created := sh.Peer(s) != nil || slices.ContainsFunc(slices.Concat(sh.waiting, sh.departed), onStore(s))
 			if m.store(s).up && !created {
 				sh.waiting = append(sh.waiting, m.store(s).name())
 			}
@@ -330,6 +345,7 @@ func (m *model) tidy() {
 		left := func(s ident.StoreID) bool { return sh.Peer(s) == nil && (op == nil || !op.Wants(s)) && sh.all(m) }
 		sh.hosts = slices.DeleteFunc(sh.hosts, left)
 		sh.waiting = slices.DeleteFunc(sh.waiting, func(w ident.PeerID) bool { return left(w.Store()) })
+		sh.departed = slices.DeleteFunc(sh.departed, func(d ident.PeerID) bool { return left(d.Store()) })
 	}
 }
 
@@ -368,6 +384,7 @@ func (m *model) check(snap *cluster.Snapshot, act *operation.Act) {
 	if next := voteCount(voters, alive); !old || !next {
 		m.fault("shard %v: the change %v of %v loses the quorum", sh.ID, change, sh.Peers)
 	}
+	m.checkRedundancy(sh, voters)
 	if sh.Joint || act.To != sh.Leader.Store() {
 		m.fault("shard %v: a change in a joint configuration, or to one that does not lead", sh.ID)
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/miruvor/miruvor/proto/metapb"
 )
 
-// Stores fail, return, fill, join and drain during operations. No instruction may lose a
-// quorum (model.check). After the faults every shard must be fully replicated, without
+// Stores fail, return, fill, join, drain and are damaged during operations. No instruction may lose a
+// quorum (model.check) or redundancy (model.checkRedundancy). After the faults every shard must be fully replicated, without
 // leftovers.
 func TestNoSequenceOfFailuresPlansTheLossOfAQuorum(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
@@ -62,7 +62,7 @@ func drawModel(t *rapid.T) *model {
 
 func (m *model) disturb(t *rapid.T) {
 	id := ident.StoreID(rapid.IntRange(1, len(m.stores)).Draw(t, "store"))
-	switch rapid.IntRange(0, 10).Draw(t, "event") {
+	switch rapid.IntRange(0, 11).Draw(t, "event") {
 	case 0, 1:
 		m.kill(id)
 	case 2, 3:
@@ -87,13 +87,15 @@ func (m *model) disturb(t *rapid.T) {
 		m.controller = operation.NewController()
 	case 10:
 		m.stall(id)
+	case 11:
+		m.store(id).damaged = !m.store(id).damaged
 	}
 }
 
 func (m *model) heal() {
 	for _, s := range m.stores {
 		s.up, s.Draining, s.Conditions = true, false, 0
-		s.DiskLow, s.stalledAt = false, time.Time{}
+		s.DiskLow, s.stalledAt, s.damaged = false, time.Time{}, false
 		s.occupy(0)
 	}
 	m.bytesPerTick, m.rules.Replicas = 1<<40, 3

@@ -109,12 +109,11 @@ func (ps *pass) replaceLost(i int, layout operation.Layout, lost *cluster.PeerIn
 	sh := &ps.Shards[i]
 	q := &placement.Question{Shard: sh, Staying: otherVoters(sh, lost.Store(), nil), Urgent: true}
 	on, ok := ps.newcomer(q)
-	switch {
-	case ok:
-		ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
-	case !ps.makeWay(i, lost.Store(), true, ps.admitsAfter(q)):
+	if !ok {
 		ps.say("store %v is lost and no store can take its place", lost.Store())
+		return
 	}
+	ps.add(i, layout.Without(lost.Store()).With(on), true, "the replica on store %v is lost", lost.Store())
 }
 
 // newcomer picks the store for a new voter. It prefers a store that already has a learner, for example from an
@@ -165,7 +164,7 @@ func (ps *pass) grow(i int, layout operation.Layout) {
 	q := &placement.Question{Shard: sh, Staying: slices.Clone(layout.Voters), Urgent: true}
 	next := layout
 	for len(next.Voters) < ps.Wanted() {
-		on, ok := ps.newcomerBeside(q)
+		on, ok := ps.newcomer(q)
 		if !ok {
 			break
 		}
@@ -182,21 +181,9 @@ func (ps *pass) grow(i int, layout operation.Layout) {
 	ps.add(i, next.LedBy(0), true, "%d of %d voters", len(layout.Voters), ps.Wanted())
 }
 
-// newcomerBeside picks the store for one new voter when a shard gains several at once. It skips the stores in
-// q.Staying, where the caller collects the existing voters and the earlier picks.
-func (ps *pass) newcomerBeside(q *placement.Question) (ident.StoreID, bool) {
-	if learner := ps.learner(q); learner != 0 {
-		return learner, true
-	}
-	chosen := *q.Shard
-	chosen.Hosts = slices.Concat(q.Shard.Hosts, q.Staying)
-	beside := &placement.Question{Shard: &chosen, Staying: q.Staying, Urgent: q.Urgent}
-	return ps.host(beside)
-}
-
 // extra chooses which voter to remove from a shard that has too many, and returns its store. The order of preference
 // is:
-//   - a dead voter
+//   - a voter that is dead, or else damaged, or else behind
 //   - the voter that shares the most failure domains with the others
 //   - the voter on the most loaded store
 func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
@@ -204,13 +191,15 @@ func (ps *pass) extra(sh *cluster.ShardInfo) ident.StoreID {
 	var worstProximity, worstLoad float64
 	for i := range sh.Peers {
 		p := &sh.Peers[i]
-		at := ps.Place(p.Store())
-		if !p.Votes() || at < 0 {
+		if !p.Votes() || !sh.Weakest(p) {
 			continue
 		}
+		at := ps.Place(p.Store())
+		if at < 0 {
+			return p.Store()
+		}
 		proximity, load := ps.Proximity(at, otherVoters(sh, p.Store(), nil)), ps.Load(at)
-		if worst == nil || (worst.Live && !p.Live) ||
-			(worst.Live == p.Live && (proximity > worstProximity || (proximity == worstProximity && load > worstLoad))) {
+		if worst == nil || proximity > worstProximity || (proximity == worstProximity && load > worstLoad) {
 			worst = p
 			worstProximity = proximity
 			worstLoad = load

@@ -111,8 +111,11 @@ func (ps *pass) mayDropHosts(sh *cluster.ShardInfo) bool {
 		return ps.say("it has no leader")
 	}
 	for i := range sh.Peers {
-		if p := &sh.Peers[i]; p.Votes() && (!p.Live || p.Stalled) {
+		switch p := &sh.Peers[i]; {
+		case p.Votes() && (!p.Live || p.Stalled):
 			return ps.say("the replica has moved, but the voter on store %v has not synced that change", p.Store())
+		case p.Votes() && p.Suspended:
+			return ps.say("the replica has moved, but its copy stays while that on store %v is damaged", p.Store())
 		}
 	}
 	return true

@@ -57,9 +57,8 @@ func TestEndToEndReplicasLeaveADiskThatAnotherProgramFills(t *testing.T) {
 	c.ctl("scheduler", "resume", "balance")
 	eventually(t, 2*time.Minute, "three voters without store 4", func() error { return c.without(4) })
 	c.healthNames("it has no replicas, so other files fill the disk")
-	moves := strings.Join(c.balanceMoves(), "\n")
-	expectText(t, moves, "store 4 has only")
-	expectText(t, moves, "the replica on store 4 is stalled")
+	expectText(t, strings.Join(c.balanceMoves(), "\n"), "store 4 has only")
+	c.neverLostAVoter()
 
 	free()
 	c.balanced(2*time.Minute, 1, 2, 3, 4)
@@ -115,6 +114,20 @@ func (c *cluster) moveBeside(full uint64) {
 		}
 	}
 	c.t.Fatalf("store %d has no replica", full)
+}
+
+// neverLostAVoter fails the test if an operation has left a shard with fewer than three replicas.
+func (c *cluster) neverLostAVoter() {
+	c.t.Helper()
+	var ops []struct{ From, To, Why string }
+	if err := c.queryJSON(&ops, "op", "history", "--limit=1000"); err != nil {
+		c.t.Fatal(err)
+	}
+	for _, op := range ops {
+		if len(strings.Fields(op.To)) < 3 {
+			c.t.Errorf("a shard went from %q to %q: %s", op.From, op.To, op.Why)
+		}
+	}
 }
 
 // startOnDisks starts a cluster whose stores have disks of so many MiB.

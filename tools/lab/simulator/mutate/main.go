@@ -5,8 +5,8 @@
 // A line in the patch's description can choose another check:
 //
 //   - "Found by TestName in ./package.": that Go test must fail instead.
-//   - "Found by the seeds with splits.": the simulator runs with -splits. The same works for transactions and
-//     collections.
+//   - "Found by the seeds with splits.": the simulator runs with -splits. The same works for transactions,
+//     collections and schedulers.
 //   - "Found by miruchaos.": the bug must show in a real cluster. Without the flag -chaos, the patch is only built.
 //   - "Reported as `EXPRESSION`.": what miruchaos must say. Any other violation, such as a timeout, does not count.
 //

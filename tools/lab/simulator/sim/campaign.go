@@ -24,8 +24,11 @@ type Campaign struct {
 	// Collections limits the simulator to runs that test collections. Such runs have their own range of seeds, which
 	// begins at CollectionSeeds. Campaign.From is then an offset into that range.
 	Collections bool
-	Dir         string
-	Out         io.Writer
+	// Schedulers limits the simulator to runs with the real schedulers. Such runs have their own range of seeds, which
+	// begins at SchedulerSeeds. Campaign.From is then an offset into that range.
+	Schedulers bool
+	Dir        string
+	Out        io.Writer
 }
 
 // The simulator does one run for each seed that the user asks for, plus some extra runs and checks. These constants
@@ -36,7 +39,7 @@ const (
 	// One in extraEvery seeds gets two additional runs: one with shard splits, and one with transactions over several
 	// shards.
 	extraEvery = 4
-	// One in collectionsEvery seeds gets an additional run that tests collections.
+	// One in collectionsEvery seeds gets an additional run that tests collections, and one with the real schedulers.
 	collectionsEvery = 8
 	// porcupineBudget is how long Porcupine may spend on one key.
 	porcupineBudget = 20 * time.Millisecond
@@ -102,14 +105,16 @@ func (c *Campaign) seeds() (all []uint64) {
 		from |= TransactionSeeds
 	case c.Collections:
 		from |= CollectionSeeds
+	case c.Schedulers:
+		from |= SchedulerSeeds
 	}
 	for i := range c.Seeds {
 		all = append(all, from+i)
-		if from < TransactionSeeds && (i+1)%extraEvery == 0 {
+		if from < SchedulerSeeds && (i+1)%extraEvery == 0 {
 			all = append(all, SplitSeeds+from+i, TransactionSeeds+from+i)
 		}
-		if from < TransactionSeeds && (i+1)%collectionsEvery == 0 {
-			all = append(all, CollectionSeeds+(from+i)%(SplitSeeds-CollectionSeeds))
+		if from < SchedulerSeeds && (i+1)%collectionsEvery == 0 {
+			all = append(all, CollectionSeeds+(from+i)%(SplitSeeds-CollectionSeeds), SchedulerSeeds+from+i)
 		}
 	}
 	return all

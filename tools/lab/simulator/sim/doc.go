@@ -15,6 +15,7 @@
 //	one around a split a func(*scene), listed in directedSplits (split_scene.go)
 //	one for a bank     a func(*bank), listed in bankScenarios (txn_scenarios.go)
 //	a use of a range   txn_ranges.go, txn_snapshots.go
+//	a scheduler        causes.causeOf (schedulers_causes.go)
 //	an op              collection_calls.go
 //	a run parameter    shape.go
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go

@@ -30,6 +30,8 @@ type driver struct {
 
 	heard map[ident.StoreID]bool // the stores that have reported in this term
 	moves map[ident.ShardID]*move
+
+	planner planner
 }
 
 // readEvery is the number of loop iterations after which the leading simulated driver reloads its records from etcd.
@@ -73,7 +75,11 @@ func (d *driver) round() {
 	if d.pd.world.shape.splits && !d.dead {
 		d.split()
 	}
-	if d.pd.moving && !d.idle {
+	switch {
+	case !d.pd.moving || d.idle || d.dead:
+	case d.pd.world.shape.schedulers:
+		d.schedule()
+	default:
 		d.move()
 	}
 	d.pd.world.after(reportEvery, d.round)
@@ -101,6 +107,7 @@ func (d *driver) due() []*metapb.Shard {
 		due = append(due, next)
 	}
 	switch w := d.pd.world; {
+	case w.shape.schedulers:
 	case w.shape.splits:
 		if w.quorumLoss() && !d.pd.settling && w.odds(0.01) {
 			due = append(due, d.sealAtRandom(w.rng.IntN(len(d.known)))...)

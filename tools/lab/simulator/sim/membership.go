@@ -21,6 +21,10 @@ type membership struct {
 	newest map[ident.ShardID]confOf
 	// left holds the replica IDs of former members.
 	left map[ident.PeerID]departure
+	// caughtUp holds the replica IDs that have applied a configuration in which they are members.
+	caughtUp map[ident.PeerID]bool
+	// dropped holds the IDs that replicas had when their stores were taken out of the shard's record.
+	dropped map[ident.PeerID]bool
 }
 
 type confOf struct {
@@ -39,7 +43,10 @@ type departure struct {
 }
 
 func newMembership(w *World) *membership {
-	return &membership{world: w, newest: map[ident.ShardID]confOf{}, left: map[ident.PeerID]departure{}}
+	return &membership{
+		world: w, newest: map[ident.ShardID]confOf{}, left: map[ident.PeerID]departure{},
+		caughtUp: map[ident.PeerID]bool{}, dropped: map[ident.PeerID]bool{},
+	}
 }
 
 // "applied" is called when a replica has applied its log up to the given index. conf is the replica's Raft
@@ -52,6 +59,9 @@ func (b *membership) applied(n *node, p *progress, conf fsm.Configuration, index
 		return
 	}
 	own := ident.PeerID(row.Peer)
+	if conf.Has(own) {
+		b.caughtUp[own] = true
+	}
 	if conf.Left(own) {
 		// The replica was removed from the shard at conf.Index. Check that it has applied no later entry.
 		//
@@ -83,6 +93,7 @@ func (b *membership) checkNewConf(id ident.ShardID, former, conf confOf) {
 	if former.generation < conf.generation {
 		b.startGeneration(id)
 	}
+	b.checkVoters(id, former, conf)
 	b.newest[id] = conf
 	members := conf.Members()
 	for _, name := range former.Members() {
@@ -147,6 +158,7 @@ func (b *membership) mayHave(id ident.ShardID, store ident.StoreID) bool {
 //   - the shard's newest Raft configuration
 //   - each voter's last synced configuration, because a voter can fall back to it after a power failure
 func (b *membership) checkDropped(id ident.ShardID, store ident.StoreID) {
+	b.dropped[ident.PeerID(b.world.nodes[store-1].rows[id].GetPeer())] = true
 	conf := b.newest[id]
 	if on(conf.Members(), store) {
 		b.world.fail("store %v is dropped from shard %v, and a member of it", store, id)
@@ -178,10 +190,14 @@ func (b *membership) checkDiscarded(n *node, id ident.ShardID) {
 	if b.mayHave(id, n.id) && !b.obsolete(n, row) {
 		b.world.fail("store %v discards its replica of shard %v, and may still be needed", n.id, id)
 	}
+	if row.State == localpb.ReplicaState_REPLICA_STATE_RUNNING && n.reached(id).index > 0 {
+		b.checkCopies(n, id)
+	}
 	delete(n.rows, id)
 }
 
-// obsolete reports whether the shard no longer needs a replica. That is so in three cases:
+// obsolete reports whether the shard no longer needs a replica. That is so in four cases:
+//   - The replica does not vote, and its store has left the shard's record before it has entered it again.
 //   - The replica is only reserved: it has an ID but no data.
 //   - The replica is an unfinished copy for a split's child, and etcd shows that the child has already started.
 //   - The replica belongs to an old generation, and its store is not a member of the newest generation.
@@ -198,6 +214,9 @@ func (b *membership) obsolete(n *node, row *localpb.Replica) bool {
 	}
 	id := ident.ShardID(row.Shard.Id)
 	records, newest := b.world.pd.generation(id), b.newest[id]
+	if peer := ident.PeerID(row.Peer); b.dropped[peer] && !newest.Votes(peer) {
+		return true
+	}
 	return is < records && newest.generation == records && !on(newest.Members(), n.id)
 }
 

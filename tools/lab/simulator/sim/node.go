@@ -129,7 +129,7 @@ func (n *node) up() bool { return n.store != nil }
 
 // start starts the store as the daemon does.
 func (n *node) start() {
-	if n.up() || n.world.failure != "" {
+	if n.up() || n.world.failure != "" || n.id == n.world.causes.dead {
 		return
 	}
 	n.incarnation++
@@ -147,13 +147,14 @@ func (n *node) start() {
 		return
 	}
 	n.stepper = n.store.StepDriver()
+	n.world.causes.showDisk(n)
 	if b := n.world.bank; b != nil && b.unsynced {
 		n.store.SetTxnSync(false)
 	}
 	n.world.mark('S', uint64(n.id), uint64(n.incarnation))
 	n.world.tracef("store %v starts incarnation %d", n.id, n.incarnation)
 	isNew := func(shard uint64) bool { return !slices.Contains(n.rejoiningAtCrash, shard) }
-	if slices.ContainsFunc(n.rejoining(), isNew) && !n.lost && !n.world.sealedEver() && !n.world.shape.splits {
+	if slices.ContainsFunc(n.rejoining(), isNew) && !n.lost && !n.world.sealedEver() && !n.world.shape.splits && !n.world.shape.schedulers {
 		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, n.store.Rejoining())
 	}
 	n.world.pd.register(n)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/pd/cluster"
+	pdoperation "github.com/miruvor/miruvor/pd/operation"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -155,6 +156,10 @@ func (p *pd) lead() {
 	settings := &pdpb.ClusterSettings{ReplicationFactor: uint32(w.shape.replicas), Durability: w.shape.created(), Reads: &metapb.Reads{Lease: w.shape.leases}}
 	d.view = cluster.New(clusterID, settings, p.terms, w.wallTime())
 	d.view.SetTiming(driverTiming)
+	if w.shape.schedulers {
+		d.view.SetDownAfter(600 * time.Millisecond)
+		d.planner.controller = pdoperation.NewController()
+	}
 	w.releases.install(d)
 	w.verification.install(d)
 	d.read()
@@ -167,8 +172,8 @@ func (p *pd) lead() {
 
 // driverTiming holds the placement driver's timeouts, scaled to the simulator's elections of 100 to 200 ms.
 var driverTiming = cluster.Timing{
-	Disconnected: 200 * time.Millisecond,
-	Leaderless:   500 * time.Millisecond, Gone: 900 * time.Millisecond, Grace: 450 * time.Millisecond, AbandonAfter: 1200 * time.Millisecond,
+	Disconnected: 200 * time.Millisecond, Stalled: 300 * time.Millisecond,
+	Leaderless: 500 * time.Millisecond, Gone: 900 * time.Millisecond, Grace: 450 * time.Millisecond, AbandonAfter: 1200 * time.Millisecond,
 }
 
 // wallTime returns the virtual time as a time.Time, which cluster.View needs.

@@ -107,8 +107,9 @@ func (w *World) runPhases(p scenario) {
 // must catch up.
 func (w *World) healAndCheck() {
 	w.network.heal()
+	w.causes.end()
 	availableTimeout := availableTimeout
-	if w.quorumLoss() || w.shape.splits {
+	if w.quorumLoss() || w.shape.splits || w.shape.schedulers {
 		availableTimeout = recoveryTimeout
 	}
 	for _, n := range w.nodes {
@@ -140,12 +141,14 @@ func (w *World) healAndCheck() {
 	}
 	if w.pd.moving {
 		limit := settleTimeout
-		if w.quorumLoss() {
+		if w.quorumLoss() || w.shape.schedulers {
 			limit += recoveryTimeout
 		}
 		if !w.poll(limit, func() bool { return w.pd.newest().unsettled() == "" }) {
 			w.fail("%s, %v after the last fault", w.pd.newest().unsettled(), limit)
 		}
+		// Repair would replace a store that reports to a deposed driver, and so disturb the checks below.
+		w.pd.moving = !w.shape.schedulers
 	}
 	for _, id := range w.shardIDs() {
 		w.mustWrite(id, availableTimeout)

@@ -20,6 +20,9 @@ type scenario struct {
 }
 
 func (w *World) scenario() scenario {
+	if w.shape.schedulers {
+		return w.schedulerScenario()
+	}
 	if p := bankScenarioOf(w.seed); p != nil {
 		return p.scenario()
 	}

@@ -27,6 +27,8 @@ type shape struct {
 	chunkDelay Time
 	// moves is set if the run has spare stores, and its drivers move replicas between stores.
 	moves bool
+	// schedulers is set if the real schedulers decide on those moves.
+	schedulers bool
 	// If early is set, the faults begin without waiting for the shards' Raft groups to start.
 	early bool
 
@@ -110,6 +112,9 @@ func drawShape(w *World) shape {
 	s.quiesceAfter, s.lazy = pick(w, -1, 3, 20), w.odds(0.3)
 	s.drawQuorumLoss(w)
 	s.faultDuration, s.keys = faultDuration, keyCount
+	if w.seed >= SchedulerSeeds && w.seed < TransactionSeeds {
+		s.drawSchedulers(w)
+	}
 	if w.seed >= SplitSeeds {
 		s.drawSplits(w)
 	}

@@ -40,6 +40,7 @@ type World struct {
 	releases   releases
 	durability durabilityChanges
 	splits     splits
+	causes     *causes
 
 	verification verification
 
@@ -82,6 +83,7 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	w.checker = newChecker(w)
 	w.membership = newMembership(w)
 	w.pd = newPD(w)
+	w.causes = &causes{world: w, done: map[string]int{}}
 	w.verification = newVerification()
 	if w.shape.bank {
 		w.bank = newBank(w)
