@@ -56,7 +56,7 @@ func (e *env) locate(name string, o s3.Options) (backup.Location, error) {
 		return nil, exit.Misuse(fmt.Errorf("--s3-patience %v: choose a positive duration, such as 30m", o.Patience))
 	}
 	if s3.Names(name) {
-		o.Timeout = e.Timeout
+		o.Timeout, o.Dial = e.Timeout, e.Dial
 		limitHeap()
 		prefix, err := s3.Open(name, o)
 		if err != nil {

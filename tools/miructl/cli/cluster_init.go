@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"reflect"
 
 	"github.com/spf13/cobra"
 
@@ -41,7 +42,7 @@ and AWS_SECRET_ACCESS_KEY.`,
 	cmd.Flags().BoolVar(&o.Creation.ReadsLease, "reads-lease", false, "leaders serve reads under leases; config set reads.lease changes it later")
 	cmd.Flags().BoolVar(&o.Combined, "combined", false, "run each router in the process of its store: faster, but the two fail together")
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) (err error) {
-		if *s3Options != (s3.Options{}) && !s3.Names(*location) {
+		if !reflect.ValueOf(*s3Options).IsZero() && !s3.Names(*location) {
 			return exit.Misuse(errors.New("the flags for S3 need --backup s3://BUCKET/PREFIX"))
 		}
 		if cmd.Flags().Changed("backup") {

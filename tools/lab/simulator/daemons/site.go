@@ -1,6 +1,6 @@
 // Package daemons runs whole stores, placement drivers, a router and miructl in the virtual time of testing/synctest.
 // It provides the simulated machines for tools/internal/pairs, which tests two faults at a time. The tests of
-// what Redis commands cost (costs_test.go) and of large data (large_test.go) use them too.
+// what Redis commands cost (costs_test.go), of large data (large_test.go) and of restores (crossing_test.go) use them too.
 //
 // It covers code that the deterministic simulator in package sim leaves out: registration, the detection of outdated
 // data directories, store replacement (R48), the schedulers and health reports. The daemons use ordinary goroutines,

@@ -17,6 +17,8 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/miruvor/miruvor/internal/net/dial"
 )
 
 const (
@@ -49,6 +51,8 @@ type Options struct {
 	Terminal interface {
 		Warnf(format string, args ...any)
 	}
+	// Dial, if set, opens the connections in place of TCP. The simulator uses it.
+	Dial dial.Func
 
 	// dualStack asks for Amazon's host names that serve IPv4 and IPv6. The S3 library uses these names by default. miructl
 	// does not, because private DNS zones and lists of allowed hosts often lack them.

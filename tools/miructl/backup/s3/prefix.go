@@ -83,7 +83,11 @@ func Open(location string, o Options) (*Prefix, error) {
 		return nil, err
 	}
 	if o.transport == nil {
-		o.transport = newTransport(trust, o.Timeout)
+		transport := newTransport(trust, o.Timeout)
+		if o.Dial != nil {
+			transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) { return o.Dial(ctx, addr) }
+		}
+		o.transport = transport
 	}
 	p := &Prefix{&connection{
 		endpoint: endpoint, dualStack: o.dualStack || strings.Contains(endpoint.Host, ".dualstack."), bucket: bucket, fixedKeys: fixed,
