@@ -120,3 +120,35 @@ func TestAPromotionDoesNotPassOverAnUnreadableDelta(t *testing.T) {
 		x.mustHold(d)
 	})
 }
+
+func TestAReloadDoesNotReplaceAStandbyByAnOlderState(t *testing.T) {
+	x := newSmallPair(t)
+	x.turnOver()
+	d := x.turnOver()
+	x.must(x.catchUp(x.process()))
+	x.harm("*/"+deltaName(d.Number), flipBit)
+	if err := x.process().Reload(t.Context()); !errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v", err)
+	}
+	x.mustHold(d)
+	x.harm("*/delta-000000003*", os.Remove)
+	x.must(x.process().Reload(t.Context()))
+}
+
+func TestALinkToNowhereDoesNotEndAChainEarly(t *testing.T) {
+	for _, pattern := range []string{"term-000002-????????", "term-000002-*/" + deltaName(5)} {
+		x, _, _ := threeDeltas(t)
+		f := x.backupProcess(FollowOptions{})
+		x.step(f)
+		x.step(f)
+		x.harm(pattern, func(path string) error { return errors.Join(os.RemoveAll(path), os.Symlink("unmounted", path)) })
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			if n, err := latest(t.Context(), x.at); err == nil {
+				t.Errorf("%s: a restore takes delta %d", pattern, n)
+			}
+			if chains, err := ListChains(t.Context(), x.at, nil); err == nil && chains[0].Check() == nil {
+				t.Errorf("%s: the chain is listed as complete", pattern)
+			}
+		})
+	}
+}

@@ -179,3 +179,54 @@ func TestTheFilesOfDeltasAreReadConcurrentlyAndOnce(t *testing.T) {
 		}
 	})
 }
+
+// counted records each request to a location and those below it, and how deep its directory lies.
+type counted struct {
+	Location
+	depth    int
+	requests *[]string
+}
+
+func (c counted) note(verb string) { *c.requests = append(*c.requests, fmt.Sprint(verb, c.depth)) }
+
+func (c counted) Sub(name string) Location {
+	return counted{c.Location.Sub(name), c.depth + 1, c.requests}
+}
+
+func (c counted) List(ctx context.Context, match func(string) bool) (map[string]int64, error) {
+	c.note("list")
+	return c.Location.List(ctx, match)
+}
+
+func (c counted) Sizes(ctx context.Context, names ...string) (map[string]int64, error) {
+	if len(names) > 0 {
+		c.note("sizes")
+	}
+	return c.Location.Sizes(ctx, names...)
+}
+
+func (c counted) Open(ctx context.Context, name string) (io.ReadCloser, error) {
+	c.note("read")
+	return c.Location.Open(ctx, name)
+}
+
+func (c counted) WriteFile(ctx context.Context, name string, data []byte) error {
+	c.note("write")
+	return c.Location.WriteFile(ctx, name, data)
+}
+
+func TestADeltaIsCheckedWithoutAListingOfItsEpoch(t *testing.T) {
+	x := newFollowed(t)
+	f := x.backupProcess(FollowOptions{Options: Options{PartBytes: 1}})
+	x.step(f)
+	f.maintenance.checkAfter = Latest
+	var requests []string
+	f.to = counted{Location: x.at, requests: &requests}
+	x.step(f)
+	x.do(words("MSET", "a", 1, "b", 2, "c", 3))
+	x.step(f)
+	const idle, withFiles = "list0 write1 list0 sizes1", "list0 sizes1 write1 list0 sizes1"
+	if got := strings.Join(requests, " "); got != idle+" "+withFiles {
+		t.Errorf("two deltas took %s", got)
+	}
+}

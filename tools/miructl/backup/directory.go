@@ -46,7 +46,7 @@ func (d *directory) PartBytes(earlier int) int64 { return (64 << 20) * int64(1+e
 
 func (d *directory) List(ctx context.Context, match func(string) bool) (map[string]int64, error) {
 	entries, err := os.ReadDir(d.path)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !isAbsent(d.path, err) {
 		return nil, err
 	}
 	var names []string
@@ -61,19 +61,32 @@ func (d *directory) List(ctx context.Context, match func(string) bool) (map[stri
 func (d *directory) Sizes(_ context.Context, names ...string) (map[string]int64, error) {
 	sizes := map[string]int64{}
 	for _, name := range names {
-		switch info, err := os.Stat(filepath.Join(d.path, name)); {
+		path := filepath.Join(d.path, name)
+		switch info, err := os.Stat(path); {
 		case err == nil:
 			sizes[name] = info.Size()
 		case !errors.Is(err, fs.ErrNotExist):
 			return nil, err
+		case !isAbsent(path, err):
+			sizes[name] = 0
 		}
 	}
 	return sizes, nil
 }
 
+// isAbsent reports whether an error of a path means that nothing has its name. A link to a disk that is not mounted gives
+// the same error, but must not pass for a file that was never written.
+func isAbsent(path string, err error) bool {
+	if !errors.Is(err, fs.ErrNotExist) {
+		return false
+	}
+	info, err := os.Lstat(path)
+	return err != nil || info.Mode()&fs.ModeSymlink == 0
+}
+
 func (d *directory) NamesAfter(_ context.Context, after string) (names []string, more bool, err error) {
 	dir, err := os.Open(d.path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if isAbsent(d.path, err) {
 		return nil, false, nil
 	}
 	if err != nil {

@@ -40,6 +40,10 @@ func (s *Standby) Reload(ctx context.Context) error {
 		return err
 	}
 	defer point.Close()
+	// The cluster may have the only copy of what those deltas hold (B39).
+	if lost := point.chain.damagedEnd; lost != nil {
+		return fmt.Errorf("%w; to load an older state, first remove the files and bases after delta %d", lost, point.chain.Last.Number)
+	}
 	return s.load(ctx, point, func(ctx context.Context) error {
 		found, err := s.readReplaceable(ctx)
 		if err != nil {
