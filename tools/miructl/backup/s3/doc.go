@@ -9,13 +9,14 @@
 // Secrets come only from the environment, the AWS files or a role, and appear in no error.
 //
 //	to change                                    edit
-//	the requests                                 prefix.go; reading: download.go; listing: list.go
+//	the requests                                 prefix.go; reading: download.go; listing: list.go, sizes.go
 //	endpoint, region, addressing and CA          config.go
 //	the syntax of the AWS files                  profile.go
 //	where credentials come from                  credentials.go; a profile's: credentials_profile.go
 //	when credentials are fetched again           credentials_renew.go
 //	which answers are from S3                    answer.go
 //	which errors are retried, and their text     retry.go
+//	which requests may still take effect         unknown.go
 //	how long a request is retried                patience.go
 //	timeouts; how many requests run at once      transport.go; lane.go
 package s3

@@ -157,12 +157,13 @@ func (p *Prefix) put(ctx context.Context, name string, chunks net.Buffers) error
 	if size >= queuedUploadBytes {
 		in = p.uploads
 	}
-	return p.retry(ctx, in, "write", name, func(ctx context.Context) error {
+	request := func(ctx context.Context) error {
 		body := slices.Clone(chunks) // Reading consumes the list.
 		_, err := p.client.Load().PutObject(ctx, p.bucket, p.prefix+name, &body, size,
 			base64.StdEncoding.EncodeToString(weak.Sum(nil)), hex.EncodeToString(strong.Sum(nil)), minio.PutObjectOptions{DisableContentSha256: true})
 		return err
-	})
+	}
+	return p.retry(ctx, in, "write", name, func(ctx context.Context) error { return change(ctx, request) })
 }
 
 // Create begins a new object. Its content is buffered in memory, and uploaded by Commit.
@@ -170,9 +171,10 @@ func (p *Prefix) Create(name string) (backup.Writer, error) { return &upload{to:
 
 // Remove deletes an object. A missing object is not an error.
 func (p *Prefix) Remove(ctx context.Context, name string) error {
-	err := p.retry(ctx, nil, "remove", name, func(ctx context.Context) error {
-		return p.checkAbsence(ctx, name, p.client.Load().RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{}))
-	})
+	request := func(ctx context.Context) error {
+		return p.client.Load().RemoveObject(ctx, p.bucket, p.prefix+name, minio.RemoveObjectOptions{})
+	}
+	err := p.retry(ctx, nil, "remove", name, func(ctx context.Context) error { return p.checkAbsence(ctx, name, change(ctx, request)) })
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
