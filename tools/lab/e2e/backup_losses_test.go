@@ -19,6 +19,7 @@ func TestEndToEndAContinuousBackupOutlivesLosses(t *testing.T) {
 	c.follower.start()
 	c.awaitDelta()
 	c.expect("backup follow @backup"+recipient, 1, "add --users")
+	c.expect("backup create @backup", 1, "holds a continuous backup")
 
 	bases, _ := filepath.Glob(c.dir + "/backup/*/base-*")
 	if err := os.RemoveAll(bases[0]); err != nil {
