@@ -2,7 +2,7 @@
 // format, a version and a checksum. A decoded value is a string, or a collection in chunks called pieces. [File]
 // streams the values of an RDB file through the same decoder.
 //
-// Decode reads what Redis 6 to 8.8 and Valkey write for strings, lists, sets, sorted sets, hashes and streams. Encode
+// Decode reads what Redis 6 to 8.10 and Valkey write for strings, lists, sets, sorted sets, hashes and streams. Encode
 // writes the oldest format that holds the value, because a server refuses any version above its own.
 //
 // A payload is untrusted, since anyone can compute its checksum. So Decode checks each size against its limits, and
@@ -19,7 +19,7 @@
 //	which format is written, and how         encode.go, encode_stream.go
 //	lengths and strings; their compression   reader.go; lzf.go
 //	the records of a file; its start and end file.go; file_frame.go
-//	the hash templates of a file             file_templates.go
+//	hashes with templates                    templates.go
 //	how a file is buffered and skipped       reader_file.go
 //	listpacks; ziplists and intsets          packed_listpack.go; packed.go
 //	how elements become pieces; their order  value.go; order.go

@@ -6,7 +6,6 @@ import (
 	"io"
 	"iter"
 	"math"
-	"regexp"
 
 	"github.com/miruvor/miruvor/shard/collection"
 )
@@ -126,8 +125,6 @@ func (f *File) explain() error {
 	return undecodable("is damaged before byte %d: copy it again", f.d.offset())
 }
 
-var libraryName = regexp.MustCompile(`(?i)^#!.* name=["']?(\w+)`)
-
 // next reads the records up to the next entry, or to the end of the file.
 func (f *File) next() (e Entry, found bool) {
 	for d := &f.d; d.ok(); {
@@ -153,11 +150,8 @@ func (f *File) next() (e Entry, found bool) {
 		case opModuleData:
 			return Entry{Kind: ModuleData, Module: d.skipModuleValue()}, true
 		case opLibrary:
-			e = Entry{Kind: Library, Source: d.string()}
-			if match := libraryName.FindSubmatch(e.Source); match != nil {
-				e.Name = string(match[1])
-			}
-			return e, true
+			source := d.string()
+			return Entry{Kind: Library, Name: LibraryName(source), Source: source}, true
 		case opEnd:
 			f.readFooter()
 			return Entry{}, false

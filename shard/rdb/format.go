@@ -41,6 +41,9 @@ const (
 	// streamReleased extends the format streamProducers with pending entries that have no consumer. Redis's XNACK
 	// command creates such entries.
 	streamReleased format = 27
+	// The next two formats hold the names of a hash's template, and then its values.
+	hashTemplatePacked format = 29
+	hashTemplate       format = 31
 	// Only a file has the next two formats, because they refer to its templates.
 	templateValuesPacked format = 30
 	templateValues       format = 32
@@ -48,10 +51,8 @@ const (
 
 // Decode refuses these formats by name.
 const (
-	moduleValue        format = 7
-	sparseArray        format = 28
-	hashTemplatePacked format = 29
-	hashTemplate       format = 31
+	moduleValue format = 7
+	sparseArray format = 28
 )
 
 // These are the RDB versions in the footer of a payload. Each is named after the first release that reads it.
@@ -113,15 +114,13 @@ func (f format) isAmbiguous(version uint16) bool {
 }
 
 func (f format) unsupported(version uint16) Refusal {
-	name, remedy := "an unknown format", "RESTORE knows those of Redis up to 8.8 and Valkey up to 9.1: copy the key with the commands of its type"
+	name, remedy := "an unknown format", "RESTORE knows those of Redis up to 8.10 and Valkey up to 9.1: copy the key with the commands of its type"
 	switch {
 	case f.isAmbiguous(version):
 	case f == moduleValue:
 		name, remedy = "the value of a module", "leave the key out"
 	case f == sparseArray:
 		name, remedy = "an array", "leave the key out"
-	case f == hashTemplatePacked, f == hashTemplate:
-		name, remedy = "a hash with a template", "copy the key with HSCAN and HSET"
 	}
 	return Refusal(fmt.Sprintf("%s: %s (type %d of RDB version %d) is not supported; %s", errMalformed, name, f, version, remedy))
 }
@@ -131,9 +130,14 @@ func appendFooter(body []byte, version uint16) []byte {
 	return binary.LittleEndian.AppendUint64(b, checksum(b))
 }
 
+// cutFooter verifies the checksum, unless that is zero. Redis 8 leaves it out in this way where it replicates a command
+// as RESTORE, and accepts such a payload from every client.
 func cutFooter(payload []byte) (body []byte, version uint16, ok bool) {
 	end := len(payload) - checksumBytes
-	if end < versionBytes || checksum(payload[:end]) != binary.LittleEndian.Uint64(payload[end:]) {
+	if end < versionBytes {
+		return nil, 0, false
+	}
+	if sum := binary.LittleEndian.Uint64(payload[end:]); sum != 0 && sum != checksum(payload[:end]) {
 		return nil, 0, false
 	}
 	end -= versionBytes

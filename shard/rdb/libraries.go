@@ -2,6 +2,7 @@ package rdb
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 )
 
@@ -9,6 +10,16 @@ import (
 const libraryRecord = 245
 
 const errNotLibrary Refusal = "ERR given type is not a function"
+
+var libraryName = regexp.MustCompile(`(?i)^#!.*[ \t"']name=["']?(\w+)`)
+
+// LibraryName returns the name that the first line of a library's source gives it, or "".
+func LibraryName(source []byte) string {
+	if match := libraryName.FindSubmatch(source); match != nil {
+		return string(match[1])
+	}
+	return ""
+}
 
 // EncodeLibraries returns the payload of FUNCTION DUMP for the sources of libraries. Their order does not matter.
 func EncodeLibraries(sources [][]byte) []byte {

@@ -37,7 +37,7 @@ func decodeBody(body string, charge Charge) (Value, error) {
 }
 
 func recordedBodies(t testing.TB) []string {
-	bodies := []string{released, idempotent}
+	bodies := append([]string{released, idempotent}, hashesWithTemplates()...)
 	files, _ := filepath.Glob("testdata/*.json")
 	if len(files) == 0 {
 		t.Fatal("testdata has no payloads")
