@@ -84,8 +84,8 @@ func TestARepairRefusesARedisThatIsStillWrittenTo(t *testing.T) {
 
 func TestOnlyANewerServerCausesAWarning(t *testing.T) {
 	for want, infos := range map[bool][]map[string]string{
-		false: {{}, {"redis_version": "7.10.0"}, {"redis_version": "8.8.3"}, {"redis_version": "7.2.4", "valkey_version": "9.1.0"}},
-		true:  {{"redis_version": "8.10.0"}, {"redis_version": "9.0.0"}, {"redis_version": "7.2.4", "valkey_version": "9.2.0"}},
+		false: {{}, {"redis_version": "7.10.0"}, {"redis_version": "8.10.2"}, {"redis_version": "7.2.4", "valkey_version": "9.1.0"}},
+		true:  {{"redis_version": "8.12.0"}, {"redis_version": "9.0.0"}, {"redis_version": "7.2.4", "valkey_version": "9.2.0"}},
 	} {
 		for _, info := range infos {
 			if got := versionWarning(info); (got != "") != want {

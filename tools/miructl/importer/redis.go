@@ -92,10 +92,10 @@ func (r *Redis) connect(ctx context.Context) (err error) {
 	return nil
 }
 
-// versionWarning returns "" unless INFO is of a release after the newest that the import was tested with. A new type
+// versionWarning returns "" unless INFO is of a release after the newest whose keys the import knows. A new type
 // of key is listed as omitted, but a new property of a known type would be dropped unnoticed.
 func versionWarning(info map[string]string) string {
-	server, version, known := "Redis", info["redis_version"], [2]int{8, 8}
+	server, version, known := "Redis", info["redis_version"], [2]int{8, 10}
 	if ofValkey := info["valkey_version"]; ofValkey != "" {
 		server, version, known = "Valkey", ofValkey, [2]int{9, 1}
 	}
