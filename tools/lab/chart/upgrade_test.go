@@ -171,6 +171,33 @@ func TestAnUpgradeThatWouldConflictWithKubectlScaleIsRefusedWithTheRemedy(t *tes
 	render(t, installed(t, before, "--set=store.replicas=5")...)
 }
 
+func TestOnlyAnUpdateOrTheSubresourceScaleCountsAsScaling(t *testing.T) {
+	t.Parallel()
+	const apply, update = meta.ManagedFieldsOperationApply, meta.ManagedFieldsOperationUpdate
+	for _, c := range []struct {
+		manager     string
+		operation   meta.ManagedFieldsOperationType
+		subresource string
+		refused     bool
+	}{
+		{"helm-controller", apply, "", false},
+		{"helm-controller", update, "", false},
+		{"terraform-provider-helm", apply, "", false},
+		{"kubectl-edit", update, "", true},
+		{"kubectl", update, "scale", true},
+		{"autoscaler", apply, "scale", true},
+	} {
+		before := render(t)
+		scale(before, "miruvor-store", 3, apply)
+		other := &before.sets["miruvor-store"].ManagedFields[1]
+		other.Manager, other.Operation, other.Subresource = c.manager, c.operation, c.subresource
+		out, err := template(installed(t, before, "--set=store.replicas=4")...)
+		if (err != nil) != c.refused || strings.Contains(out, c.manager+" has scaled") != c.refused {
+			t.Errorf("%+v: %v: %.300s", c, err, out)
+		}
+	}
+}
+
 func TestPodsCountAsOutdatedAfterKubectlHasChangedTheirTemplate(t *testing.T) {
 	t.Parallel()
 	before := render(t)

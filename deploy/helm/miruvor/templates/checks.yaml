@@ -58,6 +58,7 @@ is looked up, because Helm's user may lack the permission for a ClusterIssuer. A
 {{- /*
 Helm 4 applies on the server, which refuses to change a number that kubectl scale has set. It would still
 apply all other objects. A template cannot see --force-conflicts, so the remedy takes the field from its manager.
+A manager that has applied the whole object has not scaled it, and neither has Flux, which runs Helm as helm-controller.
 */}}
 {{- range $component := list "pd" "store" "router" }}
   {{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace (print $name "-" $component) }}
@@ -66,9 +67,10 @@ apply all other objects. A template cannot see --force-conflicts, so the remedy 
   {{- $scaler := "" }}
   {{- $entry := "" }}
   {{- range $i, $fields := dig "metadata" "managedFields" list $set }}
+    {{- $scales := or (eq $fields.operation "Update") (eq (get $fields "subresource") "scale") }}
     {{- if eq $fields.manager "helm" }}
       {{- $appliedOnServer = or $appliedOnServer (eq $fields.operation "Apply") }}
-    {{- else if hasKey (dig "fieldsV1" "f:spec" dict $fields) "f:replicas" }}
+    {{- else if and $scales (ne $fields.manager "helm-controller") (hasKey (dig "fieldsV1" "f:spec" dict $fields) "f:replicas") }}
       {{- $scaler = $fields.manager }}
       {{- $entry = print "/metadata/managedFields/" $i }}
     {{- end }}
