@@ -40,6 +40,8 @@ type deltaCreation struct {
 	options Options
 	// prefix is the start of all file names. It differs for each attempt to write the incremental backup.
 	prefix string
+	// beginsEpoch says that the previous delta is of another epoch, and so perhaps of another backup process.
+	beginsEpoch bool
 
 	// pending holds the records that wait to be sorted and written, and "bytes" estimates their memory.
 	pending []*kvpb.Record
@@ -59,6 +61,9 @@ func newDeltaCreation(from FollowSource, cut client.Cut, d *Delta, o Options) *d
 func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error {
 	spans, err := delta.Spans(previous.positions(), c.cut.Positions)
 	if err != nil {
+		return err
+	}
+	if err := c.restateLibraries(ctx); err != nil {
 		return err
 	}
 	pages := make(chan []*kvpb.Record)
@@ -121,12 +126,19 @@ func (c *deltaCreation) readSpan(ctx context.Context, span *delta.Span, pages ch
 
 func (c *deltaCreation) add(ctx context.Context, page []*kvpb.Record) error {
 	for _, r := range page {
-		if c.options.Excluded.has(r.Key) {
-			continue
+		if !c.leavesOut(r.Key) {
+			c.keep(r)
 		}
-		c.pending = append(c.pending, r)
-		c.bytes += sizeOf(r) + int64(len(r.Edit.GetRuns())) + recordBytes
 	}
+	return c.writeBatchIfFull(ctx)
+}
+
+func (c *deltaCreation) keep(r *kvpb.Record) {
+	c.pending = append(c.pending, r)
+	c.bytes += sizeOf(r) + int64(len(r.Edit.GetRuns())) + recordBytes
+}
+
+func (c *deltaCreation) writeBatchIfFull(ctx context.Context) error {
 	if c.bytes < deltaBatchBytes {
 		return nil
 	}

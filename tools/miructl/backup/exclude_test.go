@@ -1,19 +1,25 @@
 package backup
 
 import (
+	"context"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/internal/clustertest"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
+const librariesOfCache, librariesOfSpreadCache = "{__ns:cache__}__functions__", "__ns:cache__:__functions__"
+
 var (
-	keysOfCache = []string{"{__ns:cache__}0:k", "{__ns:cache__}15:k", "__ns:cache__:0:k"}
-	otherKeys   = []string{"__ns:cache2__:0:k", "__ns:cach__:0:k", "a", "{__ns:cache2__}0:k", "~"}
+	keysOfCache = []string{"{__ns:cache__}0:k", librariesOfCache + "x", "{__ns:cache__}15:k", "__ns:cache__:0:k"}
+	otherKeys   = []string{"__ns:cache2__:0:k", "__ns:cach__:0:k", "a", "{__ns:cache2__}0:k", "~", librariesOfCache, librariesOfSpreadCache}
 )
 
 func (x *followed) putAll(value string, keys ...[]string) {
@@ -89,4 +95,65 @@ func TestOtherExcludedNamespacesBeginANewChainThatAStandbyLoads(t *testing.T) {
 	if !strings.Contains(logged, "leaves out namespace cache") {
 		t.Errorf("the reload has logged %q", logged)
 	}
+}
+
+// withoutLibraries hides all libraries and their changes from a backup process, which then writes what 1.0.0-rc.3 writes
+// for an excluded namespace.
+type withoutLibraries struct{ FollowSource }
+
+func (s withoutLibraries) Scan(ctx context.Context, r client.Range) iter.Seq2[client.Record, error] {
+	if functionkey.Is(r.Start) {
+		return func(func(client.Record, error) bool) {}
+	}
+	return s.FollowSource.Scan(ctx, r)
+}
+
+func (s withoutLibraries) CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (*kvpb.CutChangesResponse, error) {
+	page, err := s.FollowSource.CutChanges(ctx, token, after)
+	if err == nil {
+		page.Records = slices.DeleteFunc(page.Records, func(r *kvpb.Record) bool { return functionkey.Is(r.Key) })
+	}
+	return page, err
+}
+
+func TestLibrariesOfAnExcludedNamespaceReachAStandbyWhicheverReleaseBeganTheChain(t *testing.T) {
+	x, libraries := newIdlePair(t), []string{librariesOfCache}
+	standby, o := x.process(), FollowOptions{Options: Options{Excluded: Excluded{"cache"}}}
+	// expect writes two deltas, because a standby does not load the newest.
+	expect := func(f *backupProcess, want string) {
+		t.Helper()
+		first := x.step(f)
+		x.step(f)
+		x.must(x.catchUp(standby))
+		restored, _, err := x.restore(first.Time)
+		x.must(err)
+		for name, kv := range map[string]*client.Client{"the restore": restored.Client, "the standby": x.target.Client} {
+			all := stateOf(t, kv)
+			if got, found := all[librariesOfCache]; found != (want != "") || !strings.HasSuffix(got, want) || len(all) > 1 {
+				t.Fatalf("%s has %q, want only the libraries %q", name, all, want)
+			}
+		}
+		if first.BrokenBy != "" {
+			t.Fatalf("the chain has ended: %s", first.BrokenBy)
+		}
+	}
+	x.putAll("unchanged since the base", libraries, keysOfCache)
+	released := x.backupProcess(o)
+	released.from, released.maintenance.from = withoutLibraries{x.Client}, withoutLibraries{x.Client}
+	expect(released, "")
+
+	current := x.backupProcess(o)
+	expect(current, "unchanged since the base")
+	x.putAll("replaced", libraries, keysOfCache)
+	expect(current, "replaced")
+	if idle := x.step(current); len(idle.Batches) > 0 {
+		t.Errorf("a later delta repeats the libraries: %+v", idle.Batches)
+	}
+
+	// The released process takes over once more, and misses a deletion.
+	_, err := x.Delete(t.Context(), []byte(librariesOfCache))
+	x.must(err)
+	current.from = withoutLibraries{x.Client}
+	expect(current, "replaced")
+	expect(x.backupProcess(o), "")
 }

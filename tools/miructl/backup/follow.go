@@ -276,7 +276,7 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 	}
 	files := newDeltaCreation(p.from, cut, d, p.options.Options)
 	if p.head != nil && brokenBy == "" {
-		d.Previous = p.head.link
+		d.Previous, files.beginsEpoch = p.head.link, p.head.link.Epoch != p.epoch
 		err = files.writeChanges(ctx, p.head)
 		if errors.Is(err, client.ErrHistoryGone) && !lineage.SaysLoss(err.Error()) {
 			err = files.gravestGap(ctx, p.head, err)

@@ -12,7 +12,8 @@ import (
 )
 
 func addExcludeFlag(cmd *cobra.Command, excluded *backup.Excluded) {
-	cmd.Flags().Func("exclude-namespace", "leave out the keys of the namespace with this `name`, such as a cache; may be repeated", func(names string) error {
+	const usage = "leave out the keys of the namespace with this `name`, such as a cache, but not its functions; may be repeated"
+	cmd.Flags().Func("exclude-namespace", usage, func(names string) error {
 		for name := range strings.SplitSeq(names, ",") {
 			if err := keyspace.CheckName(name); err != nil {
 				return err

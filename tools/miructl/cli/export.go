@@ -23,17 +23,19 @@ func newExportRedis(e *env) *cobra.Command {
 		Use:   "redis HOST:PORT [--namespace NAME]",
 		Short: "Copy all databases of a namespace into a Redis or Valkey server",
 		Long: `Copy all databases of a namespace or the root into one server of Redis 7.0 or newer, or
-of Valkey: keys of all types with their expiries, and the consumer groups of streams.
-"miructl import compare" checks the result.
+of Valkey: keys of all types with their expiries, the consumer groups of streams, and
+libraries of functions. "miructl import compare" checks the result.
 
 Stop the namespace's writers first. It is only read, into files in $TMPDIR or /var/tmp.
 Keys that change after they were read are counted at the end, and not copied again.
 
 Nothing is written if the target cannot hold a key, unless --accept-omissions is given,
-or if a database that gets keys has some already, unless --merge or --overwrite is given.
+or if a database that gets keys has some already, or the target has another version of a
+library, unless --merge or --overwrite is given.
 Each key appears whole or not at all, so --merge also resumes an interrupted export.
 
-Exit code 6: there are omissions, the target is not empty, or keys changed meanwhile.`,
+Exit code 6: there are omissions, the target is not empty or keeps another version of a
+library, or keys changed meanwhile.`,
 		Args: cobra.ExactArgs(1),
 	}
 	r, server, flags := &exporter.Export{Cluster: &e.Cluster, Terminal: dialog{cmd}}, addServerFlags(cmd, "target"), cmd.Flags()

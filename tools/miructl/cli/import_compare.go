@@ -30,15 +30,16 @@ func newImportCompare(e *env) *cobra.Command {
 		Use:   "compare HOST:PORT [--namespace NAME]",
 		Short: "Compare a Redis server with its copy in a namespace, and repair the copy",
 		Long: `Compare all databases of a Redis server with their copy in a namespace, such as one
-that RedisShake keeps up to date: keys, values, expiries and consumer groups.
-Expiries may differ by 5 s. Redis is only read. This also checks an export, but
---repair always changes the namespace.
+that RedisShake keeps up to date: keys, values, expiries, consumer groups and libraries
+of functions. Expiries may differ by 5 s. Redis is only read. This also checks an
+export, but --repair always changes the namespace.
 
 While Redis is written, keys that change often may be reported too. Save the list with
 --differences-file, stop the writers and the replication, and then give it to
---keys-file with --repair. That compares only those keys, and corrects the wrong ones.
+--keys-file with --repair. That compares only those keys and the libraries, and corrects
+the wrong ones.
 
-Exit code 6: keys differ, or a repair finds Redis written to, restarted or empty.`,
+Exit code 6: there are differences, or a repair finds Redis written to, restarted or empty.`,
 		Args: cobra.ExactArgs(1),
 	}
 	r, source, flags := &compareRun{env: e, cmd: cmd}, addServerFlags(cmd, "source"), cmd.Flags()
@@ -93,9 +94,13 @@ func (r *compareRun) askBeforeRepair(found []importer.Mismatch, status *pdpb.Nam
 }
 
 func describeRepair(found []importer.Mismatch, copied namespaceView) string {
-	surplus := importer.CountSurplus(found)
+	keys, libraries := importer.SplitMismatches(found)
+	surplus := importer.CountSurplus(keys)
 	text := fmt.Sprintf("This copies %s from Redis and deletes %s in namespace %s, also if an application has written them there.",
-		plural.Of(len(found)-surplus, "key"), plural.Of(surplus, "key"), copied.Name)
+		plural.Of(len(keys)-surplus, "key"), plural.Of(surplus, "key"), copied.Name)
+	if deleted := importer.CountSurplus(libraries); len(libraries) > 0 {
+		text += fmt.Sprintf(" Of the libraries of functions, it copies %d and deletes %d.", len(libraries)-deleted, deleted)
+	}
 	if copied.Writes > 0 {
 		text += fmt.Sprintf(" IT IS IN USE, or was until a moment ago: %s writes/s.", fineRate(copied.Writes))
 	}
@@ -111,7 +116,7 @@ func (r *compareRun) run(source *importer.Redis) error {
 	found := result.Mismatches
 	view := compareView{Compared: result.Compared, Repaired: result.Repaired, Deleted: result.Deleted, Differences: len(found)}
 	for _, m := range found[:min(len(found), max(0, r.show))] {
-		view.Shown = append(view.Shown, mismatchView{m.Database, kvtext.Escape([]byte(m.Name)), m.Problem})
+		view.Shown = append(view.Shown, mismatchView{m.Database, kvtext.Escape([]byte(m.Name)), kvtext.Escape([]byte(m.Library)), m.Problem})
 	}
 	if err := r.env.show(r.cmd, view, view.show); err != nil {
 		return err
@@ -134,7 +139,9 @@ type compareView struct {
 type mismatchView struct {
 	Database int    `json:"database"`
 	Key      string `json:"key"`
-	Problem  string `json:"problem"`
+	// Library is set in place of Database and Key for a library of functions.
+	Library string `json:"library,omitempty"`
+	Problem string `json:"problem"`
 }
 
 func (v compareView) show(out io.Writer) {
@@ -144,6 +151,10 @@ func (v compareView) show(out io.Writer) {
 	}
 	fmt.Fprintf(out, ": %s\n", plural.Of(v.Differences, "difference"))
 	for _, m := range v.Shown {
+		if m.Library != "" {
+			fmt.Fprintf(out, "library %s %s\n", kvtext.Shorten(m.Library), m.Problem)
+			continue
+		}
 		fmt.Fprintf(out, "database %d: %s %s\n", m.Database, kvtext.Shorten(m.Key), m.Problem)
 	}
 	if more := v.Differences - len(v.Shown); more > 0 {

@@ -42,9 +42,10 @@ type Result struct {
 	Refused, Began bool `json:"-"`
 }
 
-// Check returns an error in two cases:
+// Check returns an error in three cases:
 //   - The export was refused, because the target Redis cannot hold some keys.
 //   - Keys have changed in the cluster since the export read them.
+//   - The target has kept another version of a library.
 func (r Result) Check() error {
 	switch {
 	case r.Refused:
@@ -52,6 +53,8 @@ func (r Result) Check() error {
 			"--omissions-file FILE lists it all, and --accept-omissions exports the rest"))
 	case r.Changed.Count > 0:
 		return exit.Negative(errors.New("the target lacks the changes that were made during the export: stop the writers, and export into an empty server"))
+	case len(r.DifferentLibraries) > 0:
+		return exit.Negative(fmt.Errorf("the target has all keys, but %w; then export again", errOtherLibraries(r.DifferentLibraries)))
 	}
 	return nil
 }
@@ -133,6 +136,13 @@ func (r *Export) checkEmpty(ctx context.Context, target *Target, snapshot *Snaps
 	if errors.Is(err, ErrNotEmpty) {
 		return exit.Negative(fmt.Errorf("%w; --merge keeps existing keys, --overwrite replaces them", err))
 	}
+	if err != nil {
+		return err
+	}
+	err = target.CheckLibraries(ctx, snapshot)
+	if errors.Is(err, ErrOtherLibraries) {
+		return exit.Negative(err)
+	}
 	return err
 }
 
@@ -147,8 +157,9 @@ func (r *Export) copy(ctx context.Context, snapshot *Snapshot, target *Target) (
 		return fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err), r.ResumeText(err))
 	}
 	r.result.Exported = true
-	if kept := r.result.KeptLibraries; kept > 0 {
-		r.Terminal.Warnf("the target keeps its own version of %d of the libraries of functions: --overwrite replaces them", kept)
+	if surplus := r.result.SurplusLibraries; surplus > 0 {
+		r.Terminal.Warnf("the target keeps %s of functions that the namespace lacks: `miructl import compare` names them, and FUNCTION DELETE removes one",
+			plural.Choose(surplus, "library", "libraries"))
 	}
 	finish = r.Terminal.BeginStep("looking for keys that have changed meanwhile", snapshot.Keys, checked.Load)
 	r.result.Changed, err = snapshot.Changes(ctx, &checked)

@@ -119,7 +119,7 @@ func classify(err error) error {
 	case "NOAUTH", "WRONGPASS":
 		return fmt.Errorf("%w; check --target-user and --target-password-file", err)
 	case "NOPERM":
-		return fmt.Errorf("%w; the user needs ~* +@read +@write +info +select", err)
+		return fmt.Errorf("%w; the user needs ~* +@read +@write +info +select +function|list", err)
 	case "OOM":
 		return fmt.Errorf("it is full, so raise its maxmemory (%w)", err)
 	}

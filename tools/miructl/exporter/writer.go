@@ -24,6 +24,10 @@ type Outcome struct {
 	// WrittenLibraries and KeptLibraries are like Written and Kept, for libraries of functions.
 	WrittenLibraries int64 `json:"written_libraries,omitempty"`
 	KeptLibraries    int64 `json:"kept_libraries,omitempty"`
+	// DifferentLibraries names the kept libraries whose code is not the namespace's.
+	DifferentLibraries []string `json:"different_libraries,omitempty"`
+	// SurplusLibraries counts the libraries that only the target has. They may belong to another application.
+	SurplusLibraries int64 `json:"surplus_libraries,omitempty"`
 }
 
 // writer sends a snapshot to the target Redis in batches. Each key appears there whole or not at all. A batch has

@@ -23,6 +23,6 @@
 //	how a source is reached                      source.go
 //	what is left out, and its list               snapshot.go, omissions.go
 //	existing keys, the comparison                target.go
-//	the comparison of another tool's copy        mirror.go, mirror_page.go
+//	the comparison of another tool's copy        mirror.go, mirror_page.go, mirror_libraries.go
 //	the steps of import compare; its key list    mirror_check.go; mirror_list.go
 package importer

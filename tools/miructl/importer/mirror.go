@@ -35,18 +35,32 @@ func (k Key) compare(other Key) int {
 	return cmp.Or(cmp.Compare(k.Database, other.Database), cmp.Compare(k.Name, other.Name))
 }
 
-// Mismatch describes a key that differs between Redis and the cluster.
+// Mismatch describes a key or a library of functions that differs between Redis and the cluster.
 type Mismatch struct {
 	Key
-	// Problem describes the difference, as in "is missing". It is printed after the key's name.
+	// Library is the name of the library, if this is no key.
+	Library string
+	// Problem describes the difference, as in "is missing". It is printed after the name.
 	Problem string
 }
 
 // notInRedis is the Mismatch.Problem of a key that the cluster has and Redis lacks.
 const notInRedis = "is not in Redis"
 
-// IsSurplus reports whether the cluster has the key and Redis lacks it. A repair deletes such a key.
+// IsSurplus reports whether the cluster has the key or library and Redis lacks it. A repair deletes it.
 func (m Mismatch) IsSurplus() bool { return m.Problem == notInRedis }
+
+// SplitMismatches separates the mismatches of keys from those of libraries.
+func SplitMismatches(all []Mismatch) (ofKeys, ofLibraries []Mismatch) {
+	for _, m := range all {
+		if m.Library == "" {
+			ofKeys = append(ofKeys, m)
+		} else {
+			ofLibraries = append(ofLibraries, m)
+		}
+	}
+	return ofKeys, ofLibraries
+}
 
 // Mirror compares a Redis server with a copy of its data in a Miruvor namespace. A replication tool may still be
 // writing to that copy.
@@ -82,8 +96,8 @@ func OpenMirror(ctx context.Context, source *Redis, target Target, namespace key
 	return &Mirror{source: source, target: target, namespace: namespace}, nil
 }
 
-// CompareAll compares every key that exists in Redis or in the namespace. It returns the mismatches, sorted by
-// database and key.
+// CompareAll compares every key that exists in Redis or in the namespace. It returns the mismatches as
+// [Mirror.Compare] does.
 func (m *Mirror) CompareAll(ctx context.Context) ([]Mismatch, error) {
 	suspects := suspectSet{}
 	inSource := append(m.source.otherDatabases(), m.source.database.Number)
@@ -100,12 +114,13 @@ func (m *Mirror) CompareAll(ctx context.Context) ([]Mismatch, error) {
 			return nil, err
 		}
 	}
-	return m.comparePages(ctx, slices.Collect(maps.Keys(suspects)), new(atomic.Int64))
+	return m.compareWithLibraries(ctx, slices.Collect(maps.Keys(suspects)), new(atomic.Int64))
 }
 
-// Compare compares the given keys, and returns the mismatches sorted by database and key.
+// Compare compares the given keys, and all libraries. The mismatches of libraries come first, so that many keys cannot
+// hide them. Those of keys are sorted by database and key.
 func (m *Mirror) Compare(ctx context.Context, keys []Key) ([]Mismatch, error) {
-	return m.comparePages(ctx, keys, &m.Compared)
+	return m.compareWithLibraries(ctx, keys, &m.Compared)
 }
 
 // RunID returns the run_id from INFO, which identifies the process of the Redis server. It returns "" if INFO lacks
@@ -134,21 +149,27 @@ func (m *Mirror) CheckSource(ctx context.Context, found []Mismatch) error {
 	return nil
 }
 
-// Repair makes the cluster's copy match Redis for the given keys, and returns the mismatches that remain. It copies
-// each key again, or deletes it if Redis lacks it. No client may write to Redis or to the copy meanwhile. Repair
-// first calls CheckSource, and changes nothing if that fails.
+// Repair makes the cluster's copy match Redis for the given mismatches, and returns those that remain. It copies
+// each key or library again, or deletes it if Redis lacks it. No client may write to Redis or to the copy meanwhile.
+// Repair first calls CheckSource, and changes nothing if that fails.
 func (m *Mirror) Repair(ctx context.Context, found []Mismatch) ([]Mismatch, error) {
 	if err := m.CheckSource(ctx, found); err != nil {
 		return nil, err
 	}
-	keys := make([]Key, len(found))
-	for i, mismatch := range found {
+	ofKeys, ofLibraries := SplitMismatches(found)
+	if len(ofLibraries) > 0 {
+		if err := m.repairLibraries(ctx); err != nil {
+			return nil, err
+		}
+	}
+	keys := make([]Key, len(ofKeys))
+	for i, mismatch := range ofKeys {
 		keys[i] = mismatch.Key
 	}
 	if err := m.eachPage(keys, func(d mirrorDatabase, names []string) error { return d.repair(ctx, names) }); err != nil {
 		return nil, err
 	}
-	return m.comparePages(ctx, keys, new(atomic.Int64))
+	return m.compareWithLibraries(ctx, keys, new(atomic.Int64))
 }
 
 func (m *Mirror) inDatabase(number int, do func(mirrorDatabase) error) error {
@@ -226,6 +247,15 @@ func findSurplus(ctx context.Context, d mirrorDatabase, suspects suspectSet) err
 		}
 	}
 	return flush()
+}
+
+func (m *Mirror) compareWithLibraries(ctx context.Context, keys []Key, compared *atomic.Int64) ([]Mismatch, error) {
+	ofLibraries, err := m.compareLibraries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ofKeys, err := m.comparePages(ctx, keys, compared)
+	return append(ofLibraries, ofKeys...), err
 }
 
 func (m *Mirror) comparePages(ctx context.Context, keys []Key, compared *atomic.Int64) (all []Mismatch, err error) {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -36,10 +38,10 @@ type MirrorCheck struct {
 // MirrorResult says what a MirrorCheck has found and repaired.
 type MirrorResult struct {
 	Compared int64
-	// Repaired counts the keys that were changed to match Redis. That includes the keys counted in Deleted, which
+	// Repaired counts the keys and libraries that were changed to match Redis. That includes those in Deleted, which
 	// were removed from the cluster because Redis lacks them.
 	Repaired, Deleted int
-	// Mismatches lists the keys that still differ at the end of the run, after any repair.
+	// Mismatches lists what still differs at the end of the run, after any repair.
 	Mismatches []Mismatch
 }
 
@@ -68,6 +70,8 @@ func (r *MirrorCheck) Run(ctx context.Context, source *Redis) (result MirrorResu
 	if err != nil {
 		return result, err
 	}
+	isBelow := r.Cluster.LevelCheck(func(warning string) { r.Terminal.Warnf("%s", warning) })
+	source.database.HasFunctions = sync.OnceValue(func() bool { return !isBelow(ctx, level.Functions) })
 	err = r.Cluster.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
 		target := Target{Cluster: kv, Options: bulk.Options{Inflight: compareInflight, Timeout: r.Cluster.Timeout}}
 		mirror, err := OpenMirror(ctx, source, target, access.NamespaceOf(status.Namespace))
@@ -134,7 +138,7 @@ func (r *MirrorCheck) confirmRepair(ctx context.Context, mirror *Mirror, found [
 	return r.ConfirmRepair(found, copied)
 }
 
-// CountSurplus counts the keys that the cluster has and Redis lacks. A repair deletes these keys.
+// CountSurplus counts what the cluster has and Redis lacks. A repair deletes that.
 func CountSurplus(found []Mismatch) (count int) {
 	for _, m := range found {
 		if m.IsSurplus() {

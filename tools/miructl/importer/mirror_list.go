@@ -59,7 +59,8 @@ func (l keyList) save(pair string, found []Mismatch) error {
 	}
 	out := bufio.NewWriter(l.file)
 	fmt.Fprintln(out, pair)
-	for _, m := range found {
+	ofKeys, _ := SplitMismatches(found) // Every comparison includes the libraries, so they need no line.
+	for _, m := range ofKeys {
 		fmt.Fprintf(out, "%d\t%s\n", m.Database, kvtext.Escape([]byte(m.Name)))
 	}
 	if err := errors.Join(out.Flush(), l.file.Close()); err != nil {

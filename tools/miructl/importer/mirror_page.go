@@ -59,7 +59,7 @@ func (d mirrorDatabase) compare(ctx context.Context, names []string) ([]Mismatch
 	found := p.uncarriable
 	for _, difference := range differences {
 		if problem := problemOf(difference); problem != "" {
-			found = append(found, Mismatch{Key{d.keyspace.DB, string(difference.Key[len(p.keyPrefix):])}, problem})
+			found = append(found, Mismatch{Key: Key{d.keyspace.DB, string(difference.Key[len(p.keyPrefix):])}, Problem: problem})
 		}
 	}
 	surplus, err := d.surplusAmong(ctx, p.absent)
@@ -103,7 +103,7 @@ func (d mirrorDatabase) surplusAmong(ctx context.Context, absent []string) (foun
 		}
 		for i, h := range held {
 			if h.Found && (h.Record.Expiry.IsZero() || time.Until(h.Record.Expiry) > expiryTolerance) {
-				found = append(found, Mismatch{Key{d.keyspace.DB, names[i]}, notInRedis})
+				found = append(found, Mismatch{Key: Key{d.keyspace.DB, names[i]}, Problem: notInRedis})
 			}
 		}
 	}
@@ -175,7 +175,7 @@ func (p *page) sortOut(database int, names []string, omitted string) error {
 			continue
 		}
 		if kind, ok := kinds[kvtext.Escape([]byte(name))]; ok {
-			p.uncarriable = append(p.uncarriable, Mismatch{Key{database, name}, "cannot be carried: " + kind})
+			p.uncarriable = append(p.uncarriable, Mismatch{Key: Key{database, name}, Problem: "cannot be carried: " + kind})
 		} else {
 			p.absent = append(p.absent, name)
 		}

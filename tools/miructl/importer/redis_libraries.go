@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 
@@ -30,29 +31,53 @@ const maxLibraries = 128
 
 var inLua = regexp.MustCompile(`^#!(?i:lua)\s`)
 
-func (r *Redis) readLibraries(ctx context.Context, to *Snapshot) error {
-	if n := r.info["number_of_libraries"]; n == "" || n == "0" {
-		return nil
+// add adds a library, or returns why a namespace cannot hold it.
+func (l *libraries) add(d Database, source []byte) (omitted string) {
+	const kind = "library of functions"
+	sources := append(slices.Clip(l.sources), bytes.Clone(source))
+	switch value := rdb.EncodeLibraries(sources); {
+	case d.HasFunctions == nil || !d.HasFunctions():
+		return fmt.Sprintf("%s below feature level %d", kind, level.Functions)
+	case !inLua.Match(source):
+		return kind + " not in Lua"
+	case len(sources) > maxLibraries || len(value) > command.MaxValue:
+		return fmt.Sprintf("%s beyond %d, or %d MiB in all", kind, maxLibraries, command.MaxValue>>20)
+	default:
+		*l = libraries{sources, value}
+		return ""
 	}
-	list, err := r.client.FunctionList(ctx, redis.FunctionListQuery{WithCode: true}).Result()
+}
+
+// ListLibraries returns the sources of a Redis server's libraries by their names. It asks INFO first, so that the user
+// needs the permission for FUNCTION LIST only if there are any.
+func ListLibraries(ctx context.Context, server redis.Cmdable) (map[string]string, error) {
+	info, err := ParseInfo(server.Info(ctx))
+	count, counted := info["number_of_libraries"]
+	if err != nil || count == "0" {
+		return nil, err
+	}
+	list, err := server.FunctionList(ctx, redis.FunctionListQuery{WithCode: true}).Result()
+	if _, refused := errors.AsType[redis.Error](err); refused && !counted {
+		return nil, nil // The server has no functions, like Redis 6.
+	}
+	sources := map[string]string{}
 	for _, library := range list {
-		to.addLibrary(r.database, library.Name, []byte(library.Code))
+		sources[library.Name] = library.Code
+	}
+	return sources, err
+}
+
+func (r *Redis) readLibraries(ctx context.Context, to *Snapshot) error {
+	sources, err := ListLibraries(ctx, r.client)
+	for _, name := range slices.Sorted(maps.Keys(sources)) {
+		to.addLibrary(r.database, name, []byte(sources[name]))
 	}
 	return err
 }
 
 func (s *Snapshot) addLibrary(d Database, name string, source []byte) {
-	const kind = "library of functions"
-	sources := append(slices.Clip(s.libraries.sources), bytes.Clone(source))
-	switch value := rdb.EncodeLibraries(sources); {
-	case d.HasFunctions == nil || !d.HasFunctions():
-		s.omitted.Add(fmt.Sprintf("%s below feature level %d", kind, level.Functions), name)
-	case !inLua.Match(source):
-		s.omitted.Add(kind+" not in Lua", name)
-	case len(sources) > maxLibraries || len(value) > command.MaxValue:
-		s.omitted.Add(fmt.Sprintf("%s beyond %d, or %d MiB in all", kind, maxLibraries, command.MaxValue>>20), name)
-	default:
-		s.libraries = libraries{sources, value}
+	if kind := s.libraries.add(d, source); kind != "" {
+		s.omitted.Add(kind, name)
 	}
 }
 
@@ -71,15 +96,19 @@ func (r *Import) checkLibraries(ctx context.Context, target Target, s *Snapshot)
 	if s.Libraries == 0 || r.Merge || r.Overwrite {
 		return nil
 	}
-	key := functionkey.Of(r.Into.Namespace)
-	for record, err := range target.Cluster.Scan(ctx, client.Range{Start: key, End: slices.Concat(key, []byte{0})}) {
-		if err != nil {
-			return err
-		}
-		if !bytes.Equal(record.Value, s.libraries.value) {
-			return exit.Negative(errors.New("nothing was imported: the cluster holds other libraries of functions; " +
-				"--merge keeps them, --overwrite replaces them all"))
-		}
+	held, err := target.readLibraries(ctx, r.Into.Namespace)
+	if err != nil || len(held) == 0 || bytes.Equal(held, s.libraries.value) {
+		return err
 	}
-	return nil
+	return exit.Negative(errors.New("nothing was imported: the cluster holds other libraries of functions; " +
+		"--merge keeps them, --overwrite replaces them all"))
+}
+
+// readLibraries returns the encoded libraries of a namespace, or nil if it has none.
+func (t Target) readLibraries(ctx context.Context, in keyspace.Namespace) ([]byte, error) {
+	key := functionkey.Of(in)
+	for record, err := range t.Cluster.Scan(ctx, client.Range{Start: key, End: slices.Concat(key, []byte{0})}) {
+		return record.Value, err
+	}
+	return nil, nil
 }

@@ -1,12 +1,17 @@
 package job
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/accessfile"
+	"github.com/miruvor/miruvor/tools/miructl/admin/admintest"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
 // pagesAndShop has a cache and a durable namespace.
@@ -34,5 +39,26 @@ func TestOnlyAnExcludedNamespaceThatIsNoCacheIsALoss(t *testing.T) {
 	}
 	if got := durableAmong(listed, backup.Excluded{"absent", "pages", "shop"}); !slices.Equal(got, []string{"shop"}) {
 		t.Errorf("got %q", got)
+	}
+}
+
+type warningTerminal struct {
+	admintest.Terminal
+	warned string
+}
+
+func (w *warningTerminal) Warnf(format string, args ...any) { w.warned += fmt.Sprintf(format, args...) }
+
+func TestABackupWarnsThatItMayLackTheLibrariesOfAnExcludedNamespace(t *testing.T) {
+	policy, terminal := pagesAndShop(), &warningTerminal{}
+	policy.Namespaces[0].Restoring = 1
+	saved, err := accessfile.Encode(policy)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := &Create{Terminal: terminal, Shortfalls: &exit.Shortfalls{}, Options: backup.Options{Excluded: backup.Excluded{"pages"}}}
+	c.noteHalfRestored(backup.Attachments{backup.NamespacesAttachment: saved})
+	if err := c.Shortfalls.Err("written"); err != nil || !strings.Contains(terminal.warned, "if it has libraries of functions") {
+		t.Errorf("it warns %q, and fails with %v", terminal.warned, err)
 	}
 }

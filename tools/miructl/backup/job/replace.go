@@ -191,8 +191,8 @@ func (r *Restore) explainUnfinished(err error, marked bool) error {
 func (c *Create) noteHalfRestored(attached backup.Attachments) {
 	saved, _ := decodePolicy(attached[backup.NamespacesAttachment]) // A file that is missing has no mark.
 	for _, n := range saved.GetNamespaces() {
-		if n.Restoring != 0 && !n.Removing && !slices.Contains(c.Options.Excluded, n.Name) {
-			c.Shortfalls.Addf("the backup lacks the keys of namespace %s, which is being restored", n.Name)
+		if n.Restoring != 0 && !n.Removing {
+			c.noteIncomplete(n.Name, "the backup lacks the keys of namespace %s, which is being restored")
 		}
 	}
 }

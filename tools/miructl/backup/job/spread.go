@@ -3,7 +3,6 @@ package job
 import (
 	"context"
 	"maps"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -48,11 +47,11 @@ func (c *Create) checkLayouts(ctx context.Context, attached backup.Attachments, 
 	for _, n := range saved.Namespaces {
 		status := admin.FindNamespace(listed, n.Name)
 		switch now := status.GetNamespace(); {
-		case now.GetId() != n.Id, slices.Contains(c.Options.Excluded, n.Name):
+		case now.GetId() != n.Id:
 		case now.Spread != n.Spread, access.BeginsRestore(now, n):
-			c.Shortfalls.Addf("namespace %s changed its layout or was restored during the backup, which may lack its keys: make another", n.Name)
+			c.noteIncomplete(n.Name, "namespace %s changed its layout or was restored during the backup, which may lack its keys: make another")
 		case began != 0 && status.ReplacedUntil > began:
-			c.Shortfalls.Addf("namespace %s may have been restored during the backup, which would then lack its keys: make another", n.Name)
+			c.noteIncomplete(n.Name, "namespace %s may have been restored during the backup, which would then lack its keys: make another")
 		}
 	}
 }
