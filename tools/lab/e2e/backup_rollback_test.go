@@ -22,7 +22,10 @@ func TestEndToEndReadersNoticeAReturnToSnapshots(t *testing.T) {
 
 func checkReturnToSnapshots(t *testing.T, stopped bool) {
 	dir := t.TempDir()
-	c, standby := startFollowed(t, 3, dir), startFollowed(t, 1, dir)
+	onDisk := planCluster(t, 1, 1, fewReplicas)
+	onDisk.pd.spec.Args = append(onDisk.pd.spec.Args, "--raft-log=disk")
+	onDisk.stores[0].logBesideData()
+	c, standby := startFollowed(planCluster(t, 3, 2, fewReplicas), dir), startFollowed(onDisk, dir)
 	c.follower = c.newFollower("@backup")
 	c.follower.start()
 	c.write(0, 2000)
@@ -40,7 +43,7 @@ func checkReturnToSnapshots(t *testing.T, stopped bool) {
 	c.follower.kill()
 	revert()
 	c.write(5000, 7000)
-	c.expect("kv watch --limit 1 --resume-token "+token, 6, "rolled back")
+	c.expect("kv watch --limit 1 --resume-token "+token, 3, "rolled back")
 	c.follower.start()
 	c.expect("cluster health", 6, "the cluster has lost writes")
 	c.awaitDelta()
@@ -70,10 +73,11 @@ func checkReturnToSnapshots(t *testing.T, stopped bool) {
 	}
 }
 
-func startFollowed(t *testing.T, stores int, dir string) *followedCluster {
-	c := &followedCluster{console: console{startCluster(t, stores, 2, fewReplicas), dir}, location: " @backup"}
+func startFollowed(planned *cluster, dir string) *followedCluster {
+	planned.begin()
+	c := &followedCluster{console: console{planned, dir}, location: " @backup"}
 	c.redis = redis.NewClient(&redis.Options{Addr: c.router.redis, ReadTimeout: time.Minute})
-	t.Cleanup(func() { c.redis.Close() })
+	c.t.Cleanup(func() { c.redis.Close() })
 	return c
 }
 

@@ -13,6 +13,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/slowtest"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/cli"
 )
 
@@ -91,4 +93,31 @@ func (s *growingShop) losePowerAt(n int64, command string) (messages int64, code
 	s.cutPower(append([]*machine{s.driver, s.router}, s.stores...))
 	code = <-ended
 	return sent.Load(), code
+}
+
+// G6. To the stores, a start on snapshots of their volumes looks like a power failure in which nothing was lost.
+func TestGatesTellAJobOfEveryRecoveryAndOfNoSplit(t *testing.T) {
+	withGrowingShop(t, func(s *growingShop) {
+		losses := func() (sum uint64) {
+			s.serving()
+			s.must(s.tool.WithKV(s.t.Context(), func(ctx context.Context, kv *client.Client) error {
+				set, err := kv.SetGate(ctx, &kvpb.SetGateRequest{Gate: &kvpb.Gate{Prefix: []byte("__ns:shop__:")}})
+				sum = set.GetLosses()
+				return err
+			}))
+			return sum
+		}
+		for range 2 {
+			before := losses()
+			s.cutPower(s.stores)
+			if losses() == before {
+				s.t.Fatal("a recovery has left the sum as it was")
+			}
+		}
+		before := losses()
+		s.await(time.Second, func() error { return s.miructl(s.t.Context(), "shard split 1 --wait --yes") })
+		if after := losses(); after != before {
+			s.t.Errorf("a split has changed the sum from %d to %d", before, after)
+		}
+	})
 }
