@@ -69,8 +69,7 @@ func (s *Store) syncGates(runs []job) {
 
 func (r *Request) respondToGate(response *kvpb.Response) {
 	h := r.replica
-	// Any recovery may be a return to volume snapshots, of whose loss no process knows (G6).
-	response.GetSetGate().Losses = h.losses() + h.weigh(h.recoveries.Load())
+	response.GetSetGate().Losses = h.losses()
 	if !r.Call.GetSetGate().GetDurable() {
 		r.respond(response)
 		return

@@ -57,7 +57,7 @@ const (
 )
 
 // Position returns the position of a version that the shard has reached, for a replica of the given generation. It has
-// no history ID until the first entry of that generation is applied.
+// no history ID until a leader's entry of that generation is applied.
 func (a *Ancestry) Position(generation uint32, version uint64) *kvpb.FeedPosition {
 	p := &kvpb.FeedPosition{Generation: generation, Version: version}
 	if a != nil && a.newest().generation == generation {
@@ -91,6 +91,15 @@ func (a *Ancestry) Kinship(p *kvpb.FeedPosition) Kinship {
 
 func (a *Ancestry) newest() writer { return a.writers[len(a.writers)-1] }
 
+// in returns the ancestry as readers must see it. A recovery raises the version before any entry can end the newest
+// writer, which would then seem to have written the versions that were skipped.
+func (a *Ancestry) in(s *State) *Ancestry {
+	if a == nil || a.newest().generation == s.Generation {
+		return a
+	}
+	return new(a.succeededBy(writer{generation: s.Generation}, a.base+s.Sequence))
+}
+
 // Lacks reports whether a position follows writes that a recording shard has not applied.
 func (h *History) Lacks(p *kvpb.FeedPosition) bool {
 	return p.Version > h.Version || h.Ancestry.Kinship(p) == Foreign
@@ -108,6 +117,7 @@ func (m *Machine) Recoveries() uint64 {
 
 // extendAncestry notes the entry that has just been applied, which found the versions at "before". A leader becomes a
 // writer only when it changes the version or begins a generation, so elections leave the position of an idle shard alone.
+// The entry that has raised the level has no history ID, and the next one takes its place.
 func (m *Machine) extendAncestry(historyID uint32, before versionCounter) {
 	if m.state.Level < level.Ancestry {
 		return
@@ -118,7 +128,7 @@ func (m *Machine) extendAncestry(historyID uint32, before versionCounter) {
 	switch {
 	case old == nil:
 		next.writers = []writer{w}
-	case old.newest().generation != w.generation, old.newest() != w && now != before:
+	case old.newest().generation != w.generation, old.newest() != w && (now != before || old.newest().historyID == 0):
 		next = old.succeededBy(w, old.base+before.sequence)
 		if before.base != old.base {
 			next.recoveries++

@@ -44,13 +44,13 @@ func (h *harness) reopen(recoveries uint32) {
 }
 
 func (h *harness) position() *kvpb.FeedPosition {
-	return h.machine.feed.Ancestry.Position(h.machine.state.Generation, h.machine.state.Version())
+	return h.machine.History().Ancestry.Position(h.machine.state.Generation, h.machine.state.Version())
 }
 
 // continues applies the checks of a store to a position.
 func (h *harness) continues(p *kvpb.FeedPosition) bool {
 	state := h.machine.State()
-	return h.machine.feed.Ancestry.Kinship(p) == Own && p.Generation <= state.Generation && p.Version <= state.Version()
+	return h.machine.History().Ancestry.Kinship(p) == Own && p.Generation <= state.Generation && p.Version <= state.Version()
 }
 
 // F28. A shard is written by three stores, recovered, split, and returned to copies of itself, also to the same one twice.
@@ -68,6 +68,15 @@ func TestAPositionIdentifiesAHistory(t *testing.T) {
 		leader := func() uint32 { return rapid.SampledFrom(stores).Draw(t, "leader") }
 		var now, ofCopy seen
 		var all []seen
+		check := func() {
+			h.must(h.machine.Load())
+			for _, s := range all {
+				isPast := len(s.writes) <= len(now.writes) && slices.Equal(s.writes, now.writes[:len(s.writes)])
+				if got := h.continues(s.position); (got && !isPast) || (!got && s.returns == now.returns) {
+					t.Fatalf("%v after the writes %v is continued: %v; the shard has had %v", s.position, s.writes, got, now.writes)
+				}
+			}
+		}
 		copied.install(h)
 		for step := range 40 {
 			switch rapid.IntRange(0, 11).Draw(t, "event") {
@@ -95,15 +104,11 @@ func TestAPositionIdentifiesAHistory(t *testing.T) {
 				h.lead(leader(), anyPut)
 				now.writes = append(slices.Clip(now.writes), step)
 			}
+			check() // A reader may ask before the new leader's first entry.
 			h.lead(leader(), command.Command{Kind: command.Tick})
 			now.position = h.position()
 			all = append(all, now)
-			for _, s := range all {
-				isPast := len(s.writes) <= len(now.writes) && slices.Equal(s.writes, now.writes[:len(s.writes)])
-				if got := h.continues(s.position); (got && !isPast) || (!got && s.returns == now.returns) {
-					t.Fatalf("%v after the writes %v is continued: %v; the shard has had %v", s.position, s.writes, got, now.writes)
-				}
-			}
+			check()
 		}
 	})
 }
@@ -122,6 +127,16 @@ func TestAPositionWithoutAnIDEndsWithItsGeneration(t *testing.T) {
 		if got := h.continues(&kvpb.FeedPosition{Generation: last.Generation, Version: version}); got != want {
 			t.Errorf("%d versions after the recovery's base: %v", version-last.Version, got)
 		}
+	}
+}
+
+func TestAnIdleShardGetsAHistoryIDAfterItsLevelIsRaised(t *testing.T) {
+	h := splitHarness(t)
+	h.lead(0, command.Command{Kind: command.RaiseLevel, Number: int64(level.Ancestry)})
+	before := h.position()
+	h.lead(7, command.Command{Kind: command.Tick})
+	if after := h.position(); before.HistoryId != 0 || after.HistoryId != 7 || !h.continues(before) {
+		t.Errorf("the position goes from %v to %v", before, after)
 	}
 }
 

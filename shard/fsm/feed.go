@@ -324,6 +324,7 @@ func (m *Machine) TakeHistory() *History {
 	}
 	m.feed.unpublished = false
 	h := m.feed.History
+	h.Ancestry = h.Ancestry.in(&m.state)
 	return &h
 }
 
@@ -331,7 +332,7 @@ func (m *Machine) TakeHistory() *History {
 // which is only a cache of the newest writes. Call it only when all applied writes have been committed to the engine.
 func (m *Machine) History() History {
 	h := m.feed.History
-	h.recent = recent{}
+	h.Ancestry, h.recent = h.Ancestry.in(&m.state), recent{}
 	return h
 }
 

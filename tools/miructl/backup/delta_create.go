@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -86,23 +85,6 @@ func (c *deltaCreation) writeChanges(ctx context.Context, previous *Delta) error
 		return c.writeBatch(ctx)
 	})
 	return all.Wait()
-}
-
-// gravestGap is given the refusal of one shard to continue the previous delta. It returns that of a shard which has lost
-// writes, if there is one, because standbys and health learn only of the refusal that ends the chain.
-func (c *deltaCreation) gravestGap(ctx context.Context, previous *Delta, first error) error {
-	spans, err := delta.Spans(previous.positions(), c.cut.Positions)
-	if err != nil {
-		return err
-	}
-	for _, span := range spans {
-		switch _, err := c.from.CutChanges(ctx, c.cut.Token, span.Next); {
-		case err == nil:
-		case !errors.Is(err, client.ErrHistoryGone), lineage.SaysLoss(err.Error()):
-			return err
-		}
-	}
-	return first
 }
 
 // readSpan reads the changed keys in one span, and sends them to the channel page by page.

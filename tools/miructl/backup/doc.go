@@ -52,7 +52,7 @@
 //	what is encrypted                          encryption.go
 //	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go
 //	cuts while a namespace is spread           spread.go
-//	how it notices lost files                  follow_inventory.go
+//	how it notices lost files; lost writes     follow_inventory.go; follow_gap.go
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
 //	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go
 //	what counts as a missing manifest          chain_listed.go

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -215,14 +214,18 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 			return err
 		}
 	}
-	if p.head != nil && !slices.Equal(p.head.Excluded, p.options.Excluded) {
-		return p.beginChain(ctx, cut, attached, "--exclude-namespace has changed")
+	why := "--exclude-namespace has changed"
+	if p.head == nil || slices.Equal(p.head.Excluded, p.options.Excluded) {
+		err := p.writeDelta(ctx, cut, attached, "")
+		if why = reasonOfGap(err); why == "" {
+			return err
+		}
 	}
-	err := p.writeDelta(ctx, cut, attached, "")
-	if gone, ok := errors.AsType[*client.Error](err); ok && gone.Reason == kvpb.Reason_REASON_HISTORY_GONE {
-		return p.beginChain(ctx, cut, attached, gone.Message)
+	why, err := gravestReason(ctx, p.from, p.head, cut, why)
+	if err != nil {
+		return err
 	}
-	return err
+	return p.beginChain(ctx, cut, attached, why)
 }
 
 // beginChain writes the first backup of a new chain. brokenBy says why the old chain cannot continue. The old chain's
@@ -278,9 +281,6 @@ func (p *backupProcess) writeDelta(ctx context.Context, cut client.Cut, attached
 	if p.head != nil && brokenBy == "" {
 		d.Previous, files.beginsEpoch = p.head.link, p.head.link.Epoch != p.epoch
 		err = files.writeChanges(ctx, p.head)
-		if errors.Is(err, client.ErrHistoryGone) && !lineage.SaysLoss(err.Error()) {
-			err = files.gravestGap(ctx, p.head, err)
-		}
 	}
 	changed := maps.Clone(attached)
 	maps.DeleteFunc(changed, func(name string, text []byte) bool { return bytes.Equal(text, p.attached[name]) })

@@ -48,11 +48,11 @@ func (r refusingShards) CutChanges(_ context.Context, _ []byte, after *kvpb.CutP
 func TestAChainEndsWithTheReasonOfTheShardThatHasLostWrites(t *testing.T) {
 	trimmed := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_HISTORY_GONE, Message: "shard 1 no longer has all changes"}
 	lost := &client.Error{Kind: kvpb.Kind_KIND_REFUSED, Reason: kvpb.Reason_REASON_HISTORY_GONE, Message: "shard 2 has been rolled back"}
-	for second, want := range map[error]error{nil: trimmed, trimmed: trimmed, lost: lost, client.ErrCutLost: client.ErrCutLost} {
+	for second, want := range map[error]string{nil: "known", trimmed: "known", lost: lost.Message, client.ErrCutLost: ""} {
 		from := refusingShards{refusals: map[uint32]error{0: trimmed, 10: second}}
-		c := newDeltaCreation(from, client.Cut{Positions: twoShardsAt(8, 100)}, &Delta{}, Options{})
-		if got := c.gravestGap(t.Context(), deltaAt(7, 100), trimmed); !errors.Is(got, want) {
-			t.Errorf("the second shard answers %v: %v", second, got)
+		got, err := gravestReason(t.Context(), from, deltaAt(7, 100), client.Cut{Positions: twoShardsAt(8, 100)}, "known")
+		if got != want || errors.Is(err, client.ErrCutLost) != (want == "") {
+			t.Errorf("the second shard answers %v: %q, %v", second, got, err)
 		}
 	}
 }
