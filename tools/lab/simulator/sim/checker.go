@@ -220,7 +220,7 @@ func (x *Checker) committed(n *node, t *touched) {
 	p := n.spaces[uint32(t.space)]
 	if p == nil {
 		p = &progress{shard: n.shardIn(t.space)}
-		n.spaces[uint32(t.space)] = p
+		n.track(uint32(t.space), p)
 	}
 	if x.world.collections != nil {
 		n.addObserved(t, p.sequence, state.Sequence)

@@ -3,8 +3,10 @@ package sim
 import (
 	"testing"
 
+	"github.com/miruvor/miruvor/kvnode/store"
 	"github.com/miruvor/miruvor/kvnode/transport"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/engine"
 )
 
 // damageScene is a shard on three stores, under load.
@@ -112,6 +114,27 @@ func TestACopyWithAnUnreadableStateIsRebuilt(t *testing.T) {
 		s.first.start()
 		s.expectRebuilt(s.first)
 	})
+}
+
+// If the simulator took a kept copy for a second replica of its shard, the order of a map would choose between the two,
+// and a seed would not repeat.
+func TestAKeptCopyIsNotTakenForAReplica(t *testing.T) {
+	runDamageScenes(t, func(s damageScene) {
+		old := engine.Space(s.first.rows[targetShard].Space)
+		s.recoversFrom(s.nodes)
+		// The store finds its sealed copy unreadable before it joins the new generation, so it must keep that copy.
+		// Its disk has no room for a snapshot, so an empty replica takes the copy's place.
+		s.first.crash()
+		s.first.badBlocks = map[engine.Space]badBlocks{old: {state: true}}
+		s.first.smallDisk.on = true
+		s.first.start()
+		if !s.until(10*second, func() bool { return s.kept.spaces[keptSpace{s.first.id, old}] }) {
+			s.fail("the unreadable copy is not kept")
+		}
+		if s.first.spaces[uint32(old)] != nil {
+			s.fail("the kept copy still counts as a replica")
+		}
+	}, func(s *shape) { s.quorumLoss, s.disk, s.sync = true, false, store.SyncNever })
 }
 
 func TestAGoodCopyThatLacksWritesReplacesNoDamagedOne(t *testing.T) {

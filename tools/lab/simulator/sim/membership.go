@@ -253,17 +253,31 @@ func (n *node) shardIn(s engine.Space) ident.ShardID {
 	return 0
 }
 
-// DropSpace drops a space from the engine and from the simulator's records. It saves how far the space's replica had
-// applied its log, in node.discarded. The checker needs that position if the store later sends a response from the
-// dropped replica.
+// DropSpace drops a space from the engine and from the simulator's records.
 func (t tap) DropSpace(s engine.Space) error {
 	delete(t.node.badBlocks, s)
 	if err := t.Engine.DropSpace(s); err != nil {
 		return err
 	}
-	if p := t.node.spaces[uint32(s)]; p != nil {
-		t.node.discarded[p.shard] = p
-	}
-	delete(t.node.spaces, uint32(s))
+	t.node.retire(uint32(s))
 	return nil
+}
+
+// retire notes that no replica uses a space any longer. It saves how far the space's replica had applied its log, in
+// node.discarded. The checker needs that position if the store later sends a response from that replica.
+func (n *node) retire(space uint32) {
+	if p := n.spaces[space]; p != nil {
+		n.discarded[p.shard] = p
+	}
+	delete(n.spaces, space)
+}
+
+// track records the progress of a new space, which replaces any former space of the same shard.
+func (n *node) track(space uint32, p *progress) {
+	for s, former := range n.spaces {
+		if former.shard == p.shard {
+			n.retire(s)
+		}
+	}
+	n.spaces[space] = p
 }

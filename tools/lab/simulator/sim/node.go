@@ -43,7 +43,9 @@ type node struct {
 	dir        string // the directory of the Raft log's segments
 	osBoot     int    // counts reboots
 	logOnDisk  bool   // whether the Raft log was on disk at the last start
-	spaces     map[uint32]*progress
+	// spaces holds the progress of each replica, by its engine space. A shard has at most one entry, so that the order
+	// of the map cannot change the course of a run.
+	spaces map[uint32]*progress
 	// discarded holds the last state of each replica that the simulated store has dropped since it last started.
 	discarded map[ident.ShardID]*progress
 	// rows holds the metadata record that the store keeps for each of its replicas.

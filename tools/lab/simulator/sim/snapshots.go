@@ -256,16 +256,11 @@ func (n *node) checkInstalled(row *localpb.Replica) {
 		return
 	}
 	w.checker.checkContents(n, id, space, state)
-	for s, p := range n.spaces {
-		if p.shard == id {
-			delete(n.spaces, s)
-		}
-	}
 	p := &progress{shard: id, sequence: state.Sequence, index: state.Applied.Index, generation: state.Generation}
 	if state.Generation > was.generation {
 		p.since = state.Applied.Index
 	}
-	n.spaces[row.Space] = p
+	n.track(row.Space, p)
 	w.membership.applied(n, p, conf, state.Applied.Index)
 	w.installed++
 	w.mark('N', uint64(n.id), uint64(id), state.Applied.Index)

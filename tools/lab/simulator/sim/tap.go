@@ -90,6 +90,9 @@ func (t tap) Commit(b engine.Batch, sync bool) error {
 				t.node.checkInstalled(row)
 			}
 		}
+		if h.kept != nil {
+			t.node.retire(h.kept.Space)
+		}
 		if err != nil && len(h.rows) > 0 {
 			t.node.rowsInDoubt = true
 		}
