@@ -219,12 +219,20 @@ func AwaitDelta(ctx context.Context, kv *client.Client, at Location, known *Delt
 		return nil, err
 	}
 	d = cmp.Or(d, known)
-	newest := d.Number
 	now, err := bulk.Retry(ctx, bulk.Options{}, new(bulk.Progress), func() (client.Cut, error) { return kv.CreateHeldCut(ctx) })
 	if err != nil {
 		return nil, err
 	}
 	_ = kv.ReleaseCut(ctx, now.Token) // An error is ignored, because the cut (a snapshot of all shards) expires by itself.
+	if d.covers(now.Positions) && d.hasAccess(accessRevision, d.Number) {
+		return d, nil
+	}
+	// Only a final reader is sure to find the highest number. Others withhold a delta during a takeover, and believe most misses.
+	ahead := &Tail{At: at, After: d.link, Final: true}
+	if _, err := ahead.skipAll(ctx); err != nil {
+		return nil, err
+	}
+	newest := ahead.After.Number
 	// Delta newest+1 may have begun before this call. A later one has all writes, whatever its positions are.
 	for (d.Number <= newest+1 && !d.covers(now.Positions)) || !d.hasAccess(accessRevision, newest) {
 		switch next, err := tail.Next(ctx); {
