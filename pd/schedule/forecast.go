@@ -16,13 +16,13 @@ import (
 // It returns the new operations and the final load of each store. The last result is true if the preview was cut
 // short at maxForecast operations. Input.Controller is ignored.
 func Forecast(in Input, running []*operation.Operation) (ops []*operation.Operation, after []placement.Account, cut bool) {
-	ops, end, cut := forecast(finish(in, running))
+	ops, end, cut := forecast(finish(in, running), maxForecast)
 	return ops, Accounts(end), cut
 }
 
-// forecast returns the operations that the schedulers would start, and their input afterwards.
-func forecast(in Input) (ops []*operation.Operation, end Input, cut bool) {
-	for len(ops) < maxForecast {
+// forecast returns the operations that the schedulers would start in at most so many passes, and their input afterwards.
+func forecast(in Input, passes int) (ops []*operation.Operation, end Input, cut bool) {
+	for ; passes > 0 && len(ops) < maxForecast; passes-- {
 		planned := Pass(in)
 		if len(planned) == 0 {
 			return ops, in, false

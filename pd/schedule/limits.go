@@ -16,6 +16,9 @@ const (
 const (
 	// maxForecast limits how many operations Forecast lists.
 	maxForecast = 10_000
+	// maxPreviewVisits bounds the passes of a Preview times the number of shards, which takes up to 0.4 s. The answer to a
+	// command waits for up to two previews, and a client gives up an attempt after 2 s.
+	maxPreviewVisits = 50_000
 )
 
 // Limits for moving leaders off stores with too much traffic (hot.go).

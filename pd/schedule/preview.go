@@ -29,7 +29,7 @@ func NewPreview(in Input, running []*operation.Operation) Preview {
 		return !slices.Contains([]string{"repair", drainScheduler, "leaders", balanceScheduler}, name)
 	}
 	p := Preview{start: finish(in, running)}
-	p.ops, p.end, p.cut = forecast(p.start)
+	p.ops, p.end, p.cut = forecast(p.start, 1+maxPreviewVisits/max(1, len(in.Snapshot.Shards)))
 	for _, op := range p.ops {
 		if isPaused != nil && isPaused(op.By) && !slices.Contains(p.paused, op.By) {
 			p.paused = append(p.paused, op.By)
@@ -42,13 +42,13 @@ func NewPreview(in Input, running []*operation.Operation) Preview {
 // the command.
 func (p Preview) Moves(without Preview) []string {
 	summary := p.copied() + " would move"
-	if p.cut {
-		summary = "at least " + summary
-	}
 	if slices.ContainsFunc(without.ops, (*operation.Operation).Moves) {
 		summary += "; without this change, " + without.copied()
 	}
 	lines := []string{summary}
+	if p.cut {
+		lines = append(lines, "the forecast was cut short, so these figures cover only the first moves")
+	}
 	before, after := Accounts(p.start), Accounts(p.end)
 	for at := range after {
 		if change := describeChange(&before[at], &after[at]); change != "" {
@@ -69,10 +69,14 @@ func (p Preview) copied() string {
 			}
 		}
 	}
-	if replicas == 0 {
+	text := fmt.Sprintf("%s (%s)", plural.Of(replicas, "replica"), humanize.IBytes(bytes))
+	switch {
+	case p.cut:
+		return "at least " + text
+	case replicas == 0:
 		return "no replica"
 	}
-	return fmt.Sprintf("%s (%s)", plural.Of(replicas, "replica"), humanize.IBytes(bytes))
+	return text
 }
 
 // describeChange returns a text such as "gain 1 leader; lose 2 replicas, 30 MiB", or "" if nothing changes.

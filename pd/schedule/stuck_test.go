@@ -154,6 +154,28 @@ warning: the drain of store 1 cannot end, because it cannot leave shard 3: no st
 	}
 }
 
+// The answer to every command that changes a store waits for a preview, so its work must not grow with the moves.
+func TestThePreviewOfALongRebalancingIsCutShort(t *testing.T) {
+	const shards = 2000
+	m := newModel(4, 0)
+	m.rules.StoreReplicas = 2 * shards
+	for range shards {
+		m.addShard(1<<20, 1, 2, 3)
+	}
+	m.store(1).Draining = true
+	in := m.input(m.paintFast())
+	p := NewPreview(in, nil)
+	moves := Accounts(p.end)[3].Replicas
+	if most := (1 + maxPreviewVisits/shards) * in.Rules.StoreIncoming; moves == 0 || moves > most {
+		t.Errorf("the preview has %d moves, want 1 to %d", moves, most)
+	}
+	expectRemark(t, p.Moves(p)[0], "would move; without this change, at least")
+	expectRemark(t, p.Moves(p)[1], "only the first moves")
+	if warnings := p.Warnings(); len(warnings) > 0 {
+		t.Errorf("the drain can end, but the warnings are %q", warnings)
+	}
+}
+
 // Random stores are drained or get the weight 0, among random obstacles. When the schedulers have come to rest, a store
 // must be reported if and only if it has replicas, and with their number.
 func TestExactlyTheStoresThatStayOccupiedAreReported(t *testing.T) {
