@@ -78,6 +78,8 @@ const (
 const (
 	// The size is estimated from between minSizeSample and maxSizeSample records, with a standard error of 3 % to 5.6 %.
 	maxSizeSample, minSizeSample = 1024, 320
+	// maxSizeShift suffices for a space of 16 TiB. Without it, keys that were chosen for their low hashes would be thinned for ever.
+	maxSizeShift = 34
 	// maxSampledKeyBytes bounds the sample's memory. Of keys with a longer common prefix, the first is measured for all.
 	maxSampledKeyBytes = 128
 	// measuresPerSecond is how many blocks a store reads at most to learn how well its records are compressed.

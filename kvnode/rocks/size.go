@@ -78,8 +78,11 @@ func (s *sizeSample) apply(c *recordChange) {
 		old.key = string(c.key)
 	}
 	s.add(c.hash, sampledRecord{key: old.key, bytes: c.bytes, weight: max(c.weight, 1<<shift)})
-	for len(s.entries) > maxSizeSample {
+	for len(s.entries) > maxSizeSample && s.shift.Load() < maxSizeShift {
 		s.thin()
+	}
+	if len(s.entries) > maxSizeSample {
+		s.remove(c.hash)
 	}
 }
 

@@ -200,3 +200,15 @@ func TestTheLoopMeasuresCompressionWithinItsLimit(t *testing.T) {
 	}
 	r.wantTrueSize()
 }
+
+// The hash has no secret seed, so a client can choose keys that no thinning removes.
+func TestTheSampleStaysBoundedWithTheLowestHashes(t *testing.T) {
+	var s sizeSample
+	for hash := range uint64(2 * maxSizeSample) {
+		c := s.draw([]byte("key"), hash, 4096)
+		s.apply(&c)
+	}
+	if len(s.entries) != maxSizeSample || s.shift.Load() != maxSizeShift {
+		t.Errorf("the sample has %d entries and the shift %d", len(s.entries), s.shift.Load())
+	}
+}
