@@ -62,7 +62,8 @@ func expectError(t *testing.T, err error, want string) {
 }
 
 func s3Backup(secret string) *bundle.Backup {
-	return &bundle.Backup{Location: "s3://backups/prod", S3: &bundle.S3{Endpoint: "https://s3.test", Addressing: "virtual", AccessKeyID: "id", SecretAccessKey: secret}}
+	server := &bundle.S3{Endpoint: "https://s3.test", Addressing: "virtual", AccessKeyID: "id", SecretAccessKey: secret}
+	return &bundle.Backup{Location: "s3://backups/prod", S3: server}
 }
 
 func TestBadArgumentsAreRefusedBeforeAnythingIsWritten(t *testing.T) {

@@ -142,6 +142,19 @@ func TestALocationWithBothKindsShowsBothAndRestoresTheNewer(t *testing.T) {
 		os.Truncate(dir+"/manifest.json", 1)
 		expect(7, "may be newer", "backup", "restore")
 		expect(6, "manifest.json", "backup", "ls")
+
+		dir = twoChains(t)
+		addSingle(t, dir)
+		deltas, _ := filepath.Glob(dir + "/*/delta-?????????.json")
+		for _, name := range deltas {
+			os.Truncate(name, 1)
+		}
+		expect(7, "may be newer", "backup", "restore")
+		expect(begins, "may be newer", "backup", "restore", "--allow-incomplete")
+		for _, name := range deltas {
+			os.Remove(name)
+		}
+		expect(begins, "without any delta", "backup", "restore")
 	})
 }
 

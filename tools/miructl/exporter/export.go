@@ -157,6 +157,10 @@ func (r *Export) copy(ctx context.Context, snapshot *Snapshot, target *Target) (
 		return fmt.Errorf("stopped after %s: %w\n%s", plural.Of(r.result.Written, "key"), exit.CauseOfStop(ctx, err), r.ResumeText(err))
 	}
 	r.result.Exported = true
+	if r.result.UncheckedLibraries > 0 {
+		r.Terminal.Warnf("the target keeps libraries of functions that it already had, and their code may differ: " +
+			"give the Redis user +function|list to compare them, or replace them with --overwrite")
+	}
 	if surplus := r.result.SurplusLibraries; surplus > 0 {
 		r.Terminal.Warnf("the target keeps %s of functions that the namespace lacks: `miructl import compare` names them, and FUNCTION DELETE removes one",
 			plural.Choose(surplus, "library", "libraries"))

@@ -36,7 +36,7 @@ func (t *Target) CheckLibraries(ctx context.Context, s *Snapshot) error {
 	return t.withConn(func(conn *redis.Conn) error {
 		held, err := importer.ListLibraries(ctx, conn)
 		if redis.HasErrorPrefix(err, "NOPERM") {
-			return nil // The writer needs that permission only if a name is taken.
+			return nil // The export warns of that if a name is taken.
 		}
 		if names := otherVersions(s.libraries, held); len(names) > 0 {
 			return errOtherLibraries(names)
@@ -92,7 +92,10 @@ func (w *writer) noteOtherLibraries(ctx context.Context) error {
 		return err
 	}
 	held, err := importer.ListLibraries(ctx, w.conn)
-	if err != nil {
+	switch {
+	case redis.HasErrorPrefix(err, "NOPERM"):
+		w.UncheckedLibraries = w.KeptLibraries
+	case err != nil:
 		return fmt.Errorf("it has all keys, but the libraries that it already had cannot be compared: %w", classify(err))
 	}
 	w.DifferentLibraries = otherVersions(w.from.libraries, held)

@@ -70,7 +70,8 @@ func TestAnExportSucceedsOnlyIfTheTargetHasTheLibrariesOfTheCluster(t *testing.T
 		{string(library("a", "theirs")), admin, plain, "6 0 theirs 0", "nothing was exported"},
 		{string(library("a", "theirs")), admin, importer.CopyOptions{DryRun: true}, "6 0 theirs 0", "(a): remove them there with FUNCTION DELETE"},
 		{string(library("a", "theirs")), admin, merge, "6 1 theirs 0", "--overwrite"},
-		{string(library("a", "theirs")), limited, plain, "1 1 theirs 0", "+function|list"},
+		{string(library("a", "theirs")), limited, plain, "0 1 theirs 0", ""},
+		{string(library("a", "ours")), limited, merge, "0 1 ours 0", ""},
 		{string(library("a", "theirs")), limited, overwrite, "0 1 ours 0", ""},
 		{string(library("a", "ours")), admin, plain, "0 1 ours 0", ""},
 		{string(library("a", "ours")), admin, merge, "0 1 ours 0", ""},
@@ -85,6 +86,9 @@ func TestAnExportSucceedsOnlyIfTheTargetHasTheLibrariesOfTheCluster(t *testing.T
 			code = exit.CodeOf(t.Context(), err)
 		}
 		got := fmt.Sprintf("%d %v %v %d", code, s.do(s.redis, "dbsize"), s.do(s.redis, "fcall a 0"), result.SurplusLibraries)
+		if isUnchecked := c.user.User != "" && result.KeptLibraries > 0; isUnchecked != (result.UncheckedLibraries > 0) {
+			t.Errorf("%+v: %d libraries are unchecked", c, result.UncheckedLibraries)
+		}
 		if got != c.want || !strings.Contains(fmt.Sprint(err), c.remedy) {
 			t.Errorf("%+v: got %s, %v", c, got, err)
 		}

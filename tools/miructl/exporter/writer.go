@@ -26,6 +26,8 @@ type Outcome struct {
 	KeptLibraries    int64 `json:"kept_libraries,omitempty"`
 	// DifferentLibraries names the kept libraries whose code is not the namespace's.
 	DifferentLibraries []string `json:"different_libraries,omitempty"`
+	// UncheckedLibraries counts the kept libraries whose code the Redis user may not read.
+	UncheckedLibraries int64 `json:"unchecked_libraries,omitempty"`
 	// SurplusLibraries counts the libraries that only the target has. They may belong to another application.
 	SurplusLibraries int64 `json:"surplus_libraries,omitempty"`
 }

@@ -16,7 +16,10 @@ func TestTheTokenOfASnapshotHasThePositionsOfItsPins(t *testing.T) {
 	}
 	o := &Origin{
 		selection: selection{hashes: partition.Range{First: 10, Last: 99}}, issuer: issuer{cluster: 7},
-		before: []mark{{partition.Range{First: 10, Last: 49}, position{history{generation: 1}, 1}}, {partition.Range{First: 50, Last: 99}, position{history{generation: 1}, 2}}},
+		before: []mark{
+			{partition.Range{First: 10, Last: 49}, position{history{generation: 1}, 1}},
+			{partition.Range{First: 50, Last: 99}, position{history{generation: 1}, 2}},
+		},
 	}
 	for want, pins := range map[string][]*kvpb.CutPosition{
 		"10-99@5 ":                         {pin(0, 200, 5)},

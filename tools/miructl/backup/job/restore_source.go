@@ -2,6 +2,7 @@ package job
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -35,11 +36,18 @@ func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
 	}
 	chains, err := backup.ReadChains(ctx, r.From, r.Identities)
 	switch {
+	case kinds.Single && r.At == backup.Latest && errors.Is(err, backup.ErrDamaged):
+		r.Shortfalls.Addf("the continuous backup beside the single one may be newer: %v", err)
+		if err := r.Shortfalls.Err("nothing was restored"); err != nil {
+			return nil, err
+		}
+		return r.openSingle(ctx)
 	case err != nil:
 		return nil, err
 	case !kinds.Single:
 		return r.openPoint(ctx, chains)
 	case len(chains) == 0:
+		r.Terminal.Warnf("%s also holds a continuous backup without any delta, so this restore takes the single one", r.From)
 		return r.openSingle(ctx)
 	}
 	return r.openEither(ctx, chains)

@@ -77,8 +77,19 @@ func (p page) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 }
 
 var foreignPages = []page{
-	{404, "404 page not found\n"}, {404, ""}, {404, "<html><Code>NoSuchKey</Code></html>"}, {404, "<Error></Error>"}, {403, ""}, {403, "<h1>Forbidden</h1>"},
-	{401, `{"message": "log in"}`}, {400, "bad host"}, {302, ""}, {409, ""}, {501, ""}, {200, "<html><body>Back soon</body></html>"}, {200, ""},
+	{404, "404 page not found\n"},
+	{404, ""},
+	{404, "<html><Code>NoSuchKey</Code></html>"},
+	{404, "<Error></Error>"},
+	{403, ""},
+	{403, "<h1>Forbidden</h1>"},
+	{401, `{"message": "log in"}`},
+	{400, "bad host"},
+	{302, ""},
+	{409, ""},
+	{501, ""},
+	{200, "<html><body>Back soon</body></html>"},
+	{200, ""},
 }
 
 // eachRequest has a function for each kind of request. It reports whether the result is right for a bucket with the file "old".

@@ -148,8 +148,10 @@ func TestARoleIsUsedOnlyOnRequest(t *testing.T) {
 		}
 		fmt.Fprint(w, "name")
 	}))
-	for _, profile := range []string{"", "[default]\nregion = here\ndefaults_mode = auto", "[default]\nrole_arn = arn:aws:iam::1:role/r",
-		"[default]\nsso_role_name =\ncredential_source = Ec2InstanceMetadata"} {
+	for _, profile := range []string{
+		"", "[default]\nregion = here\ndefaults_mode = auto", "[default]\nrole_arn = arn:aws:iam::1:role/r",
+		"[default]\nsso_role_name =\ncredential_source = Ec2InstanceMetadata",
+	} {
 		os.WriteFile(os.Getenv("AWS_CONFIG_FILE"), []byte(profile), 0o600)
 		if _, _, err := findCredentials(Options{}); err == nil || asked.Load() > 0 {
 			t.Errorf("without the option, and the profile %q: %d requests, %v", profile, asked.Load(), err)
