@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
@@ -22,19 +23,27 @@ type notifier interface{ Notify(*kvpb.Response) bool }
 // The announcer also tells all routers the revision of the access policy.
 type announcer struct {
 	mu      sync.Mutex
-	streams []notifier
+	streams []*routerStream
 	next    int // index of the stream whose turn is next
+
+	revision     uint64 // of the access policy, as last announced
+	noticeSecond int64  // the Unix time of the last notices
+}
+
+type routerStream struct {
+	notifier
+	notices int // how many notices of announcer.revision the stream has accepted
 }
 
 // add registers a router's stream. The returned function unregisters the stream.
 func (a *announcer) add(stream notifier) (remove func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.streams = append(a.streams, stream)
+	a.streams = append(a.streams, &routerStream{notifier: stream})
 	return func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		a.streams = slices.DeleteFunc(a.streams, func(each notifier) bool { return each == stream })
+		a.streams = slices.DeleteFunc(a.streams, func(each *routerStream) bool { return each.notifier == stream })
 	}
 }
 
@@ -56,15 +65,26 @@ func (a *announcer) announce(list *kvpb.Response) {
 	}
 }
 
-// announcePolicy tells every router the revision of the access policy. Call it only for a response of the placement
-// driver, because routers take the notice as proof that a driver is running (L18).
-func (a *announcer) announcePolicy(revision uint64) {
-	if revision == 0 {
-		return
-	}
+// announcePolicy tells the routers the revision of the access policy, unless that is zero. Each stream gets policyNotices
+// notices of a revision, at most one in each second. Call it only for a response of the placement driver, because
+// routers count each notice as a second in which a driver has served routers (L18).
+func (a *announcer) announcePolicy(revision uint64, now time.Time) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for _, stream := range a.streams {
-		stream.Notify(&kvpb.Response{Answer: &kvpb.Response_PolicyNotice{PolicyNotice: &kvpb.PolicyNotice{Revision: revision}}})
+	if revision == 0 || now.Unix() == a.noticeSecond {
+		return
 	}
+	for _, stream := range a.streams {
+		if revision != a.revision {
+			stream.notices = 0
+		}
+		if stream.notices < policyNotices && stream.Notify(policyNotice(revision)) {
+			stream.notices++
+		}
+	}
+	a.revision, a.noticeSecond = revision, now.Unix()
+}
+
+func policyNotice(revision uint64) *kvpb.Response {
+	return &kvpb.Response{Answer: &kvpb.Response_PolicyNotice{PolicyNotice: &kvpb.PolicyNotice{Revision: revision}}}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -12,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 type countingStream struct{ lists int }
@@ -71,14 +73,48 @@ func TestEveryRouterHearsTheRevisionOfThePolicy(t *testing.T) {
 			defer openStream(t, n, func(notice *kvpb.Response) { notices <- notice }).Close()
 		}
 		awaitStreams(t, &n.announcer, 2)
-		n.announcer.announcePolicy(0) // a response without a revision
-		n.announcer.announcePolicy(7)
+		n.announcer.announcePolicy(0, time.Now()) // a response without a revision
+		n.announcer.announcePolicy(7, time.Now())
 		for range 2 {
 			if got := <-notices; got.GetPolicyNotice().GetRevision() != 7 {
 				t.Errorf("a router got %v", got)
 			}
 		}
 	})
+}
+
+func TestNoticesComeOnceASecondAndOnlyAfterAChange(t *testing.T) {
+	var a announcer
+	var first, second countingStream
+	now := time.Unix(1000, 0)
+	respond := func(revision uint64, seconds, wantFirst, wantSecond int) {
+		t.Helper()
+		first.lists, second.lists = 0, 0
+		for range 50 * seconds {
+			a.announcePolicy(revision, now)
+			now = now.Add(20 * time.Millisecond)
+		}
+		if first.lists != wantFirst || second.lists != wantSecond {
+			t.Errorf("the routers got %d and %d notices, want %d and %d", first.lists, second.lists, wantFirst, wantSecond)
+		}
+	}
+	a.add(&first)
+	respond(7, 5, 5, 0)
+	respond(0, 60, 0, 0) // the driver serves no routers
+	respond(7, 60, 10, 0)
+	respond(7, 60, 0, 0)
+	a.add(&second)
+	respond(7, 60, 0, 15)
+	respond(8, 60, 15, 15)
+}
+
+func TestTheEvictionFenceLearnsARevisionThatIsNotAnnounced(t *testing.T) {
+	saved := &pdpb.RecordsCopy{Records: map[string][]byte{"/miruvor/access": []byte(`{"revision": "8"}`)}}
+	for want, response := range map[uint64]*pdpb.Orders{0: {}, 8: {Copy: saved}, 9: {Copy: saved, AccessRevision: 9}} {
+		if got := revisionIn(response); got != want {
+			t.Errorf("%v has revision %d, want %d", response, got, want)
+		}
+	}
 }
 
 // openStream serves a node, and connects to it as a router does.

@@ -20,6 +20,10 @@ const (
 	WorkerLogBytes = 8 << 20
 )
 
+// policyNotices is how often a store repeats a revision of the access policy on each stream to a router (announce.go).
+// A router that lacks the revision suspends itself at the twelfth notice.
+const policyNotices = 15
+
 // Constants for detecting broken links to other stores (links.go).
 const (
 	linkCheckInterval = 250 * time.Millisecond

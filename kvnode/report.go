@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/process/invariant"
+	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -123,8 +124,8 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 	if o.ResetTime {
 		r.node.store.AllowTimeReset()
 	}
-	r.node.store.EvictionFence.SetRevision(o.AccessRevision)
-	r.node.announcer.announcePolicy(o.AccessRevision)
+	r.node.store.EvictionFence.SetRevision(revisionIn(o))
+	r.node.announcer.announcePolicy(o.AccessRevision, time.Now())
 	if len(o.Stores) > 0 && o.StoresVersion != r.stores {
 		r.stores = o.StoresVersion
 		r.node.saveAddresses(o.StoresVersion, o.Stores)
@@ -138,6 +139,15 @@ func (r *reporter) handleInstructions(o *pdpb.Orders) {
 	for _, instr := range instructions {
 		r.node.store.Execute(instr)
 	}
+}
+
+// revisionIn returns the revision of the access policy that a response shows, or zero. A driver that serves no routers
+// yet sends no revision to announce. It can still change a quota, which the store then sees in its copy of the records.
+func revisionIn(o *pdpb.Orders) uint64 {
+	if o.AccessRevision != 0 || len(o.Copy.GetRecords()) == 0 {
+		return o.AccessRevision
+	}
+	return pdcopy.AccessRevision(o.Copy)
 }
 
 func (n *Node) stats() *pdpb.StoreStats {

@@ -131,8 +131,8 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 		}
 		// Send the revision of the access policy only after the store's first report on this stream. That report may
 		// reveal that the store has newer records than etcd. The driver's policy would then be outdated, and the
-		// store must not rely on it.
-		if reported || sentRevision > 0 {
+		// store must not rely on it. Nor may the store announce a revision that routers cannot get yet (L18).
+		if (reported || sentRevision > 0) && h.servesRouters() {
 			resp.AccessRevision = h.policy.Load().Record().Revision
 		}
 		if !reported && len(resp.Orders)+len(resp.KeptCalls) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 && resp.AccessRevision == sentRevision {

@@ -70,12 +70,8 @@ func (c *storeCopies) checkCurrent() error {
 func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 	for {
 		changed := t.routes.listen()
-		var hasShards bool
-		t.withView(func(v *cluster.View) { hasShards = v.Bootstrapped() })
-		if !hasShards || c.outdated || c.vouched.Load() != nil {
-			// Stop waiting if the cluster is new, or if etcd is known to be either up to date or outdated. Return nil
-			// even if it is outdated, because checkCurrent reports that error.
-			return nil
+		if c.isDecided(t) {
+			return nil // also if etcd is outdated, because checkCurrent reports that error
 		}
 		select {
 		case <-changed:
@@ -85,6 +81,16 @@ func (c *storeCopies) awaitVouched(ctx context.Context, t *term) error {
 			return meta.ErrDeposed
 		}
 	}
+}
+
+// isDecided reports whether the cluster is new, or etcd is known to be either up to date or outdated.
+func (c *storeCopies) isDecided(t *term) bool {
+	if c.outdated || c.vouched.Load() != nil {
+		return true
+	}
+	var hasShards bool
+	t.withView(func(v *cluster.View) { hasShards = v.Bootstrapped() })
+	return !hasShards
 }
 
 // await waits until every connected store has saved the current version of etcd's records to disk. Call it before

@@ -63,6 +63,9 @@ func (s *service) WatchRoutes(req *pdpb.WatchRoutesRequest, stream pdpb.PD_Watch
 	}
 }
 
+// servesRouters reports whether a router that called WatchRoutes now would get the access policy.
+func (t *term) servesRouters() bool { return t.copies.isDecided(t) && t.checkNotLost() == nil }
+
 func (t *term) routesSince(from *pdpb.RouteVersion) (update *pdpb.RouteUpdate) {
 	t.withView(func(v *cluster.View) { update = v.Routes(from, time.Now()) })
 	return update

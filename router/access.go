@@ -69,13 +69,16 @@ func (s policySource) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpd
 	return err
 }
 
-// onNotice handles a message that a store has sent by itself.
-func (r *Router) onNotice(notice *kvpb.Response) {
-	if policy := notice.GetPolicyNotice(); policy != nil {
-		r.guard.NoticeRevision(policy.Revision)
-		return
+// newNoticeHandler returns the handler of the messages that a store sends by itself on one stream.
+func (r *Router) newNoticeHandler() func(*kvpb.Response) {
+	witness := r.guard.NewWitness()
+	return func(notice *kvpb.Response) {
+		if policy := notice.GetPolicyNotice(); policy != nil {
+			witness.Notice(policy.Revision)
+			return
+		}
+		r.dispatcher.Adopt(notice)
 	}
-	r.dispatcher.Adopt(notice)
 }
 
 // keepLevel keeps the shards' feature level from falling while a new placement driver waits for their reports. Routers can

@@ -141,10 +141,12 @@ func TestACutOffRouterServesUntilTheStoresShowThatItMissesAChange(t *testing.T) 
 				r.AnnouncePolicy(revision)
 			}
 		}
-		announce(7, 60)
+		announce(7, 15)
+		announce(8, 11)
 		r.wantReady(t)
-		announce(8, 12)
+		announce(8, 1)
 		r.wantUnready(t, "has missed a change")
+		r.driver.Policy = &pdpb.AccessPolicy{Revision: 8}
 		r.driver.failure.Store(nil)
 		r.wantReady(t)
 	})

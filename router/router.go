@@ -230,7 +230,7 @@ func (r *Router) connectStores(registry *prometheus.Registry) error {
 		Local:         r.config.LocalStore,
 		Cluster:       r.cache.Cluster,
 		Sent:          registerBatches(registry),
-		Notice:        r.onNotice,
+		Notices:       r.newNoticeHandler,
 		Log:           r.config.Log,
 	})
 	return err

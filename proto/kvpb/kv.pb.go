@@ -12188,7 +12188,7 @@ func (*Response_Evict) isResponse_Answer() {}
 
 func (*Response_PolicyNotice) isResponse_Answer() {}
 
-// PolicyNotice goes from a store to every router, each time that the placement driver answers the store.
+// PolicyNotice goes from a store to every router for some seconds after the access policy changes or a stream opens.
 type PolicyNotice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The revision of the access policy.

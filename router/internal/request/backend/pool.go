@@ -39,9 +39,9 @@ type Config struct {
 	Local LocalStore
 	// Sent, if not nil, is called with the number of calls in each message.
 	Sent func(calls int)
-	// Notice, if not nil, receives unsolicited messages from stores, such as lists of abandoned transactions. It must
-	// not block.
-	Notice func(*kvpb.Response)
+	// Notices, if not nil, is called for each stream. The result receives the store's unsolicited messages, such as
+	// lists of abandoned transactions. It must not block.
+	Notices func() func(*kvpb.Response)
 	// Log receives the cause of each outage once. Nil disables logging.
 	Log *slog.Logger
 }
@@ -71,8 +71,13 @@ func (c Config) validate() error {
 	return nil
 }
 
+// streamConfig returns the configuration of one stream. Streams must not share it, because each has its own Notice.
 func (c Config) streamConfig() callstream.Config {
-	return callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, Sent: c.Sent, Notice: c.Notice}
+	config := callstream.Config{MaxInflight: c.MaxInflight, MaxQueueDelay: c.MaxQueueDelay, Sent: c.Sent}
+	if c.Notices != nil {
+		config.Notice = c.Notices()
+	}
+	return config
 }
 
 // Pool sends calls to stores. It is safe for concurrent use.

@@ -26,11 +26,11 @@ func (p *Pool) newStore(id ident.StoreID, addr string) (*store, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	s := &store{id: id, addr: addr, stopWatching: cancel}
 	s.caller = hop.Caller{Address: addr, Credentials: p.config.Credentials, Cluster: p.config.Cluster(), Dial: p.config.Dial}
-	config := p.config.streamConfig()
-	config.Open = func(ctx context.Context) (callstream.Wire, error) { return s.open(ctx, p.config.Local) }
-	config.MaxBackoff = callstream.MaxRedial
-	config.Log = p.config.Log.With("store", id, "addr", addr)
 	for range p.config.Streams {
+		config := p.config.streamConfig()
+		config.Open = func(ctx context.Context) (callstream.Wire, error) { return s.open(ctx, p.config.Local) }
+		config.MaxBackoff = callstream.MaxRedial
+		config.Log = p.config.Log.With("store", id, "addr", addr)
 		stream, err := callstream.New(config)
 		if err != nil {
 			s.close()

@@ -37,7 +37,7 @@ type Guard struct {
 	// draining holds the removed namespaces that may still have requests under way. The mutex above guards this
 	// field.
 	draining  []*occupancy
-	lag       lag
+	missed    uint64 // the router is suspended while its policy has a lower revision; guarded by "replacing"
 	state     atomic.Pointer[state]
 	confirmed atomic.Pointer[time.Time] // when a placement driver last sent or confirmed the policy
 	routers   atomic.Int64              // how many routers the placement driver lists
@@ -115,15 +115,17 @@ func (g *Guard) Enforce(record *pdpb.AccessPolicy) {
 	defer g.replacing.Unlock()
 	now := g.now()
 	g.confirmed.Store(&now)
-	g.lag = lag{}
-	if s := g.state.Load(); record == nil && s.policy != nil && !errors.Is(s.suspension, suspensionBy(s.policy.Record())) {
+	if s := g.state.Load(); record == nil && s.policy != nil && !errors.Is(s.suspension, g.suspensionUnder(s.policy.Record())) {
 		record = s.policy.Record()
 	}
 	if record == nil {
 		return
 	}
+	if record.Revision >= g.missed {
+		g.missed = 0
+	}
 	old, policy := g.state.Load(), access.Compile(record)
-	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), suspension: suspensionBy(record), replaced: make(chan struct{})}
+	s := &state{policy: policy, accounts: accountsOf(policy, old.accounts), suspension: g.suspensionUnder(record), replaced: make(chan struct{})}
 	s.occupancies = occupanciesOf(policy, old.occupancies)
 	s.pause = pauseOf(policy, old.pause)
 	s.open = &view{state: s, accounts: s.accountsFor(clusterAccount)}

@@ -14,13 +14,10 @@ const (
 // this pause, the client's requests get BUSY.
 const busyPause = 100 * time.Millisecond
 
-// These constants decide when a router that misses a change of the access policy is suspended.
-const (
-	// maxLag gives a router the time to find a new leading placement driver after the stores have found it.
-	maxLag = 10 * time.Second
-	// maxNoticeGap is the most that one notice of a store adds to the lag. A store sends one each second.
-	maxNoticeGap = 2 * time.Second
-)
+// maxNotices is the number of a store's notices at which a router that misses a change of the access policy is
+// suspended. They span at least 10 s, which gives the router the time to find a new leading placement driver after the
+// stores have found it. A store sends 15.
+const maxNotices = 12
 
 // connectionRetryAfter is the retry delay suggested to a client whose connection is refused.
 const connectionRetryAfter = time.Second

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
 // A router that cannot get the current routes and users is suspended: it is not ready, and refuses all clients with
-// NOT_READY, so that they move to another router. The next message of a placement driver ends that (L18).
+// NOT_READY, so that they move to another router. The next message of a placement driver ends that, unless the
+// router still lacks a revision for which it was suspended (L18).
 //
 // The silence of the drivers is no reason, unless the administrator has set a limit with --max-access-age. They may be
 // down for all routers, and no user can be revoked meanwhile.
@@ -24,13 +26,6 @@ var (
 		"give it a node certificate, or start the placement drivers with --insecure")
 )
 
-// lag measures for how long stores have been announcing a newer access policy than the router's. Guard.replacing
-// guards it.
-type lag struct {
-	witnessed  time.Duration
-	lastNotice time.Time
-}
-
 // Suspension returns why the router refuses all clients, or nil.
 func (g *Guard) Suspension() error { return g.state.Load().suspension }
 
@@ -41,31 +36,50 @@ func (g *Guard) Suspend(cause error) {
 	g.suspend(cause)
 }
 
-// NoticeRevision takes the revision of the access policy that a store has just heard from the placement driver. It
-// suspends the router once such notices have shown for maxLag that it is behind.
+// Witness counts the notices that arrive on one stream from a store. Each stands for a second in which a placement
+// driver has answered the store, so a driver that fails after telling the stores of a change suspends no router.
 //
-// Only time with notices counts. A driver that fails after telling the stores of a change, but before telling the
-// routers, therefore suspends none of them.
-func (g *Guard) NoticeRevision(revision uint64) {
-	if !g.isBehind(revision) {
-		return
-	}
+// The router's clock plays no part. A store soon stops repeating a notice, and a router that was paused reads them all
+// at once.
+type Witness struct {
+	guard *Guard
+	// These count the notices since the first of the oldest and of the latest revision that the router lacks.
+	// Guard.replacing guards them.
+	oldest, latest lag
+}
+
+type lag struct {
+	revision uint64
+	notices  int
+}
+
+// NewWitness returns the witness for a new stream.
+func (g *Guard) NewWitness() *Witness { return &Witness{guard: g} }
+
+// Notice takes the revision of the access policy that the store has just heard from the placement driver. It suspends
+// the router once it has lacked a revision for maxNotices notices.
+func (w *Witness) Notice(revision uint64) {
+	g := w.guard
 	g.replacing.Lock()
 	defer g.replacing.Unlock()
-	now := g.now()
-	if !g.lag.lastNotice.IsZero() {
-		g.lag.witnessed += min(now.Sub(g.lag.lastNotice), maxNoticeGap)
+	g.missed = min(g.missed, revision) // the revision falls if the whole cluster returns to older copies
+	if revision != w.latest.revision {
+		w.latest = lag{revision: revision}
 	}
-	g.lag.lastNotice = now
-	if g.lag.witnessed >= maxLag && g.Suspension() == nil {
-		g.suspend(errBehind)
+	if !lacks(g.Policy(), w.oldest.revision) || revision < w.oldest.revision {
+		w.oldest = w.latest
+	}
+	w.oldest.notices++
+	w.latest.notices++
+	if w.oldest.notices >= maxNotices && lacks(g.Policy(), w.oldest.revision) {
+		g.missed = max(g.missed, w.oldest.revision)
+		if g.Suspension() == nil {
+			g.suspend(errBehind)
+		}
 	}
 }
 
-func (g *Guard) isBehind(revision uint64) bool {
-	p := g.Policy()
-	return p != nil && p.Record().Revision < revision
-}
+func lacks(p *access.Policy, revision uint64) bool { return p != nil && p.Record().Revision < revision }
 
 // LimitAge suspends the router once its access policy is too old. The policy's age is the time since a placement
 // driver last confirmed it. The limit applies only if authentication is on.
@@ -101,10 +115,14 @@ func (g *Guard) suspend(cause error) {
 	close(current.replaced)
 }
 
-// suspensionBy returns the error with which a policy itself suspends the router, or nil.
-func suspensionBy(record *pdpb.AccessPolicy) error {
+// suspensionUnder returns the error with which the router is suspended while it enforces a policy, or nil. It needs the
+// lock g.replacing.
+func (g *Guard) suspensionUnder(record *pdpb.AccessPolicy) error {
 	if record.Enabled && record.UsersWithheld {
 		return ErrUsersWithheld
+	}
+	if record.Revision < g.missed {
+		return errBehind
 	}
 	return nil
 }

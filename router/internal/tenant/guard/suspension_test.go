@@ -33,12 +33,17 @@ func TestAnOutdatedPolicyAdmitsNoUserUntilItIsConfirmed(t *testing.T) {
 	})
 }
 
-// hear passes a guard one notice of a store each second.
-func hear(g *guard.Guard, revision uint64, seconds int) {
-	for range seconds {
-		pass(time.Second)
-		g.NoticeRevision(revision)
+// hear passes a witness several notices of a revision.
+func hear(w *guard.Witness, revision uint64, notices int) {
+	for range notices {
+		w.Notice(revision)
 	}
+}
+
+func policyAt(revision uint64) *pdpb.AccessPolicy {
+	p := policy("secret", nil)
+	p.Revision = revision
+	return p
 }
 
 // wantSuspension checks that requests and logins are refused with a text, or allowed if the text is empty.
@@ -51,42 +56,65 @@ func wantSuspension(t *testing.T, c *guard.Caller, text string) {
 	}
 }
 
-func TestARouterThatMissesAChangeIsSuspendedUntilItHearsFromADriver(t *testing.T) {
+func TestARouterThatMissesAChangeIsSuspendedUntilItHasCaughtUp(t *testing.T) {
 	for _, authenticates := range []bool{true, false} { // the missed change may have turned authentication on
-		waittest.InVirtualTime(t, func(t *testing.T) {
-			p := policy("secret", nil)
-			p.Enabled, p.Revision = authenticates, 7
-			g, c := enforcing(p)
-			hear(g, 8, 10)
-			wantSuspension(t, c, "")
-			hear(g, 8, 1)
+		p := policyAt(7)
+		p.Enabled = authenticates
+		g, c := enforcing(p)
+		store := g.NewWitness()
+		hear(store, 9, 11)
+		g.Enforce(nil) // from a deposed driver
+		wantSuspension(t, c, "")
+		hear(store, 9, 1)
+		wantSuspension(t, c, "has missed a change")
+		for _, outdated := range []*pdpb.AccessPolicy{nil, policyAt(8)} {
+			g.Enforce(outdated)
 			wantSuspension(t, c, "has missed a change")
-			g.Enforce(nil)
-			hear(g, 8, 10)
-			wantSuspension(t, c, "")
+		}
+		g.Enforce(policyAt(9))
+		wantSuspension(t, c, "")
+	}
+}
+
+func TestFurtherChangesDoNotPutOffASuspension(t *testing.T) {
+	for name, changes := range map[string]func(*guard.Guard, *guard.Witness){
+		"it gets none": func(_ *guard.Guard, w *guard.Witness) { hear(w, 8, 6); hear(w, 9, 6) },
+		"it gets the first": func(g *guard.Guard, w *guard.Witness) {
+			hear(w, 8, 1)
+			hear(w, 9, 6)
+			g.Enforce(policyAt(8))
+			hear(w, 9, 6)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g, c := enforcing(policyAt(7))
+			changes(g, g.NewWitness())
+			wantSuspension(t, c, "has missed a change")
 		})
 	}
 }
 
-func TestTheAbsenceOfDriversAloneSuspendsNoRouter(t *testing.T) {
-	for name, outage := range map[string]func(*guard.Guard){
-		"nothing has changed":      func(g *guard.Guard) { hear(g, 7, 3600) },
-		"the stores are behind":    func(g *guard.Guard) { hear(g, 6, 3600) },
-		"it failed after a change": func(g *guard.Guard) { hear(g, 8, 3); pass(time.Hour); hear(g, 8, 3) },
-		"many stores have heard": func(g *guard.Guard) {
+func TestOnlyALastingLagSuspendsARouter(t *testing.T) {
+	for name, events := range map[string]func(*guard.Guard, *guard.Witness){
+		"nothing has changed":   func(_ *guard.Guard, w *guard.Witness) { hear(w, 7, 15) },
+		"the stores are behind": func(_ *guard.Guard, w *guard.Witness) { hear(w, 6, 15) },
+		"the driver failed after a change": func(g *guard.Guard, _ *guard.Witness) {
 			for range 100 {
-				g.NoticeRevision(8)
+				hear(g.NewWitness(), 8, 3)
 			}
 		},
+		"the store hears of each change first": func(g *guard.Guard, w *guard.Witness) {
+			for i := range uint64(100) {
+				g.Enforce(policyAt(7 + i))
+				hear(w, 8+i, 1)
+			}
+		},
+		"the cluster has gone back": func(g *guard.Guard, w *guard.Witness) { hear(w, 8, 15); hear(w, 7, 1); g.Enforce(nil) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			waittest.InVirtualTime(t, func(t *testing.T) {
-				p := policy("secret", nil)
-				p.Revision = 7
-				g, c := enforcing(p)
-				outage(g)
-				wantSuspension(t, c, "")
-			})
+			g, c := enforcing(policyAt(7))
+			events(g, g.NewWitness())
+			wantSuspension(t, c, "")
 		})
 	}
 }
