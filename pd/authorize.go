@@ -88,6 +88,7 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 	views := wanted == client.ForMonitors || method == pdpb.Access_ListNamespaces_FullMethodName
 	switch {
 	case wanted == client.ForProcesses && policy.Enabled() && !p.Trusted:
+		s.noteUnverifiedRouter(ctx, method, needsRoles)
 		return p, s.refuse(p, errUntrusted)
 	case wanted == client.ForProcesses, views && isProcess:
 		return p, nil
@@ -114,7 +115,7 @@ func (s *Server) authorize(ctx context.Context, method string) (principal, error
 // errUntrusted rejects a caller that cannot be verified as a store or router of this cluster. Its gRPC code is
 // Unavailable, so that stores retry instead of exiting. They should not exit, because the mistake may be in the
 // driver's own TLS flags.
-var errUntrusted = status.Error(codes.Unavailable, "this cluster has users, and the caller is not known to be one of its processes: "+needsRoles)
+var errUntrusted = client.Untrusted.Err("this cluster has users, and the caller is not known to be one of its processes: " + needsRoles)
 
 // errOfNamespace refuses administrative calls, because some of them read or delete the keys of any namespace.
 var errOfNamespace = status.Error(codes.PermissionDenied,

@@ -4,8 +4,6 @@ import (
 	"context"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/pd/client"
@@ -38,6 +36,8 @@ func (s *Server) checkInternal(ctx context.Context, method string) error {
 	if client.AudienceOf(method) != client.ForProcesses || s.config.TLS.AdmitsAsNode(tlsconfig.PeerFrom(ctx)) {
 		return nil
 	}
-	return s.refuse(principal{Origin: s.originOf(ctx), method: method}, status.Errorf(codes.Unavailable, "this call needs a node certificate (common name %s): "+
-		"issue one with miructl certs issue node, and restart the caller with it", tlsconfig.NodeName))
+	const remedy = "issue one with miructl certs issue node, and restart the caller with it"
+	s.noteUnverifiedRouter(ctx, method, remedy)
+	refusal := client.Untrusted.Err("this call needs a node certificate (common name " + tlsconfig.NodeName + "): " + remedy)
+	return s.refuse(principal{Origin: s.originOf(ctx), method: method}, refusal)
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/phrase"
@@ -45,18 +47,44 @@ func (s *Server) routerCaller(ctx context.Context) cluster.RouterCaller {
 	return cluster.RouterCaller{Addr: phrase.Printable(cmp.Or(addr, host)), Host: phrase.Printable(host)}
 }
 
+// plainAddr matches the addresses that are safe in a command which an administrator copies into a shell.
+var plainAddr = regexp.MustCompile(`^[[:alnum:]\[:][\w.:\]-]{0,260}$`)
+
+// noteUnverifiedRouter reports to cluster health a caller that is rejected as untrusted, if it claims to be a router.
+// Any client can make that claim (L19).
+func (s *Server) noteUnverifiedRouter(ctx context.Context, method, remedy string) {
+	t := s.leading()
+	addr, isRouter := strings.CutPrefix(client.CallerOf(ctx).Member, "router at ")
+	if t == nil || !isRouter || (method != pdpb.PD_WatchRoutes_FullMethodName && method != pdpb.PD_AttachRouter_FullMethodName) {
+		return
+	}
+	id := s.routerCaller(ctx)
+	id.Addr = id.Host
+	if plainAddr.MatchString(addr) {
+		id.Addr = addr
+	}
+	callingRouter{id: id}.noteRefusal(t, cluster.RouterRefusal{Lacks: "routes", Cause: "has no node certificate", Remedy: remedy, Unverified: true})
+}
+
 // admit refuses a router that is too old for the cluster, and reports it to cluster health. Such a router would serve
 // without authentication, let a namespace's users reach keys outside their namespace, or misread the data.
 func (r callingRouter) admit(t *term, policy *access.Policy) error {
 	var at level.Level
 	t.withView(func(v *cluster.View) { at = v.Level() })
+	// The remedy must name a level that passes all of the checks below.
+	var floor level.Level
+	if at >= level.Pruning {
+		floor = min(at, level.Ancestry)
+	}
 	switch {
 	case policy.Enabled() && !r.checksUsers:
-		return r.refuseAsTooOld(t, "check the users of this cluster", meta.AccessLevel)
+		return r.refuseAsTooOld(t, "check the users of this cluster", max(floor, meta.AccessLevel))
 	case policy.HasKeyspaces() && !r.knowsNamespaces:
-		return r.refuseAsTooOld(t, "keep databases and namespaces apart", level.Namespaces)
+		return r.refuseAsTooOld(t, "keep databases and namespaces apart", max(floor, level.Namespaces))
 	case at >= level.Pruning && r.newest < level.Pruning: // C37
-		return r.refuseAsTooOld(t, "run scripts on sorted sets that are being pruned", level.Pruning)
+		return r.refuseAsTooOld(t, "run scripts on sorted sets that are being pruned", floor)
+	case at >= level.Ancestry && r.newest < level.Ancestry: // F28
+		return r.refuseAsTooOld(t, "resume the watches of other routers", floor)
 	}
 	return nil
 }

@@ -2,11 +2,16 @@ package pd
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/metadata"
+
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/testutil/tlstest"
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -19,11 +24,12 @@ func refusalOf(t *testing.T, admin *client.Client, addr string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	i := slices.IndexFunc(status.Details, func(f *pdpb.Finding) bool { return f.Kind == pdpb.FindingRouterRefused && f.Router == addr })
+	all := slices.Concat(status.Details, status.Notices)
+	i := slices.IndexFunc(all, func(f *pdpb.Finding) bool { return f.Kind == pdpb.FindingRouterRefused && f.Router == addr })
 	if i < 0 {
 		return ""
 	}
-	return status.Details[i].What
+	return all[i].What
 }
 
 func TestBothStreamsRefuseAnOldRouterAndHealthNamesIt(t *testing.T) {
@@ -47,9 +53,12 @@ func TestBothStreamsRefuseAnOldRouterAndHealthNamesIt(t *testing.T) {
 	}
 	for newest, cause := range map[level.Level]string{
 		level.First: "too old to check the users", level.Collections: "too old to keep databases", level.Pruning - 1: "too old to run scripts",
+		level.Ancestry - 1: "too old to resume the watches",
 	} {
 		for addr, call := range map[string]func(string, level.Level) error{"watches:1": watch, "attaches:1": attach} {
-			wantError(t, call(addr, newest), cause)
+			err := call(addr, newest)
+			wantError(t, err, cause)
+			wantError(t, err, fmt.Sprint("feature level ", level.Ancestry))
 			if got := refusalOf(t, admin, addr); !strings.Contains(got, cause) {
 				t.Errorf("%s at level %d: health says %q", addr, newest, got)
 			}
@@ -75,4 +84,42 @@ func TestAnAttachedRouterIsRefusedOnceItIsTooOld(t *testing.T) {
 	}
 	p.leading().withView(func(v *cluster.View) { v.SetLevel(level.Pruning) })
 	wantError(t, report(), "too old to run scripts")
+}
+
+func TestAnUntrustedRouterIsNamedAndToldWhy(t *testing.T) {
+	t.Parallel()
+	ca, config := tlstest.NewAuthority(t), protected(t)
+	config.TLS = ca.Node(t)
+	config.TLS.RequireRole, config.TLS.ClientCertOptional = true, true
+	p := startOn(t, member.Client(t), config)
+	waitReady(t, p)
+	admin := openAs(t, p.Addr(), ca.Anonymous(), "admin", "admin-secret")
+	creds, _ := ca.Client(t, "bob").Client()
+	router := func(addr string) *client.Client {
+		c, _ := client.Open([]string{p.Addr()}, client.Options{Credentials: creds, Member: "router at " + addr})
+		t.Cleanup(func() { _ = c.Close() })
+		return c
+	}
+	for claimed, named := range map[string]string{"watches:1": "watches:1", "[::1]:1": "[::1]:1", "x:1`; $(date)": "127.0.0.1"} {
+		err := router(claimed).WatchRoutesAndAccess(slowCall(t), func(*pdpb.RouteUpdate) {}, func(*pdpb.AccessPolicy) {})
+		wantError(t, err, "needs a node certificate")
+		if got := refusalOf(t, admin, named); !client.Refused(err) || !strings.Contains(got, "no node certificate") {
+			t.Errorf("%q gets %v, and health says %q", claimed, err, got)
+		}
+	}
+	attaching := router("attaches:1")
+	go func() { _ = attaching.AttachRouter(t.Context(), &pdpb.RouterReport{}) }()
+	waittest.Until(t, "health names the router that attaches", func() bool { return refusalOf(t, admin, "attaches:1") != "" })
+}
+
+// A call that an older follower has forwarded passes the check of certificates, but is not trusted.
+func TestARouterThatMayNotHaveTheUsersIsNamed(t *testing.T) {
+	t.Parallel()
+	p, admin, _, _ := startAt(t, level.Newest)
+	ctx := metadata.AppendToOutgoingContext(client.Caller{Member: "router at r:1"}.Outgoing(slowCall(t)), client.ForwardedByKey, "c")
+	stream, _ := stub(t, p.Addr()).WatchRoutes(ctx, &pdpb.WatchRoutesRequest{})
+	_, err := stream.Recv()
+	if got := refusalOf(t, admin, "r:1"); !client.Untrusted.Holds(err) || client.Refused(err) || !strings.Contains(got, "no node certificate") {
+		t.Errorf("the router gets %v, and health says %q", err, got)
+	}
 }

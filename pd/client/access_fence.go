@@ -36,6 +36,12 @@ func (f *accessFence) advance(update *pdpb.RouteUpdate) error {
 	return nil
 }
 
+func (f *accessFence) hasPolicy() bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.enforced != nil
+}
+
 func (f *accessFence) lastRefusal() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -20,6 +20,8 @@ const (
 	NoneReached Condition = "no_driver_reached"
 	// NeverReached means that a router has not heard from a driver since it started.
 	NeverReached Condition = "no_driver_yet"
+	// Untrusted means that the driver cannot verify that the caller is one of the cluster's processes.
+	Untrusted Condition = "untrusted"
 )
 
 // Err returns an error that has the condition.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -144,6 +146,7 @@ func (c *Client) WatchRoutes(ctx context.Context, apply func(*pdpb.RouteUpdate))
 // skips any driver whose policy is outdated (access_fence.go).
 func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.RouteUpdate), enforce func(*pdpb.AccessPolicy)) error {
 	var seen *pdpb.RouteVersion
+	distrusting := map[string]bool{}
 	return c.runStream(ctx, "watch routes", func(ctx context.Context, at endpoint, alive func()) error {
 		req := &pdpb.WatchRoutesRequest{From: seen, WithAccess: enforce != nil, KnowsNamespaces: true, NewestLevel: uint32(level.Newest)}
 		stream, err := pdpb.NewPDClient(at.conn).WatchRoutes(ctx, req)
@@ -152,6 +155,14 @@ func (c *Client) WatchRoutesAndAccess(ctx context.Context, apply func(*pdpb.Rout
 		}
 		for first := true; ; first = false {
 			update, err := stream.Recv()
+			// A router that has users keeps them and tries again, because the mistake may be in the driver's flags. One
+			// that has none serves no client anyway, and a refusal lets it say why (L19). It first tries all other drivers.
+			if enforce != nil && Untrusted.Holds(err) && !c.policy.hasPolicy() {
+				if distrusting[at.addr] {
+					return status.Error(codes.FailedPrecondition, plain(err))
+				}
+				distrusting[at.addr] = true
+			}
 			if err != nil {
 				return err
 			}

@@ -60,6 +60,9 @@ const (
 	refusedRouterShown = 6 * time.Minute
 	// maxRoster bounds the list of routers, so that its record stays far below etcd's size limit.
 	maxRoster = 1024
+	// maxUnverifiedRouters bounds the refused callers that have only claimed to be routers, so that they cannot crowd
+	// out the others.
+	maxUnverifiedRouters = 16
 )
 
 // These limits apply to the cluster state that the schedulers see (snapshot_build.go).

@@ -24,6 +24,8 @@ type RouterRefusal struct {
 	Remedy string
 	// Harmless is set if the router can still serve the clients that need no credentials.
 	Harmless bool
+	// Unverified is set if the caller has only claimed to be a router.
+	Unverified bool
 }
 
 // RefusedRouter is the latest refusal of a router.
@@ -39,11 +41,20 @@ func (r RefusedRouter) expired(now time.Time) bool { return now.Sub(r.at) > refu
 func (v *View) NoteRefusedRouter(router RouterCaller, why RouterRefusal, now time.Time) bool {
 	maps.DeleteFunc(v.refusedRouters, func(_ RouterCaller, r RefusedRouter) bool { return r.expired(now) })
 	former, known := v.refusedRouters[router]
-	if !known && len(v.refusedRouters) >= maxRoster {
+	if !known && (len(v.refusedRouters) >= maxRoster || (why.Unverified && v.countUnverifiedRouters() >= maxUnverifiedRouters)) {
 		return false
 	}
 	v.refusedRouters[router] = RefusedRouter{why, router, now}
 	return former.RouterRefusal != why
+}
+
+func (v *View) countUnverifiedRouters() (n int) {
+	for _, r := range v.refusedRouters {
+		if r.Unverified {
+			n++
+		}
+	}
+	return n
 }
 
 // NoteServedRouter records that a router gets its routes and users.

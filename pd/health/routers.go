@@ -1,6 +1,8 @@
 package health
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/phrase"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -24,10 +26,14 @@ func findLostRouters(in cluster.Inspector) (all []Issue) {
 }
 
 func findRefusedRouters(in cluster.Inspector) (all []Issue) {
+	lost := findLostRouters(in)
 	for _, r := range in.RefusedRouters() {
 		issue := issuef("%v gets no %s, because it %s", r.Router, r.Lacks, r.Cause).
 			do("%s; if it is gone for good, `miructl cluster forget-router %s`", r.Remedy, r.Router.Addr)
-		issue.Kind, issue.Router, issue.Notice = pdpb.FindingRouterRefused, r.Router.Addr, r.Harmless
+		issue.Kind, issue.Router = pdpb.FindingRouterRefused, r.Router.Addr
+		// An unverified caller may be any client, which must not make a healthy cluster require action (L19).
+		isLost := slices.ContainsFunc(lost, func(l Issue) bool { return l.Router == r.Router.Addr })
+		issue.Notice = r.Harmless || (r.Unverified && !isLost)
 		all = append(all, issue)
 	}
 	return all

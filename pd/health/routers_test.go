@@ -1,6 +1,7 @@
 package health
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -97,4 +98,20 @@ func TestARefusedRouterIsAnIssue(t *testing.T) {
 			w.wantsKinds()
 		})
 	}
+}
+
+func TestAnUnverifiedRouterRequiresActionOnlyIfItIsLost(t *testing.T) {
+	w := formed(t)
+	why := cluster.RouterRefusal{Lacks: "routes", Unverified: true}
+	for i := range 100 {
+		w.NoteRefusedRouter(cluster.RouterCaller{Addr: fmt.Sprint("r:", i)}, why, w.now)
+	}
+	w.wantsKinds()
+	w.wants(len(w.Inspect(w.now).RefusedRouters()), 16)
+	w.wants(w.status().Notices[0].Kind, pdpb.FindingRouterRefused)
+
+	w.RestoreRouter(cluster.RouterID{Addr: "r:1", Instance: "a:1"}, 0)
+	w.passHealthy(16)
+	w.wantsKinds(pdpb.FindingRouterRefused, pdpb.FindingRouterLost)
+	w.wants(w.NoteRefusedRouter(cluster.RouterCaller{Addr: "old:1"}, cluster.RouterRefusal{Lacks: "routes"}, w.now), true)
 }
