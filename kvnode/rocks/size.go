@@ -9,8 +9,13 @@ import (
 // Size returns estimates that cost no read.
 func (f *family) Size() engine.Size {
 	keys, bytes := f.keys.estimate()
-	return engine.Size{Keys: keys, Bytes: bytes, HeldBytes: f.heldBytes()}
+	held := f.heldBytes()
+	return engine.Size{Keys: keys, Bytes: min(bytes, maxSizePerHeldByte*held), HeldBytes: held}
 }
+
+// maxSizePerHeldByte bounds the estimate. The hash has no secret seed, so a client can choose keys that are always in the
+// sample. The limit is above 1 because a copy may be compressed less than the oldest tables.
+const maxSizePerHeldByte = 4
 
 // heldBytes returns the size of the table files and memtables, with their dead values.
 func (f *family) heldBytes() uint64 {

@@ -212,3 +212,16 @@ func TestTheSampleStaysBoundedWithTheLowestHashes(t *testing.T) {
 		t.Errorf("the sample has %d entries and the shift %d", len(s.entries), s.shift.Load())
 	}
 }
+
+func TestChosenKeysCannotInflateASizeWithoutBound(t *testing.T) {
+	_, f := withSpace(t)
+	f.keys.mu.Lock()
+	for hash := range uint64(2 * maxSizeSample) {
+		c := f.keys.sizes.draw([]byte("key"), hash, 4096)
+		f.keys.sizes.apply(&c)
+	}
+	f.keys.mu.Unlock()
+	if got := f.Size(); got.Bytes > 1<<30 {
+		t.Errorf("an empty family has %+v", got)
+	}
+}
