@@ -200,7 +200,7 @@ func backupIssues(b meta.Backup, age time.Duration, now time.Time) (issues []hea
 		issues = append(issues, health.Issue{
 			Kind: pdpb.FindingRolledBack,
 			What: fmt.Sprintf("the cluster has lost writes, as %s has found at %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy),
-			Todo: "the chain before that time has them; restore it into another cluster or namespace, or promote a standby that has stopped",
+			Todo: "check that the last writes of your applications are present; the chain before that time has the lost ones, and so has a stopped standby",
 		})
 	default:
 		what := fmt.Sprintf("%s cannot restore some times before %s: %s", name, b.Broken.UTC().Format(time.RFC3339), b.BrokenBy)

@@ -49,8 +49,8 @@ func expectations() []expectation {
 			why: "The standby's time has followed its clocks. It reloads after the reset.",
 		},
 		{
-			one: []string{"standby-clocks"}, other: []string{"restore-all"}, remedies: []string{reloadStandby},
-			why: "The standby has writes that the primary has lost.",
+			one: []string{"standby-clocks"}, other: []string{"restore-all"}, remedies: []string{reloadStandby, checkWrites}, loss: reportedLoss,
+			why: "The backup and the standby have writes that the primary has lost.",
 		},
 		{
 			one: []string{"clock-ahead"}, other: []string{"clock-ahead"}, remedies: []string{resetTime},
