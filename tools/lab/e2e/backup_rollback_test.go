@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -48,6 +49,7 @@ func checkReturnToSnapshots(t *testing.T, stopped bool) {
 	c.expect("cluster health", 6, "the cluster has lost writes")
 	c.awaitDelta()
 	c.expect("backup ls @backup --verify", 0, "rolled back")
+	c.expectNoMixture()
 
 	eventually(t, time.Minute, "the standby to stop", func() error {
 		how, _ := standby.follower.child.Ended()
@@ -79,6 +81,18 @@ func startFollowed(planned *cluster, dir string) *followedCluster {
 	c.redis = redis.NewClient(&redis.Options{Addr: c.router.redis, ReadTimeout: time.Minute})
 	c.t.Cleanup(func() { c.redis.Close() })
 	return c
+}
+
+// expectNoMixture compares the backup with the cluster, by the commands of the manual.
+func (c *followedCluster) expectNoMixture() {
+	_, page := snapshotPage(c.t)
+	var printed string
+	for _, found := range regexp.MustCompile(`(?m)^ +\$ miructl (.*)`).FindAllStringSubmatch(page, -1) {
+		printed += c.ctl(c.words(strings.ReplaceAll(found[1], "s3://backups/prod", "@backup"))...)
+	}
+	if !strings.Contains(printed, ": 0 keys would be written") || strings.Contains(printed, "different") {
+		c.t.Errorf("the comparison has printed:\n%s", printed)
+	}
 }
 
 // presentToken returns the token with which a watch of all keys begins.

@@ -68,15 +68,23 @@ func (c console) snapshotVolumes() (dirs []string) {
 	return dirs
 }
 
-// followSnapshotRunbook runs each command of the page, with the directories, addresses and certificates of the test.
-func (c console) followSnapshotRunbook(volumes []string, asNode string) {
-	t := c.t
+// snapshotPage returns the manual's page on volume snapshots, up to its section on a return in place and from there on.
+func snapshotPage(t *testing.T) (restore, inPlace string) {
 	page, err := os.ReadFile("../../../docs/operations/volume-snapshots.md")
 	if err != nil {
 		t.Fatal(err)
 	}
+	restore, inPlace, _ = strings.Cut(string(page), "## Return in place")
+	return restore, inPlace
+}
+
+// followSnapshotRunbook runs each command of the steps for a restore, with the directories, addresses and certificates of the test.
+func (c console) followSnapshotRunbook(volumes []string, asNode string) {
+	t := c.t
+	page, _ := snapshotPage(t)
 	ofTheMachine := regexp.MustCompile(` --(config|data-dir|endpoints|tls-[a-z]+)=\S+`)
-	for _, found := range regexp.MustCompile(`(?m)^ +\$ (sudo -u miruvor )?(\S+)(.*)`).FindAllStringSubmatch(string(page), -1) {
+	for _, found := range regexp.MustCompile(`(?m)^ +\$ (sudo -u miruvor )?(\S+)(.*)`).FindAllStringSubmatch(page, -1) {
+		var err error
 		asService, program, line := found[1] != "", found[2], ofTheMachine.ReplaceAllString(found[3], "")
 		args := strings.Fields(line)
 		switch {
