@@ -100,10 +100,10 @@ func TestEndToEndEveryBinaryPrintsItsVersion(t *testing.T) {
 	line := regexp.MustCompile(`^[a-z-]+ \S+ \(commit \S+, go1\.\d+\S*, linux/\w+\)`)
 	for name, formats := range map[string][]string{
 		"miructl": nil, "miruvor-router": nil, "miruload": nil, "miruchaos": nil, "simulator": nil,
-		"miruvor-pd": {"etcd records format 14", "feature level 14"},
+		"miruvor-pd": {"etcd records format 15", "feature level 15"},
 		"miruvor-kvnode": {
-			"RocksDB ", "log entries format 15", "log files format 1", "store records format 1",
-			"applied state format 6", "database format 2",
+			"RocksDB ", "log entries format 16", "log files format 1", "store records format 1",
+			"applied state format 6", "ancestries format 1", "database format 2",
 		},
 	} {
 		out, err := exec.Command(built(t, name), "--version").CombinedOutput()
