@@ -36,7 +36,7 @@ func (r *Restore) openSource(ctx context.Context) (backup.Attachments, error) {
 	}
 	chains, err := backup.ReadChains(ctx, r.From, r.Identities)
 	switch {
-	case kinds.Single && r.At == backup.Latest && errors.Is(err, backup.ErrDamaged):
+	case kinds.Single && r.At.Equal(backup.Latest) && errors.Is(err, backup.ErrDamaged):
 		r.Shortfalls.Addf("the continuous backup beside the single one may be newer: %v", err)
 		if err := r.Shortfalls.Err("nothing was restored"); err != nil {
 			return nil, err
