@@ -40,7 +40,7 @@ func (f *answerFilter) RoundTrip(request *http.Request) (*http.Response, error) 
 		return nil, err
 	}
 	if response.StatusCode == http.StatusForbidden && request.URL.Query().Has("location") {
-		return response, nil // Whoever refuses to name the region, the library then guesses it, and followRegion corrects that.
+		return response, nil // If the server or a proxy withholds the region, the library guesses it, and followRegion corrects that.
 	}
 	fromS3, err := f.isFromS3(request, response)
 	if err == nil && !fromS3 {
