@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/delta"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -95,7 +96,13 @@ func TestRenamesOverShardsAndSplitsEqualTheSameInOneShard(t *testing.T) {
 		for sequence := range uint64(5) {
 			r := one.largeTxn(false, append(rapid.SliceOfN(draw, 1, 6).Draw(t, "ops"), write.ToTxn(opRequest(all[0], push(1, 1))))...)
 			r.Session, r.GetLargeTxn().Txn.NonAtomic = one.session(sequence+1), rapid.Bool().Draw(t, "non-atomic")
-			expectSame(t, "the response", many.do(r), one.do(r))
+			got, want := many.do(r), one.do(r)
+			// Over shards, the replies of reads count for the limit of an outcome too (C12). A read after a write counts
+			// twice, because its part also reports what it would return after a rollback.
+			if got.GetError().GetResultNotKept() && want.SizeVT() >= command.MaxOthersBytes*2/5 {
+				return
+			}
+			expectSame(t, "the response", got, want)
 			if len(many.stores) < 4 && rapid.Bool().Draw(t, "splits") {
 				many.splitAll()
 			}
