@@ -224,10 +224,6 @@ func (c *crossing) newCluster(raftLog string) *cluster {
 	return startCluster(c.t, c.site, layout{stores: 1, shards: 1 + c.random.IntN(2), raftLog: raftLog})
 }
 
-func (c *cluster) machines() []*machine { return append([]*machine{c.driver, c.router}, c.stores...) }
-
-func (c *cluster) stop() { c.kill(c.machines()) }
-
 func (c *crossing) ensureStandby() {
 	if c.standby != nil {
 		return

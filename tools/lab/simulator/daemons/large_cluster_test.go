@@ -16,45 +16,81 @@ import (
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// cluster is a placement driver, stores, and a router with a Redis client. It runs until its test ends.
+// cluster is placement drivers, stores and routers. It runs until its test ends.
 type cluster struct {
 	t      *testing.T
 	site   *Site
-	driver *machine
-	router *machine
-	stores []*machine
-	redis  *redistest.Conn
+	dir    string
+	layout layout
+
+	drivers, routers, stores []*machine
+	// driver and router are the first of their kind, and redis is a client of that router.
+	driver, router *machine
+	redis          *redistest.Conn
 }
 
 func startCluster(t *testing.T, site *Site, l layout) *cluster {
-	c := &cluster{t: t, site: site}
 	dir, err := os.MkdirTemp("/var/tmp", "miruvor-simulated-") // raft.log=disk refuses a tmpfs, which $TMPDIR may be
+	c := &cluster{t: t, site: site, dir: dir, layout: l}
 	c.must(err)
-	driver := site.newMachine(filepath.Join(dir, "pd"))
-	driver.etcd, driver.newDaemon = newEtcd(1), driver.newDriver
-	c.driver = driver
-	c.router = site.newMachine(filepath.Join(dir, "router"))
-	c.router.newDaemon, l.redisAddr = c.router.newRouter, c.router.host+":3"
-	for i := range l.stores {
-		m := site.newMachine(filepath.Join(dir, fmt.Sprint("store-", i)))
-		m.newDaemon = m.newStore
-		c.stores = append(c.stores, m)
-	}
-	all := append([]*machine{driver, c.router}, c.stores...)
 	t.Cleanup(func() {
-		c.kill(all)
+		c.stop()
 		os.RemoveAll(dir)
 	})
-	for _, m := range all {
-		m.layout, m.driverAddrs = l, []string{driver.Addr()}
+	shared := newEtcd(max(1, l.drivers))
+	for range shared.size {
+		m := c.addMachine(&c.drivers, "pd")
+		m.etcd, m.newDaemon = shared, m.newDriver
 		c.must(m.Start(false))
 	}
+	for range max(1, l.routers) {
+		c.addRouter()
+	}
+	for range l.stores {
+		c.addStore()
+	}
+	c.driver, c.router = c.drivers[0], c.routers[0]
 	c.awaitHealth()
-	conn, err := site.Dial()(t.Context(), l.redisAddr)
-	c.must(err)
-	c.redis = redistest.Over(t, conn)
+	c.redis = c.dialRedis(c.router)
 	return c
 }
+
+func (c *cluster) addRouter() *machine {
+	m := c.addMachine(&c.routers, "router")
+	m.newDaemon, m.layout.redisAddr, m.layout.httpAddr = m.newRouter, m.host+":3", m.host+":4"
+	c.must(m.Start(false))
+	return m
+}
+
+func (c *cluster) addStore() *machine {
+	m := c.addMachine(&c.stores, "store")
+	m.newDaemon = m.newStore
+	c.must(m.Start(false))
+	return m
+}
+
+func (c *cluster) addMachine(to *[]*machine, kind string) *machine {
+	m := c.site.newMachine(filepath.Join(c.dir, fmt.Sprint(kind, "-", len(*to))))
+	m.layout = c.layout
+	if c.layout.zones > 0 {
+		m.labels = map[string]string{"zone": fmt.Sprint("z", len(*to)%c.layout.zones)}
+	}
+	for _, driver := range c.drivers {
+		m.driverAddrs = append(m.driverAddrs, driver.Addr())
+	}
+	*to = append(*to, m)
+	return m
+}
+
+func (c *cluster) dialRedis(router *machine) *redistest.Conn {
+	conn, err := c.site.Dial()(c.t.Context(), router.layout.redisAddr)
+	c.must(err)
+	return redistest.Over(c.t, conn)
+}
+
+func (c *cluster) machines() []*machine { return slices.Concat(c.drivers, c.routers, c.stores) }
+
+func (c *cluster) stop() { c.kill(c.machines()) }
 
 func (c *cluster) must(err error) {
 	c.t.Helper()

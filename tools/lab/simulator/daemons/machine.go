@@ -1,6 +1,7 @@
 package daemons
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -39,6 +40,8 @@ type machine struct {
 	newDaemon   func(life context.Context, discardLog bool) (daemon, error)
 	log         *slog.Logger
 	layout      layout
+	labels      map[string]string
+	packets     packets
 
 	boots           int
 	kill, terminate context.CancelFunc
@@ -51,8 +54,14 @@ type machine struct {
 
 // layout describes the cluster that a machine belongs to.
 type layout struct {
-	stores, shards     int
-	raftLog, redisAddr string
+	stores, shards int
+	// A cluster has at least one router and one placement driver, and a store at least one worker.
+	routers, drivers, workers int
+	// The stores and the routers take turns among the zones. With none, they have no labels.
+	zones   int
+	raftLog string
+	// redisAddr and httpAddr are those of this machine's router.
+	redisAddr, httpAddr string
 }
 
 type daemon interface{ Run(context.Context) error }
@@ -102,16 +111,16 @@ func (m *machine) IsLeftOut() bool { return m.etcd.leavesOut(m) }
 func (m *machine) newRouter(life context.Context, _ bool) (daemon, error) {
 	network := m.site.network.attach(life, m)
 	return router.New(router.Config{
-		Addr: m.Addr(), MetricsAddr: m.host + ":2", RedisAddr: m.layout.redisAddr, HTTPAddr: router.Off, PD: m.driverAddrs, Log: m.log,
-		StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial,
+		Addr: m.Addr(), MetricsAddr: m.host + ":2", RedisAddr: m.layout.redisAddr, HTTPAddr: cmp.Or(m.layout.httpAddr, router.Off),
+		PD: m.driverAddrs, Labels: m.labels, Log: m.log, StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial,
 	})
 }
 
 func (m *machine) newStore(life context.Context, discardLog bool) (daemon, error) {
 	network := m.site.network.attach(life, m)
 	config := kvnode.Config{
-		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: m.driverAddrs, Log: m.log,
-		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: 1, Readers: 2, NoReadBoost: true,
+		DataDir: m.dir, RaftLogDir: m.logDir(), Addr: m.Addr(), MetricsAddr: m.host + ":2", PDs: m.driverAddrs, Labels: m.labels, Log: m.log,
+		RetainBytes: kvnode.WorkerLogBytes, RecencyBytes: 1 << 10, Workers: max(1, m.layout.workers), Readers: 2, NoReadBoost: true,
 		StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial, Now: m.now, Suspended: m.suspension.total,
 		OSBoot: fmt.Sprint(m.host, "-", m.boots),
 		OpenEngine: func(dir string, _ prometheus.Registerer) (engine.Engine, error) {

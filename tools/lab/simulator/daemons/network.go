@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"os"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -22,6 +23,11 @@ type network struct {
 
 	mu        sync.Mutex
 	listeners map[string]*listener
+}
+
+// packets counts what a machine has sent and received. A packet is one write to a connection, and may hold several messages.
+type packets struct {
+	sent, sentBytes, received, receivedBytes atomic.Int64
 }
 
 // endpoint is one simulated process's access to the simulated network.
@@ -179,6 +185,14 @@ func (c *conn) Write(p []byte) (int, error) {
 		return 0, net.ErrClosed
 	}
 	to := c.peer
+	if m := c.owner.machine; m != nil {
+		m.packets.sent.Add(1)
+		m.packets.sentBytes.Add(int64(len(p)))
+	}
+	if m := to.owner.machine; m != nil {
+		m.packets.received.Add(1)
+		m.packets.receivedBytes.Add(int64(len(p)))
+	}
 	defer to.signal()
 	to.mu.Lock()
 	defer to.mu.Unlock()

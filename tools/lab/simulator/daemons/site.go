@@ -78,7 +78,7 @@ func (s *Site) NewStandby(driverDir, storeDir, routerDir string) (_, _, _ pairs.
 }
 
 func (s *Site) newMachine(dir string) *machine {
-	m := &machine{site: s, host: fmt.Sprint("127.0.1.", s.machines), dir: dir, log: s.log.With("on", filepath.Base(dir))}
+	m := &machine{site: s, host: fmt.Sprintf("127.0.%d.%d", 1+s.machines/256, s.machines%256), dir: dir, log: s.log.With("on", filepath.Base(dir))}
 	m.layout = layout{stores: pairs.Stores, shards: pairs.Shards, redisAddr: router.Off}
 	s.machines++
 	return m
