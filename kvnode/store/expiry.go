@@ -153,6 +153,7 @@ func (w *worker) read(h *replicaHandle, r *Request) {
 		w.readAtLeader(h, r)
 		return
 	}
+	w.refreshFollowers(h, stale)
 	at := h.time.Load()
 	switch age := w.age(at); {
 	case age <= uint64(stale.MaxAgeMs) && !h.locks.Loaded():

@@ -54,6 +54,7 @@ type replicaHandle struct {
 	confirmation confirmation
 	eligibility  replicaEligibility
 	lastVerify   verifyProposal
+	staleRefresh staleRefresh
 	// snapshotPauses has a backoff for each store to which the last transfer of a snapshot failed.
 	snapshotPauses map[ident.StoreID]backoff
 	// peersConf is the log index of the Raft configuration from which worker.peerStores was last computed.

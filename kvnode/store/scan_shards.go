@@ -51,10 +51,10 @@ type workerScans struct{ feature }
 
 // beginMergedPage starts to read one scan page from several shards. It returns false if the request has no valid list
 // of further shards, or if this replica cannot serve the read. The caller then treats the request as an ordinary scan
-// of one shard, and redirects the router if necessary.
+// of one shard, and redirects the router if necessary. A follower that is too old for a stale page is only left out.
 func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	ask := r.Call.GetScanPage()
-	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || (!h.raft.Leads() && !ws.isFresh(h, ask.Stale)) {
+	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || (!h.raft.Leads() && ask.Stale == nil) {
 		return false
 	}
 	s, others := ws.store, ask.Others
@@ -125,9 +125,11 @@ func (ws *workerScans) admitShards(r *Request) {
 		case ws.isFresh(h, ask.Stale):
 			at := h.time.Load()
 			one.retainView(ask, readTime{shard: at, leader: at})
+			ws.worker.refreshFollowers(h, ask.Stale)
 		case h.raft.Leads():
 			one.needsRound = true
 			needsRound = true
+			ws.worker.refreshFollowers(h, ask.Stale)
 		}
 	}
 	if !needsRound {
