@@ -190,6 +190,7 @@ func (c *coordinator) applyConfig(s meta.SchedulerConfig) {
 func (c *coordinator) applyRules(v *cluster.View, settings map[string]string) {
 	rules, ignored := placement.RulesOf(settings)
 	isSet := func(name string) bool { return settings[name] != "" && ignored[name] == nil }
+	v.SetFailureDomains(rules.Labels)
 	timing := c.timing
 	if isSet("store.disconnected-after") {
 		timing.Disconnected = rules.DisconnectedAfter

@@ -250,6 +250,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 		Routes:           r.cache,
 		Stores:           r.pool,
 		Local:            r.config.LocalStore,
+		Labels:           r.config.Labels,
 		Claims:           &r.claims,
 		Guard:            r.guard,
 		MaxInflight:      r.config.MaxInflight,

@@ -37,6 +37,7 @@ func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate 
 			update.Stores = append(update.Stores, v.shown(s, now))
 		}
 		update.Pds, update.Routers = v.pds, v.Routers()
+		update.FailureDomains = v.domains
 	}
 	return update
 }
@@ -58,6 +59,14 @@ func (v *View) shown(s *store, now time.Time) *metapb.Store {
 func (v *View) SetPDs(addrs []string) {
 	if !slices.Equal(v.pds, addrs) {
 		v.pds = slices.Clone(addrs)
+		v.touchDirectory()
+	}
+}
+
+// SetFailureDomains records the names of the labels by which routers find their nearest stores, the widest first.
+func (v *View) SetFailureDomains(names []string) {
+	if !slices.Equal(v.domains, names) {
+		v.domains = slices.Clone(names)
 		v.touchDirectory()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/disk/diskspace"
 	"github.com/miruvor/miruvor/internal/fitness"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/location"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -73,7 +74,7 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		ID:             s.id(),
 		State:          v.state(s, now),
 		Draining:       s.record.State == metapb.StoreState_STORE_STATE_DRAINING,
-		Labels:         labels(s.record),
+		Labels:         location.OfStore(s.record),
 		Kernel:         s.stats.GetKernel(),
 		Weight:         1,
 		CapacityBytes:  s.stats.GetCapacityBytes(),
@@ -95,22 +96,6 @@ func (v *View) storeInfo(s *store, now time.Time) StoreInfo {
 		info.Weight, info.HasWeight = *s.record.Weight, true
 	}
 	return info
-}
-
-// labels merges the labels from the store's --label flags with those that an administrator has set, which take
-// precedence. An empty value removes a label.
-func labels(s *metapb.Store) map[string]string {
-	all := make(map[string]string, len(s.Labels)+len(s.GivenLabels))
-	for _, from := range []map[string]string{s.Labels, s.GivenLabels} {
-		for name, value := range from {
-			if value == "" {
-				delete(all, name)
-			} else {
-				all[name] = value
-			}
-		}
-	}
-	return all
 }
 
 func (v *View) shardInfo(sh *shard, links BrokenLinks, now time.Time) ShardInfo {

@@ -91,6 +91,7 @@ type View struct {
 	stopGrant StopGrant
 
 	pds     []string
+	domains []string // the setting placement.labels, for routers
 	routers map[Attachment]*pdpb.RouterReport
 	// attachments counts the connections that routers have made to this driver. Each new connection takes the count
 	// as its ID.

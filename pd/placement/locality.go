@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/location"
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -54,14 +55,14 @@ func Locate(router *pdpb.RouterTraffic, stores []cluster.StoreInfo, labels []str
 
 	all := make([]Nearness, len(stores))
 	for at := range stores {
-		switch shared, differ := compareLabels(own, stores[at].Labels, labels); {
+		switch shared, differ := location.Compare(own, stores[at].Labels, labels); {
 		case inProcess(&stores[at]):
 			all[at] = SameProcess
 		// Sharing a machine does not count if the labels put the router and the store in different places.
 		case onMachine(&stores[at]) && !differ:
 			all[at] = SameMachine
 		default:
-			all[at] = shared
+			all[at] = Nearness(shared)
 		}
 	}
 	return all
@@ -80,20 +81,4 @@ func commonLabels(stores []cluster.StoreInfo, selected func(*cluster.StoreInfo) 
 		}
 	}
 	return common
-}
-
-// compareLabels returns the smallest failure domain that two sets of labels share, and whether any label differs. It
-// goes from the largest domain to the smallest, and skips labels that either set lacks. It stops at the first
-// difference, because racks in two different zones may have the same name.
-func compareLabels(a, b map[string]string, labels []string) (shared Nearness, differ bool) {
-	for i, name := range labels {
-		switch {
-		case a[name] == "" || b[name] == "":
-		case a[name] != b[name]:
-			return shared, true
-		default:
-			shared = Nearness(i + 1)
-		}
-	}
-	return shared, false
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/location"
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
@@ -90,7 +91,7 @@ type Rules struct {
 func (r Rules) WithDefaults() Rules {
 	r.Replicas = cmp.Or(r.Replicas, cluster.DefaultReplicas)
 	if r.Labels == nil {
-		r.Labels = []string{"zone", "rack", "host"}
+		r.Labels = location.DefaultDomains()
 	}
 	r.DiskStop = cmp.Or(r.DiskStop, 0.85)
 	r.StoreReplicas = cmp.Or(r.StoreReplicas, 256)

@@ -4198,6 +4198,8 @@ type RouteUpdate struct {
 	Routers []*RouterReport `protobuf:"bytes,7,rep,name=routers,proto3" json:"routers,omitempty"`
 	// See DiscoverResponse.backup_id.
 	BackupId uint64 `protobuf:"varint,8,opt,name=backup_id,json=backupId,proto3" json:"backup_id,omitempty"`
+	// The setting placement.labels, sent with the stores. An older driver leaves it empty.
+	FailureDomains []string `protobuf:"bytes,30,rep,name=failure_domains,json=failureDomains,proto3" json:"failure_domains,omitempty"`
 	// For with_access: set in a stream's first update, and after each change.
 	Access *AccessPolicy `protobuf:"bytes,75,opt,name=access,proto3" json:"access,omitempty"`
 	// The update only confirms that the access policy is current, or replaces it.
@@ -4290,6 +4292,13 @@ func (x *RouteUpdate) GetBackupId() uint64 {
 		return x.BackupId
 	}
 	return 0
+}
+
+func (x *RouteUpdate) GetFailureDomains() []string {
+	if x != nil {
+		return x.FailureDomains
+	}
+	return nil
 }
 
 func (x *RouteUpdate) GetAccess() *AccessPolicy {
@@ -6587,7 +6596,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\vwith_access\x18K \x01(\bR\n" +
 	"withAccess\x12)\n" +
 	"\x10knows_namespaces\x18L \x01(\bR\x0fknowsNamespaces\x12!\n" +
-	"\fnewest_level\x18M \x01(\rR\vnewestLevel\"\x8c\x03\n" +
+	"\fnewest_level\x18M \x01(\rR\vnewestLevel\"\xb5\x03\n" +
 	"\vRouteUpdate\x125\n" +
 	"\aversion\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.RouteVersionR\aversion\x12\x12\n" +
 	"\x04full\x18\x02 \x01(\bR\x04full\x12,\n" +
@@ -6596,7 +6605,8 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\acluster\x18\x05 \x01(\x04R\acluster\x12\x10\n" +
 	"\x03pds\x18\x06 \x03(\tR\x03pds\x125\n" +
 	"\arouters\x18\a \x03(\v2\x1b.miruvor.pd.v1.RouterReportR\arouters\x12\x1b\n" +
-	"\tbackup_id\x18\b \x01(\x04R\bbackupId\x123\n" +
+	"\tbackup_id\x18\b \x01(\x04R\bbackupId\x12'\n" +
+	"\x0ffailure_domains\x18\x1e \x03(\tR\x0efailureDomains\x123\n" +
 	"\x06access\x18K \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06access\x12\x1f\n" +
 	"\vaccess_only\x18L \x01(\bR\n" +
 	"accessOnly\"\xc7\x02\n" +

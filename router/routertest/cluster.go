@@ -101,6 +101,16 @@ func (c *Cluster) Lead(id ident.ShardID, store ident.StoreID) {
 	s.term++
 }
 
+// Label gives the stores the label zone, with one value for each, and publishes the routes.
+func (c *Cluster) Label(zones ...string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, zone := range zones {
+		c.Stores[i].labels = map[string]string{"zone": zone}
+	}
+	c.announce()
+}
+
 // Reshape gives a shard another generation or range version.
 func (c *Cluster) Reshape(id ident.ShardID, generation uint32, version uint64) {
 	c.mu.Lock()
@@ -247,7 +257,7 @@ func (p Placement) update() (*pdpb.RouteUpdate, chan struct{}) {
 		Cluster: 7, Pds: []string{"127.0.0.1:7510"},
 	}
 	for _, s := range p.Stores {
-		u.Stores = append(u.Stores, &metapb.Store{Id: uint64(s.ID), Addr: s.Addr, State: metapb.StoreState_STORE_STATE_UP})
+		u.Stores = append(u.Stores, &metapb.Store{Id: uint64(s.ID), Addr: s.Addr, State: metapb.StoreState_STORE_STATE_UP, Labels: s.labels})
 	}
 	return u, p.changed
 }

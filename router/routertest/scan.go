@@ -18,7 +18,7 @@ func (c *Cluster) mergedPage(store ident.StoreID, target *shard, r *kvpb.Request
 	for i, id := range ask.Others.Shards {
 		epoch := &metapb.Epoch{Generation: ask.Others.Generations[i], Version: ask.Others.Versions[i]}
 		s, single := c.shards[ident.ShardID(id)], &kvpb.Request{Target: &kvpb.Target{Shard: id, Epoch: epoch}}
-		if c.unavailable(store, s, single) != nil || c.refusal(store, s, single) != nil {
+		if c.unavailable(store, s, single) != nil || (ask.Stale == nil && c.refusal(store, s, single) != nil) {
 			page.LeftOut = append(page.LeftOut, id)
 			continue
 		}

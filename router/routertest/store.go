@@ -24,6 +24,7 @@ type Store struct {
 
 	t        testing.TB
 	cluster  *Cluster
+	labels   map[string]string // guarded by Cluster.mu
 	mu       sync.Mutex
 	server   *grpc.Server // nil while the store is dead
 	hops     *hop.Server

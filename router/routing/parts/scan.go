@@ -28,6 +28,8 @@ func HashesOf(prefix []byte) partition.Range {
 type Piece struct {
 	Pin    Pin
 	Hashes partition.Range
+	// First, if not zero, is the store that a stale read of the piece tries first. See Aim.
+	First ident.StoreID
 	// partial is set if the field Hashes covers only some of the shard's range.
 	partial bool
 	// route is the shard's route. Only Divide sets it; otherwise it is nil.
@@ -57,20 +59,28 @@ func (p Piece) Own(records []*kvpb.Record) []*kvpb.Record {
 // maxGroup is the most shards that one scan request may ask a store to read.
 const maxGroup = 256
 
-// ByLeader groups the pieces of a scan by their leader's store, so that one request can read a whole group. Each group
-// is sorted by shard ID. A piece stays alone if its leader is unknown, or if it covers only some of its shard's hash
-// range.
-func ByLeader(pieces []Piece) (groups [][]Piece) {
-	filling := map[ident.StoreID]int{} // for each leader, the index of the group that is being filled
+// Aim sets the field First of pieces that Divide has returned, to the store that "choose" returns for each one's route.
+func Aim(pieces []Piece, choose func(*routes.Route) ident.StoreID) {
+	for i := range pieces {
+		pieces[i].First = choose(pieces[i].route)
+	}
+}
+
+// ByStore groups the pieces of a scan by the store that they ask first, so that one request can read a whole group.
+// That store is the leader, unless Aim has chosen another. Each group is sorted by shard ID. A piece stays alone if its
+// store is unknown, or if it covers only some of its shard's hash range.
+func ByStore(pieces []Piece) (groups [][]Piece) {
+	filling := map[ident.StoreID]int{} // for each store, the index of the group that is being filled
 	for i, p := range pieces {
-		if p.partial || p.route == nil || p.route.Leader == 0 {
+		store := p.store()
+		if p.partial || store == 0 {
 			groups = append(groups, pieces[i:i+1:i+1])
 			continue
 		}
-		at, known := filling[p.route.Leader]
+		at, known := filling[store]
 		if !known || len(groups[at]) == maxGroup {
 			at = len(groups)
-			filling[p.route.Leader] = at
+			filling[store] = at
 			groups = append(groups, nil)
 		}
 		groups[at] = append(groups[at], p)
@@ -80,6 +90,16 @@ func ByLeader(pieces []Piece) (groups [][]Piece) {
 	}
 	return groups
 }
+
+func (p Piece) store() ident.StoreID {
+	if p.route == nil {
+		return 0
+	}
+	return cmp.Or(p.First, p.route.Leader)
+}
+
+// AtFollower reports whether Aim has chosen a store other than the leader.
+func (p Piece) AtFollower() bool { return p.First != 0 && p.First != p.route.Leader }
 
 // Others lists all shards of the group except "target". A scan request to "target" carries this list, in order to
 // read several shards of one store at once. The store merges the records of all these shards into one page.

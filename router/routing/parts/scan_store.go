@@ -7,7 +7,7 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
-// AtStore returns the piece for a shard of a snapshot. ByLeader groups it by the store that holds it.
+// AtStore returns the piece for a shard of a snapshot. ByStore groups it by the store that holds it.
 func AtStore(store ident.StoreID, shard ident.ShardID, hashes partition.Range) Piece {
 	return Piece{Pin: Pin{Shard: shard}, Hashes: hashes, route: &routes.Route{Leader: store, Epoch: &metapb.Epoch{}}}
 }

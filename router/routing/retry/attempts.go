@@ -5,6 +5,7 @@
 //
 //	to change                               edit
 //	which replica is tried                  attempts.go
+//	which replica is near, or is avoided    nearest.go
 //	which errors are retried, and how soon  decide.go
 //	the times and the numbers of retries    config.go
 package retry
@@ -55,6 +56,8 @@ type Attempts struct {
 	// timestamp, which a store may refuse as wrong. The router may correct the timestamp and retry only in its own
 	// session.
 	OwnSession bool
+	// First, if not zero, is the store that the sender has chosen for a stale read, by Config.Nearest or as the leader.
+	First ident.StoreID
 
 	// Doubt is the error of an attempt that may have taken effect, or nil if there was none. If this request repeats
 	// the writes of an earlier request, the sender may copy that request's Doubt here.
@@ -69,6 +72,8 @@ type Attempts struct {
 
 	request      *kvpb.Request
 	write, stale bool
+	// atNearFollower is true if the last attempt went to a follower because it is near.
+	atNearFollower bool
 
 	backoffs int
 	// failed counts the failed attempts since the known leader changed. The count selects the next replica to try.
@@ -96,7 +101,7 @@ func (a *Attempts) Begin(r *kvpb.Request) {
 func (a *Attempts) Writes() bool { return a.write }
 
 // Choose sets a.Store for the next attempt. It returns false if the shard has no store. The first attempt goes to the
-// leader, or for a stale read to a random replica. After a failure, Choose tries the leader named in the refusal, or
+// leader, or for a stale read to the nearest replica. After a failure, Choose tries the leader named in the refusal, or
 // else the next replica. If the route shows a new leader, it starts over with that leader.
 func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 	if !route.SameLeader(a.Route) {
@@ -109,17 +114,31 @@ func (a *Attempts) Choose(c *Config, route *routes.Route) bool {
 		a.Store = a.hinted
 		a.hinted = 0
 	}
-	// Send the first attempt of a stale read to a random replica. The exception is a merged scan, which reads several
-	// shards that one store leads. It must go to that store, because other stores may lack some of the shards.
-	merged := a.request.GetScanPage().GetOthers() != nil
-	if a.Count == 0 && a.stale && !merged && len(route.Stores) > 0 {
-		a.Store = route.Stores[c.Random()%uint64(len(route.Stores))]
+	a.atNearFollower = false
+	if a.Count == 0 && a.stale {
+		a.chooseForStaleRead(c)
 	}
 	if a.Store == 0 {
 		return false
 	}
 	a.Count++
 	return true
+}
+
+// chooseForStaleRead replaces the leader in a.Store by the nearest replica, or by a random one if none is near.
+func (a *Attempts) chooseForStaleRead(c *Config) {
+	// A merged scan reads several shards of one store. It must go to that store, because others may lack some of them.
+	merged := a.request.GetScanPage().GetOthers() != nil
+	near := a.First
+	if near == 0 && !merged {
+		near = c.Nearest(a.Route)
+	}
+	switch stores := a.Route.Stores; {
+	case near == 0 && !merged && len(stores) > 0:
+		a.Store = stores[c.Random()%uint64(len(stores))]
+	case near != 0 && near != a.Route.Leader && c.Origin.admit(near):
+		a.Store, a.atNearFollower = near, true
+	}
 }
 
 // Repeat prepares to send a read again, for example because the first response omitted a large value. It makes a
@@ -133,6 +152,7 @@ func (a *Attempts) Repeat() {
 // Succeeded updates the route cache after a successful attempt: it marks the responding store as the shard's leader.
 // It does nothing if the response does not prove leadership, as with a stale read.
 func (a *Attempts) Succeeded(c *Config, r *kvpb.Response) {
+	a.noteAnswer(c)
 	if a.needsLeader() && !request.Unconfirmed(a.request) && !slices.Contains(r.GetScanPage().GetLeftOut(), uint64(a.Route.Shard)) {
 		c.Routes.Confirm(a.Route, a.Store)
 	}

@@ -32,6 +32,14 @@ const (
 	// keyWaitBackoff is the minimum backoff of a request that waits for a key to change. The value is high because
 	// thousands of such requests may all retry when a store fails.
 	keyWaitBackoff = 100 * time.Millisecond
+
+	// maxPatience is the longest that a stale read waits for a near follower.
+	maxPatience = time.Second
+	// minSilence is the shortest wait that makes a follower a suspect (see [Origin]). Otherwise one client with very
+	// short deadlines could send the reads of all others out of the zone.
+	minSilence = 100 * time.Millisecond
+	// probeEvery exceeds maxPatience, so that at most one read waits for a suspect.
+	probeEvery = 2 * time.Second
 )
 
 // Config is shared by all requests of one router. Safety depends on none of its durations.
@@ -41,6 +49,8 @@ type Config struct {
 	// Reachable returns false if the router's connection to the store is known to be broken.
 	Reachable func(ident.StoreID) bool
 	Random    func() uint64
+	// Origin may be nil. No replica is then nearer than another.
+	Origin *Origin
 
 	// The backoff starts at FirstBackoff, and doubles each time up to MaxBackoff. The defaults are 2 ms and 200 ms.
 	FirstBackoff, MaxBackoff time.Duration

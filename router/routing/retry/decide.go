@@ -41,6 +41,7 @@ type Decision struct {
 // since the request began.
 func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration) Decision {
 	a.LastErr = d
+	a.noteAnswer(c)
 	if d.Store == 0 {
 		d.Store = uint64(a.Store)
 	}
@@ -51,6 +52,9 @@ func (a *Attempts) AfterError(c *Config, d *kvpb.ErrorDetail, age time.Duration)
 	switch {
 	case d.Reason == kvpb.Reason_REASON_EPOCH_STALE && len(successors) > 0:
 		return a.afterSplit(c, successors, age)
+	case a.atNearFollower && d.Lock == nil && a.whereAfter(d) != nowhere:
+		c.Routes.Hint(a.Route.Shard, d.Leader)
+		return a.now(Now)
 	case d.Reason == kvpb.Reason_REASON_BUSY:
 		return a.afterBusy(c, age)
 	case d.Reason == kvpb.Reason_REASON_TOO_STALE && (a.Count == 1 || a.followedHint):
@@ -215,6 +219,9 @@ func (a *Attempts) now(action Action) Decision {
 }
 
 func (a *Attempts) later(c *Config, where target, atLeast, age time.Duration) Decision {
+	if a.atNearFollower {
+		return a.now(Now) // the leader is next
+	}
 	if where == otherStore && a.givesUp(c, age) {
 		return Decision{Action: GiveUp}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/location"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -24,11 +25,14 @@ type Table struct {
 	// BackupID, if not zero, identifies the cluster in backups, so that a clone of a cluster cannot append to the
 	// original's backup. The router does not use it, and only passes it on to tools in pdpb.DiscoverResponse.
 	BackupID uint64
+	// Domains names the labels that say where a store or router runs, the widest failure domain first.
+	Domains []string
 
 	cover     *partition.Table
 	routes    []*Route // sorted by hash; cover.Find returns an index into this slice
 	positions map[ident.ShardID]int
 	addrs     map[ident.StoreID]string
+	labels    map[ident.StoreID]map[string]string
 }
 
 // Route says where the requests for one shard go. It is immutable.
@@ -76,6 +80,9 @@ func (t *Table) Addr(store ident.StoreID) string { return t.addrs[store] }
 // Addrs returns the address of every known store. The caller must not change the map.
 func (t *Table) Addrs() map[ident.StoreID]string { return t.addrs }
 
+// Labels returns a store's labels, nil if the store is not known. The caller must not change the map.
+func (t *Table) Labels(store ident.StoreID) map[string]string { return t.labels[store] }
+
 // This method applies the placement driver's update u to the routes in t, and returns the result as a new table. t is
 // nil for the first update.
 func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
@@ -108,7 +115,27 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 		}
 		next.addrs[ident.StoreID(s.Id)] = s.Addr
 	}
+	next.setLocations(t, u)
 	return next, nil
+}
+
+// setLocations gives a new table the stores' labels from an update, or else those of the old table, which may be nil.
+func (t *Table) setLocations(old *Table, u *pdpb.RouteUpdate) {
+	if old != nil && len(u.Stores) == 0 {
+		t.labels, t.Domains = old.labels, old.Domains
+		return
+	}
+	t.labels = make(map[ident.StoreID]map[string]string, len(u.Stores))
+	if old != nil && !u.Full {
+		maps.Copy(t.labels, old.labels)
+	}
+	for _, s := range u.Stores {
+		t.labels[ident.StoreID(s.Id)] = location.OfStore(s)
+	}
+	t.Domains = u.FailureDomains
+	if len(t.Domains) == 0 {
+		t.Domains = location.DefaultDomains()
+	}
 }
 
 // precedesRebuild reports whether the placement driver's records were rebuilt or imported between table t and update

@@ -32,6 +32,8 @@ type Config struct {
 	Stores Stores
 	// Local is set if the router runs inside a store's process. It lets the dispatcher read from that store directly.
 	Local LocalStore
+	// Labels say where the router runs. Stale reads go to the nearest replica.
+	Labels map[string]string
 	// Claims reports the keys that are claimed by Redis scripts. The dispatcher delays writes to those keys, so that
 	// the scripts can commit without a conflict. It may be nil.
 	Claims Claims
@@ -129,7 +131,7 @@ func New(c Config) *Dispatcher {
 		claims:      c.Claims,
 		guard:       c.Guard,
 		session:     session.New(rand.Uint64()),
-		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64}.WithDefaults(),
+		retries:     retry.Config{Routes: c.Routes, Reachable: reachable, Random: rand.Uint64, Origin: originOf(c)}.WithDefaults(),
 		coordinator: transact.NewCoordinator(transact.Config{Random: rand.Uint64}),
 		groups:      newTxnGroups(groupDelay, c.Stores.Flush),
 		gets:        getQueue{always: c.AlwaysShareGets},

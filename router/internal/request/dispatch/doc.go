@@ -31,6 +31,7 @@
 //	which replica is tried                         router/routing/retry/attempts.go
 //	what a broken connection means                 flight.go (handleUnsent, handleLost)
 //	which reads a store in this process may serve  local.go
+//	how long a stale read waits for a follower     nearest.go
 //	which gets share one request to a store        sharedfetch.go
 //	any limit or time that has no flag             limits.go
 //	the error message at the deadline              deadline.go

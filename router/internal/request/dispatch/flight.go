@@ -96,6 +96,8 @@ type flight struct {
 	roundTrip, took time.Duration
 	// firstBackoff is the request's age at its first backoff, or zero.
 	firstBackoff time.Duration
+	// patience is the time that the attempt at a near follower was given.
+	patience time.Duration
 
 	// call is used for the first attempt only. Each later attempt allocates a new Call, because a stream may still be
 	// writing a message that contains the previous Call.
@@ -192,7 +194,7 @@ func (f *flight) send(table *routes.Table) {
 // queue queues the attempt on the stream to its store. That stream owns f from then on.
 func (f *flight) queue(table *routes.Table, c *callstream.Call) {
 	a := &f.attempts
-	c.Deadline, c.Owner = f.deadline, f
+	c.Deadline, c.Owner = f.attemptDeadline(), f
 	c.Urgent, c.Parked = f.urgent, a.Kind == retry.KeyWait
 	d := f.dispatcher
 	spaced := d.writeInterval.length > 0 && f.followsWriteInterval()
@@ -275,6 +277,9 @@ func (f *flight) handleError(d *kvpb.ErrorDetail) {
 // handleUnsent handles an attempt that certainly had no effect.
 func (f *flight) handleUnsent(cause error) {
 	f.traceUnsent()
+	if f.leaveSilentFollower(cause) {
+		return
+	}
 	switch {
 	case errors.Is(cause, callstream.ErrDeadline):
 		f.expire()
@@ -307,6 +312,9 @@ func (f *flight) retryUnsent(why *kvpb.ErrorDetail) {
 
 // handleLost handles an attempt that was sent but got no response, and so may have taken effect.
 func (f *flight) handleLost(cause error) {
+	if f.leaveSilentFollower(cause) {
+		return
+	}
 	a := &f.attempts
 	if errors.Is(cause, callstream.ErrDeadline) {
 		reason := kvpb.Reason_REASON_DEADLINE

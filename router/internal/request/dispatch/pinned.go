@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/parts"
@@ -17,6 +18,8 @@ type Pinned struct {
 	Pin      parts.Pin
 	Request  *kvpb.Request
 	Deadline time.Time
+	// First, if not zero, is the store that a stale read tries first.
+	First ident.StoreID
 	// RouterWrite holds the sequence number by which shards deduplicate the write, if the client has no session of
 	// its own. Get it from Dispatcher.BeginWrite.
 	RouterWrite *session.Write
@@ -41,6 +44,7 @@ func (d *Dispatcher) BeginWrite() *session.Write { return d.session.Begin() }
 func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	pin, respond, moved := p.Pin, p.Respond, p.Moved
 	f := &flight{dispatcher: d, ctx: ctx, req: p.Request, pin: &pin, deadline: p.Deadline}
+	f.attempts.First = p.First
 	switch {
 	case p.Doubt != nil:
 		f.req = &kvpb.Request{Call: p.Request.Call, Session: p.Doubt.Session}

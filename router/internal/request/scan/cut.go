@@ -25,9 +25,9 @@ func (s *Scanner) pinsOf(c *cut.Cut) source {
 	for _, p := range c.Pins {
 		pins[p.Shard] = p
 	}
-	fetch := func(ctx context.Context, from parts.Pin, page *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+	fetch := func(ctx context.Context, from parts.Piece, page *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 		guard.From(ctx).Pace(ctx)
-		p := pins[from.Shard]
+		p := pins[from.Pin.Shard]
 		s.calls.Dispatcher.StartAtStore(ctx, p.Store, p.Shard, c.Page(p, page), s.calls.StepDeadline(ctx), func(r *kvpb.Response) {
 			if page := r.GetPinPage(); page != nil {
 				r.Answer = &kvpb.Response_ScanPage{ScanPage: page}

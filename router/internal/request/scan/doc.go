@@ -6,7 +6,7 @@
 //	the size of messages, pages and steps        config.go
 //	scans at once; the window of one             router/config.go; internal/process/memory/router.go
 //	who may scan; what a message holds           scan.go
-//	the order of records; when pages are read    merge.go
+//	the order of records; when pages are read    merge.go; cursor.go
 //	a scan of a backup's cut                     cut.go
 //	a page of all shards, for a wide job         page.go
 //	range deletions                              deleterange.go

@@ -32,7 +32,7 @@ func TestAScanHoldsNoBudgetForARecordThatItDrops(t *testing.T) {
 		"another's":              {[]*kvpb.Record{large}, small, 0},
 		"another's, after small": {[]*kvpb.Record{small, large}, small, 0},
 	} {
-		fetch := func(_ context.Context, _ parts.Pin, _ *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+		fetch := func(_ context.Context, _ parts.Piece, _ *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 			respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{Records: test.page}}})
 		}
 		limiter := calls.NewGatherLimiter(1<<20, nil)
@@ -55,8 +55,8 @@ func TestTheFirstPageOfAWideShardIsLongEnoughForItsHashes(t *testing.T) {
 	var limits [3]uint32 // by shard
 	from := source{
 		divide: func(partition.Range) []parts.Piece { return pieces },
-		fetch: func(_ context.Context, pin parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
-			limits[pin.Shard] = r.Limit
+		fetch: func(_ context.Context, from parts.Piece, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+			limits[from.Pin.Shard] = r.Limit
 			respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: &kvpb.ScanPageResponse{}}})
 		},
 	}

@@ -75,10 +75,11 @@ func (s *Scanner) Admit(ctx context.Context, r *kvpb.ScanRequest, run func() err
 	return run()
 }
 
-// mergeShards starts a scan of the shards' leaders. The callback gets a *merge, which yields the records in key
-// order.
+// mergeShards starts a scan of the live shards. The callback gets a *merge, which yields the records in key order.
 func (s *Scanner) mergeShards(ctx context.Context, r *kvpb.ScanRequest, consume func(*merge) error) error {
-	return s.mergeFrom(ctx, leadersOf(s.calls.Routes, s.fetchPage), r, consume)
+	from := leadersOf(s.calls.Routes, s.fetchPage)
+	from.nearest = s.calls.Dispatcher.Nearest
+	return s.mergeFrom(ctx, from, r, consume)
 }
 
 // mergeFrom starts a scan of the live shards or of a snapshot, as "from" determines. The callback gets a *merge,
@@ -105,11 +106,12 @@ func (s *Scanner) mergeFrom(ctx context.Context, from source, r *kvpb.ScanReques
 
 // fetchPage asks for one page. Each page has a deadline of its own: a scan may
 // take as long as its client likes.
-func (s *Scanner) fetchPage(ctx context.Context, from parts.Pin, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
+func (s *Scanner) fetchPage(ctx context.Context, from parts.Piece, r *kvpb.ScanPageRequest, respond func(*kvpb.Response)) {
 	guard.From(ctx).Pace(ctx)
 	req := &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: r}}
 	s.calls.Dispatcher.StartPinned(ctx, dispatch.Pinned{
-		Pin: from, Request: req, Deadline: s.calls.StepDeadline(ctx), Respond: respond, Moved: func(*parts.Doubt) { respond(nil) },
+		Pin: from.Pin, First: from.First, Request: req, Deadline: s.calls.StepDeadline(ctx),
+		Respond: respond, Moved: func(*parts.Doubt) { respond(nil) },
 	})
 }
 
