@@ -20,7 +20,7 @@ func TestFollowersServeRecurringStaleReadsOfAShardWithoutWrites(t *testing.T) {
 			return r
 		}
 		entries := func() uint64 { return c.stores[1].replicas[1].running.appliedIndex.Load() }
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time, in which the state grows old
 		before := entries()
 		var follower ident.StoreID
 		for id := ident.StoreID(1); id <= 3; id++ {
@@ -28,7 +28,7 @@ func TestFollowersServeRecurringStaleReadsOfAShardWithoutWrites(t *testing.T) {
 				follower = id
 			}
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time, in which the state grows old
 		if follower == 0 || entries() != before {
 			t.Fatalf("store %v refused, and one read caused %d entries", follower, entries()-before)
 		}
@@ -42,9 +42,9 @@ func TestFollowersServeRecurringStaleReadsOfAShardWithoutWrites(t *testing.T) {
 					c.call(id, 1, get()) // one of them leads
 				}
 			}
-			time.Sleep(50 * time.Millisecond)
+			time.Sleep(50 * time.Millisecond) // the pace of the reads, in virtual time
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // virtual time, in which the state grows old
 		if added := entries() - before; refused > reads/20 || added > 12 {
 			t.Errorf("the follower refused %d of %d reads, and the log grew by %d entries", refused, reads, added)
 		}
