@@ -74,7 +74,7 @@ type Config struct {
 	// RetryRequests is called when the disk hangs, and makes the routers send all unanswered requests again (R50). It
 	// must not block. If it is nil, the requests wait for their deadlines.
 	RetryRequests func()
-	// Workers is the number of loops that drive replicas. The default is half the cores, and at least 1.
+	// Workers is the number of loops that drive replicas. The default is 1.
 	Workers int
 	// Readers is the number of goroutines that serve reads. The default is the number of cores, but at least 16,
 	// because they may all wait for the disk.
@@ -217,7 +217,7 @@ const (
 )
 
 func (c Config) withDefaults() Config {
-	c.Workers = cmp.Or(c.Workers, max(1, runtime.GOMAXPROCS(0)/2))
+	c.Workers = cmp.Or(c.Workers, 1)
 	c.Readers = cmp.Or(c.Readers, max(iowait.DiskReads, runtime.GOMAXPROCS(0)))
 	c.TickEvery = cmp.Or(c.TickEvery, 50*time.Millisecond)
 	c.MaxClockSkew = cmp.Or(c.MaxClockSkew, DefaultMaxClockSkew)

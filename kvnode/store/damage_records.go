@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
+	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/shard/engine"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
@@ -41,6 +42,7 @@ func (s *Store) resumeSuspensions() error {
 		return err
 	}
 	for id, record := range records {
+		s.assignWorker(&metapb.Shard{Id: uint64(id)})
 		s.workerOf(id).repairs.byShard[id] = &repair{suspension: suspension{
 			space: engine.Space(record.Space), reason: record.Reason, differs: true, rebuild: record.Rebuild,
 		}}

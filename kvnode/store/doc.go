@@ -20,7 +20,7 @@
 //	ticker           ticks.go          Raft's time                    a timer
 //	watchdog         host_watchdog.go  the verdict on the disk        a timer
 //
-// A shard belongs to worker (shard ID mod workers) and to that worker's applier and log
+// A shard belongs to one worker (assignment.go) and to that worker's applier and log
 // syncer. In a turn the worker drains its inbox, collects its replicas' output, publishes
 // their log frames with one write, and only then sends messages (R29).
 //

@@ -37,6 +37,7 @@ func (s *Store) Execute(instr *pdpb.Order) {
 	if s.stopping || l.busy() {
 		return
 	}
+	s.assignWorker(instr.Shard)
 	switch step := instr.Step.(type) {
 	case *pdpb.Order_Reserve:
 		s.reserve(l, instr.Shard)

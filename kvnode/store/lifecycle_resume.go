@@ -27,6 +27,7 @@ func (s *Store) resume() error {
 	if err != nil {
 		return fmt.Errorf("read the catalogue: %w", err)
 	}
+	s.assignWorkers(rows)
 	former, err := s.config.Local.Manifest()
 	if err != nil {
 		return err

@@ -106,9 +106,11 @@ func (s *Store) reserveChildren(x *split) (rows []*localpb.Replica) {
 		return nil
 	}
 	for i, c := range x.parent.Split.Children {
+		child := x.parent.PlannedChild(c)
+		s.assignWorker(child)
 		s.become(s.lifecycleOf(x.childID(i)), phaseReserving)
 		rows = append(rows, &localpb.Replica{
-			Shard: x.parent.PlannedChild(c), Peer: uint64(s.newReplicaID()), State: localpb.ReplicaState_REPLICA_STATE_BUILDING,
+			Shard: child, Peer: uint64(s.newReplicaID()), State: localpb.ReplicaState_REPLICA_STATE_BUILDING,
 		})
 	}
 	return rows

@@ -16,6 +16,9 @@ func (s *Store) StepDriver() StepDriver { return StepDriver{s} }
 // Workers is the number of workers; applier i belongs to worker i.
 func (h StepDriver) Workers() int { return len(h.s.workers) }
 
+// WorkerOf returns the index of the worker that runs a shard.
+func (h StepDriver) WorkerOf(id ident.ShardID) int { return h.s.workerOf(id).index }
+
 // Tick passes one tick to all workers, after one check of the watchdog.
 func (h StepDriver) Tick() {
 	h.s.watchdog.Check()

@@ -83,6 +83,7 @@ type Store struct {
 	watchdog *watchdog.Watchdog
 	services services
 
+	assignments    assignments
 	responseSyncer *responseSyncer
 	partBytes      atomic.Int64 // partBytes is the memory that prepared transactions take, over all replicas.
 	wideBytes      atomic.Int64 // wideBytes is the share of partBytes that wide transactions have.
@@ -179,6 +180,7 @@ func Open(c Config) (*Store, error) {
 	for i := range c.Workers {
 		w := newWorker(s, i)
 		w.joinServices()
+		w.registerMetrics()
 		w.applier = newApplier(s, w)
 		w.applier.cache = s.collections.Share()
 		w.logSyncer = &logSyncer{store: s, worker: w, jobs: newMailbox[*logSync]()}
@@ -284,10 +286,6 @@ func (s *Store) Unreachable(store ident.StoreID) {
 	for _, w := range s.workers {
 		w.inbox.post(unreachable{store})
 	}
-}
-
-func (s *Store) workerOf(id ident.ShardID) *worker {
-	return s.workers[uint64(id)%uint64(len(s.workers))]
 }
 
 // firstNumber is this boot's first ID for proposals and reads. It is above the IDs of all earlier boots.

@@ -106,7 +106,7 @@ func hungQuiescedLeader(w *World) {
 // even if another worker keeps sending the store's heartbeats.
 func hungWorker(w *World) {
 	if leader := w.quiescedLeader(); leader != nil {
-		i := int(targetShard) % leader.stepper.Workers()
+		i := leader.stepper.WorkerOf(targetShard)
 		show := func() func() { return leader.stepper.HangWorker(i) }
 		w.mustReplace(leader, leader.hang(show, leader.loopsOf(workerLoop)[i]))
 	}

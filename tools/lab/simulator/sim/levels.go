@@ -116,6 +116,11 @@ func twoReleases(w *World) {
 		n.start()
 		w.advance(w.between(0, 300*millisecond))
 	}
+	w.finishUpgrade()
+}
+
+// finishUpgrade restarts the driver and each old store with the newest release, and waits for the newest feature level.
+func (w *World) finishUpgrade() {
 	w.releases.finishing = true
 	for _, n := range w.nodes {
 		if n.newest < level.Newest {
