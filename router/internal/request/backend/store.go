@@ -18,6 +18,9 @@ type store struct {
 	streams []*callstream.Stream  // the streams that connect directly, without a relay
 	relay   atomic.Pointer[relay] // the path through another store, or nil; set by Pool.watchLink
 
+	byShard sync.Map // the stream of each shard that has been called, if there are several streams
+	turn    atomic.Uint64
+
 	stopWatching context.CancelFunc
 	watching     sync.WaitGroup
 }
@@ -43,12 +46,24 @@ func (p *Pool) newStore(id ident.StoreID, addr string) (*store, error) {
 }
 
 func (s *store) send(c *callstream.Call) error {
-	// Choose the stream by shard, so that the calls for one shard can be batched into the same messages.
-	err := s.streams[c.Request.Target.GetShard()%uint64(len(s.streams))].Send(c)
+	err := s.streamOf(c.Request.Target.GetShard()).Send(c)
 	if relayed := s.fallback(err); relayed != nil {
 		return relayed.Send(c)
 	}
 	return err
+}
+
+// streamOf returns the same stream for all calls of a shard, so that they can share messages. The shards take turns
+// in the order of their first calls, because their IDs on one store often have the same remainder.
+func (s *store) streamOf(shard uint64) *callstream.Stream {
+	if len(s.streams) == 1 {
+		return s.streams[0]
+	}
+	chosen, ok := s.byShard.Load(shard)
+	if !ok {
+		chosen, _ = s.byShard.LoadOrStore(shard, s.streams[s.turn.Add(1)%uint64(len(s.streams))])
+	}
+	return chosen.(*callstream.Stream)
 }
 
 func (s *store) flush() {
