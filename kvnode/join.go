@@ -133,11 +133,16 @@ func (n *Node) openSegments() error {
 	return err
 }
 
+// workers returns the number of goroutines that run replicas. The default is half the cores, within two bounds.
+//
+// Each worker needs [WorkerLogBytes]. And all appliers share one queue of writes to RocksDB and one sync, so more than
+// maxDefaultWorkers only make the batches smaller.
 func (n *Node) workers() int {
+	const maxDefaultWorkers = 8
 	if n.config.Workers > 0 {
 		return n.config.Workers
 	}
-	return max(1, min(runtime.GOMAXPROCS(0)/2, int(n.config.RetainBytes/WorkerLogBytes)))
+	return max(1, min(runtime.GOMAXPROCS(0)/2, maxDefaultWorkers, int(n.config.RetainBytes/WorkerLogBytes)))
 }
 
 // readers returns the number of goroutines that serve reads. The default is one per core, but at least 16.

@@ -24,12 +24,13 @@ type ceiling struct {
 
 	maxLive memory.Size
 	log     *slog.Logger
+	ballast []byte // see [memory.Router.Ballast]
 }
 
 // openCeiling creates the ceiling. It must run before any component with a memory budget is created.
 func (r *Router) openCeiling(*prometheus.Registry) error {
 	if plan := r.config.Memory; plan != nil {
-		r.ceiling = &ceiling{maxLive: plan.MaxLive(), log: r.config.Log}
+		r.ceiling = &ceiling{maxLive: plan.MaxLive(), log: r.config.Log, ballast: make([]byte, plan.Ballast())}
 		r.ceiling.Ceiling, r.accounts = plan.NewCeiling()
 	}
 	return nil

@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
+	"runtime"
 	"strings"
+	"syscall"
 	"time"
 	"unicode/utf8"
 
@@ -274,7 +277,7 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 		Redis: memory.Size(c.RedisMaxHeldBytes), HTTP: memory.Size(c.HTTPMaxBodyBytes),
 		ScanWindow: memory.Size(c.ScanWindowBytes), WatchRing: memory.Size(c.WatchRingBytes),
 		GRPCClients: c.MaxClients, RedisClients: c.RedisMaxClients, HTTPClients: c.HTTPMaxClients,
-		Watches: c.MaxWatches, Scans: c.withDefaults().MaxScans,
+		Watches: c.MaxWatches, Scans: c.withDefaults().MaxScans, OpenFiles: openFiles(), Cores: runtime.GOMAXPROCS(0),
 	}
 	plan := m.Divide(total)
 	c.MaxInflightBytes, c.MaxHeldBytes = int64(m.Requests), int64(m.Responses)
@@ -283,6 +286,15 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	c.MaxClients, c.RedisMaxClients, c.HTTPMaxClients = m.GRPCClients, m.RedisClients, m.HTTPClients
 	c.MaxWatches, c.Memory = m.Watches, m
 	return plan
+}
+
+// openFiles returns how many files the process may open, or zero if that is unknown.
+func openFiles() int {
+	var limit syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit); err != nil {
+		return 0
+	}
+	return int(min(limit.Cur, math.MaxInt32))
 }
 
 // FitConnections lowers the limits on client connections in proportion, until their sum does not exceed the given

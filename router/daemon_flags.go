@@ -2,7 +2,7 @@ package router
 
 import "github.com/spf13/pflag"
 
-const clientsDefault = " (default 4 per MiB of --memory, at most 10,000)"
+const clientsDefault = " (default 4 per MiB of --memory, up to 10,000; more above 10 GiB)"
 
 func (c *Config) flags(f *pflag.FlagSet) {
 	defaults := DefaultConfig()

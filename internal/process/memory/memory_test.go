@@ -34,7 +34,7 @@ func TestABudgetThatIsSetWinsAndTheBlockCacheShrinks(t *testing.T) {
 
 func TestMemtablesAndCollectionsGrowWithTheMemory(t *testing.T) {
 	for _, c := range []struct{ total, memtables, collections Size }{
-		{1024, 32, 32}, {2048, 152, 64}, {4096, 392, 128}, {8192, 1024, 256}, {128 << 10, 1024, 2048},
+		{1024, 32, 32}, {2048, 152, 64}, {4096, 392, 128}, {8192, 1024, 256}, {64 << 10, 1024, 2048}, {256 << 10, 4096, 2048}, {1 << 20, 4096, 2048},
 	} {
 		var s Store
 		s.Divide(c.total * MiB)

@@ -106,10 +106,10 @@ func (s *Store) Divide(total Size) Plan {
 	}
 	pageCache := total / 16
 	// Size the memtables from the memory that is left. Large memtables make writes cheaper but crash recovery slower,
-	// so the size is capped. The plan sets aside twice that size, to allow for memtables that await a flush, and for
+	// so the size is capped, at 1 GiB unless the machine has over 64 GiB. The plan sets aside twice that size, to allow for memtables that await a flush, and for
 	// indexes.
 	spare := total - p.Total() - pageCache - cmp.Or(s.BlockCache, total/4)
-	s.Memtables = cmp.Or(s.Memtables, fraction(min(spare, total/4), 2, 32, 1024))
+	s.Memtables = cmp.Or(s.Memtables, fraction(min(spare, total/4), 2, 32, max(1024, min(total/64/MiB, 4096))))
 	p.Outside = append(p.Outside, Part{"memtables", 2 * s.Memtables})
 	s.BlockCache = cmp.Or(s.BlockCache, max(8*MiB, wholeMiB(min(total/4, total-p.Total()-pageCache))))
 	p.Outside = append(p.Outside, Part{"block_cache", s.BlockCache})

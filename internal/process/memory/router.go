@@ -21,6 +21,8 @@ type Router struct {
 	GRPCClients, RedisClients, HTTPClients, Watches, Scans int
 	// StoreHeap is the Go heap memory that is set aside for a store, if the router runs in that store's process.
 	StoreHeap Size
+	// OpenFiles is how many files the process may open, and Cores how many it may use. Zero means few.
+	OpenFiles, Cores int
 
 	total, goLimit, ceiling Size
 }
@@ -48,7 +50,7 @@ func (r *Router) Divide(total Size) Plan {
 	r.WatchRing = cmp.Or(r.WatchRing, fraction(total, 32, 8, 64))
 	r.Watches = cmp.Or(r.Watches, int(min(total/4/watchBytes, 100_000)))
 	for _, clients := range []*int{&r.GRPCClients, &r.RedisClients, &r.HTTPClients} {
-		*clients = cmp.Or(*clients, int(min(total/4/connectionBytes, 10_000)))
+		*clients = cmp.Or(*clients, r.defaultClients(total))
 	}
 
 	p := GoOnly(total)
@@ -77,6 +79,17 @@ func (r *Router) Divide(total Size) Plan {
 	}
 	return p
 }
+
+// defaultClients returns how many connections each protocol accepts. Up to 10,000 of them may take a quarter of the
+// memory. A large router accepts more, within a sixteenth of its memory and of its open files.
+func (r *Router) defaultClients(total Size) int {
+	return max(int(min(total/4/connectionBytes, 10_000)), min(int(total/16/connectionBytes), r.OpenFiles/16, 100_000))
+}
+
+// Ballast returns the size of an allocation that the router keeps but never touches, so that it takes no physical
+// memory. Go collects garbage whenever the heap has doubled, and a router's live heap can be as small as 4 MiB. Each
+// collection stops all cores twice, so the ballast spaces the collections by the number of cores.
+func (r *Router) Ballast() Size { return min(Size(r.Cores)*2*MiB, r.total/128) }
 
 // MaxLive returns the live heap size at which the router is about to run out of memory: 80% of Go's memory limit.
 // Above that size, the router stops granting more memory to its budgets.

@@ -27,3 +27,31 @@ func TestTheFlagsOfARouterWinOverItsCeiling(t *testing.T) {
 		t.Error("the connections that a flag allows do not fit")
 	}
 }
+
+func TestALargeRouterAcceptsMoreConnectionsIfItMayOpenTheirFiles(t *testing.T) {
+	for _, c := range []struct {
+		totalMiB        Size
+		openFiles, want int
+	}{
+		{1024, 1 << 20, 4096}, {8 << 10, 1 << 20, 10_000}, {32 << 10, 1 << 20, 32 << 10},
+		{256 << 10, 1 << 20, 1 << 16}, {256 << 10, 1 << 30, 100_000}, {256 << 10, 1024, 10_000},
+	} {
+		r := Router{OpenFiles: c.openFiles}
+		if r.Divide(c.totalMiB * MiB); r.RedisClients != c.want || r.GRPCClients != c.want || r.HTTPClients != c.want {
+			t.Errorf("%+v: %d connections", c, r.RedisClients)
+		}
+	}
+}
+
+func TestTheBallastGrowsWithTheCoresWithinTheMemory(t *testing.T) {
+	for _, c := range []struct {
+		totalMiB Size
+		cores    int
+		wantMiB  Size
+	}{{4096, 2, 4}, {4096, 64, 32}, {256, 64, 2}, {256 << 10, 64, 128}} {
+		r := Router{Cores: c.cores}
+		if r.Divide(c.totalMiB * MiB); r.Ballast() != c.wantMiB*MiB {
+			t.Errorf("%+v: %v", c, r.Ballast())
+		}
+	}
+}

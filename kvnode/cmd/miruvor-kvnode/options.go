@@ -126,11 +126,11 @@ func (o *options) flags(f *pflag.FlagSet) {
 		"`time` for which shards keep their changes for watches, at most 64 MiB each; use the same value on all nodes")
 	f.StringToStringVar(&c.Labels, "label", nil, "placement label, `name=value`, such as zone=a")
 	f.BoolVar(&c.NoReadBoost, "no-read-boost", false, "do not raise GOMAXPROCS while reads or syncs wait for a slow disk")
-	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores, at most one per 8 MiB of --log-retain-bytes)")
+	f.IntVar(&c.Workers, "workers", 0, "`goroutines` that drive replicas (default half the cores, at most 8, and one per 8 MiB of --log-retain-bytes)")
 	f.Uint64Var(&o.rocks.BlockCacheBytes, "block-cache-bytes", 0, "`bytes` of memory for blocks read from disk (default up to 1/4 of --memory)")
 	f.Uint64Var(&o.rocks.HotBytes, "hot-bytes", 0, "`bytes` of memory for the read cache, at least 32 MiB (default 1/16 of --memory, at most 64 MiB)")
 	f.Uint64Var(&o.rocks.DBWriteBufferBytes, "memtable-bytes", 0,
-		"`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default up to 1/8 of --memory, at most 1 GiB)")
+		"`bytes` of memtables at which RocksDB flushes, at least 32 MiB (default up to 1/8 of --memory until 1 GiB, then 1/64 until 4 GiB)")
 	f.IntVar(&c.MaxReplicas, "max-replicas", 256, "`replicas` that this node hosts at most")
 	f.BoolVar(&o.rocks.NoCompactions, "no-compactions", false, "do not compact table files, so that a store with a damaged one stays up while you save its data")
 	f.Var(&c.CopiedRaftLog, "copied-raft-log",
