@@ -76,14 +76,13 @@ func existing(byID map[uint64]*activity, policy *access.Policy) map[uint64]*acti
 // visibleActivities returns the statistics of the namespaces that the connection may see. That is normally only its
 // own namespace. A user in the root namespace with the right to monitor sees all of them.
 func (c *conn) visibleActivities() []*activity {
+	if !c.namespace.IsRoot() || !c.caller.Monitors() {
+		return []*activity{c.meter.activity}
+	}
 	all := &c.server.activities
 	all.mu.Lock()
-	byID := maps.Clone(all.byID)
-	all.mu.Unlock()
-	if !c.namespace.IsRoot() || !c.caller.Monitors() {
-		maps.DeleteFunc(byID, func(id uint64, _ *activity) bool { return id != c.namespace.ID })
-	}
-	return slices.Collect(maps.Values(byID))
+	defer all.mu.Unlock()
+	return slices.Collect(maps.Values(all.byID))
 }
 
 // meter counts the commands of one connection. Only the goroutine that currently owns the connection's writer may use

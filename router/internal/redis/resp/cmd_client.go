@@ -316,7 +316,7 @@ func runClientList(c *conn, w *wire.Writer, args [][]byte) {
 	}
 	var b strings.Builder
 	defer func() { c.server.budget.Release(budget.Cost(b.Len())) }()
-	for _, other := range c.server.list() {
+	for _, other := range c.visibleConns() {
 		if !keep(other) || !c.sees(other.getInfo().namespace) {
 			continue
 		}

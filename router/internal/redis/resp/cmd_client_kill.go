@@ -53,7 +53,7 @@ func runClientKill(c *conn, w *wire.Writer, args [][]byte) {
 // killClients closes all connections that match the filter. If the command is refused, it closes none.
 func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail) {
 	const action = "client|kill"
-	others := slices.DeleteFunc(c.server.list(), func(other *conn) bool { return other == c || !f.matches(other) })
+	others := slices.DeleteFunc(f.candidates(c.server), func(other *conn) bool { return other == c || !f.matches(other) })
 	if len(others) > 0 {
 		if d := c.caller.AuthorizeKill(action, c.server.config.OpenKill); d != nil {
 			return 0, d
@@ -143,6 +143,17 @@ func (s *Server) knowsUser(name string) bool {
 	return slices.ContainsFunc(s.list(), func(c *conn) bool { return c.caller.Name() == name })
 }
 
+// candidates returns the connections that may match. Only administrators get here, and they reach every namespace.
+func (f *killFilter) candidates(s *Server) []*conn {
+	if f.id == 0 {
+		return s.list()
+	}
+	if c := s.find(f.id); c != nil && !c.killed.Load() {
+		return []*conn{c}
+	}
+	return nil
+}
+
 func (f *killFilter) matches(c *conn) bool {
 	allows := func(want *string, got string) bool { return want == nil || *want == got }
 	return (f.id == 0 || f.id == c.id) && (f.ofType == nil || f.ofType(c)) && int64(time.Since(c.created).Seconds()) >= f.ageSeconds &&
@@ -178,6 +189,7 @@ func (f *killFilter) describe() string {
 // Kill closes the connection. Requests that have started still finish, without a reply. It implements load.Session.
 func (c *conn) Kill() {
 	c.killed.Store(true)
+	c.updateInfo(func(a *clientInfo) { a.killed = true })
 	_ = socketOf(c.net).Close() // the socket may have been closed already
 	c.onClose()
 }

@@ -136,20 +136,7 @@ func (s section) rowsFor(c *conn, named bool) []string {
 }
 
 func (c *conn) infoOwnClients() []string {
-	var connected, blocked, tracking int64
-	for _, other := range c.server.list() {
-		info := other.getInfo()
-		if !c.sees(info.namespace) {
-			continue
-		}
-		connected++
-		if other.blocked.Load() != nil {
-			blocked++
-		}
-		if info.tracking.letters != "" {
-			tracking++
-		}
-	}
+	connected, blocked, tracking := c.server.conns.countIn(c.namespace.ID)
 	return []string{
 		"connected_clients", itoa(connected), "maxclients", itoa(int64(c.server.config.MaxClients)),
 		"blocked_clients", itoa(blocked), "tracking_clients", itoa(tracking),

@@ -16,9 +16,11 @@ func (b *blockedCall) announce() (end func()) {
 	b.unblock = make(chan string, 1)
 	b.ended = make(chan struct{})
 	c.blocked.Store(b)
+	c.updateInfo(func(a *clientInfo) { a.blocked = true })
 	c.server.waits.blocked.Add(1)
 	return func() {
 		c.server.waits.blocked.Add(-1)
+		c.updateInfo(func(a *clientInfo) { a.blocked = false })
 		c.blocked.Store(nil)
 		close(b.ended)
 	}

@@ -1,6 +1,6 @@
 package resp
 
-// clientInfo is the metadata that a client has set.
+// clientInfo is what other connections can learn about a client.
 type clientInfo struct {
 	name, libName, libVersion string
 	proto                     int
@@ -9,6 +9,15 @@ type clientInfo struct {
 
 	channels, patterns, shardChannels int // the number of subscriptions of each kind
 	tracking                          trackingInfo
+
+	open, killed, blocked bool
+}
+
+func (a *clientInfo) entry() connEntry {
+	if !a.open || a.killed {
+		return connEntry{}
+	}
+	return connEntry{listed: true, namespace: a.namespace, blocked: a.blocked, tracking: a.tracking.letters != ""}
 }
 
 func (c *conn) getInfo() clientInfo {
@@ -17,8 +26,11 @@ func (c *conn) getInfo() clientInfo {
 	return c.clientInfo
 }
 
+// updateInfo changes the client's description, and keeps the server's [connTable] in step with it.
 func (c *conn) updateInfo(change func(*clientInfo)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	before := c.clientInfo.entry()
 	change(&c.clientInfo)
+	c.server.conns.move(c, before, c.clientInfo.entry())
 }

@@ -113,5 +113,7 @@ func (c *conn) inNamespace() bool {
 
 // sees reports whether the connection may see information about the clients of the namespace with the given ID.
 func (c *conn) sees(namespace uint64) bool {
-	return namespace == c.namespace.ID || (c.namespace.IsRoot() && c.caller.Administers())
+	return namespace == c.namespace.ID || c.seesAll()
 }
+
+func (c *conn) seesAll() bool { return c.namespace.IsRoot() && c.caller.Administers() }

@@ -6,7 +6,7 @@
 // and the commands that need one. The comment of conn describes the path of a command from the socket to its reply.
 //
 //	files        hold                                          state belongs to
-//	server.go    listener, connection list, memory budgets     the Server
+//	server*.go   listener, connection table, memory budgets    the Server
 //	conn*.go     rights, pipelines, blocking, pushes           the connection's goroutine
 //	table*.go    the command table, key positions
 //	cmd_*.go     commands on the connection or the server

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,8 +60,8 @@ type Server struct {
 	clients   sync.WaitGroup
 	shares    *listen.Shares
 	rejecting chan struct{} // semaphore for connections being rejected
-	mu        sync.Mutex
-	conns     map[int64]*conn // the open connections, keyed by their IDs
+	conns     connTable
+	admitting sync.Mutex // guards nextID, and lets Stop wait for a connection that is being added
 	nextID    int64
 
 	httpWarnedAt atomic.Int64 // when an HTTP request on the Redis port was last logged, in minutes since 1970
@@ -86,7 +85,8 @@ func New(c Config) (*Server, error) {
 	caches := memory.RedisCachesOf(c.MaxHeldBytes)
 	s := &Server{
 		config: c, table: newTable(), cursors: newCursors(c.Mesh, c.MaxCursors, caches.Cursors), started: time.Now(),
-		rejecting: make(chan struct{}, maxRejecting), conns: map[int64]*conn{},
+		rejecting: make(chan struct{}, maxRejecting),
+		conns:     connTable{byID: map[int64]*conn{}, byNamespace: map[uint64]*namespaceConns{}},
 	}
 	s.shares = c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Memory.RedisConnections)
 	s.budget.Max = c.MaxHeldBytes
@@ -183,17 +183,17 @@ func wait(ctx context.Context, d time.Duration) {
 
 func (s *Server) admit(ctx context.Context, nc net.Conn, p port) {
 	slot := s.shares.Admit(socketOf(nc))
-	s.mu.Lock()
+	s.admitting.Lock()
 	full := slot == nil || s.stopping.Load()
 	var c *conn
 	if !full {
 		s.nextID++
 		c = newConn(ctx, s, nc, s.nextID)
 		c.role.port, c.slot = p, slot
-		s.conns[c.id] = c
+		s.conns.add(c)
 		s.clients.Add(1)
 	}
-	s.mu.Unlock()
+	s.admitting.Unlock()
 	if full {
 		slot.Release()
 		s.stats.rejected.Add(1)
@@ -237,18 +237,18 @@ func (s *Server) warnHTTP(client net.Addr) {
 
 func (s *Server) removeConn(c *conn) {
 	c.slot.Release()
-	s.mu.Lock()
-	delete(s.conns, c.id)
-	s.mu.Unlock()
+	s.conns.remove(c)
 	_ = c.net.Close()
 }
 
 // Stop lets the commands in flight finish, and closes every connection. It returns when all connections are closed.
 // If ctx ends first, Stop closes the remaining connections at once and returns.
 func (s *Server) Stop(ctx context.Context) {
+	s.admitting.Lock()
 	if !s.stopping.Swap(true) {
 		close(s.stopped)
 	}
+	s.admitting.Unlock()
 	for _, c := range s.list() {
 		_ = c.net.SetReadDeadline(time.Now()) // wakes a connection that waits for a command
 	}
@@ -265,33 +265,6 @@ func (s *Server) Stop(ctx context.Context) {
 			_ = c.net.Close()
 		}
 	}
-}
-
-// Clients is how many connections there are.
-func (s *Server) Clients() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return len(s.conns)
-}
-
-func (s *Server) find(id int64) *conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.conns[id]
-}
-
-// list returns the connections that were not killed, in the order in which they came.
-func (s *Server) list() []*conn {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := make([]*conn, 0, len(s.conns))
-	for _, c := range s.conns {
-		if !c.killed.Load() {
-			all = append(all, c)
-		}
-	}
-	slices.SortFunc(all, func(a, b *conn) int { return int(a.id - b.id) })
-	return all
 }
 
 type countingReader struct {
