@@ -112,6 +112,8 @@ const (
 	Verb_VERB_RETIRE_CURSOR Verb = 56
 	// Replaces what the receiver knows of the sender's use of quotas by usage.
 	Verb_VERB_REPORT_USAGE Verb = 57
+	// Adds interests to what the receiver knows of the sender, and counts 1. It goes only to the holders of a Lease.
+	Verb_VERB_ANNOUNCE Verb = 58
 )
 
 // Enum value maps for Verb.
@@ -133,6 +135,7 @@ var (
 		55: "VERB_GET_CURSOR",
 		56: "VERB_RETIRE_CURSOR",
 		57: "VERB_REPORT_USAGE",
+		58: "VERB_ANNOUNCE",
 	}
 	Verb_value = map[string]int32{
 		"VERB_UNSPECIFIED":         0,
@@ -151,6 +154,7 @@ var (
 		"VERB_GET_CURSOR":          55,
 		"VERB_RETIRE_CURSOR":       56,
 		"VERB_REPORT_USAGE":        57,
+		"VERB_ANNOUNCE":            58,
 	}
 )
 
@@ -194,8 +198,11 @@ type ForwardRequest struct {
 	Ops      []*Op  `protobuf:"bytes,5,rep,name=ops,proto3" json:"ops,omitempty"`
 	// The version of the receiver's Choices that the sender has.
 	ChoicesVersion uint64 `protobuf:"varint,6,opt,name=choices_version,json=choicesVersion,proto3" json:"choices_version,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The sender asks for a Lease, and has this version of the receiver's interests.
+	WantsLease       bool   `protobuf:"varint,7,opt,name=wants_lease,json=wantsLease,proto3" json:"wants_lease,omitempty"`
+	InterestsVersion uint64 `protobuf:"varint,8,opt,name=interests_version,json=interestsVersion,proto3" json:"interests_version,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ForwardRequest) Reset() {
@@ -270,6 +277,20 @@ func (x *ForwardRequest) GetChoicesVersion() uint64 {
 	return 0
 }
 
+func (x *ForwardRequest) GetWantsLease() bool {
+	if x != nil {
+		return x.WantsLease
+	}
+	return false
+}
+
+func (x *ForwardRequest) GetInterestsVersion() uint64 {
+	if x != nil {
+		return x.InterestsVersion
+	}
+	return 0
+}
+
 type ForwardResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One for each operation, or none if the request did not run.
@@ -277,7 +298,11 @@ type ForwardResponse struct {
 	// Set while the receiver has a Sentinel port and can serve clients.
 	Sentinel *Sentinel `protobuf:"bytes,2,opt,name=sentinel,proto3" json:"sentinel,omitempty"`
 	// Set if the receiver has a Sentinel port, and the sender has another version.
-	Choices       *Choices `protobuf:"bytes,3,opt,name=choices,proto3" json:"choices,omitempty"`
+	Choices *Choices `protobuf:"bytes,3,opt,name=choices,proto3" json:"choices,omitempty"`
+	// Set if the sender has asked for it, and the receiver grants it.
+	Lease *Lease `protobuf:"bytes,4,opt,name=lease,proto3" json:"lease,omitempty"`
+	// The receiver's last report of usage was empty, and it will send one that is not as soon as that changes.
+	UsesNoQuota   bool `protobuf:"varint,5,opt,name=uses_no_quota,json=usesNoQuota,proto3" json:"uses_no_quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -333,6 +358,131 @@ func (x *ForwardResponse) GetChoices() *Choices {
 	return nil
 }
 
+func (x *ForwardResponse) GetLease() *Lease {
+	if x != nil {
+		return x.Lease
+	}
+	return nil
+}
+
+func (x *ForwardResponse) GetUsesNoQuota() bool {
+	if x != nil {
+		return x.UsesNoQuota
+	}
+	return false
+}
+
+// Lease lets its holder omit the granting router from operations on channels that are outside its interests. Until the lease
+// ends, that router confirms no other subscription before the holder has answered a VERB_ANNOUNCE.
+type Lease struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Counts from the moment at which the request was sent.
+	DurationUs    int64      `protobuf:"varint,1,opt,name=duration_us,json=durationUs,proto3" json:"duration_us,omitempty"`
+	Interests     *Interests `protobuf:"bytes,2,opt,name=interests,proto3" json:"interests,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lease) Reset() {
+	*x = Lease{}
+	mi := &file_relaypb_relay_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lease) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lease) ProtoMessage() {}
+
+func (x *Lease) ProtoReflect() protoreflect.Message {
+	mi := &file_relaypb_relay_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lease.ProtoReflect.Descriptor instead.
+func (*Lease) Descriptor() ([]byte, []int) {
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Lease) GetDurationUs() int64 {
+	if x != nil {
+		return x.DurationUs
+	}
+	return 0
+}
+
+func (x *Lease) GetInterests() *Interests {
+	if x != nil {
+		return x.Interests
+	}
+	return nil
+}
+
+// Interests say where a router may have subscribers.
+type Interests struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Grows with each change of the router's set, and is never zero.
+	Version uint64 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	// Sorted. Each has a hash of a namespace's prefix in its upper 48 bits. The others are 0 for the channels and patterns,
+	// or the number of a group of shard channels. A Lease omits them if the request has named this version.
+	Hashes        []uint64 `protobuf:"fixed64,2,rep,packed,name=hashes,proto3" json:"hashes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Interests) Reset() {
+	*x = Interests{}
+	mi := &file_relaypb_relay_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Interests) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Interests) ProtoMessage() {}
+
+func (x *Interests) ProtoReflect() protoreflect.Message {
+	mi := &file_relaypb_relay_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Interests.ProtoReflect.Descriptor instead.
+func (*Interests) Descriptor() ([]byte, []int) {
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Interests) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Interests) GetHashes() []uint64 {
+	if x != nil {
+		return x.Hashes
+	}
+	return nil
+}
+
 // Sentinel is how Redis clients reach a router.
 type Sentinel struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -350,7 +500,7 @@ type Sentinel struct {
 
 func (x *Sentinel) Reset() {
 	*x = Sentinel{}
-	mi := &file_relaypb_relay_proto_msgTypes[2]
+	mi := &file_relaypb_relay_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -362,7 +512,7 @@ func (x *Sentinel) String() string {
 func (*Sentinel) ProtoMessage() {}
 
 func (x *Sentinel) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[2]
+	mi := &file_relaypb_relay_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -375,7 +525,7 @@ func (x *Sentinel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Sentinel.ProtoReflect.Descriptor instead.
 func (*Sentinel) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{2}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Sentinel) GetRedisAddr() string {
@@ -426,7 +576,7 @@ type Choices struct {
 
 func (x *Choices) Reset() {
 	*x = Choices{}
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -438,7 +588,7 @@ func (x *Choices) String() string {
 func (*Choices) ProtoMessage() {}
 
 func (x *Choices) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[3]
+	mi := &file_relaypb_relay_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -451,7 +601,7 @@ func (x *Choices) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choices.ProtoReflect.Descriptor instead.
 func (*Choices) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{3}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Choices) GetVersion() uint64 {
@@ -479,7 +629,7 @@ type Choice struct {
 
 func (x *Choice) Reset() {
 	*x = Choice{}
-	mi := &file_relaypb_relay_proto_msgTypes[4]
+	mi := &file_relaypb_relay_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -491,7 +641,7 @@ func (x *Choice) String() string {
 func (*Choice) ProtoMessage() {}
 
 func (x *Choice) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[4]
+	mi := &file_relaypb_relay_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -504,7 +654,7 @@ func (x *Choice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Choice.ProtoReflect.Descriptor instead.
 func (*Choice) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{4}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Choice) GetRedisAddr() string {
@@ -535,14 +685,18 @@ type Op struct {
 	// The ID of the cursor's namespace; zero for the root.
 	Namespace uint64 `protobuf:"fixed64,56,opt,name=namespace,proto3" json:"namespace,omitempty"`
 	// Only the accounts that are in use.
-	Usage         []*AccountUsage `protobuf:"bytes,57,rep,name=usage,proto3" json:"usage,omitempty"`
+	Usage []*AccountUsage `protobuf:"bytes,57,rep,name=usage,proto3" json:"usage,omitempty"`
+	// The new ones, and the version that first has them.
+	Interests *Interests `protobuf:"bytes,58,opt,name=interests,proto3" json:"interests,omitempty"`
+	// VERB_LIST may leave out the names of namespaces.
+	RootOnly      bool `protobuf:"varint,59,opt,name=root_only,json=rootOnly,proto3" json:"root_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_relaypb_relay_proto_msgTypes[5]
+	mi := &file_relaypb_relay_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -554,7 +708,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[5]
+	mi := &file_relaypb_relay_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -567,7 +721,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{5}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Op) GetVerb() Verb {
@@ -640,6 +794,20 @@ func (x *Op) GetUsage() []*AccountUsage {
 	return nil
 }
 
+func (x *Op) GetInterests() *Interests {
+	if x != nil {
+		return x.Interests
+	}
+	return nil
+}
+
+func (x *Op) GetRootOnly() bool {
+	if x != nil {
+		return x.RootOnly
+	}
+	return false
+}
+
 // AccountUsage is one router's use of the quotas of a user, a namespace or the cluster.
 type AccountUsage struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -658,7 +826,7 @@ type AccountUsage struct {
 
 func (x *AccountUsage) Reset() {
 	*x = AccountUsage{}
-	mi := &file_relaypb_relay_proto_msgTypes[6]
+	mi := &file_relaypb_relay_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +838,7 @@ func (x *AccountUsage) String() string {
 func (*AccountUsage) ProtoMessage() {}
 
 func (x *AccountUsage) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[6]
+	mi := &file_relaypb_relay_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +851,7 @@ func (x *AccountUsage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccountUsage.ProtoReflect.Descriptor instead.
 func (*AccountUsage) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{6}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AccountUsage) GetAccount() string {
@@ -733,7 +901,7 @@ type Result struct {
 
 func (x *Result) Reset() {
 	*x = Result{}
-	mi := &file_relaypb_relay_proto_msgTypes[7]
+	mi := &file_relaypb_relay_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -745,7 +913,7 @@ func (x *Result) String() string {
 func (*Result) ProtoMessage() {}
 
 func (x *Result) ProtoReflect() protoreflect.Message {
-	mi := &file_relaypb_relay_proto_msgTypes[7]
+	mi := &file_relaypb_relay_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -758,7 +926,7 @@ func (x *Result) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Result.ProtoReflect.Descriptor instead.
 func (*Result) Descriptor() ([]byte, []int) {
-	return file_relaypb_relay_proto_rawDescGZIP(), []int{7}
+	return file_relaypb_relay_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Result) GetCount() int64 {
@@ -786,18 +954,30 @@ var File_relaypb_relay_proto protoreflect.FileDescriptor
 
 const file_relaypb_relay_proto_rawDesc = "" +
 	"\n" +
-	"\x13relaypb/relay.proto\x12\x10miruvor.relay.v1\"\xc9\x01\n" +
+	"\x13relaypb/relay.proto\x12\x10miruvor.relay.v1\"\x97\x02\n" +
 	"\x0eForwardRequest\x12\x18\n" +
 	"\acluster\x18\x01 \x01(\x04R\acluster\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x1a\n" +
 	"\breceiver\x18\x03 \x01(\tR\breceiver\x12\x1a\n" +
 	"\bsequence\x18\x04 \x01(\x04R\bsequence\x12&\n" +
 	"\x03ops\x18\x05 \x03(\v2\x14.miruvor.relay.v1.OpR\x03ops\x12'\n" +
-	"\x0fchoices_version\x18\x06 \x01(\x04R\x0echoicesVersion\"\xb2\x01\n" +
+	"\x0fchoices_version\x18\x06 \x01(\x04R\x0echoicesVersion\x12\x1f\n" +
+	"\vwants_lease\x18\a \x01(\bR\n" +
+	"wantsLease\x12+\n" +
+	"\x11interests_version\x18\b \x01(\x04R\x10interestsVersion\"\x85\x02\n" +
 	"\x0fForwardResponse\x122\n" +
 	"\aresults\x18\x01 \x03(\v2\x18.miruvor.relay.v1.ResultR\aresults\x126\n" +
 	"\bsentinel\x18\x02 \x01(\v2\x1a.miruvor.relay.v1.SentinelR\bsentinel\x123\n" +
-	"\achoices\x18\x03 \x01(\v2\x19.miruvor.relay.v1.ChoicesR\achoices\"\xb0\x01\n" +
+	"\achoices\x18\x03 \x01(\v2\x19.miruvor.relay.v1.ChoicesR\achoices\x12-\n" +
+	"\x05lease\x18\x04 \x01(\v2\x17.miruvor.relay.v1.LeaseR\x05lease\x12\"\n" +
+	"\ruses_no_quota\x18\x05 \x01(\bR\vusesNoQuota\"c\n" +
+	"\x05Lease\x12\x1f\n" +
+	"\vduration_us\x18\x01 \x01(\x03R\n" +
+	"durationUs\x129\n" +
+	"\tinterests\x18\x02 \x01(\v2\x1b.miruvor.relay.v1.InterestsR\tinterests\"=\n" +
+	"\tInterests\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06hashes\x18\x02 \x03(\x06R\x06hashes\"\xb0\x01\n" +
 	"\bSentinel\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12#\n" +
@@ -815,7 +995,7 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x06Choice\x12\x1d\n" +
 	"\n" +
 	"redis_addr\x18\x01 \x01(\tR\tredisAddr\x12\x14\n" +
-	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\xc1\x02\n" +
+	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\"\x99\x03\n" +
 	"\x02Op\x12*\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x16.miruvor.relay.v1.VerbR\x04verb\x12*\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x16.miruvor.relay.v1.KindR\x04kind\x12\x12\n" +
@@ -827,7 +1007,9 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x05owner\x18\a \x01(\tR\x05owner\x12\x16\n" +
 	"\x06cursor\x187 \x01(\x06R\x06cursor\x12\x1c\n" +
 	"\tnamespace\x188 \x01(\x06R\tnamespace\x124\n" +
-	"\x05usage\x189 \x03(\v2\x1e.miruvor.relay.v1.AccountUsageR\x05usage\"\x99\x01\n" +
+	"\x05usage\x189 \x03(\v2\x1e.miruvor.relay.v1.AccountUsageR\x05usage\x129\n" +
+	"\tinterests\x18: \x01(\v2\x1b.miruvor.relay.v1.InterestsR\tinterests\x12\x1b\n" +
+	"\troot_only\x18; \x01(\bR\brootOnly\"\x99\x01\n" +
 	"\fAccountUsage\x12\x18\n" +
 	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\x01R\brequests\x12\x14\n" +
@@ -842,7 +1024,7 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_CHANNEL\x10\x01\x12\x10\n" +
 	"\fKIND_PATTERN\x10\x02\x12\x16\n" +
-	"\x12KIND_SHARD_CHANNEL\x10\x03*\xec\x02\n" +
+	"\x12KIND_SHARD_CHANNEL\x10\x03*\xff\x02\n" +
 	"\x04Verb\x12\x14\n" +
 	"\x10VERB_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fVERB_PUBLISH\x10\x01\x12\x18\n" +
@@ -860,7 +1042,8 @@ const file_relaypb_relay_proto_rawDesc = "" +
 	"\x18VERB_SHARE_EVENT_SETTING\x10\f\x12\x13\n" +
 	"\x0fVERB_GET_CURSOR\x107\x12\x16\n" +
 	"\x12VERB_RETIRE_CURSOR\x108\x12\x15\n" +
-	"\x11VERB_REPORT_USAGE\x1092W\n" +
+	"\x11VERB_REPORT_USAGE\x109\x12\x11\n" +
+	"\rVERB_ANNOUNCE\x10:2W\n" +
 	"\x05Relay\x12N\n" +
 	"\aForward\x12 .miruvor.relay.v1.ForwardRequest\x1a!.miruvor.relay.v1.ForwardResponseB*Z(github.com/miruvor/miruvor/proto/relaypbb\x06proto3"
 
@@ -877,37 +1060,42 @@ func file_relaypb_relay_proto_rawDescGZIP() []byte {
 }
 
 var file_relaypb_relay_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_relaypb_relay_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_relaypb_relay_proto_goTypes = []any{
 	(Kind)(0),               // 0: miruvor.relay.v1.Kind
 	(Verb)(0),               // 1: miruvor.relay.v1.Verb
 	(*ForwardRequest)(nil),  // 2: miruvor.relay.v1.ForwardRequest
 	(*ForwardResponse)(nil), // 3: miruvor.relay.v1.ForwardResponse
-	(*Sentinel)(nil),        // 4: miruvor.relay.v1.Sentinel
-	(*Choices)(nil),         // 5: miruvor.relay.v1.Choices
-	(*Choice)(nil),          // 6: miruvor.relay.v1.Choice
-	(*Op)(nil),              // 7: miruvor.relay.v1.Op
-	(*AccountUsage)(nil),    // 8: miruvor.relay.v1.AccountUsage
-	(*Result)(nil),          // 9: miruvor.relay.v1.Result
-	nil,                     // 10: miruvor.relay.v1.Choices.MastersEntry
+	(*Lease)(nil),           // 4: miruvor.relay.v1.Lease
+	(*Interests)(nil),       // 5: miruvor.relay.v1.Interests
+	(*Sentinel)(nil),        // 6: miruvor.relay.v1.Sentinel
+	(*Choices)(nil),         // 7: miruvor.relay.v1.Choices
+	(*Choice)(nil),          // 8: miruvor.relay.v1.Choice
+	(*Op)(nil),              // 9: miruvor.relay.v1.Op
+	(*AccountUsage)(nil),    // 10: miruvor.relay.v1.AccountUsage
+	(*Result)(nil),          // 11: miruvor.relay.v1.Result
+	nil,                     // 12: miruvor.relay.v1.Choices.MastersEntry
 }
 var file_relaypb_relay_proto_depIdxs = []int32{
-	7,  // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
-	9,  // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
-	4,  // 2: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
-	5,  // 3: miruvor.relay.v1.ForwardResponse.choices:type_name -> miruvor.relay.v1.Choices
-	10, // 4: miruvor.relay.v1.Choices.masters:type_name -> miruvor.relay.v1.Choices.MastersEntry
-	1,  // 5: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
-	0,  // 6: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
-	8,  // 7: miruvor.relay.v1.Op.usage:type_name -> miruvor.relay.v1.AccountUsage
-	6,  // 8: miruvor.relay.v1.Choices.MastersEntry.value:type_name -> miruvor.relay.v1.Choice
-	2,  // 9: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
-	3,  // 10: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
-	10, // [10:11] is the sub-list for method output_type
-	9,  // [9:10] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	9,  // 0: miruvor.relay.v1.ForwardRequest.ops:type_name -> miruvor.relay.v1.Op
+	11, // 1: miruvor.relay.v1.ForwardResponse.results:type_name -> miruvor.relay.v1.Result
+	6,  // 2: miruvor.relay.v1.ForwardResponse.sentinel:type_name -> miruvor.relay.v1.Sentinel
+	7,  // 3: miruvor.relay.v1.ForwardResponse.choices:type_name -> miruvor.relay.v1.Choices
+	4,  // 4: miruvor.relay.v1.ForwardResponse.lease:type_name -> miruvor.relay.v1.Lease
+	5,  // 5: miruvor.relay.v1.Lease.interests:type_name -> miruvor.relay.v1.Interests
+	12, // 6: miruvor.relay.v1.Choices.masters:type_name -> miruvor.relay.v1.Choices.MastersEntry
+	1,  // 7: miruvor.relay.v1.Op.verb:type_name -> miruvor.relay.v1.Verb
+	0,  // 8: miruvor.relay.v1.Op.kind:type_name -> miruvor.relay.v1.Kind
+	10, // 9: miruvor.relay.v1.Op.usage:type_name -> miruvor.relay.v1.AccountUsage
+	5,  // 10: miruvor.relay.v1.Op.interests:type_name -> miruvor.relay.v1.Interests
+	8,  // 11: miruvor.relay.v1.Choices.MastersEntry.value:type_name -> miruvor.relay.v1.Choice
+	2,  // 12: miruvor.relay.v1.Relay.Forward:input_type -> miruvor.relay.v1.ForwardRequest
+	3,  // 13: miruvor.relay.v1.Relay.Forward:output_type -> miruvor.relay.v1.ForwardResponse
+	13, // [13:14] is the sub-list for method output_type
+	12, // [12:13] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_relaypb_relay_proto_init() }
@@ -921,7 +1109,7 @@ func file_relaypb_relay_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_relaypb_relay_proto_rawDesc), len(file_relaypb_relay_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -6,15 +6,15 @@ import (
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
-// Call is an operation, such as publishing a message, that is in progress on all routers. One goroutine owns it.
+// Call is an operation, such as publishing a message, that is in progress on several routers. One goroutine owns it.
 type Call struct {
 	result   *relaypb.Result
 	parts    []part
 	deadline time.Time
 }
 
-// A Call sends one operation, such as a publish, to all routers. A part tracks that operation on its way to one other
-// router. Operations are sent in batches, so the part holds a batch and the operation's index in it.
+// part tracks the operation of a [Call] on its way to one other router.
+// Operations are sent in batches, so the part holds a batch and the operation's index in it.
 type part struct {
 	peer  *peer
 	batch *batch

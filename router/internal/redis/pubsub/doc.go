@@ -1,8 +1,8 @@
 // Package pubsub delivers published messages to the subscribers on all routers of a cluster.
 //
 // A Hub holds the subscriptions of one router, and a queue for each Subscriber. A Mesh runs every operation on its
-// own Hub and on those of all other routers, and adds up the results. Routers keep no copy of each other's
-// subscriptions, so none can be stale.
+// own Hub and on those of other routers, and adds up the results. It omits a router only while it holds a lease that
+// says that the router has no subscriber for the operation. The comment of [interests] describes that protocol.
 //
 // Routers also use the Mesh to share scripts, claims and cursors. The Mesh passes those messages to a Handler.
 // Reports on the use of quotas travel over the Mesh too.
@@ -13,8 +13,11 @@
 //	the largest name, message or queue; timeouts    limits.go
 //	subscriptions and matching                      hub.go
 //	a subscriber's queue; evicting slow ones        subscriber.go; hub.go (evictSlowest)
+//	what a router announces, and to which routers   interests.go
+//	which routers a publisher omits                 lease.go
+//	which routers get reports of quota usage        usage.go
 //	how long a call waits for other routers         mesh.go (Config)
-//	batches and retries to another router           peer.go
+//	batches, retries and probes to another router   peer.go
 //	which routers may forward; how they are dialed  receive.go; router/peers.go
 //	how Sentinel finds a router to be down          sentinels.go
 //	the commands and their replies                  router/internal/redis/resp/cmd_pubsub*.go

@@ -6,8 +6,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/relaypb"
 )
 
@@ -33,8 +35,10 @@ type Hub struct {
 	delivered, evicted atomic.Int64
 	evicting           sync.Mutex
 
+	interests interests
+
 	mu          sync.RWMutex // taken before Subscriber.mu
-	topics      [kinds]map[string]*topic
+	topics      [kinds]topics
 	subscribers map[*Subscriber]struct{}
 }
 
@@ -44,13 +48,50 @@ type topic struct {
 	subscribers map[*Subscriber]struct{}
 }
 
-// NewHub returns a hub that holds at most maxBytes of messages, and another maxBytes of subscriptions.
+// topics holds the topics of one kind, by the prefix of their namespace and then by the rest of their name. An
+// operation looks only at its own namespace. No inner map is empty.
+type topics map[string]map[string]*topic
+
+// cutNamespace splits the full name of a channel or pattern. The prefix of the root namespace is empty.
+func cutNamespace(full []byte) (prefix, name []byte) {
+	if prefix, name, ok := keyspace.CutNamespace(full); ok {
+		return prefix, name
+	}
+	return nil, full
+}
+
+func (all topics) find(full []byte) *topic {
+	prefix, name := cutNamespace(full)
+	return all[string(prefix)][string(name)]
+}
+
+func (all topics) add(full []byte) *topic {
+	t := &topic{name: bytes.Clone(full), subscribers: map[*Subscriber]struct{}{}}
+	prefix, name := cutNamespace(full)
+	if all[string(prefix)] == nil {
+		all[string(prefix)] = map[string]*topic{}
+	}
+	all[string(prefix)][string(name)] = t
+	return t
+}
+
+func (all topics) remove(full []byte) {
+	prefix, name := cutNamespace(full)
+	delete(all[string(prefix)], string(name))
+	if len(all[string(prefix)]) == 0 {
+		delete(all, string(prefix))
+	}
+}
+
+// NewHub returns a hub that holds at most maxBytes of messages, and another maxBytes of subscriptions. It calls match
+// only with a pattern and a channel of one namespace, and without the namespace's prefix.
 func NewHub(maxBytes int64, match func(pattern, channel []byte) bool) *Hub {
 	h := &Hub{match: match, subscribers: map[*Subscriber]struct{}{}}
 	h.queued.Max, h.subscribed.Max = maxBytes, maxBytes
 	for kind := range h.topics {
-		h.topics[kind] = map[string]*topic{}
+		h.topics[kind] = topics{}
 	}
+	h.interests = interests{version: 1, uses: map[interest]*interestUse{}, leases: map[*peer]time.Time{}}
 	return h
 }
 
@@ -66,10 +107,13 @@ func (h *Hub) Join(messages, subscriptions *budget.Account) {
 func (h *Hub) SubscriptionRoom() *budget.Shared { return &h.subscribed }
 
 // Topics counts the channels or patterns of the given kind that have a subscriber.
-func (h *Hub) Topics(kind Kind) int {
+func (h *Hub) Topics(kind Kind) (n int) {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	return len(h.topics[kind])
+	for _, own := range h.topics[kind] {
+		n += len(own)
+	}
+	return n
 }
 
 // run executes an operation on this router's subscriptions, and never waits for a subscriber. An unknown operation,
@@ -87,7 +131,7 @@ func (h *Hub) run(op *relaypb.Op) *relaypb.Result {
 	case relaypb.Verb_VERB_COUNT_RECEIVERS:
 		h.eachMatch(op, func(_ Kind, t *topic) { result.Count += int64(len(t.subscribers)) })
 	case relaypb.Verb_VERB_COUNT_SUBSCRIBERS:
-		if t := h.topics[op.Kind][string(op.Name)]; t != nil {
+		if t := h.topics[op.Kind].find(op.Name); t != nil {
 			result.Count = int64(len(t.subscribers))
 		}
 	case relaypb.Verb_VERB_LIST, relaypb.Verb_VERB_LIST_MATCHING:
@@ -128,14 +172,15 @@ func (h *Hub) publish(m *message, namePrefix string) (receivers int64) {
 }
 
 func (h *Hub) eachMatch(op *relaypb.Op, visit func(Kind, *topic)) {
-	if t := h.topics[op.Kind][string(op.Name)]; t != nil {
+	prefix, channel := cutNamespace(op.Name)
+	if t := h.topics[op.Kind][string(prefix)][string(channel)]; t != nil {
 		visit(op.Kind, t)
 	}
 	if op.Kind != Channel {
 		return
 	}
-	for _, t := range h.topics[Pattern] {
-		if h.match(t.name, op.Name) {
+	for _, t := range h.topics[Pattern][string(prefix)] {
+		if h.match(t.name[len(prefix):], channel) {
 			visit(Pattern, t)
 		}
 	}
@@ -169,16 +214,27 @@ func (h *Hub) evictSlowest() {
 
 func (h *Hub) list(op *relaypb.Op) (names [][]byte, truncated bool) {
 	const framing = 3 // the protobuf tag and length of each name, in bytes
+	prefix, pattern := cutNamespace(op.Name)
+	searched := topics{string(prefix): h.topics[op.Kind][string(prefix)]}
+	if listsAllNamespaces(op) {
+		searched = h.topics[op.Kind]
+	}
 	size := 0
-	for _, t := range h.topics[op.Kind] {
-		if op.Verb == relaypb.Verb_VERB_LIST_MATCHING && !h.match(op.Name, t.name) {
-			continue
+	for _, own := range searched {
+		for _, t := range own {
+			if op.Verb == relaypb.Verb_VERB_LIST_MATCHING && !h.match(pattern, t.name[len(prefix):]) {
+				continue
+			}
+			size += len(t.name) + framing
+			if size > MaxListBytes {
+				return nil, true
+			}
+			names = append(names, t.name)
 		}
-		size += len(t.name) + framing
-		if size > MaxListBytes {
-			return nil, true
-		}
-		names = append(names, t.name)
 	}
 	return names, false
+}
+
+func listsAllNamespaces(op *relaypb.Op) bool {
+	return op.Verb == relaypb.Verb_VERB_LIST && !op.RootOnly
 }

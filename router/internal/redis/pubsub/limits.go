@@ -35,6 +35,26 @@ const (
 	retryPause  = 100 * time.Millisecond
 )
 
+// Limits for interests and the leases on them.
+const (
+	// leaseTime is how long a router may rely on its copy of another's interests. A router that keeps publishing sends
+	// each other router one request in this time. SUBSCRIBE waits for this long after such a router has failed, so it
+	// must stay below the timeouts of Redis libraries, which begin at 3 s.
+	leaseTime = 2 * time.Second
+	// leaseMargin is how much longer the granting router honors a lease. It allows for clocks whose rates differ by 1 %.
+	leaseMargin = leaseTime / 100
+	// renewAhead is how long before its end a lease is renewed, if it is still in use.
+	renewAhead = leaseTime / 8
+	// lingerTime is how long an interest outlasts its last subscription, at least. Clients that subscribe and
+	// unsubscribe more often cause no announcements.
+	lingerTime = 30 * time.Second
+	// shardGroups bounds the interests of one namespace. Shard channels are hashed into this many groups.
+	shardGroups = 4096
+	// maxInterests bounds the copy of one router's interests to 256 KiB. A router with more grants no lease, and so gets
+	// all messages.
+	maxInterests = 32 << 10
+)
+
 // A router that acts as a Redis Sentinel probes the other routers to see whether they are up. These constants set the
 // timing.
 const (

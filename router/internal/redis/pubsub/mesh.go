@@ -64,6 +64,7 @@ type Mesh struct {
 
 	cluster, sequence  atomic.Uint64
 	published, dropped atomic.Int64
+	usesNoQuota        atomic.Bool // the last report of usage was empty
 
 	mu      sync.RWMutex
 	peers   map[string]*peer // the other routers, keyed by their IDs
@@ -102,7 +103,11 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 	m.sentinel.awake.begin()
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	var wereListed []*peer
 	for _, p := range m.peers {
+		if p.listed {
+			wereListed = append(wereListed, p)
+		}
 		p.listed = false
 	}
 	for _, r := range routers {
@@ -114,6 +119,11 @@ func (m *Mesh) SetRouters(cluster ident.ClusterID, routers []*pdpb.RouterReport)
 			m.peers[r.PeerId].listed = true
 		default:
 			m.addPeer(r)
+		}
+	}
+	for _, p := range wereListed {
+		if !p.listed {
+			signal(p.ready) // probe whether it is gone
 		}
 	}
 	close(m.changed)
@@ -179,8 +189,8 @@ func (m *Mesh) AwaitJoined() {
 	}
 }
 
-// Start runs an operation on all routers with a Redis port. Operations run in the order in which they were started.
-// Start keeps a reference to op.
+// Start runs an operation on all routers with a Redis port. An operation on channels omits the routers that are known
+// to have no subscriber for it. Operations run in the order in which they were started. Start keeps a reference to op.
 //
 // The caller must call Call.Wait before it starts many more operations. Nothing else limits how many are queued for a
 // healthy router.
@@ -193,29 +203,32 @@ func (m *Mesh) Start(op *relaypb.Op) *Call {
 }
 
 func (m *Mesh) broadcast(op *relaypb.Op) *Call {
-	return m.multicast(op, func(string) bool { return true })
+	enqueue := func(p *peer) (part, bool) { return p.enqueue(op) }
+	if needed, ok := needsOf(op); ok {
+		now := time.Now()
+		enqueue = func(p *peer) (part, bool) { return p.enqueueIfInterested(op, needed, now) }
+	}
+	c := m.startOnPeers(op, enqueue)
+	c.result = m.run(op)
+	return c
 }
 
-// multicast runs an operation on each router that has a Redis port and whose ID passes the filter, possibly including
-// this router. If the operation is a claim, it also goes to routers without a Redis port, because their clients write
-// too.
-func (m *Mesh) multicast(op *relaypb.Op, chosen func(id string) bool) *Call {
+// startOnPeers offers an operation to each other router that has a Redis port. If the operation is a claim, it also
+// goes to routers without a Redis port, because their clients write too.
+func (m *Mesh) startOnPeers(op *relaypb.Op, enqueue func(*peer) (_ part, awaited bool)) *Call {
 	c := &Call{result: &relaypb.Result{}}
 	m.mu.RLock()
+	defer m.mu.RUnlock()
 	for _, p := range m.peers {
-		if (!p.servesRedis && op.Verb != relaypb.Verb_VERB_CLAIM_TURN) || !chosen(p.id) {
+		if !p.servesRedis && op.Verb != relaypb.Verb_VERB_CLAIM_TURN {
 			continue
 		}
-		if part, awaited := p.enqueue(op); awaited {
+		if part, awaited := enqueue(p); awaited {
 			c.parts = append(c.parts, part)
 		}
 	}
-	m.mu.RUnlock()
 	if len(c.parts) > 0 {
 		c.deadline = time.Now().Add(m.config.MaxWait)
-	}
-	if chosen(m.id) {
-		c.result = m.run(op)
 	}
 	return c
 }
@@ -236,7 +249,16 @@ func (m *Mesh) Do(op *relaypb.Op) *relaypb.Result { return m.broadcast(op).Wait(
 // results.
 func (m *Mesh) Ask(op *relaypb.Op, chosen func(id string) bool) *relaypb.Result {
 	m.AwaitJoined()
-	return m.multicast(op, chosen).Wait()
+	c := m.startOnPeers(op, func(p *peer) (part, bool) {
+		if !chosen(p.id) {
+			return part{}, false
+		}
+		return p.enqueue(op)
+	})
+	if chosen(m.id) {
+		c.result = m.run(op)
+	}
+	return c.Wait()
 }
 
 // Notify sends an operation to the other routers whose IDs pass the filter, and does not wait. The operation may be
@@ -251,9 +273,27 @@ func (m *Mesh) Notify(op *relaypb.Op, chosen func(id string) bool) {
 	}
 }
 
-// ReportUsage sends this router's use of quotas to all other routers, including those without a Redis port.
-func (m *Mesh) ReportUsage(usage []*relaypb.AccountUsage) {
-	m.Notify(&relaypb.Op{Verb: relaypb.Verb_VERB_REPORT_USAGE, Usage: usage}, func(string) bool { return true })
+// Exchange is like Do for an operation whose results do not change while its payload stays the same. It omits the
+// routers that have answered this payload in the previous Exchange. All calls must have the same verb.
+func (m *Mesh) Exchange(op *relaypb.Op) *relaypb.Result {
+	m.AwaitJoined()
+	payload := string(op.Payload)
+	c := m.startOnPeers(op, func(p *peer) (part, bool) {
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if p.exchanged == payload {
+			return part{}, false
+		}
+		return p.enqueueLocked(op)
+	})
+	for _, p := range c.parts {
+		if p.wait(c.deadline) != nil {
+			p.peer.mu.Lock()
+			p.peer.exchanged = payload
+			p.peer.mu.Unlock()
+		}
+	}
+	return c.Wait()
 }
 
 func (m *Mesh) run(op *relaypb.Op) *relaypb.Result {

@@ -38,6 +38,10 @@ type peer struct {
 	// choices says which router the peer, acting as a Redis Sentinel, last named as the master of each namespace.
 	choices *relaypb.Choices
 
+	lease       lease
+	usesNoQuota bool   // the peer's last response has said so, and no report of usage has contradicted it
+	exchanged   string // the payload of the last Mesh.Exchange that the peer has answered
+
 	receiving  sync.Mutex
 	received   uint64 // the sequence number of the last request from the peer
 	receivedAt time.Time
@@ -72,9 +76,13 @@ func (b *batch) released() bool {
 }
 
 func (p *peer) enqueue(op *relaypb.Op) (_ part, awaited bool) {
-	size, isMessage := sizeOf(op), op.Verb == relaypb.Verb_VERB_PUBLISH
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	return p.enqueueLocked(op)
+}
+
+func (p *peer) enqueueLocked(op *relaypb.Op) (_ part, awaited bool) {
+	size, isMessage := sizeOf(op), op.Verb == relaypb.Verb_VERB_PUBLISH
 	switch {
 	case p.lagging && !usefulLate(op.Verb):
 		return part{}, false
@@ -119,7 +127,7 @@ func (p *peer) batchFor(size int) *batch {
 // run sends the queued batches to the peer until the mesh closes or the peer is removed.
 func (p *peer) run() {
 	m, warned := p.mesh, false
-	probe := time.NewTicker(m.probeInterval())
+	probe := time.NewTimer(0)
 	defer probe.Stop()
 	for m.ctx.Err() == nil {
 		results, err := p.send(p.next())
@@ -140,6 +148,7 @@ func (p *peer) run() {
 			warned = false
 		}
 		if idle := p.complete(results); idle {
+			probe.Reset(m.probeInterval(p))
 			select {
 			case <-p.ready:
 			case <-probe.C:
@@ -147,6 +156,21 @@ func (p *peer) run() {
 			}
 		}
 	}
+}
+
+// probeInterval returns how long the connection to a peer may be silent.
+func (m *Mesh) probeInterval(p *peer) time.Duration {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	switch {
+	case m.sentinel.describe != nil:
+		return sentinelProbeInterval
+	case !p.listed: // a failed probe removes the peer
+		return m.config.RetryTime
+	}
+	// These probes only serve the log and the metrics. A router sends one in each RetryTime on average, however many
+	// peers it has.
+	return m.config.RetryTime * time.Duration(len(m.peers))
 }
 
 // next returns the operations for the next request to the peer. They come from the first queued batch, which then
@@ -175,10 +199,15 @@ func (p *peer) send(ops []*relaypb.Op) ([]*relaypb.Result, error) {
 	var cause error
 	for {
 		request.ChoicesVersion = p.choicesVersion()
+		request.WantsLease, request.InterestsVersion = p.leaseRequest()
+		sentAt := time.Now()
 		p.recordRequest()
 		response, err := p.client.Forward(ctx, request)
 		p.recordResponse(response)
 		if err == nil {
+			if request.WantsLease {
+				p.acceptLease(response.Lease, sentAt)
+			}
 			return response.Results, nil
 		}
 		if cause == nil { // keep the first error, because the last may be only a timeout

@@ -17,7 +17,11 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 	if err != nil {
 		return nil, err
 	}
-	response := &relaypb.ForwardResponse{Sentinel: m.ownSentinel(), Choices: m.ownChoicesUnless(r.ChoicesVersion)}
+	response := &relaypb.ForwardResponse{Sentinel: m.ownSentinel(), Choices: m.ownChoicesUnless(r.ChoicesVersion), UsesNoQuota: m.usesNoQuota.Load()}
+	// A lagging router would not answer announcements, so each of them would have to outwait its lease.
+	if r.WantsLease && !p.isLagging() {
+		response.Lease = m.hub.interests.grant(p, r.InterestsVersion)
+	}
 	p.receiving.Lock()
 	defer p.receiving.Unlock()
 	if r.Sequence <= p.received {
@@ -26,12 +30,23 @@ func (m *Mesh) Forward(ctx context.Context, r *relaypb.ForwardRequest) (*relaypb
 	p.received = r.Sequence
 	p.receivedAt = time.Now()
 	for _, op := range r.Ops {
-		if op.Verb == relaypb.Verb_VERB_REPORT_USAGE && m.config.OnUsage != nil {
-			m.config.OnUsage(p.id, op.Usage)
-		}
-		response.Results = append(response.Results, m.run(op))
+		response.Results = append(response.Results, p.receive(op))
 	}
 	return response, nil
+}
+
+// receive runs an operation that the peer has sent.
+func (p *peer) receive(op *relaypb.Op) *relaypb.Result {
+	switch op.Verb {
+	case relaypb.Verb_VERB_ANNOUNCE:
+		p.acceptAnnouncement(op.Interests)
+		return &relaypb.Result{Count: 1}
+	case relaypb.Verb_VERB_REPORT_USAGE:
+		p.acceptUsage(op.Usage)
+		return &relaypb.Result{}
+	default:
+		return p.mesh.run(op)
+	}
 }
 
 func (m *Mesh) authenticate(ctx context.Context, r *relaypb.ForwardRequest) (*peer, error) {

@@ -110,13 +110,6 @@ func (m *Mesh) ownChoicesUnless(version uint64) *relaypb.Choices {
 	return nil
 }
 
-func (m *Mesh) probeInterval() time.Duration {
-	if m.sentinel.describe == nil {
-		return m.config.RetryTime
-	}
-	return sentinelProbeInterval
-}
-
 // probeOnChange probes the peer whenever the state of its connection changes, so that a dead router is noticed at
 // once. That router's clients immediately ask Sentinel for a new address. They must not get the dead router's address
 // again, because the node-redis library would keep dialing it.
@@ -142,13 +135,14 @@ func (p *peer) recordRequest() {
 	p.askedAt = time.Now()
 }
 
-// recordResponse notes that a request to the peer has ended. From the response it saves the peer's addresses, and the
-// masters that the peer announces as a Redis Sentinel. The argument is nil if the request has failed.
+// recordResponse notes that a request to the peer has ended. It saves what the response says about the peer, such as
+// its addresses and the masters that it announces as a Redis Sentinel. The argument is nil if the request has failed.
 func (p *peer) recordResponse(response *relaypb.ForwardResponse) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.probedAt = p.askedAt
 	p.askedAt = time.Time{}
 	p.sentinel = response.GetSentinel()
+	p.usesNoQuota = response.GetUsesNoQuota()
 	p.choices = cmp.Or(response.GetChoices(), p.choices)
 }

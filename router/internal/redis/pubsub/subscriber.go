@@ -17,7 +17,9 @@ type message struct {
 	queued atomic.Int64
 }
 
-func sizeOf(op *relaypb.Op) int { return len(op.Name) + len(op.Payload) + (1+len(op.Usage))*opOverhead }
+func sizeOf(op *relaypb.Op) int {
+	return len(op.Name) + len(op.Payload) + (1+len(op.Usage))*opOverhead + 8*len(op.Interests.GetHashes())
+}
 
 // Delivery is a message for one subscription. Its bytes must not be changed.
 type Delivery struct {
@@ -73,7 +75,8 @@ func (h *Hub) NewSubscriber(owner string, onEvict func()) *Subscriber {
 func (s *Subscriber) Owner() string { return s.owner }
 
 // Subscribe subscribes to the given channels or patterns. The result "added" says for each name whether the
-// subscription is new.
+// subscription is new. Every message that is published after the return is sent to this router. To ensure that,
+// Subscribe may wait for other routers, for up to leaseTime.
 //
 // If the names do not all fit into memory, Subscribe adds none and returns false. The router has a fixed total of
 // memory for subscriptions. One subscriber may take at most half of this total, and must also stay within its user's
@@ -86,16 +89,17 @@ func (s *Subscriber) Subscribe(kind Kind, names [][]byte) (added []bool, ok bool
 	if int64(s.topicBytes+reserved) > h.subscribed.Max/2 || !h.subscribed.TryAcquire(s.owner, reserved) {
 		return nil, false
 	}
+	h.interests.acquire(kind, names)
 	added = make([]bool, len(names))
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i, name := range names {
-		t := h.topics[kind][string(name)]
+		t := h.topics[kind].find(name)
 		if t == nil {
-			t = &topic{name: bytes.Clone(name), subscribers: map[*Subscriber]struct{}{}}
-			h.topics[kind][string(name)] = t
+			t = h.topics[kind].add(name)
 		}
 		if _, has := t.subscribers[s]; has {
+			h.interests.release(kind, name)
 			h.subscribed.Release(s.owner, subscriptionBytes(name))
 			continue
 		}
@@ -114,15 +118,16 @@ func (s *Subscriber) Unsubscribe(kind Kind, name []byte) (removed bool) {
 	h := s.hub
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	t := h.topics[kind][string(name)]
+	t := h.topics[kind].find(name)
 	if _, has := s.topics[kind][t]; !has {
 		return false
 	}
 	delete(s.topics[kind], t)
 	delete(t.subscribers, s)
 	if len(t.subscribers) == 0 {
-		delete(h.topics[kind], string(name))
+		h.topics[kind].remove(name)
 	}
+	h.interests.release(kind, name)
 	s.topicBytes -= subscriptionBytes(name)
 	h.subscribed.Release(s.owner, subscriptionBytes(name))
 	return true

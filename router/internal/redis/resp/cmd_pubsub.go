@@ -1,11 +1,9 @@
 package resp
 
 import (
-	"bytes"
 	"cmp"
 
 	"github.com/miruvor/miruvor/internal/glob"
-	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -23,25 +21,11 @@ func NewHub(maxHeldBytes int64) *pubsub.Hub {
 	return pubsub.NewHub(maxHeldBytes/2, matchesChannel)
 }
 
-// matchesChannel reports whether a pattern matches a channel. Both names include their namespace's prefix, and a
-// pattern matches only the channels of its own namespace.
 func matchesChannel(pattern, channel []byte) bool {
-	patternSpace, pattern := cutNamespace(pattern)
-	channelSpace, channel := cutNamespace(channel)
-	switch {
-	case !bytes.Equal(patternSpace, channelSpace):
-		return false
-	case len(channel) == 0: // in Redis, not even the pattern * matches the empty channel name
+	if len(channel) == 0 { // in Redis, not even the pattern * matches the empty channel name
 		return len(pattern) == 0
 	}
 	return glob.Pattern(pattern).Matches(channel)
-}
-
-func cutNamespace(full []byte) (prefix, name []byte) {
-	if prefix, name, ok := keyspace.CutNamespace(full); ok {
-		return prefix, name
-	}
-	return nil, full
 }
 
 // family is the commands of one kind of subscription, such as PSUBSCRIBE and PUNSUBSCRIBE.

@@ -84,6 +84,7 @@ func (c *conn) listNames(kind pubsub.Kind, patterns [][]byte) (names [][]byte, e
 		op.Name = c.namespace.fullChannel(patterns[0])
 	case c.namespace.IsRoot():
 		op.Verb = relaypb.Verb_VERB_LIST
+		op.RootOnly = c.server.config.Guard.HasKeyspaces() // otherwise the root owns every name
 	default:
 		op.Name = c.namespace.fullChannel([]byte("*"))
 	}

@@ -129,7 +129,14 @@ func (s *eventSetting) adopt(encoded []byte) (missed bool) {
 // syncEvents exchanges the value of notify-keyspace-events with all routers that answer in time.
 func (s *Server) syncEvents() {
 	op := &relaypb.Op{Verb: relaypb.Verb_VERB_SHARE_EVENT_SETTING, Payload: s.events.encode()}
-	for _, encoded := range s.config.Mesh.Start(op).Wait().Names {
+	var result *relaypb.Result
+	if s.config.Guard.StoresKeyspaceEvents() {
+		// CONFIG SET no longer changes any router's default, so one answer from each router is enough.
+		result = s.config.Mesh.Exchange(op)
+	} else {
+		result = s.config.Mesh.Start(op).Wait()
+	}
+	for _, encoded := range result.Names {
 		s.adoptEvents(encoded)
 	}
 }
