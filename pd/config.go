@@ -20,6 +20,7 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 	"github.com/miruvor/miruvor/pd/meta"
 	"github.com/miruvor/miruvor/pd/meta/etcd"
+	"github.com/miruvor/miruvor/pd/schedule"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
@@ -56,7 +57,7 @@ type Config struct {
 	EtcdEndpoints []string
 
 	// InitialStores is how many stores must run before the first shards are created (default 3). The field Shards is
-	// the number of those shards (default 16). Both apply only at cluster creation; splits add shards later.
+	// the number of those shards (default four per initial store, at least 16). Both apply only at cluster creation.
 	InitialStores, Shards int
 
 	// RaftLog is where the replicas of a new cluster keep their logs: "memory" (default) or "disk".
@@ -105,7 +106,7 @@ type Config struct {
 
 const (
 	defaultInitialStores = 3
-	defaultShards        = 16
+	leastDefaultShards   = 16
 	maxShards            = 4096
 )
 
@@ -122,12 +123,17 @@ func (c Config) withDefaults() Config {
 	c.EtcdPeerAddr = cmp.Or(c.EtcdPeerAddr, portAfter(c.Addr, 2))
 	c.MetricsAddr = cmp.Or(c.MetricsAddr, portAfter(c.Addr, 3))
 	c.InitialStores = cmp.Or(c.InitialStores, defaultInitialStores)
-	c.Shards = cmp.Or(c.Shards, defaultShards)
+	c.Shards = cmp.Or(c.Shards, c.defaultShards())
 	c.LeaseTTL = cmp.Or(c.LeaseTTL, 3*time.Second)
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
 	return c
+}
+
+// defaultShards is as many shards as automatic splits would make for the initial stores (S27).
+func (c Config) defaultShards() int {
+	return min(max(leastDefaultShards, schedule.ShardsPerStore*c.InitialStores), maxShards)
 }
 
 func (c Config) validate() error {

@@ -238,9 +238,10 @@ func (c *coordinator) bootstrap(ctx context.Context) error {
 	if err := c.reserveNewKeyspaces(ctx); err != nil {
 		return err
 	}
+	layout := c.firstLayout(stores)
 	for done := false; !done; {
 		var err error
-		done, err = c.metaTerm.Bootstrap(ctx, c.cluster.Settings, stores)
+		done, err = c.metaTerm.Bootstrap(ctx, c.cluster.Settings, stores, layout)
 		if err != nil {
 			return err
 		}

@@ -30,7 +30,7 @@ func (c Config) creationFlags() map[string]string {
 	if c.WALSyncInterval != 0 {
 		flags["wal-sync-interval"] = c.WALSyncInterval.String()
 	}
-	if c.Shards != defaultShards {
+	if c.Shards != c.defaultShards() {
 		flags["shards"] = strconv.Itoa(c.Shards)
 	}
 	if c.InitialStores != defaultInitialStores {

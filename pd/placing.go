@@ -66,6 +66,15 @@ func newPlacing() placing {
 	}
 }
 
+// firstLayout places the initial shards on the given stores.
+func (c *coordinator) firstLayout(stores []ident.StoreID) [][]ident.StoreID {
+	var all []cluster.StoreInfo
+	c.withView(func(v *cluster.View) { all = v.Snapshot(time.Now()).Stores })
+	running := slices.DeleteFunc(all, func(s cluster.StoreInfo) bool { return !slices.Contains(stores, s.ID) })
+	settings := c.cluster.Settings
+	return schedule.FirstLayout(running, c.placing.rules, int(settings.Shards), int(settings.ReplicationFactor))
+}
+
 // The method "due" reports whether it is time to check the progress of running operations, removals and splits. To
 // limit the cost, the interval between checks is at least ten times the duration of the last check.
 func (p *placing) due(now time.Time) bool {

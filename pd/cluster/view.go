@@ -328,8 +328,8 @@ func (v *View) RunningStores(now time.Time) []ident.StoreID {
 	})
 }
 
-// OverLimit checks whether the given stores can hold a new cluster's initial shards. The first result is the largest
-// number of replicas that one store would get. The second lists the stores with a lower --max-replicas.
+// OverLimit checks whether the given stores can hold a new cluster's initial shards. The first result is the number
+// of replicas that each store must be able to take. The second lists the stores with a lower --max-replicas.
 //
 // Such a store would refuse some replicas. The affected shards would never get a leader, and so could not be moved to
 // another store.

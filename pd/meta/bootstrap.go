@@ -24,7 +24,10 @@ type BootstrapPlan struct {
 	Shards     int             `json:"shards"`
 	Replicas   int             `json:"replicas"`
 	Stores     []ident.StoreID `json:"stores"`
-	Done       bool            `json:"done"`
+	// Layout lists the stores of each shard until the plan is done. Without it, and in drivers that do not know it,
+	// shard i begins on the stores i, i+1, and so on.
+	Layout [][]ident.StoreID `json:"layout,omitempty"`
+	Done   bool              `json:"done"`
 
 	revision int64
 }
@@ -64,15 +67,15 @@ func randomCluster() ident.ClusterID {
 }
 
 // Bootstrap does the next etcd write that is needed to create the initial shards, and reports whether the bootstrap
-// is complete. If etcd already has a BootstrapPlan, the given stores are ignored.
-func (t *Term) Bootstrap(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID) (done bool, err error) {
+// is complete. The layout may be nil. If etcd already has a BootstrapPlan, the given stores and layout are ignored.
+func (t *Term) Bootstrap(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID, layout [][]ident.StoreID) (done bool, err error) {
 	p, err := t.Read(ctx)
 	if err != nil {
 		return false, err
 	}
 	switch missing := p.missing(); {
 	case p.Bootstrap == nil:
-		return false, t.plan(ctx, settings, stores)
+		return false, t.plan(ctx, settings, stores, layout)
 	case p.Bootstrap.Done:
 		return true, nil
 	case len(missing) > 0:
@@ -84,7 +87,7 @@ func (t *Term) Bootstrap(ctx context.Context, settings *pdpb.ClusterSettings, st
 
 // plan reserves the shard IDs and writes the BootstrapPlan in one transaction, so that no ID is lost or given out
 // twice.
-func (t *Term) plan(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID) error {
+func (t *Term) plan(ctx context.Context, settings *pdpb.ClusterSettings, stores []ident.StoreID, layout [][]ident.StoreID) error {
 	if len(stores) == 0 {
 		return errors.New("no shards without stores")
 	}
@@ -97,6 +100,7 @@ func (t *Term) plan(ctx context.Context, settings *pdpb.ClusterSettings, stores 
 		Shards:     int(settings.Shards),
 		Replicas:   min(int(settings.ReplicationFactor), len(stores)),
 		Stores:     slices.Sorted(slices.Values(stores)),
+		Layout:     layout,
 	}
 	record, err := encodeJSON(plan)
 	if err != nil {
@@ -127,7 +131,7 @@ func (t *Term) layChunk(ctx context.Context, shards []*metapb.Shard) error {
 
 func (t *Term) markDone(ctx context.Context, plan BootstrapPlan) error {
 	revision := plan.revision
-	plan.Done = true
+	plan.Done, plan.Layout = true, nil
 	record, err := encodeJSON(plan)
 	if err != nil {
 		return err
@@ -149,9 +153,8 @@ func (p Records) missing() []*metapb.Shard {
 	return slices.DeleteFunc(p.Bootstrap.shards(), func(s *metapb.Shard) bool { return written[s.Id] })
 }
 
-// shards returns the records of the initial shards, which divide the hash space evenly. Shard i gets its replicas on
-// stores i, i+1, and so on. This balances the replicas. It also balances the leaders, because a shard's first member
-// tends to become its first leader.
+// shards returns the records of the initial shards, which divide the hash space evenly. A shard's first store tends to
+// become its first leader.
 func (plan BootstrapPlan) shards() []*metapb.Shard {
 	var all []*metapb.Shard
 	for i, r := range partition.Even(plan.Shards) {
@@ -160,12 +163,22 @@ func (plan BootstrapPlan) shards() []*metapb.Shard {
 			Range:   &metapb.HashRange{First: uint32(r.First), Last: uint32(r.Last)},
 			Version: 1,
 		}
-		for j := range plan.Replicas {
-			s.Stores = append(s.Stores, uint64(plan.Stores[(i+j)%len(plan.Stores)]))
+		for _, id := range plan.storesOf(i) {
+			s.Stores = append(s.Stores, uint64(id))
 		}
 		all = append(all, s)
 	}
 	return all
+}
+
+func (plan BootstrapPlan) storesOf(i int) (stores []ident.StoreID) {
+	if i < len(plan.Layout) {
+		return plan.Layout[i]
+	}
+	for j := range plan.Replicas {
+		stores = append(stores, plan.Stores[(i+j)%len(plan.Stores)])
+	}
+	return stores
 }
 
 // number is a counter or an ID as read from etcd. Its value is zero if the key does not exist.

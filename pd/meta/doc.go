@@ -17,7 +17,7 @@
 //	a fixed limit, timeout or interval             limits.go
 //	a key or an encoding; reading all records      keys.go; records.go
 //	which store may register                       stores.go
-//	a new cluster and its first shards             bootstrap.go
+//	a new cluster and its first shards             bootstrap.go; their stores: pd/schedule/first.go
 //	the default number of shards and first stores  pd/cmd/miruvor-pd/flags.go, pd/config.go
 //	a shard's record: formed; moved; recovered     forming.go; moving.go; resolving.go
 //	the steps of a split; new shard IDs            split.go

@@ -163,7 +163,7 @@ func TestADeposedLeaderWritesNothing(t *testing.T) {
 		"register":  func() error { _, err := old.Admit(t.Context(), testCluster, request("y", 1, 1)); return err },
 		"restart":   func() error { _, err := old.Admit(t.Context(), testCluster, request("x", 2, 1)); return err },
 		"cluster":   func() error { _, err := old.EnsureCluster(t.Context(), settings(4), nil); return err },
-		"bootstrap": func() error { _, err := old.Bootstrap(t.Context(), settings(4), []ident.StoreID{1}); return err },
+		"bootstrap": func() error { _, err := old.Bootstrap(t.Context(), settings(4), []ident.StoreID{1}, nil); return err },
 	} {
 		if err := write(); !errors.Is(err, ErrDeposed) {
 			t.Errorf("%s by a deposed leader: %v", what, err)
@@ -214,7 +214,7 @@ func TestBootstrapResumesAfterAnyStep(t *testing.T) {
 		done := false
 		for range steps {
 			var err error
-			if done, err = first.Bootstrap(t.Context(), settings(shards), stores); err != nil {
+			if done, err = first.Bootstrap(t.Context(), settings(shards), stores, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -223,7 +223,7 @@ func TestBootstrapResumesAfterAnyStep(t *testing.T) {
 		next := newTerm(t, etcd, "pd")
 		for resumed := false; !resumed; {
 			var err error
-			if resumed, err = next.Bootstrap(t.Context(), settings(shards), append(stores, 11)); err != nil {
+			if resumed, err = next.Bootstrap(t.Context(), settings(shards), append(stores, 11), nil); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -285,7 +285,7 @@ func TestAShardIsFormedOnce(t *testing.T) {
 	term := newTerm(t, member.Client(t), "a")
 	for done := false; !done; {
 		var err error
-		if done, err = term.Bootstrap(t.Context(), settings(2), []ident.StoreID{1, 2, 3}); err != nil {
+		if done, err = term.Bootstrap(t.Context(), settings(2), []ident.StoreID{1, 2, 3}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

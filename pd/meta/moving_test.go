@@ -14,7 +14,7 @@ func formedShard(t *testing.T, term *Term) Shard {
 	t.Helper()
 	for done := false; !done; {
 		var err error
-		if done, err = term.Bootstrap(t.Context(), settings(1), []ident.StoreID{1, 2, 3}); err != nil {
+		if done, err = term.Bootstrap(t.Context(), settings(1), []ident.StoreID{1, 2, 3}, nil); err != nil {
 			t.Fatal(err)
 		}
 	}

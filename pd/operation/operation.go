@@ -64,6 +64,22 @@ func New(snap *cluster.Snapshot, sh *cluster.ShardInfo, to Layout, by, why strin
 	}, nil
 }
 
+// SendFrom makes the operation begin with a leader transfer to the given voter, which then sends the snapshots. The
+// operation must not remove the present leader or that voter.
+func (op *Operation) SendFrom(voter ident.StoreID) {
+	op.Steps = slices.Insert(op.Steps, 0, Step(TransferLeader{To: voter, Away: []ident.StoreID{op.From.Leader}}))
+}
+
+// sender returns the store that will send the operation's snapshots.
+func (op *Operation) sender(sh *cluster.ShardInfo) ident.StoreID {
+	if len(op.Steps) > 0 {
+		if t, ok := op.Steps[0].(TransferLeader); ok && !t.Done(sh) {
+			return t.To
+		}
+	}
+	return sh.Leader.Store()
+}
+
 // Moves reports whether the operation copies the shard's data to a new replica.
 func (op *Operation) Moves() bool {
 	return slices.ContainsFunc(op.Steps, func(s Step) bool { _, ok := s.(AddLearner); return ok })
@@ -103,7 +119,9 @@ func (op *Operation) Received(sh *cluster.ShardInfo) (bytes uint64) {
 // account.
 func (op *Operation) Book(pc *placement.PlanContext, sh *cluster.ShardInfo) {
 	pc.Operations++
-	for _, id := range slices.Concat(op.To.Voters, op.To.Learners) {
+	stores := slices.Concat(op.To.Voters, op.To.Learners)
+	pc.PutTarget(sh, stores)
+	for _, id := range stores {
 		if sh.Peer(id) == nil {
 			pc.PutReplica(pc.Snapshot, id, sh, 1)
 		}
@@ -115,7 +133,7 @@ func (op *Operation) Book(pc *placement.PlanContext, sh *cluster.ShardInfo) {
 	}
 	for _, step := range op.Steps {
 		if add, ok := step.(AddLearner); ok && !add.Done(sh) {
-			pc.PutState(pc.Snapshot, sh.Leader.Store(), add.Store, sh)
+			pc.PutState(pc.Snapshot, op.sender(sh), add.Store, sh)
 		}
 	}
 	if transferee := op.Transferee(sh); transferee != 0 && transferee != sh.Leader.Store() {
@@ -145,11 +163,11 @@ func (op *Operation) Fits(pc *placement.PlanContext, sh *cluster.ShardInfo) bool
 	if pc.Operations >= limit(pc.Rules.Operations) {
 		return false
 	}
-	leader := pc.Place(sh.Leader.Store())
-	if leader < 0 {
+	leader, sender := pc.Place(sh.Leader.Store()), pc.Place(op.sender(sh))
+	if leader < 0 || sender < 0 {
 		return false
 	}
-	if op.Moves() && pc.Accounts[leader].Outgoing >= limit(pc.Rules.StoreOutgoing) {
+	if op.Moves() && pc.Accounts[sender].Outgoing >= limit(pc.Rules.StoreOutgoing) {
 		return false
 	}
 	transferee := op.Transferee(sh)

@@ -3,6 +3,7 @@ package placement
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -21,7 +22,10 @@ type PlanContext struct {
 	// anyRoom says that [PlanContext.HasRoom] holds for a store that may get replicas.
 	anyRoom  bool
 	topology topology
+	partners partnerTable
 	wanted   int
+	// candidates is a buffer for [PlanContext.Host].
+	candidates []int
 }
 
 // NewPlanContext returns the context for one run of the schedulers. The load of each store comes from the snapshot
@@ -48,6 +52,8 @@ type Question struct {
 	// Urgent is set if the change restores redundancy, or an administrator waits for it. Changes that are not urgent
 	// may use only half of each limit on concurrent snapshots and leader transfers.
 	Urgent bool
+	// First is the index, modulo their number, from which stores are tried. It decides only among equally good ones.
+	First int
 }
 
 // Admits reports whether the store at the given index may take a new replica of the shard.
@@ -70,30 +76,50 @@ func (pc *PlanContext) passes(chain []check, q *Question, at int) bool {
 	return true
 }
 
-// Host chooses the store for a new replica, and returns false if no store passes the filters. It prefers the store
-// that is best isolated from the other replicas, and then the least loaded.
+// Host chooses the store for a new replica, and returns false if there is none at present. It prefers the store that is
+// best isolated from the other replicas, then the least loaded, and then the one with the least [PlanContext.Overlap].
+// Loads count as equal within half of the replica's own load, which is too little to cause another move.
 func (pc *PlanContext) Host(q *Question) (ident.StoreID, bool) {
-	best := -1
-	bestProximity := 0.0
-	bestLoad := 0.0
-	for at := range pc.Stores {
-		if !pc.Admits(q, at) {
-			continue
-		}
-		proximity := pc.Proximity(at, q.Staying)
-		if best >= 0 && proximity > bestProximity {
-			continue
-		}
-		if load := pc.Load(at); best < 0 || proximity < bestProximity || load < bestLoad {
-			best = at
-			bestProximity = proximity
-			bestLoad = load
-		}
-	}
-	if best < 0 {
+	candidates := pc.bestIsolated(q)
+	if len(candidates) == 0 {
 		return 0, false
 	}
+	best := slices.MinFunc(candidates, func(a, b int) int { return cmp.Compare(pc.Load(a), pc.Load(b)) })
+	least, bestOverlap := pc.Load(best), pc.Overlap(q, best)
+	for _, at := range candidates {
+		if pc.Load(at)-least >= pc.Burden(q.Shard)/2/pc.ReplicaWeight(at) {
+			continue
+		}
+		if overlap := pc.Overlap(q, at); overlap < bestOverlap || (overlap == bestOverlap && pc.Load(at) < pc.Load(best)) {
+			best, bestOverlap = at, overlap
+		}
+	}
 	return pc.Stores[best].ID, true
+}
+
+// bestIsolated returns those of the admitted stores that share the fewest failure domains with the staying ones. It
+// returns none while a better store is only busy with other snapshots, because the replica would have to move again.
+func (pc *PlanContext) bestIsolated(q *Question) []int {
+	best, least := pc.candidates[:0], math.Inf(1)
+	for n := range pc.Stores {
+		at := (q.First + n) % len(pc.Stores)
+		proximity := pc.Proximity(at, q.Staying)
+		if proximity > least {
+			continue
+		}
+		refusal := pc.HostRefusal(q, at)
+		if refusal != "" && (refusal != incomingFilter.name || pc.Clashes(at, q.Staying)) {
+			continue
+		}
+		if proximity < least {
+			best, least = best[:0], proximity
+		}
+		if refusal == "" {
+			best = append(best, at)
+		}
+	}
+	pc.candidates = best
+	return best
 }
 
 // Proximity scores how many failure domains the store at the given index shares with the other given stores. It is

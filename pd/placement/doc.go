@@ -14,6 +14,7 @@
 //	thresholds of the filters (disk, replica count)  rules.go
 //	when a store is slow; a follower caught up       pd/cluster/storehealth.go; pd/cluster/readiness.go
 //	which allowed store is chosen                    context.go (Host, Leader)
+//	how many partners a store has                    partners.go
 //	how a store's load is counted                    ledger.go
 //	when a disk is full, or has room for a move      disk.go
 //	how labels separate stores; label issues         isolation.go; labels.go

@@ -20,6 +20,8 @@ type Account struct {
 	Incoming, Outgoing int
 	IncomingBytes      float64
 	Transfers          int
+	// Unsent is how much of the outgoing snapshots is left, in snapshots.
+	Unsent float64
 	// LeavingBytes is the size of the replicas that running operations take off the store.
 	LeavingBytes float64
 	// Splits counts the shards that the store is splitting.
@@ -60,12 +62,18 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 	total, replicas := 0.0, 0
 	for i := range snap.Shards {
 		sh := &snap.Shards[i]
-		total += float64(sh.Bytes) * float64(len(sh.Peers))
-		replicas += len(sh.Peers)
-		for j := range sh.Peers {
-			l.PutReplica(snap, sh.Peers[j].Store(), sh, 1)
+		var buffer [8]ident.StoreID
+		stores := storesOf(sh, buffer[:0])
+		total += float64(sh.Bytes) * float64(len(stores))
+		replicas += len(stores)
+		for _, id := range stores {
+			l.PutReplica(snap, id, sh, 1)
 		}
-		if at := snap.Place(sh.Leader.Store()); sh.Leader != 0 && at >= 0 {
+		leader := sh.Leader.Store()
+		if len(sh.Peers) == 0 && len(stores) > 0 {
+			leader = stores[0] // the first member of a new shard campaigns first
+		}
+		if at := snap.Place(leader); leader != 0 && at >= 0 {
 			l.Accounts[at].Leaders++
 			l.Accounts[at].Heat += sh.Heat()
 		}
@@ -75,6 +83,18 @@ func newLedger(snap *cluster.Snapshot) *Ledger {
 	}
 	l.unit = max(emptyBytes, total/float64(max(1, replicas)))
 	return l
+}
+
+// storesOf appends the stores of a shard's members to the buffer. Until a new shard has reported its members, the
+// stores of its record stand for them. Otherwise those stores would look empty, and attract other replicas.
+func storesOf(sh *cluster.ShardInfo, buffer []ident.StoreID) []ident.StoreID {
+	if len(sh.Peers) == 0 {
+		return append(buffer, sh.Hosts...)
+	}
+	for i := range sh.Peers {
+		buffer = append(buffer, sh.Peers[i].Store())
+	}
+	return buffer
 }
 
 // Burden returns the load that one replica of a shard adds to a store: the shard's size plus a fixed cost per
@@ -139,6 +159,10 @@ func (l *Ledger) PutLeader(snap *cluster.Snapshot, on ident.StoreID, sh *cluster
 func (l *Ledger) PutState(snap *cluster.Snapshot, from, to ident.StoreID, sh *cluster.ShardInfo) {
 	if at := snap.Place(from); at >= 0 {
 		l.Accounts[at].Outgoing++
+		l.Accounts[at].Unsent++
+		if p := sh.Peer(to); p != nil && p.TotalBytes > 0 {
+			l.Accounts[at].Unsent -= min(1, float64(p.ReceivedBytes)/float64(p.TotalBytes))
+		}
 	}
 	if at := snap.Place(to); at >= 0 {
 		l.Accounts[at].Incoming++

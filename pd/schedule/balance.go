@@ -33,6 +33,12 @@ func planBalance(ps *pass) {
 		return
 	}
 	ps.relieveFull(targets)
+	ps.evenLoads(targets)
+	ps.scatterChildren(targets)
+}
+
+// evenLoads moves replicas from the most loaded stores to the targets, which must be sorted by load, and stay so.
+func (ps *pass) evenLoads(targets []int) {
 	heaviest := 0.0
 	for at := range ps.Stores {
 		heaviest = max(heaviest, ps.ReplicaWeight(at))
@@ -131,34 +137,83 @@ func (ps *pass) gap(from, to int) float64 {
 	return ps.Load(from) - ps.Load(to)
 }
 
-// pick chooses a replica to move between two stores, and returns the index of its shard, or -1. It prefers the
-// replica whose size best evens out the stores, as computed by targetBytes. In a tie, it prefers a follower to a
-// leader. A leader that was placed near its routers is the last choice.
+// pick chooses a replica to move between two stores, and returns the index of its shard, or -1.
+//
+// It also returns -1 while a move that is far better for the stores' partners only waits for its sender. The oldest
+// stores of a growing cluster are the busiest senders, and would otherwise keep the shards that only they have.
 func (ps *pass) pick(from, to int, limit float64) int {
 	held, _ := ps.shardsOf()
-	leaver, want := ps.Stores[from].ID, ps.targetBytes(from, to)
-	best := -1
-	bestOff := 0.0
-	bestLed := false
+	want := ps.targetBytes(from, to)
+	var best, waiting *candidate
 	for _, i := range held[from] {
 		if !ps.probe() {
 			break
 		}
 		sh := &ps.Shards[i]
-		off, led := math.Abs(float64(sh.Bytes)-want), sh.Leader.Store() == leaver
-		if led && ps.locality.holdsLeader(sh, ps.At) {
-			off = math.Inf(1)
-		}
-		if ps.Burden(sh) > limit || (best >= 0 && (off > bestOff || (off == bestOff && (led || !bestLed)))) {
+		if ps.Burden(sh) > limit || !ps.movable(int(i)) {
 			continue
 		}
-		if ps.movable(int(i)) && ps.MayBalance(from, to, sh.Bytes) && ps.mayReplace(sh, from, to) && ps.canSend(sh) {
-			best = int(i)
-			bestOff = off
-			bestLed = led
+		rival := &best
+		if !ps.canSend(sh) {
+			rival = &waiting
+		}
+		if c := ps.candidate(int(i), from, to, want); c.beats(*rival) && ps.MayBalance(from, to, sh.Bytes) && ps.mayReplace(sh, from, to) {
+			*rival = new(c)
 		}
 	}
-	return best
+	if best == nil {
+		return -1
+	}
+	// There is no need to wait while so many moves remain that the better one will get its turn.
+	remaining := limit / ps.Burden(&ps.Shards[best.shard])
+	if waiting != nil && waiting.beats(best) && float64(best.overlap-waiting.overlap-ps.evenOverlap(from)) > remaining {
+		return -1
+	}
+	return best.shard
+}
+
+// evenOverlap is how many shards a store with the right number of partners has in common with each, rounded up.
+func (ps *pass) evenOverlap(at int) int {
+	return (ps.Wanted()-1)*ps.Accounts[at].Replicas/placement.TargetPartners + 1
+}
+
+// candidate is a replica that could move between two stores.
+type candidate struct {
+	shard int
+	// off is how far its size is from the wanted one, and roughlyOff the same in steps of sameSize.
+	off, roughlyOff float64
+	// overlap is how the move would change [placement.PlanContext.Overlap].
+	overlap int
+	leads   bool
+}
+
+// candidate describes the move of shard i. A leader that was placed near its routers is the last choice.
+func (ps *pass) candidate(i, from, to int, want float64) candidate {
+	sh := &ps.Shards[i]
+	c := candidate{shard: i, off: math.Abs(float64(sh.Bytes) - want), leads: sh.Leader.Store() == ps.Stores[from].ID}
+	if ps.holdsLeaderOn(sh, from) {
+		c.off = math.Inf(1)
+	}
+	c.roughlyOff = math.Floor(c.off / (sameSize * ps.LeastBurden()))
+	var buffer [8]ident.StoreID
+	q := placement.Question{Shard: sh, Staying: otherVoters(sh, ps.Stores[from].ID, buffer[:0])}
+	c.overlap = ps.Overlap(&q, to) - ps.Overlap(&q, from)
+	return c
+}
+
+// beats prefers a replica of about the wanted size, then the best one for the stores' partners, then the nearest size,
+// and then a follower. Any candidate beats nil.
+func (c candidate) beats(other *candidate) bool {
+	if other == nil {
+		return true
+	}
+	order := cmp.Or(cmp.Compare(c.roughlyOff, other.roughlyOff), cmp.Compare(c.overlap, other.overlap), cmp.Compare(c.off, other.off))
+	return order < 0 || (order == 0 && other.leads && !c.leads)
+}
+
+// holdsLeaderOn reports whether the store leads the shard, and is near the shard's routers.
+func (ps *pass) holdsLeaderOn(sh *cluster.ShardInfo, at int) bool {
+	return sh.Leader.Store() == ps.Stores[at].ID && ps.locality.holdsLeader(sh, ps.At)
 }
 
 // targetBytes returns the ideal size of a replica to move between two stores. Replicas of that size even out the

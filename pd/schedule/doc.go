@@ -13,6 +13,9 @@
 //	a fixed limit, timeout or interval             limits.go
 //	the list and order of schedulers               pass.go (All)
 //	when a lost replica is replaced; isolation     repair.go; spread.go
+//	which stores send the snapshots of a rebuild   repair_senders.go
+//	where the shards of a new cluster begin        first.go
+//	when the child of a split moves                balance_children.go
 //	balancing of replicas; leaders; traffic        balance.go; leaders.go; hot.go
 //	which replicas leave a full disk               balance_full.go
 //	when a leader follows its traffic              locality.go, locality_history.go

@@ -22,6 +22,7 @@ func Forecast(in Input, running []*operation.Operation) (ops []*operation.Operat
 
 // forecast returns the operations that the schedulers would start in at most so many passes, and their input afterwards.
 func forecast(in Input, passes int) (ops []*operation.Operation, end Input, cut bool) {
+	in.History = nil // it would not learn that a child of a split has moved
 	for ; passes > 0 && len(ops) < maxForecast; passes-- {
 		planned := Pass(in)
 		if len(planned) == 0 {

@@ -11,6 +11,8 @@ import (
 	"github.com/miruvor/miruvor/pd/placement"
 )
 
+const leadersScheduler = "leaders"
+
 // planLeaders first moves leaders off stores that are unfit to lead. It then evens out the stores' numbers of
 // leaders, in proportion to their configured weights. The receiving store never ends up with more leaders per unit of
 // weight than the giving store, so leaders do not move back and forth. The size of a disk does not count here, because

@@ -10,6 +10,25 @@ const (
 	// With 0.5, a difference of one replica would suffice, and that replica could move back and forth. With 1, even a
 	// difference of two similar replicas, such as 25 against 23, could go uncorrected.
 	gapShare = 0.75
+	// sameSize is the fraction of the mean size within which replicas suit a move equally well. The stores' partners
+	// decide among them.
+	sameSize = 0.25
+)
+
+// Limits for the layout of a new cluster (first.go).
+const (
+	// repeatShare is the multiple of the mean number of shards that one set of stores may get.
+	repeatShare = 1.1
+)
+
+// Limits for moving the children of splits to other stores (balance_children.go).
+const (
+	// crowdedShare is the multiple of an even part of its shards that a store may have in common with one partner.
+	crowdedShare = 1.5
+	// A child may move from the age scatterAfter to the age scatterUntil. The delay leaves time for a further split of
+	// it, as in an isolation, which a move would hold up.
+	scatterAfter = 30 * time.Second
+	scatterUntil = time.Hour
 )
 
 // Limits for previewing what the schedulers would do (forecast.go).
@@ -99,9 +118,9 @@ const (
 
 // Limits for automatic splits (split.go).
 const (
-	// shardsPerStore is the target number of shards per store. It is enough to balance the stores within a few
+	// ShardsPerStore is the target number of shards per store. It is enough to balance the stores within a few
 	// percent, and more shards would only cost CPU.
-	shardsPerStore = 4
+	ShardsPerStore = 4
 	// lopsidedShare defines a very uneven split: one child got more than this fraction of the data. The scheduler
 	// then assumes that the child holds one large key or hash tag, which no split can divide.
 	lopsidedShare = 0.9

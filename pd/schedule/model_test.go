@@ -25,11 +25,16 @@ type model struct {
 	paused     []string
 	// bytesPerTick come to each learner.
 	bytesPerTick uint64
+	// sendersShare makes the learners of one sender share bytesPerTick. sending counts them.
+	sendersShare bool
+	sending      map[ident.StoreID]uint64
 
 	// planned counts operations by scheduler; moved, transferred and taken count
 	// what was really done.
 	planned            map[string]int
 	moved, transferred int
+	// repairsSent counts the snapshots that each store has sent for repairs.
+	repairsSent map[ident.StoreID]int
 	// wrong is the first instruction that must never have been given.
 	wrong string
 	// replicasAt is the setting under which each operation was planned.
@@ -71,12 +76,13 @@ func newModel(stores, shards int) *model {
 	m := &model{
 		now: time.Unix(1_000_000, 0), rules: placement.Rules{}.WithDefaults(), controller: operation.NewController(),
 		downAfter: 30 * time.Second, bytesPerTick: 1 << 40, planned: map[string]int{}, replicasAt: map[*operation.Operation]int{},
+		repairsSent: map[ident.StoreID]int{},
 	}
 	for range stores {
 		m.join(nil)
 	}
-	for i := range shards {
-		m.addShard(1<<20, i%stores+1, (i+1)%stores+1, (i+2)%stores+1)
+	if shards > 0 {
+		m.bootstrap(shards, 1<<20)
 	}
 	return m
 }
@@ -151,6 +157,7 @@ func (m *model) run(quiet, most int) int {
 // tick is one second.
 func (m *model) tick() {
 	m.now = m.now.Add(time.Second)
+	m.countSending()
 	for _, sh := range m.shards {
 		m.live(sh)
 	}
@@ -217,6 +224,9 @@ func (m *model) paintShard(sh *mShard) cluster.ShardInfo {
 		peer.Live = m.store(peer.Store()).up || m.now.Sub(m.store(peer.Store()).downSince) <= 5*time.Second
 		peer.Suspended = m.store(peer.Store()).damaged
 		peer.CaughtUp = peer.Live && !peer.Suspended && sh.behind[peer.ID] == 0
+		if m.sendersShare && sh.behind[peer.ID] > 0 {
+			peer.ReceivedBytes, peer.TotalBytes = sh.Bytes-sh.behind[peer.ID], sh.Bytes
+		}
 		peer.Stalled = peer.Live && peer.Votes() && len(sh.hosts) > len(sh.Peers) && sh.lacksConf(m, peer)
 	}
 	if !sh.quorum(m) {
@@ -239,7 +249,7 @@ func (m *model) live(sh *mShard) {
 	}
 	for id, bytes := range sh.behind {
 		if s := m.store(id.Store()); s.up && !s.deaf {
-			sh.behind[id] = bytes - min(bytes, m.bytesPerTick)
+			sh.behind[id] = bytes - min(bytes, m.bytesPerTick/max(1, m.sending[sh.Leader.Store()]))
 		}
 	}
 	if sh.joining != nil {
@@ -305,6 +315,9 @@ func (m *model) change(sh *mShard, c *pdpb.Change) {
 		sh.joining = c.Changes
 		m.moved++
 		return
+	}
+	if c.Changes[0].Kind == pdpb.PeerChangeKind_PEER_CHANGE_KIND_ADD_LEARNER && m.controller.On(sh.ID).By == "repair" {
+		m.repairsSent[sh.Leader.Store()]++
 	}
 	sh.apply(c.Changes)
 }

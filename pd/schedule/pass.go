@@ -30,7 +30,7 @@ func All() []Scheduler {
 		{"repair", "keeps every shard at its target number of live, isolated voters", planRepair, explainRepair, nil},
 		{drainScheduler, "empties stores that are being drained", planDrain, explainDrain, explainDrainOf},
 		{LocalityScheduler, "moves leaders near the routers that send most of their requests", planLocality, explainLocality, explainLocalityOf},
-		{"leaders", "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
+		{leadersScheduler, "balances leaders across stores, and moves them off slow stores", planLeaders, explainLeaders, explainLeadersOf},
 		{balanceScheduler, "balances replicas in proportion to the disks, and moves them off full ones", planBalance, explainBalance, explainBalanceOf},
 		{"hot", "moves traffic off hot stores", planHot, explainHot, explainHotOf},
 		{
@@ -105,6 +105,8 @@ type pass struct {
 	// held[i] lists the shards that have a replica on store i, and led[i] lists the shards that store i leads. Stores
 	// and shards are given by index. The method shardsOf builds both lists on first use.
 	held, led [][]int32
+	// sender has the shards, by index, whose repair needs a snapshot. See [senders].
+	sender map[int32]sender
 }
 
 func open(in Input) *pass {
@@ -118,6 +120,7 @@ func open(in Input) *pass {
 		isPaused:    in.Paused,
 		busy:        make([]bool, len(in.Snapshot.Shards)),
 		probes:      maxProbes,
+		sender:      map[int32]sender{},
 	}
 	in.Controller.Book(ps.PlanContext)
 	for i := range ps.Shards {
@@ -158,6 +161,11 @@ func (ps *pass) add(i int, to operation.Layout, urgent bool, why string, args ..
 		return false
 	}
 	op.Urgent = urgent
+	if s, found := ps.sender[int32(i)]; found && op.Moves() && to.Has(op.From.Leader) {
+		if id := ps.Stores[s.at].ID; id != op.From.Leader && to.Has(id) {
+			op.SendFrom(id)
+		}
+	}
 	if !op.Fits(ps.PlanContext, sh) {
 		return ps.say("the limits leave no room for it at the moment")
 	}

@@ -26,7 +26,7 @@ type Preview struct {
 func NewPreview(in Input, running []*operation.Operation) Preview {
 	isPaused := in.Paused
 	in.Paused = func(name string) bool {
-		return !slices.Contains([]string{"repair", drainScheduler, "leaders", balanceScheduler}, name)
+		return !slices.Contains([]string{"repair", drainScheduler, leadersScheduler, balanceScheduler}, name)
 	}
 	p := Preview{start: finish(in, running)}
 	p.ops, p.end, p.cut = forecast(p.start, 1+maxPreviewVisits/max(1, len(in.Snapshot.Shards)))

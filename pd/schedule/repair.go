@@ -23,18 +23,36 @@ func planRepair(ps *pass) {
 		bySpare[spare] = append(bySpare[spare], int32(i))
 	}
 	for _, shards := range bySpare {
-		for n := range shards {
-			// Start at a different shard each second. Otherwise shards that cannot be repaired could use up the
-			// search budget in every run, and the others would never get a turn.
-			i := int(shards[(n+int(ps.At.Unix()))%len(shards)])
+		if len(shards) == 0 || ps.full(true) {
+			continue
+		}
+		// Start at a different shard each second. Otherwise shards that cannot be repaired could use up the search
+		// budget in every run, and the others would never get a turn.
+		first := uint64(ps.At.Unix()) % uint64(len(shards))
+		shards = slices.Concat(shards[first:], shards[:first])
+		ps.shareSnapshots(shards)
+		for _, i := range shards {
 			if ps.full(true) || !ps.probe() {
 				return
 			}
-			if ps.idle(i) {
-				ps.repair(i)
+			if ps.idle(int(i)) && !ps.awaitsSender(int(i)) {
+				ps.repair(int(i))
 			}
 		}
 	}
+}
+
+// needsSnapshot reports whether a shard has lost a voter, and has no other member to make up for it.
+func (ps *pass) needsSnapshot(sh *cluster.ShardInfo) bool {
+	voters, _ := sh.Voters()
+	return ps.worstLost(sh) != nil && voters == len(sh.Peers) && voters <= ps.Rules.Replicas
+}
+
+// awaitsSender reports whether shard i needs a snapshot from a store that may not begin another. That saves the search
+// for a receiver.
+func (ps *pass) awaitsSender(i int) bool {
+	s, found := ps.sender[int32(i)]
+	return found && ps.Accounts[s.at].Outgoing >= ps.Rules.StoreOutgoing
 }
 
 func explainRepair(ps *pass, sh *cluster.ShardInfo) {

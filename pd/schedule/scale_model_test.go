@@ -12,8 +12,10 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/pd/cluster"
+	"github.com/miruvor/miruvor/pd/placement"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 const (
@@ -65,8 +67,7 @@ type fleetGroup struct {
 	version           int
 }
 
-// newFleet spreads three replicas of each shard evenly. Their distances change with each round over
-// the stores, in strides that share no factor with half, so that a store has many neighbours.
+// newFleet returns a new cluster in three zones.
 func newFleet(tb testing.TB, stores, shards int) *fleet {
 	f := &fleet{tb: tb, now: time.Unix(1_800_000_000, 0)}
 	f.view = cluster.New(1, &pdpb.ClusterSettings{ReplicationFactor: 3}, 1, f.now)
@@ -74,10 +75,9 @@ func newFleet(tb testing.TB, stores, shards int) *fleet {
 	for i := range stores {
 		f.addStore(uint64(i + 1))
 	}
-	half, width := (stores-1)/2, uint32((math.MaxUint32+1)/uint64(shards))
-	for i := range shards {
-		round, first := i/stores, uint32(i)*width
-		f.addGroup(&metapb.HashRange{First: first, Last: first + width - 1}, i, i+1+round%half, i+1+half+(19*round)%half)
+	ranges := partition.Even(shards)
+	for i, on := range firstStores(f.view.Snapshot(f.now).Stores, placement.Rules{}.WithDefaults(), shards) {
+		f.addGroup(&metapb.HashRange{First: uint32(ranges[i].First), Last: uint32(ranges[i].Last)}, on)
 	}
 	f.view.SetBootstrapped()
 	for _, s := range f.stores {
@@ -96,17 +96,19 @@ func (f *fleet) must(err error) {
 }
 
 func (f *fleet) addStore(id uint64) {
-	f.view.ApplyStore(&metapb.Store{Id: id, Addr: fmt.Sprintf("store-%d:7600", id), State: metapb.StoreState_STORE_STATE_UP, Boot: 1}, id)
+	f.view.ApplyStore(&metapb.Store{
+		Id: id, Addr: fmt.Sprintf("store-%d:7600", id), State: metapb.StoreState_STORE_STATE_UP, Boot: 1, Labels: map[string]string{"zone": fmt.Sprint(id % 3)},
+	}, id)
 	session, err := f.view.Connect(&pdpb.RegisterRequest{Cluster: 1, Store: id, Boot: 1, NewestLevel: uint32(level.Newest)})
 	f.must(err)
 	f.stores = append(f.stores, &fleetStore{id: ident.StoreID(id), session: session, replicas: map[uint64]*fleetReplica{}})
 }
 
-func (f *fleet) addGroup(hashes *metapb.HashRange, places ...int) {
+func (f *fleet) addGroup(hashes *metapb.HashRange, stores []int) {
 	record := &metapb.Shard{Id: uint64(len(f.groups) + 1), Range: hashes, Version: 1, Generation: 1}
 	g := &fleetGroup{record: record, term: 2, conf: 1, index: 10_000_000, served: 10_000_000, version: 1}
-	for _, place := range places {
-		s := f.stores[place%len(f.stores)]
+	for _, id := range stores {
+		s := f.stores[id-1]
 		record.Stores = append(record.Stores, uint64(s.id))
 		g.peers = append(g.peers, &metapb.Peer{Id: f.create(s, record.Id), Store: uint64(s.id), Role: metapb.PeerRole_PEER_ROLE_VOTER})
 	}

@@ -112,7 +112,7 @@ type splitter struct {
 }
 
 func newSplitter(ps *pass) *splitter {
-	sp := &splitter{pass: ps, target: shardsPerStore * ps.Hosts(), leastDensity: math.Inf(1)}
+	sp := &splitter{pass: ps, target: ShardsPerStore * ps.Hosts(), leastDensity: math.Inf(1)}
 	for i := range ps.Shards {
 		split := &ps.Shards[i].Split
 		if cluster.TooNarrow(split.Range) {
@@ -182,7 +182,7 @@ func (sp *splitter) roomVerdict(sh *cluster.ShardInfo, reason splitReason) (plac
 
 // counts returns a phrase such as "3 stores have 16 shards".
 func (sp *splitter) counts() string {
-	return fmt.Sprintf("%s %s", plural.Choose(sp.target/shardsPerStore, "store has", "stores have"), plural.Of(sp.shards, "shard"))
+	return fmt.Sprintf("%s %s", plural.Choose(sp.target/ShardsPerStore, "store has", "stores have"), plural.Of(sp.shards, "shard"))
 }
 
 // spreads reports whether a shard should split so that more stores can share its load. Only the shards with the

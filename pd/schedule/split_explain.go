@@ -57,7 +57,7 @@ func (sp *splitter) whyNotSpread(sh *cluster.ShardInfo) string {
 	case cluster.TooNarrow(sh.Split.Range):
 		return "its range is too narrow to split"
 	case sp.shards >= sp.target:
-		return fmt.Sprintf("%s, and %d per store are enough", sp.counts(), shardsPerStore)
+		return fmt.Sprintf("%s, and %d per store are enough", sp.counts(), ShardsPerStore)
 	case !sp.amongWidest(sh):
 		return "other shards have wider ranges, and split first"
 	case busy > 0:

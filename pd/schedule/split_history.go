@@ -29,6 +29,9 @@ type History struct {
 	namespaceBusySince map[string]time.Time
 	// namespaceHotSince is the same for the rate hotFactor * Rules.SplitSpreadRate.
 	namespaceHotSince map[string]time.Time
+	// children has the shards whose IDs are above lastOldShard, the highest at the first observation.
+	children     map[ident.ShardID]child
+	lastOldShard ident.ShardID
 }
 
 // window holds the cluster's request counts for one period. "requests" is the total. firstPages counts the requests
@@ -57,6 +60,7 @@ func (h *History) Observe(snap *cluster.Snapshot, rules placement.Rules) {
 	current.requests += h.observeShards(snap, rules) * snap.At.Sub(h.last).Seconds()
 	h.namespaceBusySince = namespacesAbove(snap, busyNamespaceRate(rules), h.namespaceBusySince)
 	h.namespaceHotSince = namespacesAbove(snap, hotFactor*rules.SplitSpreadRate, h.namespaceHotSince)
+	h.observeChildren(snap)
 	h.last = snap.At
 }
 

@@ -51,15 +51,20 @@ func shouldEmpty(s cluster.StoreInfo) bool { return s.Draining || (s.Weight <= 0
 // openTrial returns a pass without limits on concurrent work, because these only delay a move. A trial thus plans all
 // moves at once, and notices if the room suffices for each replica, but not for all.
 func openTrial(in Input) *pass {
-	r := &in.Rules
-	r.Operations, r.StoreIncoming, r.StoreOutgoing, r.StoreTransfers = math.MaxInt32, math.MaxInt32, math.MaxInt32, math.MaxInt32
+	in.Rules = withoutLimits(in.Rules)
 	return open(in)
+}
+
+func withoutLimits(r placement.Rules) placement.Rules {
+	r.Operations, r.StoreIncoming, r.StoreOutgoing, r.StoreTransfers = math.MaxInt32, math.MaxInt32, math.MaxInt32, math.MaxInt32
+	return r
 }
 
 func (ps *pass) tryToEmpty(at int) Stuck {
 	store := &ps.Stores[at]
 	stuck := Stuck{Store: store.ID, Draining: store.Draining}
 	targets := ps.byLoad()
+	ps.probes = maxProbes // Each store has its own, so that the drain of a whole zone cannot hide a later store.
 	for i := range ps.Shards {
 		sh := &ps.Shards[i]
 		try := func() { ps.tryToLeave(i, at, targets) }

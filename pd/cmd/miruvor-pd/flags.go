@@ -32,5 +32,5 @@ func flags(f *pflag.FlagSet, c *pd.Config) {
 		"a new cluster requires authentication, and its user admin has the password in this `file`; a missing file gets a random one")
 	f.StringVar(&c.AuditLog, "audit-log", "", "append administrative actions and refusals to this `file` (default: the log)")
 	f.IntVar(&c.InitialStores, "initial-stores", defaults.InitialStores, "`stores` that must run before the initial shards are created")
-	f.IntVar(&c.Shards, "shards", defaults.Shards, "`number` of initial shards; they can be split later, but not merged")
+	f.IntVar(&c.Shards, "shards", 0, "`number` of initial shards; they can be split later, but not merged (default 4 per initial store, at least 16)")
 }
