@@ -30,6 +30,14 @@ type batch struct {
 	// suspects is a sample of the keys that this batch deletes. A background loop later checks whether each key is
 	// surrounded by enough tombstones to be worth a compaction.
 	suspects []deletedKey
+	// puts lists the user keys that the batch puts, whose bytes are in putKeys.
+	puts    []putKey
+	putKeys []byte
+}
+
+type putKey struct {
+	family *family
+	end    int // the key ends here in batch.putKeys, and begins where the previous one ends
 }
 
 type deletedKey struct {
@@ -71,8 +79,21 @@ func (b *batch) note(f *family, key []byte, size uint64) {
 	b.sampled = append(b.sampled, c.key...)
 	c.key = b.sampled[len(b.sampled)-len(c.key):]
 	b.changes = append(b.changes, c)
+	if c.isData && !c.deleted {
+		b.putKeys = append(b.putKeys, key...)
+		b.puts = append(b.puts, putKey{f, len(b.putKeys)})
+	}
 	if c.isData && c.deleted && rand.IntN(suspectEvery) == 0 {
 		b.suspects = append(b.suspects, deletedKey{&f.tombstones, bytes.Clone(key)})
+	}
+}
+
+// cutOutOfEmptyRanges runs between the beginning of the commit and its write (see [emptyRanges]).
+func (b *batch) cutOutOfEmptyRanges() {
+	start := 0
+	for _, p := range b.puts {
+		p.family.empty.cutOut(b.putKeys[start:p.end])
+		start = p.end
 	}
 }
 
@@ -145,6 +166,7 @@ func (b *batch) Reset() {
 	}
 	clear(b.families)
 	b.counted, b.changes, b.sampled, b.suspects = b.counted[:0], b.changes[:0], b.sampled[:0], nil
+	b.puts, b.putKeys = b.puts[:0], b.putKeys[:0]
 	b.last, b.err = nil, nil
 	b.writes, b.bytes, b.journal.end = 0, 0, 0
 }

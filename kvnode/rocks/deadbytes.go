@@ -22,7 +22,8 @@ type deadBytes struct {
 	// misses counts the probes that have freed nothing since the engine reached this sequence number.
 	misses   int
 	sequence uint64
-	found    *deadRange
+	// After a compaction has freed nothing, the loop waits for the snapshots before this number, which may be the cause.
+	waitsFor uint64
 }
 
 type tableBytes struct {
@@ -36,8 +37,8 @@ type deadRange struct {
 	space engine.Space
 	keys  grocksdb.Range
 	gain  uint64
-	// The snapshots before this one may see the dead values, so a compaction would keep them.
-	snapshot uint64
+	// held is true if the oldest snapshot sees most of the dead values, so that a compaction would keep them.
+	held bool
 }
 
 // step runs once a second, and goes on while it frees space.
@@ -47,34 +48,46 @@ func (d *deadBytes) step() {
 			d.sequence, d.misses = now, 0
 		}
 	})
-	for d.misses < maxMisses && d.budget.allows(busyBurst) {
+	for d.misses < maxMisses && d.budget.allows(busyBurst) && d.engine.snapshots.releasedBefore(d.waitsFor) {
 		began := time.Now()
-		if d.found == nil {
-			d.probe()
-		}
-		if d.found != nil && !d.engine.snapshots.releasedBefore(d.found.snapshot) {
-			return
-		}
-		if !d.compactFound() {
+		found := d.probe()
+		switch {
+		case found == nil:
 			d.misses++
-			d.budget.spend(began)
-			return
+		case found.held: // not a miss, because a later probe must find the range again
+		case d.compact(found):
+			d.misses = 0
+			continue
+		default:
+			d.misses++
+			d.waitsFor = d.engine.snapshots.nextNumber()
 		}
-		d.misses = 0
+		d.budget.spend(began)
+		return
 	}
 }
 
-func (d *deadBytes) probe() {
+// probe returns nil if it has found nothing that is worth a compaction.
+func (d *deadBytes) probe() (found *deadRange) {
 	space, ok := d.drawSpace()
 	if !ok {
-		return
+		return nil
 	}
 	d.engine.visitSpace(space, func(f *family) {
 		size := d.spaces[space]
-		if keys, gain := f.deadAround(f.keyAt(rand.Uint64N(size.total))); gain >= min(minDeadBytes+size.recent, maxWeighedBytes) {
-			d.found = &deadRange{space: space, keys: keys, gain: gain, snapshot: d.engine.snapshots.nextNumber()}
+		key := f.keyAt(rand.Uint64N(size.total))
+		keys, gain := f.deadAround(key, nil)
+		if gain < min(minDeadBytes+size.recent, maxWeighedBytes) {
+			return
+		}
+		found = &deadRange{space: space, keys: keys, gain: gain}
+		if oldest := d.engine.snapshots.retainOldest(); oldest != nil {
+			defer oldest.Release()
+			_, then := f.deadAround(key, oldest.at)
+			found.held = then < gain-gain/4
 		}
 	})
+	return found
 }
 
 // drawSpace updates the sizes, and chooses a space with a chance in proportion to its size.
@@ -98,12 +111,7 @@ func (d *deadBytes) drawSpace() (drawn engine.Space, ok bool) {
 	return drawn, sum > 0
 }
 
-func (d *deadBytes) compactFound() (freed bool) {
-	found := d.found
-	if found == nil {
-		return false
-	}
-	d.found = nil
+func (d *deadBytes) compact(found *deadRange) (freed bool) {
 	d.engine.visitSpace(found.space, func(f *family) {
 		before := f.storedBytes(found.keys.Start, found.keys.Limit)
 		if f.mayCompact() && f.compactWithinRoom(found.keys, grocksdb.KForceOptimized) {

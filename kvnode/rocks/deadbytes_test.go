@@ -87,6 +87,22 @@ func TestDeadDataIsCompactedOnceItIsOlderThanEverySnapshot(t *testing.T) {
 	}
 }
 
+// Snapshots that overlap without end must not keep the space of values that none of them sees.
+func TestASnapshotHoldsOnlyTheDeadDataThatItSees(t *testing.T) {
+	e, early := withSpace(t)
+	late, d := e.spaces[created(t, e)], &deadBytes{engine: e}
+	deleteKeys(t, early, putLarge(t, early, "d"))
+	keys := putLarge(t, late, "d")
+	snapshot, err := e.Snapshot(created(t, e))
+	check(t, err)
+	defer snapshot.Release()
+	deleteKeys(t, late, keys)
+	storedValuesAfter(d, early)
+	if got, runs := storedValuesAfter(d, early), e.runsCompacted.Load(); got > 0 || runs != 1 {
+		t.Errorf("%d values are left after %d compactions", got, runs)
+	}
+}
+
 func TestAProbeFindsTheKeyAtAnOffset(t *testing.T) {
 	_, f := withSpace(t)
 	keys := putLarge(t, f, "d")

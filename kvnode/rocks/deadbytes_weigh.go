@@ -43,21 +43,25 @@ func (f *family) keyAt(offset uint64) (key []byte) {
 
 // deadAround returns the range around a key whose compaction has the highest gain. The gain is the bytes that it frees,
 // less the live ones that it must write again. Those count uncompressed, so the gain is underestimated.
-func (f *family) deadAround(key []byte) (keys grocksdb.Range, gain uint64) {
-	limit, after := f.weigh(key, false)
+// It judges as of the given snapshot, or of now if that is nil.
+func (f *family) deadAround(key []byte, asOf *grocksdb.Snapshot) (keys grocksdb.Range, gain uint64) {
+	limit, after := f.weigh(key, asOf, false)
 	if after == 0 {
 		return grocksdb.Range{}, 0
 	}
-	start, before := f.weigh(key, true)
+	start, before := f.weigh(key, asOf, true)
 	return grocksdb.Range{Start: start, Limit: limit}, before + after
 }
 
 var errWeighed = errors.New("the range gains no more")
 
 // weigh walks from a key in one direction, until the gain has clearly fallen. It returns where the gain was highest.
-func (f *family) weigh(from []byte, backwards bool) (end []byte, gain uint64) {
+func (f *family) weigh(from []byte, asOf *grocksdb.Snapshot, backwards bool) (end []byte, gain uint64) {
 	it := unopened(f)
 	it.read.SetFillCache(false)
+	if asOf != nil {
+		it.read.SetSnapshot(asOf)
+	}
 	defer it.openInSteps().Close()
 	seek, next, last := it.SeekGE, it.Next, lastOfAll
 	if backwards {

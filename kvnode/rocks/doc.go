@@ -40,6 +40,7 @@
 //	the size of a shard                          size.go, size_measure.go
 //	iterators that are kept for the next scan    iterator_kept.go
 //	the compaction of deleted keys               tombstones.go, rangedeletions.go
+//	skipping those that a snapshot holds         emptyranges.go
 //	when dead values return their space          deadbytes.go, deadbytes_weigh.go
 //	how far one move of an iterator goes         iterator_stop.go, limits.go
 //	detecting a write stall; ending an idle one  health.go; stall.go

@@ -71,6 +71,8 @@ type Engine struct {
 	broken atomic.Pointer[error] // the fault that ended writing, if there was one
 
 	snapshots openSnapshots
+	// learning throttles the search for empty ranges. The loop that compacts tombstones owns it.
+	learning budget
 
 	kept atomic.Int64 // iterators kept for reuse, in all families
 	// keptOver counts the bytes written while idle iterators are kept for reuse. Such iterators hold old memtables in
@@ -144,6 +146,7 @@ func (e *Engine) Commit(b engine.Batch, sync bool) error {
 		defer e.hot.endWrite(writes.counted)
 		writes.beginCommit()
 		defer writes.endCommit()
+		writes.cutOutOfEmptyRanges()
 		if err := e.write(writes.image, sync); err != nil {
 			return err
 		}

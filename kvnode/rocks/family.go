@@ -26,6 +26,7 @@ type family struct {
 	keys       keyCount
 	kept       keptIterators
 	tombstones tombstones // tracks the deleted user keys
+	empty      emptyRanges
 
 	// When the disk is nearly full, the engine compacts column families to free space. It starts with the family that
 	// has the most deleted keys (f.deletions). It skips a family while f.reclaimed is true. That flag is set by the

@@ -27,6 +27,8 @@ type iterator struct {
 	row    row // the key and value at the iterator's position
 
 	progress engine.Progress
+	// emptyRanges have no live key in the iterator's view of the data. It may be nil.
+	emptyRanges *rangeSet
 
 	// The fields below decide whether the iterator can be reused (see keptIterators).
 	// commits is the column family's commit count from just before the iterator was opened. The iterator is outdated
@@ -40,7 +42,8 @@ var _ engine.Iterator = (*iterator)(nil)
 func newIterator(f *family, lower, upper []byte) *iterator {
 	it := unopened(f)
 	it.bound(lower, upper)
-	return it.openInSteps()
+	it.emptyRanges = f.empty.during(func() { it.openInSteps() })
+	return it
 }
 
 // newExport returns an iterator over a whole column family. The iterator does not fill the block cache.

@@ -18,7 +18,8 @@ import (
 var canResume = sync.OnceValue(memtable.Fits)
 
 // resume completes a move that RocksDB has given up after maxSkipped dead entries. It reports the progress, and seeks
-// to the key at which RocksDB has stopped. That key may be live, so the seek includes it.
+// to the key at which RocksDB has stopped. That key may be live, so the seek includes it. If the key lies in one of the
+// [emptyRanges], the seek goes to the far end of that range.
 func (it *iterator) resume(how movement) {
 	seek := toKeyOrNext
 	if how == toLast || how == toPrev || how == toKeyOrPrev {
@@ -34,7 +35,15 @@ func (it *iterator) resume(how movement) {
 		if !it.progress.Report(at) {
 			return
 		}
-		it.row, previous = moveIterator(it.native, seek, at), at
+		previous = at
+		switch r := it.emptyRanges.find(at); {
+		case r == nil:
+		case seek == toKeyOrNext:
+			at = r.limit
+		default:
+			at = r.start
+		}
+		it.row = moveIterator(it.native, seek, at)
 	}
 }
 

@@ -219,6 +219,16 @@ const (
 	busyBurst, quietBurst = 50 * time.Millisecond, 10 * time.Second
 )
 
+// Limits of the empty ranges that iterators jump over (emptyranges.go).
+const (
+	// maxEmptyRanges is the most ranges that a column family remembers.
+	maxEmptyRanges = 64
+	// emptyRangesBurst is how long the search for ranges may work without a pause. It suffices for a million tombstones.
+	emptyRangesBurst = 2 * time.Second
+	// A candidate is given up if each of maxCommitPolls looks finds a commit to its family in progress.
+	maxCommitPolls, commitPollInterval = 100, 100 * time.Microsecond
+)
+
 // Limits for returning the space of dead values (deadbytes.go, deadbytes_weigh.go).
 const (
 	// minDeadBytes is the smallest gain that is worth a compaction, which also rewrites level 0.

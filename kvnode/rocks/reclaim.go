@@ -34,7 +34,7 @@ func (r *reclaimer) step() {
 	// Compact one column family after another while disk space is short. Stop if a RocksDB snapshot exists, because a
 	// snapshot keeps old values from being freed. The store releases its snapshots before the disk is full, so a
 	// later call can continue.
-	for e.freeBelow(e.DiskReserve().Tight()) && e.snapshots.releasedBefore(e.snapshots.nextNumber()) {
+	for e.freeBelow(e.DiskReserve().Tight()) && !e.snapshots.any() {
 		s, found := r.next(visited)
 		if !found {
 			break

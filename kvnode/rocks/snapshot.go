@@ -1,6 +1,7 @@
 package rocks
 
 import (
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -23,6 +24,8 @@ type snapshot struct {
 	read       *grocksdb.ReadOptions
 	holders    atomic.Int64
 	fillsCache bool
+	// emptyRanges have no live key in the snapshot. It may be nil.
+	emptyRanges *rangeSet
 }
 
 // Snapshot returns a consistent view of the present content of a space.
@@ -31,7 +34,9 @@ func (e *Engine) Snapshot(space engine.Space) (engine.Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &snapshot{family: f, number: e.snapshots.add(), at: e.db.NewSnapshot(), read: grocksdb.NewDefaultReadOptions()}
+	s := &snapshot{family: f, read: grocksdb.NewDefaultReadOptions()}
+	e.snapshots.add(s)
+	s.emptyRanges = f.empty.during(func() { s.at = e.db.NewSnapshot() })
 	s.read.SetSnapshot(s.at)
 	s.holders.Store(1)
 	return s, nil
@@ -46,6 +51,7 @@ func (s *snapshot) Iterate(lower, upper []byte) (engine.Iterator, error) {
 	it := unopened(s.family)
 	it.read.SetSnapshot(s.at)
 	it.read.SetFillCache(s.fillsCache)
+	it.emptyRanges = s.emptyRanges
 	it.bound(lower, upper)
 	return it.openInSteps(), nil
 }
@@ -66,31 +72,47 @@ func (s *snapshot) Release() {
 	e := s.family.engine
 	s.read.Destroy()
 	e.db.ReleaseSnapshot(s.at)
-	e.snapshots.remove(s.number)
+	e.snapshots.remove(s)
 	s.family.Release()
 }
 
 // openSnapshots numbers the snapshots in the order of their creation. A compaction of dead data waits only for those
 // that are older than its death, so snapshots that keep overlapping do not stop it for good.
 type openSnapshots struct {
-	mu      sync.Mutex
-	next    uint64
-	numbers []uint64 // ascending
+	mu   sync.Mutex
+	next uint64
+	open []*snapshot // by ascending number
 }
 
-func (o *openSnapshots) add() uint64 {
+func (o *openSnapshots) add(s *snapshot) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.numbers = append(o.numbers, o.next)
+	s.number = o.next
 	o.next++
-	return o.next - 1
+	o.open = append(o.open, s)
 }
 
-func (o *openSnapshots) remove(number uint64) {
+func (o *openSnapshots) remove(s *snapshot) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.numbers = slices.DeleteFunc(o.numbers, func(n uint64) bool { return n == number })
+	o.open = slices.DeleteFunc(o.open, func(other *snapshot) bool { return other == s })
 }
+
+// retainOldest returns the oldest snapshot that has a holder, or nil. The caller must release it.
+func (o *openSnapshots) retainOldest() *snapshot {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, s := range o.open {
+		for n := s.holders.Load(); n > 0; n = s.holders.Load() {
+			if s.holders.CompareAndSwap(n, n+1) {
+				return s
+			}
+		}
+	}
+	return nil
+}
+
+func (o *openSnapshots) any() bool { return !o.releasedBefore(math.MaxUint64) }
 
 func (o *openSnapshots) nextNumber() uint64 {
 	o.mu.Lock()
@@ -102,5 +124,5 @@ func (o *openSnapshots) nextNumber() uint64 {
 func (o *openSnapshots) releasedBefore(number uint64) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.numbers) == 0 || o.numbers[0] >= number
+	return len(o.open) == 0 || o.open[0].number >= number
 }

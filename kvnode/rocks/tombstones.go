@@ -17,9 +17,8 @@ type tombstones struct {
 	deleting atomic.Bool // keys were deleted since compactTombstones last ran
 
 	mu sync.Mutex
-	// suspects is a uniform sample of deleted keys.
-	suspects [][]byte
-	offered  int
+	// suspects await a compaction. recent has the same keys, until the next round looks for [emptyRanges] around them.
+	suspects, recent keyReservoir
 
 	// wasDeleting lets the loop that compacts tombstones notice the end of a mass deletion. The loop sets it while
 	// keys are being deleted. When the deletions stop, the loop clears it, and compacts the recently compacted ranges
@@ -33,16 +32,33 @@ type tombstones struct {
 	waitsFor uint64
 }
 
-// suspect adds a key to the random sample t.suspects. The key is not copied, so the caller must not change it.
+// keyReservoir is a uniform sample of up to maxSuspects keys.
+type keyReservoir struct {
+	keys    [][]byte
+	offered int
+}
+
+func (r *keyReservoir) add(key []byte) {
+	r.offered++
+	if len(r.keys) < maxSuspects {
+		r.keys = append(r.keys, key)
+	} else if at := rand.IntN(r.offered); at < maxSuspects {
+		r.keys[at] = key
+	}
+}
+
+func (r *keyReservoir) take() [][]byte {
+	keys := r.keys
+	*r = keyReservoir{}
+	return keys
+}
+
+// suspect offers a deleted key to both samples. The key is not copied, so the caller must not change it.
 func (t *tombstones) suspect(key []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.offered++
-	if len(t.suspects) < maxSuspects {
-		t.suspects = append(t.suspects, key)
-	} else if at := rand.IntN(t.offered); at < maxSuspects {
-		t.suspects[at] = key
-	}
+	t.suspects.add(key)
+	t.recent.add(key)
 }
 
 // takeSuspects returns deleted keys that no snapshot sees any more.
@@ -50,8 +66,7 @@ func (t *tombstones) takeSuspects(open *openSnapshots) (keys [][]byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.waiting == nil {
-		t.waiting, t.waitsFor = t.suspects, open.nextNumber()
-		t.suspects, t.offered = nil, 0
+		t.waiting, t.waitsFor = t.suspects.take(), open.nextNumber()
 	}
 	if open.releasedBefore(t.waitsFor) {
 		keys, t.waiting = t.waiting, nil
@@ -60,7 +75,27 @@ func (t *tombstones) takeSuspects(open *openSnapshots) (keys [][]byte) {
 }
 
 func (e *Engine) compactTombstones(b *budget) {
-	e.eachSpace(func(f *family) { f.compactData(b) })
+	e.eachSpace(func(f *family) {
+		f.bypassHeldTombstones()
+		f.compactData(b)
+	})
+}
+
+// bypassHeldTombstones lets reads jump over the recent tombstones, if a snapshot may keep them from being compacted.
+func (f *family) bypassHeldTombstones() {
+	t := &f.tombstones
+	t.mu.Lock()
+	keys := t.recent.take()
+	t.mu.Unlock()
+	if len(keys) == 0 || !f.engine.snapshots.any() {
+		return
+	}
+	keys = f.learnEmptyRanges(keys, &f.engine.learning)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, key := range keys {
+		t.recent.add(key)
+	}
 }
 
 func (f *family) compactData(b *budget) {
@@ -138,6 +173,9 @@ func (f *family) compactRun(t *tombstones, key []byte, run grocksdb.Range, n uin
 		return
 	}
 	f.engine.runsCompacted.Add(1)
+	if !f.engine.snapshots.any() {
+		f.empty.forget(run.Start, run.Limit)
+	}
 	// Ask RocksDB to compact the range one level deeper, and schedule another check of the range. The compaction
 	// above may have left tombstones. RocksDB keeps a tombstone if it falls within the key range of a deeper file,
 	// even if that file lacks the key.
