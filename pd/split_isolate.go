@@ -87,6 +87,7 @@ func (c *coordinator) isolate(ctx context.Context, req *pdpb.IsolateNamespaceReq
 	id := plan.Shard.ID
 	resp.Shard, resp.Neighbours = uint64(id), plan.Neighbours
 	resp.SplitsLeft, resp.Hashes = uint32(len(plan.Cuts)), cluster.Width(plan.Range)
+	resp.ShardsAfter = uint32(len(c.placing.snapshot.Shards) + len(plan.Cuts))
 	resp.Warning = plan.Warning
 	if len(plan.Cuts) == 0 {
 		return nil

@@ -621,7 +621,9 @@ type IsolateNamespaceResponse struct {
 	// Why the next split cannot begin yet.
 	Waits string `protobuf:"bytes,6,opt,name=waits,proto3" json:"waits,omitempty"`
 	// A lasting side effect of the remaining splits, for the administrator.
-	Warning       string `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`
+	Warning string `protobuf:"bytes,7,opt,name=warning,proto3" json:"warning,omitempty"`
+	// The number of shards that the cluster has in the end. Each split adds one. An older driver leaves it zero.
+	ShardsAfter   uint32 `protobuf:"varint,8,opt,name=shards_after,json=shardsAfter,proto3" json:"shards_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +705,13 @@ func (x *IsolateNamespaceResponse) GetWarning() string {
 		return x.Warning
 	}
 	return ""
+}
+
+func (x *IsolateNamespaceResponse) GetShardsAfter() uint32 {
+	if x != nil {
+		return x.ShardsAfter
+	}
+	return 0
 }
 
 type PlanBalanceRequest struct {
@@ -3424,7 +3433,7 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x17IsolateNamespaceRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x0fbefore_creation\x18\x02 \x01(\bR\x0ebeforeCreation\x12\x17\n" +
-	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\xee\x01\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\x91\x02\n" +
 	"\x18IsolateNamespaceResponse\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x1e\n" +
 	"\n" +
@@ -3435,7 +3444,8 @@ const file_pdpb_admin_proto_rawDesc = "" +
 	"\x06hashes\x18\x04 \x01(\x04R\x06hashes\x123\n" +
 	"\boperator\x18\x05 \x01(\v2\x17.miruvor.pd.v1.OperatorR\boperator\x12\x14\n" +
 	"\x05waits\x18\x06 \x01(\tR\x05waits\x12\x18\n" +
-	"\awarning\x18\a \x01(\tR\awarning\"Q\n" +
+	"\awarning\x18\a \x01(\tR\awarning\x12!\n" +
+	"\fshards_after\x18\b \x01(\rR\vshardsAfter\"Q\n" +
 	"\x12PlanBalanceRequest\x12;\n" +
 	"\bsupposed\x18\x01 \x01(\v2\x1f.miruvor.pd.v1.SetConfigRequestR\bsupposed\"\xbb\x01\n" +
 	"\x13PlanBalanceResponse\x120\n" +

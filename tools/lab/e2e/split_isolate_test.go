@@ -35,6 +35,7 @@ func (c *cluster) isolateNamespaces(kv *client.Client) {
 	ctl.expect("namespace create "+neighbour, 0, "with shop, and they wait for each other's large commits")
 	ctl.expect("namespace isolate everywhere", 3, "is spread")
 	ctl.expect("namespace isolate shop --dry-run", 0, "2 splits would leave namespace shop alone")
+	ctl.expect("namespace isolate shop --dry-run", 0, fmt.Sprintf("adds 2 shards, so the cluster will have %d; shards never merge", shards+2))
 	stopWriting := c.keepIncrementing(kv, "{__ns:shop__}0:count")
 
 	c.killAtFirstLine("split 1 of 2", "namespace", "isolate", "shop")

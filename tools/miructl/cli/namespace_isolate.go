@@ -27,7 +27,8 @@ func newNamespaceIsolate(e *env) *cobra.Command {
 		Use: "isolate NAME", Short: "Give a namespace a shard of its own", Args: cobra.ExactArgs(1),
 		Long: `Give a namespace a shard of its own, so that it does not wait for the commits of
 other namespaces. This takes up to two splits of its shard, during which the
-cluster serves. Shards never merge. If the command ends early, run it again.`,
+cluster serves. Each adds a shard, and shards never merge, so the command first
+says what they cost. If it ends early, run it again.`,
 		Example: "  miructl namespace isolate shop --dry-run\n  miructl namespace isolate shop",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if _, err := e.NamespaceStatus(cmd.Context(), args[0]); err != nil {
@@ -41,7 +42,7 @@ cluster serves. Shards never merge. If the command ends early, run it again.`,
 			return e.show(cmd, view, view.show)
 		},
 	}
-	cmd.Flags().BoolVar(&dry, "dry-run", false, "only check the isolation, and show how many splits it takes")
+	cmd.Flags().BoolVar(&dry, "dry-run", false, "only check the isolation, and show how many shards it adds")
 	return cmd
 }
 
@@ -62,6 +63,9 @@ type isolationView struct {
 	Neighbours []string `json:"shares_shard_with,omitempty"`
 	Splits     uint32   `json:"splits"`
 	SplitsLeft uint32   `json:"splits_left"`
+	// ShardsAdded and ShardsAfter include the splits that are left. An older placement driver does not give ShardsAfter.
+	ShardsAdded uint32 `json:"shards_added"`
+	ShardsAfter uint32 `json:"shards_after,omitempty"`
 	// Share is the fraction of all key hashes that the namespace's shard owns after the last split. The root
 	// namespace, and namespaces created with --spread, have keys in every shard. About this fraction of their keys
 	// remains in the isolated shard.
@@ -70,8 +74,11 @@ type isolationView struct {
 }
 
 func (i *isolation) complete() (isolationView, error) {
+	if err := i.announceCost(); err != nil {
+		return isolationView{}, err
+	}
 	for {
-		answer, err := i.nextSplit()
+		answer, err := i.nextSplit(i.request)
 		if err != nil {
 			return isolationView{}, err
 		}
@@ -82,6 +89,7 @@ func (i *isolation) complete() (isolationView, error) {
 		if answer.SplitsLeft == 0 || i.request.DryRun {
 			return isolationView{
 				Namespace: i.request.Name, Shard: answer.Shard, Neighbours: answer.Neighbours, Splits: i.splits, SplitsLeft: answer.SplitsLeft,
+				ShardsAdded: i.splits + answer.SplitsLeft, ShardsAfter: answer.ShardsAfter,
 				Share: float64(answer.Hashes) / (1 << 32), Waits: answer.Waits,
 			}, nil
 		}
@@ -94,16 +102,37 @@ func (i *isolation) complete() (isolationView, error) {
 	}
 }
 
+// announceCost says what the new shards will cost, before the first split begins. A dry run says it in its result.
+func (i *isolation) announceCost() error {
+	if i.request.DryRun {
+		return nil
+	}
+	plan, err := i.nextSplit(&pdpb.IsolateNamespaceRequest{Name: i.request.Name, BeforeCreation: i.request.BeforeCreation, DryRun: true})
+	if err == nil && plan.SplitsLeft > 0 {
+		showIsolationCost(i.cmd.ErrOrStderr(), plan.SplitsLeft, plan.ShardsAfter)
+	}
+	return err
+}
+
+func showIsolationCost(out io.Writer, added, after uint32) {
+	total := ""
+	if after > 0 {
+		total = fmt.Sprintf(", so the cluster will have %d", after)
+	}
+	fmt.Fprintf(out, "the isolation adds %s%s; shards never merge, even if the namespace is removed\n", plural.Of(added, "shard"), total)
+	fmt.Fprintln(out, "more shards make the writes and scans of the root and of spread namespaces cost more CPU: about 50 isolations can double that of a SET")
+}
+
 // nextSplit asks the placement driver for the next split that is needed to give the namespace its own shard. It keeps
 // asking until that split has begun, or no further split is needed.
-func (i *isolation) nextSplit() (answer *pdpb.IsolateNamespaceResponse, err error) {
+func (i *isolation) nextSplit(request *pdpb.IsolateNamespaceRequest) (answer *pdpb.IsolateNamespaceResponse, err error) {
 	say, began := sayChanges(i.cmd.ErrOrStderr()), time.Now()
 	err = i.env.poll(i.cmd, func(ctx context.Context, pd *pdclient.Client) (enough bool, err error) {
-		answer, err = pd.Placement().IsolateNamespace(ctx, i.request)
+		answer, err = pd.Placement().IsolateNamespace(ctx, request)
 		switch {
 		case err != nil:
 			return false, i.env.Explain(err)
-		case answer.Waits == "", i.request.DryRun:
+		case answer.Waits == "", request.DryRun:
 			return true, nil
 		case time.Since(began) > maxIsolationWait:
 			return false, exit.Refusal(fmt.Errorf("no split could begin for %v: %s", maxIsolationWait, answer.Waits))
@@ -124,6 +153,7 @@ func (v isolationView) show(out io.Writer) {
 		fmt.Fprintf(out, "namespace %s shares shard %d with %s\n", v.Namespace, v.Shard, plural.List(v.Neighbours))
 	}
 	fmt.Fprintf(out, "%s would leave namespace %s alone in a shard with %s\n", plural.Of(v.SplitsLeft, "split"), v.Namespace, share)
+	showIsolationCost(out, v.ShardsAdded, v.ShardsAfter)
 	if v.Waits != "" {
 		fmt.Fprintf(out, "it would have to wait: %s\n", v.Waits)
 	}
