@@ -193,7 +193,7 @@ func (f *family) awaitCommits() bool {
 		if f.kept.commits.Load()&unfinished == 0 {
 			return true
 		}
-		time.Sleep(commitPollInterval)
+		time.Sleep(commitPollInterval) // a notification would cost every commit
 	}
 	return false
 }
