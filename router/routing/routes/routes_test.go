@@ -298,3 +298,28 @@ func TestRoutesOfAnotherClusterAreRejected(t *testing.T) {
 		}
 	}
 }
+
+func TestANewLeaderCostsTheSameAllocationsWithManyShards(t *testing.T) {
+	allocations := func(shards int) float64 {
+		c, u := &routes.Cache{}, full(leaderView{})
+		u.Routes = nil
+		for i, r := range partition.Even(shards) {
+			u.Routes = append(u.Routes, &pdpb.Route{
+				Shard: uint64(i + 1), Range: &metapb.HashRange{First: uint32(r.First), Last: uint32(r.Last)}, Epoch: &metapb.Epoch{Generation: 1, Version: 1},
+			})
+		}
+		if err := c.Apply(u); err != nil {
+			t.Fatal(err)
+		}
+		changed := u.Routes[1]
+		return testing.AllocsPerRun(10, func() {
+			changed.Term, changed.Leader = changed.Term+1, peer(2)
+			if err := c.Apply(&pdpb.RouteUpdate{Routes: []*pdpb.Route{changed}}); err != nil || c.Table().Shard(2).Term != changed.Term {
+				t.Fatal("the update was not applied:", err)
+			}
+		})
+	}
+	if few, many := allocations(4), allocations(4096); many > few {
+		t.Errorf("an update makes %v allocations with 4 shards, and %v with 4,096", few, many)
+	}
+}

@@ -98,10 +98,7 @@ func (t *Table) with(u *pdpb.RouteUpdate, now time.Time) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	if known != nil {
-		routes = known.merge(routes)
-	}
-	if err := next.setRoutes(routes); err != nil {
+	if err := next.combine(known, routes); err != nil {
 		return nil, err
 	}
 	next.addrs = map[ident.StoreID]string{}
@@ -187,6 +184,27 @@ func (t *Table) parse(u *pdpb.RouteUpdate) ([]*Route, error) {
 	}
 	_, err := cover(routes) // A full update must cover all hashes by itself, without the cached routes.
 	return routes, err
+}
+
+// combine gives a new table the routes of an old one, which may be nil, and the offered routes that are newer.
+//
+// Most updates only name new leaders or members. The tables then share their indexes, so that such an update does not
+// sort and hash all shards.
+func (t *Table) combine(old *Table, offered []*Route) error {
+	if old == nil {
+		return t.setRoutes(offered)
+	}
+	changesRanges := func(r *Route) bool { return old.Shard(r.Shard) == nil || old.Shard(r.Shard).Range != r.Range }
+	if slices.ContainsFunc(offered, changesRanges) {
+		return t.setRoutes(old.merge(offered))
+	}
+	t.cover, t.positions, t.routes = old.cover, old.positions, slices.Clone(old.routes)
+	for _, r := range offered {
+		if !old.Shard(r.Shard).supersedes(r) {
+			t.routes[t.positions[r.Shard]] = r
+		}
+	}
+	return nil
 }
 
 // setRoutes gives a new table its routes, which must cover every hash once.
