@@ -19,7 +19,7 @@ var syncs = map[string]int{
 	"kvnode/localspace/records.go":    1,
 	"kvnode/logplace_clone.go":        1,
 	"kvnode/oldcopy_witness.go":       1,
-	"kvnode/pdcopy/file.go":           2,
+	"kvnode/pdcopy/file.go":           3,
 	"kvnode/quarantine/quarantine.go": 4,
 	"kvnode/readiness.go":             2,
 	"kvnode/replace_aside.go":         1,

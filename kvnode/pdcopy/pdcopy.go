@@ -22,13 +22,15 @@ import (
 // Copy is a store's copy of the placement driver's records. It is safe for concurrent use. An update creates a new
 // pdpb.RecordsCopy instead of modifying the old one.
 type Copy struct {
-	file file
+	file file // owned by the Run goroutine
 	log  *slog.Logger
 	// changed signals to the Run goroutine that the records have changed and must be saved.
 	changed chan struct{}
 
 	mu            sync.Mutex
 	latest, saved *pdpb.RecordsCopy
+	// unsaved holds the records that have changed since the last save began. It is nil if the file must be replaced.
+	unsaved map[string][]byte
 	// settled is closed once the disk holds no outdated copy of the placement driver's records. Either c.latest has
 	// been saved, or saving has failed and the old file has been removed.
 	settled chan struct{}
@@ -40,7 +42,7 @@ type Copy struct {
 // Open loads the store's copy of the placement driver's records. It ignores a file that is corrupt or was written for
 // another data directory. The driver then sends the records again.
 func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
-	c := &Copy{file: file{dataDir, directoryID}, log: log, changed: make(chan struct{}, 1), settled: make(chan struct{})}
+	c := &Copy{file: file{dir: dataDir, directoryID: directoryID}, log: log, changed: make(chan struct{}, 1), settled: make(chan struct{})}
 	stored, err := c.file.read()
 	if err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -90,6 +92,11 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 	defer c.mu.Unlock()
 	if next := updated(c.latest, update); next != c.latest {
 		c.latest = next
+		if update.GetSince() == 0 {
+			c.unsaved = nil
+		} else if c.unsaved != nil {
+			maps.Copy(c.unsaved, update.Records)
+		}
 		c.settled = make(chan struct{})
 		select {
 		case c.changed <- struct{}{}:
@@ -113,8 +120,11 @@ func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
 	case update.Since == 0:
 		return update
 	}
-	next := &pdpb.RecordsCopy{Term: update.Term, TermNonce: update.TermNonce, Version: update.Version, Records: map[string][]byte{}}
-	maps.Copy(next.Records, was.Records)
+	next := &pdpb.RecordsCopy{Term: update.Term, TermNonce: update.TermNonce, Version: update.Version}
+	next.Records = maps.Clone(was.Records)
+	if next.Records == nil {
+		next.Records = map[string][]byte{}
+	}
 	maps.Copy(next.Records, update.Records)
 	return next
 }
@@ -163,10 +173,14 @@ func (c *Copy) Run(ctx context.Context, saved func()) {
 //     would ignore even the instructions that free space.
 func (c *Copy) save() error {
 	c.mu.Lock()
-	latest, settled := c.latest, c.settled
+	latest, settled, changes := c.latest, c.settled, Header(c.latest)
+	changes.Records, c.unsaved = c.unsaved, map[string][]byte{}
 	c.mu.Unlock()
 
-	failure := c.file.write(latest)
+	var failure error
+	if changes.Records == nil || !c.file.extend(changes) {
+		failure = c.file.write(latest)
+	}
 	if failure != nil {
 		if err := c.file.remove(); err != nil {
 			return errors.Join(failure, err)

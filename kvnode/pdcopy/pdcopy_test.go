@@ -1,6 +1,10 @@
 package pdcopy_test
 
 import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -67,7 +71,7 @@ func TestADriverWithoutCopiesMarksTheCopyUntilTheNextOne(t *testing.T) {
 func TestACopyThatCannotBeReplacedIsRemoved(t *testing.T) {
 	c, dir := saved(t)
 	os.Mkdir(filepath.Join(dir, pdcopy.FileName+".tmp"), 0o700)
-	apply(t, c, update)
+	apply(t, c, &pdpb.RecordsCopy{Term: 2, Version: 7, Records: whole.Records})
 	if got := open(dir).Saved(); got.Version != 0 {
 		t.Errorf("the file has %v", got)
 	}
@@ -120,6 +124,73 @@ func TestInstructionsWaitAgainOnceTheDiskAnswers(t *testing.T) {
 // A store ignores a file that it cannot read, so the stored clusters would not show this.
 func TestAStoredFileOfFormat1Opens(t *testing.T) {
 	if got := open("testdata/format-1").Latest(); !proto.Equal(got, whole) {
+		t.Errorf("the file has %v", got)
+	}
+}
+
+func change(version uint64) *pdpb.RecordsCopy {
+	return &pdpb.RecordsCopy{Term: 1, Version: version, Since: version - 1, Records: map[string][]byte{fmt.Sprint(version % 7): fmt.Append(nil, version)}}
+}
+
+// savedMany is like saved, with enough records that some changes are small beside them.
+func savedMany(t *testing.T) (_ *pdcopy.Copy, dir string) {
+	c, dir := saved(t)
+	many := &pdpb.RecordsCopy{Term: 1, Version: 9, Records: map[string][]byte{}}
+	for i := range 20 {
+		many.Records[fmt.Sprint(i)] = []byte("first")
+	}
+	apply(t, c, many)
+	return c, dir
+}
+
+func content(dir string) []byte {
+	stored, _ := os.ReadFile(filepath.Join(dir, pdcopy.FileName))
+	return stored
+}
+
+func TestChangesAreAppendedUntilTheyAreAsLargeAsTheRecords(t *testing.T) {
+	c, dir := savedMany(t)
+	replaced := 0
+	for version := uint64(10); version < 60; version++ {
+		before := content(dir)
+		apply(t, c, change(version))
+		if !bytes.HasPrefix(content(dir), before) {
+			replaced++
+		}
+		// Earlier releases read the file as one stream.
+		packed, _ := gzip.NewReader(bytes.NewReader(content(dir)))
+		plain, err := io.ReadAll(packed)
+		asOne := &pdpb.RecordsCopy{}
+		if err != nil || proto.Unmarshal(plain, asOne) != nil || !proto.Equal(asOne, c.Latest()) || !proto.Equal(open(dir).Latest(), c.Latest()) {
+			t.Fatalf("version %d reads as %v, and in one stream as %v: %v", version, open(dir).Latest(), asOne, err)
+		}
+	}
+	if replaced == 0 || replaced > 4 {
+		t.Errorf("50 changes have replaced the file %d times", replaced)
+	}
+}
+
+func TestACrashWhileAChangeIsAppendedLeavesTheCopyBefore(t *testing.T) {
+	c, dir := savedMany(t)
+	apply(t, c, change(10))
+	want, before := c.Latest(), content(dir)
+	apply(t, c, change(11))
+	after := content(dir)
+	for size := len(before); size < len(after); size++ {
+		os.WriteFile(filepath.Join(dir, pdcopy.FileName), after[:size], 0o600)
+		if got := open(dir).Latest(); !proto.Equal(got, want) {
+			t.Fatalf("%d of %d bytes yield %v", size, len(after), got)
+		}
+	}
+}
+
+func TestNoChangeIsAppendedToAnOlderFile(t *testing.T) {
+	c, dir := savedMany(t)
+	older := content(dir)
+	apply(t, c, change(10))
+	os.WriteFile(filepath.Join(dir, pdcopy.FileName), older, 0o600)
+	apply(t, c, change(11))
+	if got := open(dir).Latest(); !proto.Equal(got, c.Latest()) {
 		t.Errorf("the file has %v", got)
 	}
 }
