@@ -49,9 +49,9 @@ func (s *sender) session() (welcomed bool, err error) {
 	return true, why
 }
 
-// peers returns a client for the other store. Each of its calls opens a connection of its own.
-func (s *sender) peers() peerpb.PeersClient {
-	return peerpb.NewPeersClient(hop.Caller{Address: s.address, Credentials: s.transport.config.Credentials, Dial: s.transport.config.Dial})
+// caller connects to the other store. Each of its streams has a connection of its own.
+func (s *sender) caller() hop.Caller {
+	return hop.Caller{Address: s.address, Credentials: s.transport.config.Credentials, Dial: s.transport.config.Dial}
 }
 
 // handshake opens a stream, sends a Hello message, and checks the peer's Welcome response. It fails if no response
@@ -78,7 +78,9 @@ func (s *sender) handshake(ctx context.Context, cancel context.CancelFunc) (stre
 }
 
 func (s *sender) exchange(ctx context.Context) (stream, *peerpb.Welcome, error) {
-	stream, err := s.peers().Deliver(ctx)
+	caller := s.caller()
+	caller.MayIdle = true // Stores that share a shard keep the stream active with their own heartbeats.
+	stream, err := peerpb.NewPeersClient(caller).Deliver(ctx)
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a stream: %w", err)
 	}

@@ -43,7 +43,7 @@ func (t *Transport) OpenSnapshot(ctx context.Context, store ident.StoreID, heade
 	ctx, cancel := context.WithCancel(ctx)
 	out := &SnapshotStream{ctx: ctx, cancel: cancel, received: make(chan receipt, 1)}
 	var err error
-	if out.stream, err = s.peers().Snapshot(ctx); err != nil {
+	if out.stream, err = peerpb.NewPeersClient(s.caller()).Snapshot(ctx); err != nil {
 		out.Close()
 		return nil, fmt.Errorf("open a stream: %w", err)
 	}

@@ -32,9 +32,16 @@ type Caller struct {
 	Via *Relay
 	// Dial, if not nil, opens the connection in place of a TCP dial.
 	Dial dial.Func
+	// MayIdle lets the heartbeats slow down while the caller sends nothing. A silent server is then noticed after 10 s at
+	// the latest, or a second after the next message. It does not suit a caller that waits for responses.
+	MayIdle bool
 }
 
-const clusterKey = "cluster"
+// These are the keys of a stream's metadata. A server ignores those that it does not know.
+const (
+	clusterKey = "cluster"
+	mayIdleKey = "may-idle"
+)
 
 var _ grpc.ClientConnInterface = Caller{}
 
@@ -46,7 +53,10 @@ func (c Caller) NewStream(ctx context.Context, _ *grpc.StreamDesc, method string
 		return nil, connectError{err}
 	}
 	d := drpcconn.NewWithOptions(connection, drpcconn.Options{Manager: options()})
-	go connection.watch(d.Closed())
+	go connection.watch(d.Closed(), c.MayIdle)
+	if c.MayIdle {
+		ctx = drpcmetadata.Add(ctx, mayIdleKey, "1")
+	}
 	if c.Cluster != 0 {
 		ctx = drpcmetadata.Add(ctx, clusterKey, c.Cluster.String())
 	}
@@ -97,7 +107,7 @@ func (c Caller) connect(ctx context.Context) (*watchedConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &watchedConn{Conn: drpcmigrate.NewHeaderConn(secured, drpcmigrate.DRPCHeader)}, nil
+	return &watchedConn{Conn: drpcmigrate.NewHeaderConn(secured, drpcmigrate.DRPCHeader), pace: newPace()}, nil
 }
 
 func (c Caller) dial(ctx context.Context) (net.Conn, error) {

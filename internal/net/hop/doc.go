@@ -17,6 +17,7 @@
 //	to change                                         edit
 //	a fixed limit, timeout or interval                limits.go
 //	heartbeats, and how many may be missed            heartbeat.go, limits.go
+//	when an unused stream has fewer heartbeats        pace.go, limits.go
 //	the timeout of TCP's connect; of a whole dial     limits.go; internal/net/dial
 //	how long an idle connection stays                 limits.go
 //	how many connections a store relays               relay.go

@@ -45,19 +45,12 @@ func (l *frame) Unmarshal(from []byte, m drpc.Message) error {
 }
 
 // sendHeartbeats sends periodic heartbeats on the stream until the stream ends.
-func sendHeartbeats(s drpc.Stream) {
-	tick := time.NewTicker(heartbeatEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-s.Context().Done():
-			return
-		}
-		if s.MsgSend(nil, heartbeat{}) != nil {
-			return
-		}
+func sendHeartbeats(s drpc.Stream, mayIdle bool) {
+	idleAfter := 0
+	if mayIdle {
+		idleAfter = serverIdleAfter
 	}
+	s.Context().Value(paceKey{}).(*pace).run(idleAfter, s.Context().Done(), func(bool) bool { return s.MsgSend(nil, heartbeat{}) == nil })
 }
 
 // watchedConn is a connection whose Read fails if the server's heartbeats stop.
@@ -68,6 +61,7 @@ func sendHeartbeats(s drpc.Stream) {
 type watchedConn struct {
 	net.Conn
 
+	pace   *pace
 	missed atomic.Int32 // how many heartbeat intervals the current Read has waited; negative outside a Read
 }
 
@@ -80,23 +74,31 @@ func (h *watchedConn) Read(to []byte) (int, error) {
 	return n, err
 }
 
+func (h *watchedConn) Write(from []byte) (int, error) {
+	h.pace.begin()
+	defer h.pace.end()
+	return h.Conn.Write(from)
+}
+
 // watch interrupts a Read that has received nothing for more than maxMissed heartbeat intervals.
-func (h *watchedConn) watch(until <-chan struct{}) {
-	tick := time.NewTicker(heartbeatEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-		case <-until:
-			return
-		}
-		missed := h.missed.Load()
-		if missed >= 0 && h.missed.CompareAndSwap(missed, missed+1) && missed == maxMissed {
-			// Interrupt the blocked Read. Setting the deadline fails only if the connection is already closed.
-			_ = h.Conn.SetReadDeadline(time.Now())
-			return
-		}
+func (h *watchedConn) watch(until <-chan struct{}, mayIdle bool) {
+	idleAfter := 0
+	if mayIdle {
+		idleAfter = callerIdleAfter
 	}
+	h.pace.run(idleAfter, until, func(resumed bool) bool {
+		missed := h.missed.Load()
+		next := missed + 1
+		if resumed {
+			next = 1 // The server needs time to notice the activity.
+		}
+		if missed < 0 || !h.missed.CompareAndSwap(missed, next) || next <= maxMissed {
+			return true
+		}
+		// Interrupt the blocked Read. Setting the deadline fails only if the connection is already closed.
+		_ = h.Conn.SetReadDeadline(time.Now())
+		return false
+	})
 }
 
 // setUserTimeout makes the kernel close the connection if sent data stays unacknowledged for userTimeout.

@@ -30,6 +30,12 @@ const (
 	// waiting longer would not help.
 	heartbeatEvery = 250 * time.Millisecond
 	maxMissed      = 4
+	// An unused stream with Caller.MayIdle has one heartbeat per idleHeartbeatEvery (pace.go). The other two constants
+	// count the intervals until each end slows down. The caller's exceeds maxMissed, so that a server that is silent after
+	// a message is found at the fast pace.
+	idleHeartbeatEvery = 2 * time.Second
+	callerIdleAfter    = maxMissed + 2
+	serverIdleAfter    = 2 * callerIdleAfter
 	// userTimeout is the value of TCP_USER_TIMEOUT on a server's connections. The kernel closes a connection if sent
 	// data stays unacknowledged for this long. This detects a vanished caller even on an idle stream, because the
 	// server's heartbeats then go unacknowledged.

@@ -76,7 +76,7 @@ func (s *Server) HandleRPC(from drpc.Stream, name string) error {
 	if err := from.MsgSend(nil, heartbeat{}); err != nil {
 		return err
 	}
-	s.served.Go(func() { sendHeartbeats(from) })
+	s.served.Go(func() { sendHeartbeats(from, metadata[mayIdleKey] != "") })
 	m, ok := s.methods[name]
 	if !ok {
 		return finalStatus{status.Newf(codes.Unimplemented, "unknown method %s", name)}
@@ -140,7 +140,8 @@ func (s *Server) serve(c net.Conn, handle func(net.Conn)) {
 }
 
 func (s *Server) serveStreams(c net.Conn) {
-	_ = s.drpc.ServeOne(s.ctx, c) // the error only says that the connection has ended
+	p := newPace()
+	_ = s.drpc.ServeOne(context.WithValue(s.ctx, paceKey{}, p), servedConn{c, p}) // the error only says that the connection has ended
 }
 
 // Close closes all connections, and waits for the goroutines that serve them to end.
