@@ -66,6 +66,8 @@ type Config struct {
 	// Notice, if not nil, receives the server's unsolicited messages. It must not block. It does not receive the
 	// server's shutdown notice (GoAway), which the Stream handles itself.
 	Notice func(*kvpb.Response)
+	// Down, if not nil, is invoked each time that the Stream has lost its connection or failed to make one. It must not block.
+	Down func()
 	// Log receives the cause of each outage once.
 	Log *slog.Logger
 }

@@ -242,6 +242,9 @@ func (s *Stream) fail(cause, refusal error) {
 	s.deadBytes = 0
 	s.mu.Unlock()
 	notifyOwners(calls)
+	if s.config.Down != nil {
+		s.config.Down()
+	}
 }
 
 func notifyOwners(calls []*Call) {

@@ -15,8 +15,8 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// checkLinksEvery is how often the pool checks its direct connection to each store. If the connection is broken, the
-// pool tries to reach that store through another store.
+// checkLinksEvery is how often the pool checks a direct connection that has failed. While it is broken, the pool
+// tries to reach that store through another store.
 const checkLinksEvery = 250 * time.Millisecond
 
 // BrokenLink describes a failed direct connection from this router to a store. Either the network or the store itself
@@ -68,11 +68,16 @@ type relay struct {
 // longer needed. It runs until ctx ends.
 func (p *Pool) watchLink(ctx context.Context, s *store) {
 	defer s.closeRelay()
-	tick := time.NewTicker(checkLinksEvery)
-	defer tick.Stop()
 	for {
+		if s.relay.Load() == nil {
+			select {
+			case <-s.down:
+			case <-ctx.Done():
+				return
+			}
+		}
 		select {
-		case <-tick.C:
+		case <-time.After(checkLinksEvery):
 		case <-ctx.Done():
 			return
 		}

@@ -21,17 +21,19 @@ type store struct {
 	byShard sync.Map // the stream of each shard that has been called, if there are several streams
 	turn    atomic.Uint64
 
+	down         chan struct{} // wakes Pool.watchLink after a failure of a direct stream
 	stopWatching context.CancelFunc
 	watching     sync.WaitGroup
 }
 
 func (p *Pool) newStore(id ident.StoreID, addr string) (*store, error) {
 	ctx, cancel := context.WithCancel(context.Background())
-	s := &store{id: id, addr: addr, stopWatching: cancel}
+	s := &store{id: id, addr: addr, down: make(chan struct{}, 1), stopWatching: cancel}
 	s.caller = hop.Caller{Address: addr, Credentials: p.config.Credentials, Cluster: p.config.Cluster(), Dial: p.config.Dial}
 	for range p.config.Streams {
 		config := p.config.streamConfig()
 		config.Open = func(ctx context.Context) (callstream.Wire, error) { return s.open(ctx, p.config.Local) }
+		config.Down = s.noteDown
 		config.MaxBackoff = callstream.MaxRedial
 		config.Log = p.config.Log.With("store", id, "addr", addr)
 		stream, err := callstream.New(config)
@@ -43,6 +45,13 @@ func (p *Pool) newStore(id ident.StoreID, addr string) (*store, error) {
 	}
 	s.watching.Go(func() { p.watchLink(ctx, s) })
 	return s, nil
+}
+
+func (s *store) noteDown() {
+	select {
+	case s.down <- struct{}{}:
+	default:
+	}
 }
 
 func (s *store) send(c *callstream.Call) error {
