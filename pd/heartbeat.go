@@ -138,6 +138,7 @@ func (h *heartbeatStream) respond(received <-chan error) error {
 		if !reported && len(resp.Orders)+len(resp.KeptCalls) == 0 && len(resp.Stores) == 0 && resp.Copy.Version == 0 && resp.AccessRevision == sentRevision {
 			continue
 		}
+		h.withView(func(v *cluster.View) { resp.Readiness = v.StoreReadiness(h.session, time.Now()) })
 		if err := h.stream.Send(resp); err != nil {
 			return err
 		}
@@ -152,7 +153,6 @@ func (h *heartbeatStream) due(known uint64) *pdpb.Orders {
 		resp.Term = v.RouteVersion().Revision
 		resp.Orders = append(v.Instructions(h.session), h.verifier.Instructions(h.session, time.Now())...)
 		resp.Level = uint32(v.Level())
-		resp.Readiness = v.StoreReadiness(h.session, time.Now())
 		resp.TxnSyncOff = v.TxnSyncOff()
 		resp.Durability = v.Durability().Stored()
 		if v.StoresVersion() > known {

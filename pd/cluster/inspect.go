@@ -14,10 +14,16 @@ import (
 //
 // An Inspector describes one instant. Use it under the View's lock, and only until the View changes. Do not modify
 // the protobuf messages in its results, because the View shares them.
-type Inspector struct{ readiness }
+type Inspector struct {
+	readiness
+
+	links BrokenLinks
+}
 
 // Inspect returns read-only access to the view as of the given time, for the health checks.
-func (v *View) Inspect(now time.Time) Inspector { return Inspector{v.readinessAt(now)} }
+func (v *View) Inspect(now time.Time) Inspector {
+	return Inspector{v.readinessAt(now), v.brokenLinks(now)}
+}
 
 // Now returns the instant that the inspector describes.
 func (in Inspector) Now() time.Time { return in.now }

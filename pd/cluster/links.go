@@ -2,6 +2,8 @@ package cluster
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/fitness"
@@ -57,19 +59,30 @@ func (b BrokenLinks) Reached(from ident.StoreID, group []ident.StoreID) (n int) 
 // String describes a link that is broken.
 func (l Link) String() string { return fmt.Sprintf("store %v cannot reach store %v", l.From, l.To) }
 
-// brokenLinks collects the broken links between stores. Both the sender and the receiver can report a link as broken.
+// brokenLinks collects the broken links between all stores. After the loss of a zone, there are thousands.
+func (v *View) brokenLinks(now time.Time) BrokenLinks {
+	return v.brokenLinksAmong(slices.Collect(maps.Keys(v.stores)), now)
+}
+
+// brokenLinksAmong collects the broken links between some stores. Both the sender and the receiver can report a link as broken.
 // The sender's report is preferred, because it says what went wrong. The receiver's report is needed if an open
 // stream delivers nothing, or if the sender's release is too old to report links.
-func (v *View) brokenLinks(now time.Time) BrokenLinks {
-	all := BrokenLinks{}
-	for id, s := range v.stores {
-		if !v.present(s, now) {
+func (v *View) brokenLinksAmong(stores []ident.StoreID, now time.Time) (all BrokenLinks) {
+	for _, id := range stores {
+		s := v.stores[id]
+		if s == nil || len(s.stats.GetBrokenLinks()) == 0 || !v.present(s, now) {
 			continue
 		}
-		for _, reported := range s.stats.GetBrokenLinks() {
+		for _, reported := range s.stats.BrokenLinks {
+			if !slices.Contains(stores, ident.StoreID(reported.Store)) {
+				continue
+			}
 			other := v.stores[ident.StoreID(reported.Store)]
 			if other == nil || other == s {
 				continue
+			}
+			if all == nil {
+				all = BrokenLinks{}
 			}
 			if !reported.Inbound {
 				all[Link{id, other.id()}] = faultOf(reported, s.lastReport)

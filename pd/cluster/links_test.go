@@ -79,3 +79,15 @@ func TestSilenceCountsOnlyWhereHeartbeatsAreDue(t *testing.T) {
 		}
 	}
 }
+
+func TestAnsweringAReportCostsNothingForTheBrokenLinksOfOtherStores(t *testing.T) {
+	w := formed(t)
+	readiness := func() { w.StoreReadiness(w.sessions[1], w.now) }
+	w.passHealthy(1)
+	before := testing.AllocsPerRun(10, readiness)
+	w.passWithLinks(1, reportedLinks{1: nil, 2: nil, 3: refusedBy(4)})
+	w.register(4, 1)
+	if after := testing.AllocsPerRun(10, readiness); after > before {
+		t.Errorf("%v allocations have become %v", before, after)
+	}
+}

@@ -132,10 +132,8 @@ func hashOf(n *pdpb.Namespace) uint32 { return uint32(partition.Of(access.Namesp
 
 // shardWith returns the shard that serves a hash, or zero.
 func (v *View) shardWith(hash uint32) uint64 {
-	for _, sh := range v.shards {
-		if r := sh.record.GetRange(); r.GetFirst() <= hash && hash <= r.GetLast() {
-			return sh.record.Id
-		}
+	if sh := v.shardOfHash(hash); sh != nil {
+		return sh.record.Id
 	}
 	return 0
 }

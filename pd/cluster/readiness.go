@@ -14,14 +14,18 @@ import (
 // cluster is healthy only if all voters are ready. A store may stop only if, in each shard, the ready voters on other
 // stores form a majority.
 type readiness struct {
-	view  *View
-	links BrokenLinks
-	now   time.Time
+	view *View
+	now  time.Time
 }
 
 const noObstacle fitness.Conditions = 0
 
-func (v *View) readinessAt(now time.Time) readiness { return readiness{v, v.brokenLinks(now), now} }
+func (v *View) readinessAt(now time.Time) readiness { return readiness{v, now} }
+
+// brokenLink returns a broken link between two stores, if there is one.
+func (c readiness) brokenLink(a, b ident.StoreID) (Link, bool) {
+	return c.view.brokenLinksAmong([]ident.StoreID{a, b}, c.now).Between(a, b)
+}
 
 // obstacleOf returns why a member of a shard is not ready. "stops" is a store that is about to stop, or zero. A member
 // that cannot reach the leader is normally not ready. That check is skipped if the leader is on the stopping store,
@@ -32,11 +36,12 @@ func (c readiness) obstacleOf(sh *shard, p *metapb.Peer, stops ident.StoreID) fi
 		return fitness.Unresponsive
 	}
 	r, leader := s.replicas[sh.id()], sh.leaderView.leader.Store()
+	_, cutOff := c.brokenLink(leader, s.id())
 	all := s.conditions(c.now) |
 		fitness.NotVoting.If(p.Role != metapb.PeerRole_PEER_ROLE_VOTER || !c.view.runs(sh, p, c.now)) |
 		fitness.Suspended.If(r.GetSuspended() != "") |
 		fitness.Lagging.If(r.GetReceiving() != nil || c.lacksEntries(sh, p)) |
-		fitness.CutOff.If(leader != stops && c.links.Separate(leader, s.id())) |
+		fitness.CutOff.If(leader != stops && cutOff) |
 		fitness.AppliesLate.If(sh.commits.isOverdue(r))
 	return all.Obstacle(fitness.Count)
 }

@@ -26,10 +26,12 @@ func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate 
 		Full:    full,
 		Cluster: uint64(v.cluster),
 	}
-	for _, sh := range v.sortedShards() {
-		if full || sh.changed > seen {
+	if full {
+		for _, sh := range v.sortedShards() {
 			update.Routes = append(update.Routes, sh.route)
 		}
+	} else {
+		update.Routes = v.routesChangedAfter(seen)
 	}
 	slices.SortFunc(update.Routes, func(a, b *pdpb.Route) int { return cmp.Compare(a.Range.First, b.Range.First) })
 	if full || v.directoryChanged > seen {
@@ -40,6 +42,19 @@ func (v *View) Routes(from *pdpb.RouteVersion, now time.Time) *pdpb.RouteUpdate 
 		update.FailureDomains = v.domains
 	}
 	return update
+}
+
+// routesChangedAfter visits only the shards whose routes have changed, because every router asks after each change.
+func (v *View) routesChangedAfter(seen uint64) (routes []*pdpb.Route) {
+	for _, sh := range slices.Backward(v.byChange) {
+		if sh.changed <= seen {
+			break
+		}
+		if sh.record.Serves() {
+			routes = append(routes, sh.route)
+		}
+	}
+	return routes
 }
 
 // RouteVersion returns the current version of the route table.
@@ -122,8 +137,12 @@ func (v *View) refreshRoute(sh *shard) {
 	if proto.Equal(route, sh.route) {
 		return
 	}
+	if i, found := slices.BinarySearchFunc(v.byChange, sh.changed, func(each *shard, at uint64) int { return cmp.Compare(each.changed, at) }); found {
+		v.byChange = slices.Delete(v.byChange, i, i+1)
+	}
 	v.changes++
 	sh.route, sh.changed = route, v.changes
+	v.byChange = append(v.byChange, sh)
 }
 
 // currentRoute builds the shard's route from the leader and members that the replicas have reported. If those reports

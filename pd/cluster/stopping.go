@@ -74,7 +74,7 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 		case why == noObstacle, why == fitness.DiskLow && stops.stats.GetDiskLow():
 			sound = append(sound, id)
 		case why == fitness.CutOff:
-			link, _ := c.links.Between(sh.leaderView.leader.Store(), id)
+			link, _ := c.brokenLink(sh.leaderView.leader.Store(), id)
 			fmt.Fprintf(&causes, "; %v", link)
 		default:
 			fmt.Fprintf(&causes, "; store %v %s", id, why)
@@ -83,7 +83,7 @@ func (c readiness) checkMajority(sh *shard, stops *store, voters []*metapb.Peer)
 	if len(voters) > 0 && 2*len(sound) <= len(voters) {
 		return fmt.Errorf("only %d of the %d voters of shard %v would stay%s", len(sound), len(voters), sh.id(), &causes)
 	}
-	if link, split := splitBy(c.links, sound, len(voters)); split {
+	if link, split := splitBy(c.view.brokenLinksAmong(sound, c.now), sound, len(voters)); split {
 		return fmt.Errorf("the voters of shard %v that would stay cannot form a majority: %v", sh.id(), link)
 	}
 	return nil

@@ -115,6 +115,7 @@ type View struct {
 	// rangesChanged says when the shards' hash ranges last changed, as in a split. It is a value of View.changes. A
 	// router whose routes are older needs the whole route table instead of an update.
 	rangesChanged uint64
+	byChange      []*shard // the shards that have had a route, in the order of shard.changed
 }
 
 // Attachment identifies a router for as long as the router stays connected to this driver.
@@ -252,6 +253,7 @@ func (v *View) ApplyStore(record *metapb.Store, version uint64) {
 	}
 	s.record, s.version = record, version
 	if s.wasRemoved() {
+		v.levels.ofShards = 0
 		clear(s.replicas) // Forget the store's replicas here, because a removed store sends no more reports.
 	}
 	v.storesVersion = max(v.storesVersion, version)
@@ -293,7 +295,7 @@ func (v *View) ApplyShard(record *metapb.Shard, now time.Time) {
 	}
 	sh.record, sh.updatedAt = record, now
 	v.file(sh, was, now)
-	v.byRange = nil
+	v.byRange, v.levels.ofShards = nil, 0
 	for _, host := range record.Stores {
 		if s := v.stores[ident.StoreID(host)]; s != nil && record.Serves() {
 			s.hosts[id] = sh

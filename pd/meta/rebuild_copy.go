@@ -1,9 +1,11 @@
 package meta
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -20,7 +22,8 @@ type Snapshot struct {
 	term, nonce, base uint64
 	// revision is the etcd revision of the most recently changed record.
 	revision int64
-	records  map[string]*mvccpb.KeyValue
+	// records is ordered by revision, so that an update for each store need not visit the unchanged ones.
+	records []*mvccpb.KeyValue
 }
 
 // Version returns a number that grows with each change of a record. It keeps growing when the leader changes, and
@@ -32,10 +35,11 @@ func (s *Snapshot) Version() uint64 { return s.base + uint64(s.revision) }
 // Snapshot of the same Term.
 func (s *Snapshot) Since(version uint64) *pdpb.RecordsCopy {
 	update := &pdpb.RecordsCopy{Term: s.term, TermNonce: s.nonce, Version: s.Version(), Since: version, Records: map[string][]byte{}}
-	for key, kv := range s.records {
-		if s.base+uint64(kv.ModRevision) > version {
-			update.Records[key] = kv.Value
+	for _, kv := range slices.Backward(s.records) {
+		if s.base+uint64(kv.ModRevision) <= version {
+			break
 		}
+		update.Records[string(kv.Key)] = kv.Value
 	}
 	return update
 }
@@ -89,10 +93,9 @@ func (t *Term) Snapshot(ctx context.Context) (*Snapshot, error) {
 // leader's writes labelled as this driver's. The next leader would know of no such writes by this driver, and
 // conclude that etcd has lost data.
 func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error) {
-	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base, records: map[string]*mvccpb.KeyValue{}}
+	next := &Snapshot{term: t.Number(), nonce: t.nonce, base: t.base}
 	if was != nil {
-		next.revision = was.revision
-		maps.Copy(next.records, was.records)
+		next.revision, next.records = was.revision, slices.Clone(was.records)
 	}
 	resp, err := t.etcd.Get(ctx, root, clientv3.WithPrefix(), clientv3.WithMinModRev(next.revision+1))
 	if err != nil {
@@ -101,12 +104,16 @@ func (t *Term) readChanges(ctx context.Context, was *Snapshot) (*Snapshot, error
 	if err := t.Confirm(ctx); err != nil {
 		return nil, err
 	}
+	changed := map[string]*mvccpb.KeyValue{}
 	for _, kv := range resp.Kvs {
 		if key := string(kv.Key); isRecord(key) {
-			next.records[key] = kv
+			changed[key] = kv
 			next.revision = max(next.revision, kv.ModRevision)
 		}
 	}
+	next.records = slices.DeleteFunc(next.records, func(kv *mvccpb.KeyValue) bool { return changed[string(kv.Key)] != nil })
+	byRevision := func(a, b *mvccpb.KeyValue) int { return cmp.Compare(a.ModRevision, b.ModRevision) }
+	next.records = append(next.records, slices.SortedFunc(maps.Values(changed), byRevision)...)
 	return next, nil
 }
 
