@@ -1,6 +1,7 @@
 package daemons
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -181,7 +182,7 @@ type slowImporter struct {
 }
 
 func (i *slowImporter) Add(key, value []byte) error {
-	if !i.begun && pause(i.engine.life, importTakes) != nil {
+	if !i.begun && pause(i.engine.life, cmp.Or(i.engine.machine.layout.importTakes, importTakes)) != nil {
 		return errKilled
 	}
 	i.begun = true

@@ -84,7 +84,9 @@ func startFleet(t *testing.T, size fleetSize) *fleet {
 		t.Cleanup(func() { _ = file.Close() })
 		log = file
 	}
-	f.cluster = startCluster(t, NewSite(log), layout{stores: size.machines, routers: size.machines, shards: size.shards, drivers: fleetZones, zones: fleetZones})
+	f.cluster = startCluster(t, NewSite(log), layout{
+		stores: size.machines, routers: size.machines, shards: size.shards, drivers: fleetZones, zones: fleetZones, importTakes: 10 * time.Millisecond,
+	})
 	var err error
 	f.pd, err = pd.Open(f.router.driverAddrs, pd.Options{Dial: f.site.Dial()})
 	f.must(err)
@@ -103,12 +105,7 @@ func (f *fleet) run() {
 	f.phase("a zone is lost", f.loseZone)
 	f.phase("all routers restart", f.restartRouters)
 	f.phase("a new leading driver", f.replaceLeadingDriver)
-	f.phase("a tenth more stores", func() {
-		for range max(1, f.size.machines/10) {
-			f.addStore()
-		}
-		f.awaitBalance()
-	})
+	f.phase("a tenth more stores", f.addStores)
 
 	f.t.Log(f.load.finish())
 	f.load = nil
@@ -219,6 +216,15 @@ func (f *fleet) replaceLeadingDriver() {
 	})
 	f.must(former.Start(false))
 	f.until(time.Minute, f.isHealthy)
+}
+
+// addStores raises the limit on snapshots, so that a new store gets its 110 replicas in seconds, not in minutes.
+func (f *fleet) addStores() {
+	f.must(f.pd.Placement().SetConfig(f.t.Context(), "limit.store-incoming", "16"))
+	for range max(1, f.size.machines/10) {
+		f.addStore()
+	}
+	f.awaitBalance()
 }
 
 func (f *fleet) leadingDriver() *machine {

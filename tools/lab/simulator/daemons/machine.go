@@ -60,6 +60,8 @@ type layout struct {
 	// The stores and the routers take turns among the zones. With none, they have no labels.
 	zones   int
 	raftLog string
+	// importTakes, if set, replaces the constant of that name.
+	importTakes time.Duration
 	// redisAddr and httpAddr are those of this machine's router.
 	redisAddr, httpAddr string
 }
