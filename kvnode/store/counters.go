@@ -22,6 +22,8 @@ func (h *replicaHandle) checkCounters(ask *kvpb.CountersRequest) *kvpb.ErrorDeta
 		return h.ifLeading(aboveLevel(h, level.Counters))
 	case len(ask.Namespaces) > command.MaxCountedNamespaces || slices.ContainsFunc(ask.Namespaces, isNoPrefix):
 		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "a read of counters takes the prefixes of up to %d namespaces", command.MaxCountedNamespaces)
+	case len(ask.Caches) > len(ask.Namespaces) || slices.ContainsFunc(ask.Caches, func(i uint32) bool { return uint64(i) >= uint64(len(ask.Namespaces)) }):
+		return refused(kvpb.Reason_REASON_INVALID_ARGUMENT, h.shard, "the caches of a read of counters must be among its namespaces")
 	}
 	return nil
 }

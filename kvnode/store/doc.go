@@ -65,6 +65,7 @@
 //	confirming a read; a lease's length; its clock  shard/reads.go; shard/lease.go; lease.go
 //	reads on a router's goroutine; their leases     read_local.go; read_local_leaders.go
 //	how reads treat expired keys; stale reads       expiry.go; stale_refresh.go
+//	the counters of a shard; their sum over many    counters.go; counters_merged.go
 //	a step of eviction; what counts as a use        eviction.go; eviction_recency.go
 //	the uses that the next leader learns            eviction_handover.go
 //	which routers may evict                         eviction_fence.go

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // workerEviction serves the Evict requests for the shards of one worker (R58).
@@ -88,6 +89,26 @@ func (we *workerEviction) begin(h *replicaHandle, r *Request) {
 		}
 	}
 	we.worker.queueJob(job{replica: h, task: step})
+}
+
+// noteCount does for a leader in a read of counters what an Evict request without a target does. It keeps the use of
+// the caches' keys recorded, and returns the removals if the read asks for them and there are any.
+func (we *workerEviction) noteCount(h *replicaHandle, ask *kvpb.CountersRequest) *kvpb.Removals {
+	for _, i := range ask.GetCaches() {
+		prefix, nowMs := ask.Namespaces[i], we.now()
+		if len(partition.Tag(prefix)) == len(prefix) || h.hashes().Contains(partition.Of(prefix)) {
+			we.store.recency.track(prefix, nowMs, we.store.config.RecencyBytes)
+			h.eviction.sweepOf(prefix, nowMs)
+		}
+	}
+	if !ask.GetWithRemovals() || len(ask.Namespaces) == 0 {
+		return nil
+	}
+	total := h.eviction.count(h.raft.Term(), ask.Namespaces[0], removals{})
+	if total == (removals{}) {
+		return nil
+	}
+	return &kvpb.Removals{Shard: uint64(h.shard), Term: h.eviction.term, Evicted: total.evicted, Expired: total.expired}
 }
 
 func (we *workerEviction) now() uint64 { return lru.Time(we.store.config.Raft.Elapsed()) }

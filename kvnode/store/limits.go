@@ -349,8 +349,8 @@ const (
 
 // Limits on evicting keys (eviction.go, eviction_recency.go).
 const (
-	// cacheLeaseMs is how long a store keeps a namespace's eviction state after the last Evict request for that
-	// namespace. Routers send such a request every few seconds.
+	// cacheLeaseMs is how long a store keeps a namespace's eviction state after the last request that named it as
+	// a cache. Routers send such a request every 10 s.
 	cacheLeaseMs = 60_000
 	// evictionTicks is the interval at which a worker drops the eviction state of namespaces that have had no Evict
 	// request for cacheLeaseMs.

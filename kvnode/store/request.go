@@ -140,7 +140,7 @@ func (r *Request) isPage() bool {
 	if get := r.Call.GetPinGet(); get != nil {
 		return len(get.Get.GetOp()) > 0
 	}
-	if r.page != nil || r.pin != nil || r.long {
+	if r.page != nil || r.pin != nil || r.merged != nil || r.long {
 		return true
 	}
 	if r.txnRead != nil {

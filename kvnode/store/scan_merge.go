@@ -12,6 +12,10 @@ import (
 
 // serveMergedPage reads and answers a page of a scan over several shards. It runs on a reader.
 func (r *Request) serveMergedPage() {
+	if ask := r.Call.GetCounters(); ask != nil {
+		r.serveMergedCounters(ask)
+		return
+	}
 	if page := r.readMergedPage(r.Call.GetScanPage()); page != nil {
 		r.respond(&kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: page}})
 	}

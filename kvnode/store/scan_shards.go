@@ -11,7 +11,8 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
-// mergedPage is a page of a scan over many shards of this store (docs/internals/storage.md).
+// mergedPage is a page of a scan over many shards of this store (docs/internals/storage.md), or the sum of their
+// counters (counters_merged.go).
 //
 // The worker of the request's target shard shares the page with the workers of the other shards. Each worker checks
 // that its own shards may be read, confirms their leadership and takes a reference to their data. The last worker to
@@ -43,6 +44,8 @@ type pageShard struct {
 	locks *fsm.Txns // the transaction locks on the data in the view
 	at    readTime
 	term  uint64 // term is the Raft term in which the shard's leadership was confirmed. It is 0 for a stale read.
+	// removals is nil unless a read of counters asks for them.
+	removals *kvpb.Removals
 }
 
 // workerScans prepares one worker's shards for scan pages that cover several shards. It checks that these shards may
@@ -53,11 +56,10 @@ type workerScans struct{ feature }
 // of further shards, or if this replica cannot serve the read. The caller then treats the request as an ordinary scan
 // of one shard, and redirects the router if necessary. A follower that is too old for a stale page is only left out.
 func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
-	ask := r.Call.GetScanPage()
-	if !validOthers(ask.GetOthers(), h.shard) || h.suspended() || (!h.raft.Leads() && ask.Stale == nil) {
+	s, others := ws.store, mergedOthers(r.Call, h.shard)
+	if others == nil || h.suspended() || (!h.raft.Leads() && r.Call.GetScanPage().GetStale() == nil) {
 		return false
 	}
-	s, others := ws.store, ask.Others
 	m := &mergedPage{shards: make([]pageShard, 1, 1+len(others.Shards))}
 	m.shards[0] = pageShard{shard: h.shard, generation: h.row.Generation, version: h.row.Version, worker: ws.worker}
 	workers := []*worker{ws.worker}
@@ -79,6 +81,22 @@ func (ws *workerScans) beginMergedPage(h *replicaHandle, r *Request) bool {
 	}
 	ws.admitShards(r)
 	return true
+}
+
+// mergedOthers returns the further shards of a request, or nil if it has no valid list. A read of counters may list
+// none, which spares its target the ReadIndex round.
+func mergedOthers(call *kvpb.Request, target ident.ShardID) *kvpb.Targets {
+	others := call.GetScanPage().GetOthers()
+	if counters := call.GetCounters(); counters != nil {
+		others = counters.Others
+		if len(others.GetShards()) == 0 {
+			return others
+		}
+	}
+	if !validOthers(others, target) {
+		return nil
+	}
+	return others
 }
 
 // validOthers checks the list of additional shards in a scan request. The list must have 1 to maxOthers shards in
@@ -122,14 +140,15 @@ func (ws *workerScans) admitShards(r *Request) {
 		one.replica = h
 		switch {
 		case h == nil, h.suspended(), ws.worker.logs.stuck, h.row.Generation != one.generation, h.row.Version != one.version:
-		case ws.isFresh(h, ask.Stale):
+		case ws.isFresh(h, ask.GetStale()):
 			at := h.time.Load()
 			one.retainView(ask, readTime{shard: at, leader: at})
 			ws.worker.refreshFollowers(h, ask.Stale)
 		case h.raft.Leads():
 			one.needsRound = true
 			needsRound = true
-			ws.worker.refreshFollowers(h, ask.Stale)
+			ws.worker.refreshFollowers(h, ask.GetStale())
+			one.removals = ws.worker.eviction.noteCount(h, r.Call.GetCounters())
 		}
 	}
 	if !needsRound {
@@ -178,11 +197,11 @@ func (ws *workerScans) confirmShards(r *Request) {
 // shard has split (S13), or if a transaction has a lock in the scanned range (X6).
 //
 // "at" is the time by which the scan decides which keys have expired. That time must be taken before the locks are
-// checked, as in worker.confirm.
+// checked, as in worker.confirm. "ask" is nil for a read of counters, whose locks only the reader checks.
 func (p *pageShard) retainView(ask *kvpb.ScanPageRequest, at readTime) {
 	h := p.replica
 	p.locks, p.at = h.locks, at
-	if h.end.Load() != nil || p.isLocked(ask) {
+	if h.end.Load() != nil || (ask != nil && p.isLocked(ask)) {
 		return
 	}
 	h.served.reads.Add(1)

@@ -5439,7 +5439,14 @@ func (x *FetchResponse) GetUnchanged() bool {
 type CountersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The prefix of each namespace; at most 1,024.
-	Namespaces    [][]byte `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	Namespaces [][]byte `protobuf:"bytes,1,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
+	// If present, even without a shard, the store sums up the target and these shards, and wakes none of them.
+	// Older stores ignore this field and the next two.
+	Others *Targets `protobuf:"bytes,2,opt,name=others,proto3" json:"others,omitempty"`
+	// The indexes of those namespaces for which the store records the use of keys, as for EvictRequest.is_cache.
+	Caches []uint32 `protobuf:"varint,3,rep,packed,name=caches,proto3" json:"caches,omitempty"`
+	// Asks for the removals of the first namespace.
+	WithRemovals  bool `protobuf:"varint,4,opt,name=with_removals,json=withRemovals,proto3" json:"with_removals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5481,19 +5488,115 @@ func (x *CountersRequest) GetNamespaces() [][]byte {
 	return nil
 }
 
+func (x *CountersRequest) GetOthers() *Targets {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+func (x *CountersRequest) GetCaches() []uint32 {
+	if x != nil {
+		return x.Caches
+	}
+	return nil
+}
+
+func (x *CountersRequest) GetWithRemovals() bool {
+	if x != nil {
+		return x.WithRemovals
+	}
+	return false
+}
+
+// Removals counts the keys of a namespace that a shard's leader has removed in its term.
+type Removals struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Shard         uint64                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
+	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Evicted       uint64                 `protobuf:"varint,3,opt,name=evicted,proto3" json:"evicted,omitempty"`
+	Expired       uint64                 `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Removals) Reset() {
+	*x = Removals{}
+	mi := &file_kvpb_kv_proto_msgTypes[59]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Removals) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Removals) ProtoMessage() {}
+
+func (x *Removals) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[59]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Removals.ProtoReflect.Descriptor instead.
+func (*Removals) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
+}
+
+func (x *Removals) GetShard() uint64 {
+	if x != nil {
+		return x.Shard
+	}
+	return 0
+}
+
+func (x *Removals) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *Removals) GetEvicted() uint64 {
+	if x != nil {
+		return x.Evicted
+	}
+	return 0
+}
+
+func (x *Removals) GetExpired() uint64 {
+	if x != nil {
+		return x.Expired
+	}
+	return 0
+}
+
 type CountersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unset while the shard is counting the data that it had before the level was raised.
 	Complete bool `protobuf:"varint,1,opt,name=complete,proto3" json:"complete,omitempty"`
 	// If complete, the stored record of each namespace (shard/keys). It is empty for one without keys.
-	Counters      [][]byte `protobuf:"bytes,2,rep,name=counters,proto3" json:"counters,omitempty"`
+	Counters [][]byte `protobuf:"bytes,2,rep,name=counters,proto3" json:"counters,omitempty"`
+	// The counters are the sums over the target and the others, except for those in left_out. Without
+	// this they are those of the target alone.
+	Merged  bool     `protobuf:"varint,3,opt,name=merged,proto3" json:"merged,omitempty"`
+	LeftOut []uint64 `protobuf:"varint,4,rep,packed,name=left_out,json=leftOut,proto3" json:"left_out,omitempty"`
+	// Shards without removals are omitted.
+	Removals      []*Removals `protobuf:"bytes,5,rep,name=removals,proto3" json:"removals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CountersResponse) Reset() {
 	*x = CountersResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5505,7 +5608,7 @@ func (x *CountersResponse) String() string {
 func (*CountersResponse) ProtoMessage() {}
 
 func (x *CountersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[59]
+	mi := &file_kvpb_kv_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5518,7 +5621,7 @@ func (x *CountersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CountersResponse.ProtoReflect.Descriptor instead.
 func (*CountersResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{59}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CountersResponse) GetComplete() bool {
@@ -5531,6 +5634,27 @@ func (x *CountersResponse) GetComplete() bool {
 func (x *CountersResponse) GetCounters() [][]byte {
 	if x != nil {
 		return x.Counters
+	}
+	return nil
+}
+
+func (x *CountersResponse) GetMerged() bool {
+	if x != nil {
+		return x.Merged
+	}
+	return false
+}
+
+func (x *CountersResponse) GetLeftOut() []uint64 {
+	if x != nil {
+		return x.LeftOut
+	}
+	return nil
+}
+
+func (x *CountersResponse) GetRemovals() []*Removals {
+	if x != nil {
+		return x.Removals
 	}
 	return nil
 }
@@ -5549,7 +5673,7 @@ type OpenTxnsRequest struct {
 
 func (x *OpenTxnsRequest) Reset() {
 	*x = OpenTxnsRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5561,7 +5685,7 @@ func (x *OpenTxnsRequest) String() string {
 func (*OpenTxnsRequest) ProtoMessage() {}
 
 func (x *OpenTxnsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[60]
+	mi := &file_kvpb_kv_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5574,7 +5698,7 @@ func (x *OpenTxnsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxnsRequest.ProtoReflect.Descriptor instead.
 func (*OpenTxnsRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{60}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *OpenTxnsRequest) GetLimit() uint32 {
@@ -5612,7 +5736,7 @@ type OpenTxnsResponse struct {
 
 func (x *OpenTxnsResponse) Reset() {
 	*x = OpenTxnsResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5624,7 +5748,7 @@ func (x *OpenTxnsResponse) String() string {
 func (*OpenTxnsResponse) ProtoMessage() {}
 
 func (x *OpenTxnsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[61]
+	mi := &file_kvpb_kv_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5637,7 +5761,7 @@ func (x *OpenTxnsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxnsResponse.ProtoReflect.Descriptor instead.
 func (*OpenTxnsResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{61}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *OpenTxnsResponse) GetTxns() []*OpenTxn {
@@ -5681,7 +5805,7 @@ type OpenTxn struct {
 
 func (x *OpenTxn) Reset() {
 	*x = OpenTxn{}
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5693,7 +5817,7 @@ func (x *OpenTxn) String() string {
 func (*OpenTxn) ProtoMessage() {}
 
 func (x *OpenTxn) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[62]
+	mi := &file_kvpb_kv_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5706,7 +5830,7 @@ func (x *OpenTxn) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenTxn.ProtoReflect.Descriptor instead.
 func (*OpenTxn) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{62}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *OpenTxn) GetShard() uint64 {
@@ -5780,7 +5904,7 @@ type Piece struct {
 
 func (x *Piece) Reset() {
 	*x = Piece{}
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5792,7 +5916,7 @@ func (x *Piece) String() string {
 func (*Piece) ProtoMessage() {}
 
 func (x *Piece) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[63]
+	mi := &file_kvpb_kv_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5805,7 +5929,7 @@ func (x *Piece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Piece.ProtoReflect.Descriptor instead.
 func (*Piece) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{63}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *Piece) GetType() ValueType {
@@ -5849,7 +5973,7 @@ type Element struct {
 
 func (x *Element) Reset() {
 	*x = Element{}
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5861,7 +5985,7 @@ func (x *Element) String() string {
 func (*Element) ProtoMessage() {}
 
 func (x *Element) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[64]
+	mi := &file_kvpb_kv_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5874,7 +5998,7 @@ func (x *Element) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Element.ProtoReflect.Descriptor instead.
 func (*Element) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{64}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *Element) GetWords() [][]byte {
@@ -5903,7 +6027,7 @@ type DumpRequest struct {
 
 func (x *DumpRequest) Reset() {
 	*x = DumpRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5915,7 +6039,7 @@ func (x *DumpRequest) String() string {
 func (*DumpRequest) ProtoMessage() {}
 
 func (x *DumpRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[65]
+	mi := &file_kvpb_kv_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5928,7 +6052,7 @@ func (x *DumpRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpRequest.ProtoReflect.Descriptor instead.
 func (*DumpRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{65}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DumpRequest) GetKey() []byte {
@@ -5987,7 +6111,7 @@ type DumpResponse struct {
 
 func (x *DumpResponse) Reset() {
 	*x = DumpResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5999,7 +6123,7 @@ func (x *DumpResponse) String() string {
 func (*DumpResponse) ProtoMessage() {}
 
 func (x *DumpResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[66]
+	mi := &file_kvpb_kv_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6012,7 +6136,7 @@ func (x *DumpResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DumpResponse.ProtoReflect.Descriptor instead.
 func (*DumpResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{66}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DumpResponse) GetPiece() *Piece {
@@ -6052,7 +6176,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6064,7 +6188,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[67]
+	mi := &file_kvpb_kv_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6077,7 +6201,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{67}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *LoadRequest) GetKey() []byte {
@@ -6119,7 +6243,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6131,7 +6255,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[68]
+	mi := &file_kvpb_kv_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6144,7 +6268,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{68}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *LoadResponse) GetApplied() bool {
@@ -6171,7 +6295,7 @@ type BatchLoadRequest struct {
 
 func (x *BatchLoadRequest) Reset() {
 	*x = BatchLoadRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6183,7 +6307,7 @@ func (x *BatchLoadRequest) String() string {
 func (*BatchLoadRequest) ProtoMessage() {}
 
 func (x *BatchLoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[69]
+	mi := &file_kvpb_kv_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6196,7 +6320,7 @@ func (x *BatchLoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadRequest.ProtoReflect.Descriptor instead.
 func (*BatchLoadRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{69}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *BatchLoadRequest) GetLoads() []*LoadRequest {
@@ -6215,7 +6339,7 @@ type BatchLoadResponse struct {
 
 func (x *BatchLoadResponse) Reset() {
 	*x = BatchLoadResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6227,7 +6351,7 @@ func (x *BatchLoadResponse) String() string {
 func (*BatchLoadResponse) ProtoMessage() {}
 
 func (x *BatchLoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[70]
+	mi := &file_kvpb_kv_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6240,7 +6364,7 @@ func (x *BatchLoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadResponse.ProtoReflect.Descriptor instead.
 func (*BatchLoadResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{70}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *BatchLoadResponse) GetAnswers() []*BatchLoadAnswer {
@@ -6263,7 +6387,7 @@ type BatchLoadAnswer struct {
 
 func (x *BatchLoadAnswer) Reset() {
 	*x = BatchLoadAnswer{}
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6275,7 +6399,7 @@ func (x *BatchLoadAnswer) String() string {
 func (*BatchLoadAnswer) ProtoMessage() {}
 
 func (x *BatchLoadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[71]
+	mi := &file_kvpb_kv_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6288,7 +6412,7 @@ func (x *BatchLoadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLoadAnswer.ProtoReflect.Descriptor instead.
 func (*BatchLoadAnswer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{71}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *BatchLoadAnswer) GetIs() isBatchLoadAnswer_Is {
@@ -6350,7 +6474,7 @@ type FetchNodesRequest struct {
 
 func (x *FetchNodesRequest) Reset() {
 	*x = FetchNodesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6362,7 +6486,7 @@ func (x *FetchNodesRequest) String() string {
 func (*FetchNodesRequest) ProtoMessage() {}
 
 func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[72]
+	mi := &file_kvpb_kv_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6375,7 +6499,7 @@ func (x *FetchNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesRequest.ProtoReflect.Descriptor instead.
 func (*FetchNodesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{72}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *FetchNodesRequest) GetKey() []byte {
@@ -6425,7 +6549,7 @@ type FetchNodesResponse struct {
 
 func (x *FetchNodesResponse) Reset() {
 	*x = FetchNodesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6437,7 +6561,7 @@ func (x *FetchNodesResponse) String() string {
 func (*FetchNodesResponse) ProtoMessage() {}
 
 func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[73]
+	mi := &file_kvpb_kv_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6450,7 +6574,7 @@ func (x *FetchNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchNodesResponse.ProtoReflect.Descriptor instead.
 func (*FetchNodesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{73}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *FetchNodesResponse) GetHead() *GetResponse {
@@ -6478,7 +6602,7 @@ type CollectionNode struct {
 
 func (x *CollectionNode) Reset() {
 	*x = CollectionNode{}
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6490,7 +6614,7 @@ func (x *CollectionNode) String() string {
 func (*CollectionNode) ProtoMessage() {}
 
 func (x *CollectionNode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[74]
+	mi := &file_kvpb_kv_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6503,7 +6627,7 @@ func (x *CollectionNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionNode.ProtoReflect.Descriptor instead.
 func (*CollectionNode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{74}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *CollectionNode) GetNumber() uint64 {
@@ -6539,7 +6663,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6551,7 +6675,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[75]
+	mi := &file_kvpb_kv_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6564,7 +6688,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{75}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *WaitRequest) GetKey() []byte {
@@ -6614,7 +6738,7 @@ type WaitResponse struct {
 
 func (x *WaitResponse) Reset() {
 	*x = WaitResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6626,7 +6750,7 @@ func (x *WaitResponse) String() string {
 func (*WaitResponse) ProtoMessage() {}
 
 func (x *WaitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[76]
+	mi := &file_kvpb_kv_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6639,7 +6763,7 @@ func (x *WaitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitResponse.ProtoReflect.Descriptor instead.
 func (*WaitResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{76}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *WaitResponse) GetChanged() bool {
@@ -6686,7 +6810,7 @@ type ScanRequest struct {
 
 func (x *ScanRequest) Reset() {
 	*x = ScanRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6698,7 +6822,7 @@ func (x *ScanRequest) String() string {
 func (*ScanRequest) ProtoMessage() {}
 
 func (x *ScanRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[77]
+	mi := &file_kvpb_kv_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6711,7 +6835,7 @@ func (x *ScanRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanRequest.ProtoReflect.Descriptor instead.
 func (*ScanRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{77}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ScanRequest) GetStart() []byte {
@@ -6802,7 +6926,7 @@ type ScanResponse struct {
 
 func (x *ScanResponse) Reset() {
 	*x = ScanResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6814,7 +6938,7 @@ func (x *ScanResponse) String() string {
 func (*ScanResponse) ProtoMessage() {}
 
 func (x *ScanResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[78]
+	mi := &file_kvpb_kv_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6827,7 +6951,7 @@ func (x *ScanResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanResponse.ProtoReflect.Descriptor instead.
 func (*ScanResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{78}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ScanResponse) GetRecords() []*Record {
@@ -6866,7 +6990,7 @@ type DeleteRangeRequest struct {
 
 func (x *DeleteRangeRequest) Reset() {
 	*x = DeleteRangeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6878,7 +7002,7 @@ func (x *DeleteRangeRequest) String() string {
 func (*DeleteRangeRequest) ProtoMessage() {}
 
 func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[79]
+	mi := &file_kvpb_kv_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6891,7 +7015,7 @@ func (x *DeleteRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRangeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{79}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *DeleteRangeRequest) GetStart() []byte {
@@ -6948,7 +7072,7 @@ type DeleteRangeResponse struct {
 
 func (x *DeleteRangeResponse) Reset() {
 	*x = DeleteRangeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6960,7 +7084,7 @@ func (x *DeleteRangeResponse) String() string {
 func (*DeleteRangeResponse) ProtoMessage() {}
 
 func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[80]
+	mi := &file_kvpb_kv_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6973,7 +7097,7 @@ func (x *DeleteRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRangeResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRangeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{80}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *DeleteRangeResponse) GetDeleted() uint64 {
@@ -7017,7 +7141,7 @@ type ScanPageRequest struct {
 
 func (x *ScanPageRequest) Reset() {
 	*x = ScanPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7029,7 +7153,7 @@ func (x *ScanPageRequest) String() string {
 func (*ScanPageRequest) ProtoMessage() {}
 
 func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[81]
+	mi := &file_kvpb_kv_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7042,7 +7166,7 @@ func (x *ScanPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageRequest.ProtoReflect.Descriptor instead.
 func (*ScanPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{81}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ScanPageRequest) GetStart() []byte {
@@ -7141,7 +7265,7 @@ type Targets struct {
 
 func (x *Targets) Reset() {
 	*x = Targets{}
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7277,7 @@ func (x *Targets) String() string {
 func (*Targets) ProtoMessage() {}
 
 func (x *Targets) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[82]
+	mi := &file_kvpb_kv_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7290,7 @@ func (x *Targets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Targets.ProtoReflect.Descriptor instead.
 func (*Targets) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{82}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Targets) GetShards() []uint64 {
@@ -7211,7 +7335,7 @@ type ScanPageResponse struct {
 
 func (x *ScanPageResponse) Reset() {
 	*x = ScanPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7223,7 +7347,7 @@ func (x *ScanPageResponse) String() string {
 func (*ScanPageResponse) ProtoMessage() {}
 
 func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[83]
+	mi := &file_kvpb_kv_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7236,7 +7360,7 @@ func (x *ScanPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanPageResponse.ProtoReflect.Descriptor instead.
 func (*ScanPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{83}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ScanPageResponse) GetRecords() []*Record {
@@ -7301,7 +7425,7 @@ type DeletePageRequest struct {
 
 func (x *DeletePageRequest) Reset() {
 	*x = DeletePageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7313,7 +7437,7 @@ func (x *DeletePageRequest) String() string {
 func (*DeletePageRequest) ProtoMessage() {}
 
 func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[84]
+	mi := &file_kvpb_kv_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7326,7 +7450,7 @@ func (x *DeletePageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageRequest.ProtoReflect.Descriptor instead.
 func (*DeletePageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{84}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *DeletePageRequest) GetStart() []byte {
@@ -7361,7 +7485,7 @@ type DeletePageResponse struct {
 
 func (x *DeletePageResponse) Reset() {
 	*x = DeletePageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7373,7 +7497,7 @@ func (x *DeletePageResponse) String() string {
 func (*DeletePageResponse) ProtoMessage() {}
 
 func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[85]
+	mi := &file_kvpb_kv_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7386,7 +7510,7 @@ func (x *DeletePageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePageResponse.ProtoReflect.Descriptor instead.
 func (*DeletePageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{85}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DeletePageResponse) GetDeleted() uint32 {
@@ -7428,7 +7552,7 @@ type WatchRequest struct {
 
 func (x *WatchRequest) Reset() {
 	*x = WatchRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7440,7 +7564,7 @@ func (x *WatchRequest) String() string {
 func (*WatchRequest) ProtoMessage() {}
 
 func (x *WatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[86]
+	mi := &file_kvpb_kv_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7453,7 +7577,7 @@ func (x *WatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchRequest.ProtoReflect.Descriptor instead.
 func (*WatchRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{86}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *WatchRequest) GetKey() []byte {
@@ -7534,7 +7658,7 @@ type WatchResponse struct {
 
 func (x *WatchResponse) Reset() {
 	*x = WatchResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7546,7 +7670,7 @@ func (x *WatchResponse) String() string {
 func (*WatchResponse) ProtoMessage() {}
 
 func (x *WatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[87]
+	mi := &file_kvpb_kv_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7559,7 +7683,7 @@ func (x *WatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchResponse.ProtoReflect.Descriptor instead.
 func (*WatchResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{87}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *WatchResponse) GetChanges() []*Change {
@@ -7613,7 +7737,7 @@ type WatchesRequest struct {
 
 func (x *WatchesRequest) Reset() {
 	*x = WatchesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7625,7 +7749,7 @@ func (x *WatchesRequest) String() string {
 func (*WatchesRequest) ProtoMessage() {}
 
 func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[88]
+	mi := &file_kvpb_kv_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7638,7 +7762,7 @@ func (x *WatchesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesRequest.ProtoReflect.Descriptor instead.
 func (*WatchesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{88}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *WatchesRequest) GetControls() []*WatchControl {
@@ -7665,7 +7789,7 @@ type WatchControl struct {
 
 func (x *WatchControl) Reset() {
 	*x = WatchControl{}
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7677,7 +7801,7 @@ func (x *WatchControl) String() string {
 func (*WatchControl) ProtoMessage() {}
 
 func (x *WatchControl) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[89]
+	mi := &file_kvpb_kv_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7690,7 +7814,7 @@ func (x *WatchControl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchControl.ProtoReflect.Descriptor instead.
 func (*WatchControl) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{89}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *WatchControl) GetId() uint64 {
@@ -7730,7 +7854,7 @@ type WatchesResponse struct {
 
 func (x *WatchesResponse) Reset() {
 	*x = WatchesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7742,7 +7866,7 @@ func (x *WatchesResponse) String() string {
 func (*WatchesResponse) ProtoMessage() {}
 
 func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[90]
+	mi := &file_kvpb_kv_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7755,7 +7879,7 @@ func (x *WatchesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchesResponse.ProtoReflect.Descriptor instead.
 func (*WatchesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{90}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *WatchesResponse) GetMessages() []*WatchMessage {
@@ -7777,7 +7901,7 @@ type WatchMessage struct {
 
 func (x *WatchMessage) Reset() {
 	*x = WatchMessage{}
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7789,7 +7913,7 @@ func (x *WatchMessage) String() string {
 func (*WatchMessage) ProtoMessage() {}
 
 func (x *WatchMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[91]
+	mi := &file_kvpb_kv_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7802,7 +7926,7 @@ func (x *WatchMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchMessage.ProtoReflect.Descriptor instead.
 func (*WatchMessage) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{91}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *WatchMessage) GetId() uint64 {
@@ -7855,7 +7979,7 @@ type Change struct {
 
 func (x *Change) Reset() {
 	*x = Change{}
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7867,7 +7991,7 @@ func (x *Change) String() string {
 func (*Change) ProtoMessage() {}
 
 func (x *Change) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[92]
+	mi := &file_kvpb_kv_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7880,7 +8004,7 @@ func (x *Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Change.ProtoReflect.Descriptor instead.
 func (*Change) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{92}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *Change) GetKind() ChangeKind {
@@ -7975,7 +8099,7 @@ type FeedPosition struct {
 
 func (x *FeedPosition) Reset() {
 	*x = FeedPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7987,7 +8111,7 @@ func (x *FeedPosition) String() string {
 func (*FeedPosition) ProtoMessage() {}
 
 func (x *FeedPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[93]
+	mi := &file_kvpb_kv_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8000,7 +8124,7 @@ func (x *FeedPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPosition.ProtoReflect.Descriptor instead.
 func (*FeedPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{93}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *FeedPosition) GetGeneration() uint32 {
@@ -8049,7 +8173,7 @@ type FeedPageRequest struct {
 
 func (x *FeedPageRequest) Reset() {
 	*x = FeedPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8061,7 +8185,7 @@ func (x *FeedPageRequest) String() string {
 func (*FeedPageRequest) ProtoMessage() {}
 
 func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[94]
+	mi := &file_kvpb_kv_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8074,7 +8198,7 @@ func (x *FeedPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageRequest.ProtoReflect.Descriptor instead.
 func (*FeedPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{94}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *FeedPageRequest) GetAfter() *FeedPosition {
@@ -8146,7 +8270,7 @@ type KeptValue struct {
 
 func (x *KeptValue) Reset() {
 	*x = KeptValue{}
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8282,7 @@ func (x *KeptValue) String() string {
 func (*KeptValue) ProtoMessage() {}
 
 func (x *KeptValue) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[95]
+	mi := &file_kvpb_kv_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8295,7 @@ func (x *KeptValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptValue.ProtoReflect.Descriptor instead.
 func (*KeptValue) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{95}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *KeptValue) GetNumber() uint64 {
@@ -8212,7 +8336,7 @@ type FeedPageResponse struct {
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8224,7 +8348,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8237,7 +8361,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -8289,7 +8413,7 @@ type CreateSnapshotRequest struct {
 
 func (x *CreateSnapshotRequest) Reset() {
 	*x = CreateSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8301,7 +8425,7 @@ func (x *CreateSnapshotRequest) String() string {
 func (*CreateSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8314,7 +8438,7 @@ func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CreateSnapshotRequest) GetStart() []byte {
@@ -8358,7 +8482,7 @@ type CreateSnapshotResponse struct {
 
 func (x *CreateSnapshotResponse) Reset() {
 	*x = CreateSnapshotResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8370,7 +8494,7 @@ func (x *CreateSnapshotResponse) String() string {
 func (*CreateSnapshotResponse) ProtoMessage() {}
 
 func (x *CreateSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8383,7 +8507,7 @@ func (x *CreateSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CreateSnapshotResponse) GetToken() []byte {
@@ -8414,7 +8538,7 @@ type GetSnapshotRequest struct {
 
 func (x *GetSnapshotRequest) Reset() {
 	*x = GetSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8426,7 +8550,7 @@ func (x *GetSnapshotRequest) String() string {
 func (*GetSnapshotRequest) ProtoMessage() {}
 
 func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8439,7 +8563,7 @@ func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*GetSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetSnapshotRequest) GetToken() []byte {
@@ -8482,7 +8606,7 @@ type ScanSnapshotRequest struct {
 
 func (x *ScanSnapshotRequest) Reset() {
 	*x = ScanSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8494,7 +8618,7 @@ func (x *ScanSnapshotRequest) String() string {
 func (*ScanSnapshotRequest) ProtoMessage() {}
 
 func (x *ScanSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8507,7 +8631,7 @@ func (x *ScanSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ScanSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ScanSnapshotRequest) GetToken() []byte {
@@ -8533,7 +8657,7 @@ type ReleaseSnapshotRequest struct {
 
 func (x *ReleaseSnapshotRequest) Reset() {
 	*x = ReleaseSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8545,7 +8669,7 @@ func (x *ReleaseSnapshotRequest) String() string {
 func (*ReleaseSnapshotRequest) ProtoMessage() {}
 
 func (x *ReleaseSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8558,7 +8682,7 @@ func (x *ReleaseSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ReleaseSnapshotRequest) GetToken() []byte {
@@ -8576,7 +8700,7 @@ type ReleaseSnapshotResponse struct {
 
 func (x *ReleaseSnapshotResponse) Reset() {
 	*x = ReleaseSnapshotResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8588,7 +8712,7 @@ func (x *ReleaseSnapshotResponse) String() string {
 func (*ReleaseSnapshotResponse) ProtoMessage() {}
 
 func (x *ReleaseSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8601,7 +8725,7 @@ func (x *ReleaseSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 type CreateCutRequest struct {
@@ -8618,7 +8742,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8630,7 +8754,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8643,7 +8767,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CreateCutRequest) GetHoldHistory() bool {
@@ -8685,7 +8809,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8697,7 +8821,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8710,7 +8834,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -8759,7 +8883,7 @@ type CutPosition struct {
 
 func (x *CutPosition) Reset() {
 	*x = CutPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8771,7 +8895,7 @@ func (x *CutPosition) String() string {
 func (*CutPosition) ProtoMessage() {}
 
 func (x *CutPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8784,7 +8908,7 @@ func (x *CutPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPosition.ProtoReflect.Descriptor instead.
 func (*CutPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CutPosition) GetRange() *metapb.HashRange {
@@ -8813,7 +8937,7 @@ type CutChangesRequest struct {
 
 func (x *CutChangesRequest) Reset() {
 	*x = CutChangesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8825,7 +8949,7 @@ func (x *CutChangesRequest) String() string {
 func (*CutChangesRequest) ProtoMessage() {}
 
 func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8838,7 +8962,7 @@ func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesRequest.ProtoReflect.Descriptor instead.
 func (*CutChangesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CutChangesRequest) GetToken() []byte {
@@ -8870,7 +8994,7 @@ type CutChangesResponse struct {
 
 func (x *CutChangesResponse) Reset() {
 	*x = CutChangesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8882,7 +9006,7 @@ func (x *CutChangesResponse) String() string {
 func (*CutChangesResponse) ProtoMessage() {}
 
 func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8895,7 +9019,7 @@ func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesResponse.ProtoReflect.Descriptor instead.
 func (*CutChangesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CutChangesResponse) GetRecords() []*Record {
@@ -8933,7 +9057,7 @@ type CollectionEdit struct {
 
 func (x *CollectionEdit) Reset() {
 	*x = CollectionEdit{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8945,7 +9069,7 @@ func (x *CollectionEdit) String() string {
 func (*CollectionEdit) ProtoMessage() {}
 
 func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8958,7 +9082,7 @@ func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionEdit.ProtoReflect.Descriptor instead.
 func (*CollectionEdit) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CollectionEdit) GetKey() []byte {
@@ -9001,7 +9125,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9013,7 +9137,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9026,7 +9150,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -9052,7 +9176,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9064,7 +9188,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9077,7 +9201,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -9095,7 +9219,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9107,7 +9231,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9120,7 +9244,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 // Mode says who may write a shard.
@@ -9139,7 +9263,7 @@ type Mode struct {
 
 func (x *Mode) Reset() {
 	*x = Mode{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9151,7 +9275,7 @@ func (x *Mode) String() string {
 func (*Mode) ProtoMessage() {}
 
 func (x *Mode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9164,7 +9288,7 @@ func (x *Mode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mode.ProtoReflect.Descriptor instead.
 func (*Mode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *Mode) GetKind() ModeKind {
@@ -9210,7 +9334,7 @@ type LossSigns struct {
 
 func (x *LossSigns) Reset() {
 	*x = LossSigns{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9222,7 +9346,7 @@ func (x *LossSigns) String() string {
 func (*LossSigns) ProtoMessage() {}
 
 func (x *LossSigns) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9235,7 +9359,7 @@ func (x *LossSigns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossSigns.ProtoReflect.Descriptor instead.
 func (*LossSigns) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LossSigns) GetTimeMs() uint64 {
@@ -9273,7 +9397,7 @@ type SetModeRequest struct {
 
 func (x *SetModeRequest) Reset() {
 	*x = SetModeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9285,7 +9409,7 @@ func (x *SetModeRequest) String() string {
 func (*SetModeRequest) ProtoMessage() {}
 
 func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9298,7 +9422,7 @@ func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeRequest.ProtoReflect.Descriptor instead.
 func (*SetModeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SetModeRequest) GetMode() *Mode {
@@ -9334,7 +9458,7 @@ type SetModeResponse struct {
 
 func (x *SetModeResponse) Reset() {
 	*x = SetModeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9346,7 +9470,7 @@ func (x *SetModeResponse) String() string {
 func (*SetModeResponse) ProtoMessage() {}
 
 func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9359,7 +9483,7 @@ func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeResponse.ProtoReflect.Descriptor instead.
 func (*SetModeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetModeResponse) GetModes() []*Mode {
@@ -9390,7 +9514,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9402,7 +9526,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9415,7 +9539,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Gate) GetPrefix() []byte {
@@ -9462,7 +9586,7 @@ type SetGateRequest struct {
 
 func (x *SetGateRequest) Reset() {
 	*x = SetGateRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9474,7 +9598,7 @@ func (x *SetGateRequest) String() string {
 func (*SetGateRequest) ProtoMessage() {}
 
 func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9487,7 +9611,7 @@ func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateRequest.ProtoReflect.Descriptor instead.
 func (*SetGateRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SetGateRequest) GetGate() *Gate {
@@ -9537,7 +9661,7 @@ type SetGateResponse struct {
 
 func (x *SetGateResponse) Reset() {
 	*x = SetGateResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9549,7 +9673,7 @@ func (x *SetGateResponse) String() string {
 func (*SetGateResponse) ProtoMessage() {}
 
 func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9562,7 +9686,7 @@ func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateResponse.ProtoReflect.Descriptor instead.
 func (*SetGateResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SetGateResponse) GetAccepted() bool {
@@ -9617,7 +9741,7 @@ type StandbyWriteRequest struct {
 
 func (x *StandbyWriteRequest) Reset() {
 	*x = StandbyWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9629,7 +9753,7 @@ func (x *StandbyWriteRequest) String() string {
 func (*StandbyWriteRequest) ProtoMessage() {}
 
 func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9642,7 +9766,7 @@ func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
 func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *StandbyWriteRequest) GetEpoch() uint64 {
@@ -9740,7 +9864,7 @@ type StandbyEditRequest struct {
 
 func (x *StandbyEditRequest) Reset() {
 	*x = StandbyEditRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9752,7 +9876,7 @@ func (x *StandbyEditRequest) String() string {
 func (*StandbyEditRequest) ProtoMessage() {}
 
 func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9765,7 +9889,7 @@ func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
 func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *StandbyEditRequest) GetKey() []byte {
@@ -9806,7 +9930,7 @@ type StandbyEditResponse struct {
 
 func (x *StandbyEditResponse) Reset() {
 	*x = StandbyEditResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9818,7 +9942,7 @@ func (x *StandbyEditResponse) String() string {
 func (*StandbyEditResponse) ProtoMessage() {}
 
 func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9831,7 +9955,7 @@ func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
 func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *StandbyEditResponse) GetApplied() bool {
@@ -9856,7 +9980,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9868,7 +9992,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9881,7 +10005,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -9972,7 +10096,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9984,7 +10108,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9997,7 +10121,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -10046,7 +10170,7 @@ type SnapshotRange struct {
 
 func (x *SnapshotRange) Reset() {
 	*x = SnapshotRange{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10058,7 +10182,7 @@ func (x *SnapshotRange) String() string {
 func (*SnapshotRange) ProtoMessage() {}
 
 func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10071,7 +10195,7 @@ func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRange.ProtoReflect.Descriptor instead.
 func (*SnapshotRange) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SnapshotRange) GetStart() []byte {
@@ -10102,7 +10226,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10114,7 +10238,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10127,7 +10251,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -10177,7 +10301,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10189,7 +10313,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10202,7 +10326,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -10267,7 +10391,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10279,7 +10403,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10292,7 +10416,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -10354,7 +10478,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10366,7 +10490,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10379,7 +10503,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -10433,7 +10557,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10445,7 +10569,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10458,7 +10582,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -10509,7 +10633,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10521,7 +10645,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10534,7 +10658,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *EvictRequest) GetPrefix() []byte {
@@ -10587,7 +10711,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10599,7 +10723,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10612,7 +10736,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -10660,7 +10784,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10672,7 +10796,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10685,7 +10809,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -10738,7 +10862,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10750,7 +10874,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10763,7 +10887,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -10848,7 +10972,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10860,7 +10984,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10873,7 +10997,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -10915,7 +11039,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10927,7 +11051,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10940,7 +11064,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -11018,7 +11142,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11030,7 +11154,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11043,7 +11167,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Request) GetId() uint64 {
@@ -11626,7 +11750,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11638,7 +11762,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11651,7 +11775,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Response) GetId() uint64 {
@@ -12199,7 +12323,7 @@ type PolicyNotice struct {
 
 func (x *PolicyNotice) Reset() {
 	*x = PolicyNotice{}
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12211,7 +12335,7 @@ func (x *PolicyNotice) String() string {
 func (*PolicyNotice) ProtoMessage() {}
 
 func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12224,7 +12348,7 @@ func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyNotice.ProtoReflect.Descriptor instead.
 func (*PolicyNotice) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *PolicyNotice) GetRevision() uint64 {
@@ -12243,7 +12367,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12255,7 +12379,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12268,7 +12392,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -12287,7 +12411,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12299,7 +12423,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12312,7 +12436,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -12336,7 +12460,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12348,7 +12472,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12361,7 +12485,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -12428,7 +12552,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12440,7 +12564,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12453,7 +12577,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -12578,7 +12702,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12590,7 +12714,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12603,7 +12727,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -12624,7 +12748,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12636,7 +12760,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12649,7 +12773,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -12679,7 +12803,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12691,7 +12815,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12704,7 +12828,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -13100,14 +13224,25 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\arecords\x18\x01 \x03(\v2\x1a.miruvor.kv.v1.GetResponseR\arecords\x12\x16\n" +
 	"\x06stamps\x18\x02 \x03(\x04R\x06stamps\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x1c\n" +
-	"\tunchanged\x18\x04 \x01(\bR\tunchanged\"1\n" +
+	"\tunchanged\x18\x04 \x01(\bR\tunchanged\"\x9e\x01\n" +
 	"\x0fCountersRequest\x12\x1e\n" +
 	"\n" +
 	"namespaces\x18\x01 \x03(\fR\n" +
-	"namespaces\"J\n" +
+	"namespaces\x12.\n" +
+	"\x06others\x18\x02 \x01(\v2\x16.miruvor.kv.v1.TargetsR\x06others\x12\x16\n" +
+	"\x06caches\x18\x03 \x03(\rR\x06caches\x12#\n" +
+	"\rwith_removals\x18\x04 \x01(\bR\fwithRemovals\"h\n" +
+	"\bRemovals\x12\x14\n" +
+	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12\x12\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
+	"\aevicted\x18\x03 \x01(\x04R\aevicted\x12\x18\n" +
+	"\aexpired\x18\x04 \x01(\x04R\aexpired\"\xb2\x01\n" +
 	"\x10CountersResponse\x12\x1a\n" +
 	"\bcomplete\x18\x01 \x01(\bR\bcomplete\x12\x1a\n" +
-	"\bcounters\x18\x02 \x03(\fR\bcounters\"Y\n" +
+	"\bcounters\x18\x02 \x03(\fR\bcounters\x12\x16\n" +
+	"\x06merged\x18\x03 \x01(\bR\x06merged\x12\x19\n" +
+	"\bleft_out\x18\x04 \x03(\x04R\aleftOut\x123\n" +
+	"\bremovals\x18\x05 \x03(\v2\x17.miruvor.kv.v1.RemovalsR\bremovals\"Y\n" +
 	"\x0fOpenTxnsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x1c\n" +
 	"\n" +
@@ -13803,7 +13938,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 146)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 147)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
@@ -13873,101 +14008,102 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*FetchRequest)(nil),            // 65: miruvor.kv.v1.FetchRequest
 	(*FetchResponse)(nil),           // 66: miruvor.kv.v1.FetchResponse
 	(*CountersRequest)(nil),         // 67: miruvor.kv.v1.CountersRequest
-	(*CountersResponse)(nil),        // 68: miruvor.kv.v1.CountersResponse
-	(*OpenTxnsRequest)(nil),         // 69: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),        // 70: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                 // 71: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                   // 72: miruvor.kv.v1.Piece
-	(*Element)(nil),                 // 73: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),             // 74: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),            // 75: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),             // 76: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),            // 77: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),        // 78: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),       // 79: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),         // 80: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),       // 81: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),      // 82: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),          // 83: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),             // 84: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),            // 85: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),             // 86: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),            // 87: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),      // 88: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),     // 89: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),         // 90: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                 // 91: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),        // 92: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),       // 93: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),      // 94: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),            // 95: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),           // 96: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),          // 97: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),            // 98: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),         // 99: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),            // 100: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                  // 101: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),            // 102: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),         // 103: miruvor.kv.v1.FeedPageRequest
-	(*KeptValue)(nil),               // 104: miruvor.kv.v1.KeptValue
-	(*FeedPageResponse)(nil),        // 105: miruvor.kv.v1.FeedPageResponse
-	(*CreateSnapshotRequest)(nil),   // 106: miruvor.kv.v1.CreateSnapshotRequest
-	(*CreateSnapshotResponse)(nil),  // 107: miruvor.kv.v1.CreateSnapshotResponse
-	(*GetSnapshotRequest)(nil),      // 108: miruvor.kv.v1.GetSnapshotRequest
-	(*ScanSnapshotRequest)(nil),     // 109: miruvor.kv.v1.ScanSnapshotRequest
-	(*ReleaseSnapshotRequest)(nil),  // 110: miruvor.kv.v1.ReleaseSnapshotRequest
-	(*ReleaseSnapshotResponse)(nil), // 111: miruvor.kv.v1.ReleaseSnapshotResponse
-	(*CreateCutRequest)(nil),        // 112: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),       // 113: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),             // 114: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),       // 115: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),      // 116: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),          // 117: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),          // 118: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),       // 119: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),      // 120: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                    // 121: miruvor.kv.v1.Mode
-	(*LossSigns)(nil),               // 122: miruvor.kv.v1.LossSigns
-	(*SetModeRequest)(nil),          // 123: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),         // 124: miruvor.kv.v1.SetModeResponse
-	(*Gate)(nil),                    // 125: miruvor.kv.v1.Gate
-	(*SetGateRequest)(nil),          // 126: miruvor.kv.v1.SetGateRequest
-	(*SetGateResponse)(nil),         // 127: miruvor.kv.v1.SetGateResponse
-	(*StandbyWriteRequest)(nil),     // 128: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),      // 129: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),     // 130: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),    // 131: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),                // 132: miruvor.kv.v1.CutToken
-	(*SnapshotRange)(nil),           // 133: miruvor.kv.v1.SnapshotRange
-	(*CutPin)(nil),                  // 134: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),          // 135: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),         // 136: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),          // 137: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),           // 138: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),            // 139: miruvor.kv.v1.EvictRequest
-	(*EvictTarget)(nil),             // 140: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),                // 141: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),           // 142: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                 // 143: miruvor.kv.v1.Session
-	(*Target)(nil),                  // 144: miruvor.kv.v1.Target
-	(*Request)(nil),                 // 145: miruvor.kv.v1.Request
-	(*Response)(nil),                // 146: miruvor.kv.v1.Response
-	(*PolicyNotice)(nil),            // 147: miruvor.kv.v1.PolicyNotice
-	(*Requests)(nil),                // 148: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 149: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 150: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 151: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 152: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 153: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 154: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 155: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 156: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 157: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 158: miruvor.meta.v1.Peer
+	(*Removals)(nil),                // 68: miruvor.kv.v1.Removals
+	(*CountersResponse)(nil),        // 69: miruvor.kv.v1.CountersResponse
+	(*OpenTxnsRequest)(nil),         // 70: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),        // 71: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                 // 72: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                   // 73: miruvor.kv.v1.Piece
+	(*Element)(nil),                 // 74: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),             // 75: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),            // 76: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),             // 77: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),            // 78: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),        // 79: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),       // 80: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),         // 81: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),       // 82: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),      // 83: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),          // 84: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),             // 85: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),            // 86: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),             // 87: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),            // 88: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),      // 89: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),     // 90: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),         // 91: miruvor.kv.v1.ScanPageRequest
+	(*Targets)(nil),                 // 92: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),        // 93: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),       // 94: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),      // 95: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),            // 96: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),           // 97: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),          // 98: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),            // 99: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),         // 100: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),            // 101: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                  // 102: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),            // 103: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),         // 104: miruvor.kv.v1.FeedPageRequest
+	(*KeptValue)(nil),               // 105: miruvor.kv.v1.KeptValue
+	(*FeedPageResponse)(nil),        // 106: miruvor.kv.v1.FeedPageResponse
+	(*CreateSnapshotRequest)(nil),   // 107: miruvor.kv.v1.CreateSnapshotRequest
+	(*CreateSnapshotResponse)(nil),  // 108: miruvor.kv.v1.CreateSnapshotResponse
+	(*GetSnapshotRequest)(nil),      // 109: miruvor.kv.v1.GetSnapshotRequest
+	(*ScanSnapshotRequest)(nil),     // 110: miruvor.kv.v1.ScanSnapshotRequest
+	(*ReleaseSnapshotRequest)(nil),  // 111: miruvor.kv.v1.ReleaseSnapshotRequest
+	(*ReleaseSnapshotResponse)(nil), // 112: miruvor.kv.v1.ReleaseSnapshotResponse
+	(*CreateCutRequest)(nil),        // 113: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),       // 114: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),             // 115: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),       // 116: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),      // 117: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),          // 118: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),          // 119: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),       // 120: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),      // 121: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                    // 122: miruvor.kv.v1.Mode
+	(*LossSigns)(nil),               // 123: miruvor.kv.v1.LossSigns
+	(*SetModeRequest)(nil),          // 124: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),         // 125: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                    // 126: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),          // 127: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),         // 128: miruvor.kv.v1.SetGateResponse
+	(*StandbyWriteRequest)(nil),     // 129: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 130: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 131: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 132: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 133: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 134: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 135: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 136: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 137: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 138: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 139: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 140: miruvor.kv.v1.EvictRequest
+	(*EvictTarget)(nil),             // 141: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 142: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 143: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 144: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 145: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 146: miruvor.kv.v1.Request
+	(*Response)(nil),                // 147: miruvor.kv.v1.Response
+	(*PolicyNotice)(nil),            // 148: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 149: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 150: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 151: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 152: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 153: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 154: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 155: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 156: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 157: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 158: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 159: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	117, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	118, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
 	11,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
 	9,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
@@ -13990,7 +14126,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	11,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	31,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	14,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	151, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	152, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	9,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	10,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	12,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -14002,7 +14138,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	25,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	27,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	32,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	151, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	152, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	16,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	18,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	20,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -14021,11 +14157,11 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	38,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	41,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	41,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	151, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	152, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	35,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	43,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	151, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	152, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
 	42,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
 	47,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
 	46,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
@@ -14034,7 +14170,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	12,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
 	51,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
 	51,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	155, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	156, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
 	49,  // 69: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	50,  // 70: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
 	52,  // 71: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
@@ -14044,7 +14180,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	55,  // 75: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	55,  // 76: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	49,  // 77: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	143, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	144, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	59,  // 79: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	64,  // 80: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	52,  // 81: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -14052,230 +14188,232 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	49,  // 83: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
 	49,  // 84: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	14,  // 85: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	71,  // 86: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	49,  // 87: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	0,   // 88: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	73,  // 89: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	11,  // 90: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	72,  // 91: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	72,  // 92: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	10,  // 93: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	9,   // 94: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	76,  // 95: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	80,  // 96: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	77,  // 97: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	151, // 98: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 99: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	83,  // 100: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	11,  // 101: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	12,  // 102: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	143, // 103: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	11,  // 104: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	91,  // 105: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	12,  // 106: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	117, // 107: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	102, // 108: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	101, // 109: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	98,  // 110: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	95,  // 111: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	100, // 112: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	96,  // 113: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	151, // 114: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
-	2,   // 115: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
-	3,   // 116: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
-	0,   // 117: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	102, // 118: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	155, // 119: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	104, // 120: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	102, // 121: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	86,  // 122: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	114, // 123: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	125, // 124: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	155, // 125: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	102, // 126: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	114, // 127: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 128: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	117, // 129: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	102, // 130: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	86,  // 131: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 132: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	122, // 133: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	121, // 134: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	121, // 135: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	122, // 136: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 137: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	125, // 138: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	156, // 139: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	125, // 140: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	36,  // 141: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	76,  // 142: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	78,  // 143: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	129, // 144: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	10,  // 145: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	37,  // 146: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	77,  // 147: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	79,  // 148: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	130, // 149: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	134, // 150: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	133, // 151: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	155, // 152: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 153: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	133, // 154: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	102, // 155: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	125, // 156: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	90,  // 157: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	114, // 158: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 159: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	140, // 160: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	141, // 161: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	157, // 162: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	144, // 163: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	13,  // 164: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	15,  // 165: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	17,  // 166: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	19,  // 167: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	90,  // 168: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	21,  // 169: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 170: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	25,  // 171: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	27,  // 172: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	36,  // 173: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	93,  // 174: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	32,  // 175: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	42,  // 176: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	103, // 177: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	45,  // 178: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	53,  // 179: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	56,  // 180: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	60,  // 181: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	57,  // 182: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	62,  // 183: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	65,  // 184: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	69,  // 185: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	81,  // 186: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	84,  // 187: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	67,  // 188: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	135, // 189: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	137, // 190: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	138, // 191: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	123, // 192: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	126, // 193: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	139, // 194: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	143, // 195: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	151, // 196: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 197: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	16,  // 198: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	18,  // 199: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	20,  // 200: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	92,  // 201: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	22,  // 202: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 203: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	26,  // 204: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	28,  // 205: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	37,  // 206: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	94,  // 207: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	33,  // 208: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	44,  // 209: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	105, // 210: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	48,  // 211: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	54,  // 212: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	58,  // 213: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	61,  // 214: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	58,  // 215: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	63,  // 216: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	66,  // 217: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	70,  // 218: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	82,  // 219: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	85,  // 220: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	68,  // 221: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	136, // 222: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	92,  // 223: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	14,  // 224: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	121, // 225: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	127, // 226: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	142, // 227: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	147, // 228: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	145, // 229: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	146, // 230: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	7,   // 231: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	8,   // 232: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	150, // 233: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	157, // 234: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	154, // 235: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	64,  // 236: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	125, // 237: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	153, // 238: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	151, // 239: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	155, // 240: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	157, // 241: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	158, // 242: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	13,  // 243: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	15,  // 244: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	17,  // 245: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	19,  // 246: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	21,  // 247: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 248: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	25,  // 249: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	27,  // 250: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	29,  // 251: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	36,  // 252: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	42,  // 253: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	86,  // 254: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	88,  // 255: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	95,  // 256: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	97,  // 257: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	106, // 258: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	108, // 259: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	109, // 260: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	110, // 261: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	112, // 262: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	118, // 263: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	115, // 264: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	119, // 265: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	74,  // 266: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	76,  // 267: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	78,  // 268: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	123, // 269: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	128, // 270: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	126, // 271: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	148, // 272: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	148, // 273: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	14,  // 274: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	16,  // 275: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	18,  // 276: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	20,  // 277: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	22,  // 278: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 279: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	26,  // 280: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	28,  // 281: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	30,  // 282: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	37,  // 283: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	44,  // 284: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	87,  // 285: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	89,  // 286: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	96,  // 287: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	99,  // 288: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	107, // 289: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	30,  // 290: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	87,  // 291: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	111, // 292: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	113, // 293: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	87,  // 294: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	116, // 295: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	120, // 296: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	75,  // 297: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	77,  // 298: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	79,  // 299: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	124, // 300: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	131, // 301: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	127, // 302: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	149, // 303: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	149, // 304: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	274, // [274:305] is the sub-list for method output_type
-	243, // [243:274] is the sub-list for method input_type
-	243, // [243:243] is the sub-list for extension type_name
-	243, // [243:243] is the sub-list for extension extendee
-	0,   // [0:243] is the sub-list for field type_name
+	92,  // 86: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
+	68,  // 87: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
+	72,  // 88: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	49,  // 89: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	0,   // 90: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
+	74,  // 91: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	11,  // 92: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	73,  // 93: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	73,  // 94: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	10,  // 95: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	9,   // 96: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	77,  // 97: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	81,  // 98: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	78,  // 99: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	152, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 101: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	84,  // 102: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	11,  // 103: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	12,  // 104: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	144, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	11,  // 106: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	92,  // 107: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	12,  // 108: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	118, // 109: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	103, // 110: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	102, // 111: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	99,  // 112: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	96,  // 113: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	101, // 114: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	97,  // 115: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	152, // 116: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	2,   // 117: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
+	3,   // 118: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
+	0,   // 119: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
+	103, // 120: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	156, // 121: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	105, // 122: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	103, // 123: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	87,  // 124: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	115, // 125: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	126, // 126: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	156, // 127: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	103, // 128: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	115, // 129: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 130: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	118, // 131: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	103, // 132: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	87,  // 133: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 134: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	123, // 135: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	122, // 136: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	122, // 137: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	123, // 138: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	5,   // 139: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	126, // 140: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	157, // 141: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	126, // 142: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	36,  // 143: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	77,  // 144: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	79,  // 145: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	130, // 146: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	10,  // 147: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	37,  // 148: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	78,  // 149: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	80,  // 150: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	131, // 151: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	135, // 152: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	134, // 153: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	156, // 154: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 155: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	134, // 156: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	103, // 157: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	126, // 158: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	91,  // 159: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	115, // 160: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 161: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	141, // 162: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	142, // 163: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	158, // 164: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	145, // 165: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	13,  // 166: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	15,  // 167: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	17,  // 168: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	19,  // 169: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	91,  // 170: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	21,  // 171: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 172: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	25,  // 173: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	27,  // 174: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	36,  // 175: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	94,  // 176: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	32,  // 177: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	42,  // 178: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	104, // 179: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	45,  // 180: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	53,  // 181: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	56,  // 182: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	60,  // 183: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	57,  // 184: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	62,  // 185: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	65,  // 186: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	70,  // 187: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	82,  // 188: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	85,  // 189: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	67,  // 190: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	136, // 191: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	138, // 192: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	139, // 193: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	124, // 194: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	127, // 195: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	140, // 196: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	144, // 197: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	152, // 198: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 199: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	16,  // 200: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	18,  // 201: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	20,  // 202: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	93,  // 203: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	22,  // 204: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 205: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	26,  // 206: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	28,  // 207: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	37,  // 208: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	95,  // 209: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	33,  // 210: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	44,  // 211: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	106, // 212: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	48,  // 213: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	54,  // 214: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	58,  // 215: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	61,  // 216: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	58,  // 217: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	63,  // 218: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	66,  // 219: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	71,  // 220: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	83,  // 221: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	86,  // 222: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	69,  // 223: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	137, // 224: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	93,  // 225: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	14,  // 226: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	122, // 227: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	128, // 228: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	143, // 229: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	148, // 230: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	146, // 231: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	147, // 232: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	7,   // 233: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	8,   // 234: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	151, // 235: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	158, // 236: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	155, // 237: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	64,  // 238: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	126, // 239: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	154, // 240: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	152, // 241: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	156, // 242: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	158, // 243: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	159, // 244: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	13,  // 245: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	15,  // 246: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	17,  // 247: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	19,  // 248: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	21,  // 249: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 250: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	25,  // 251: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	27,  // 252: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	29,  // 253: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	36,  // 254: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	42,  // 255: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	87,  // 256: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	89,  // 257: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	96,  // 258: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	98,  // 259: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	107, // 260: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	109, // 261: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	110, // 262: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	111, // 263: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	113, // 264: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	119, // 265: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	116, // 266: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	120, // 267: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	75,  // 268: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	77,  // 269: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	79,  // 270: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	124, // 271: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	129, // 272: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	127, // 273: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	149, // 274: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	149, // 275: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	14,  // 276: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	16,  // 277: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	18,  // 278: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	20,  // 279: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	22,  // 280: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 281: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	26,  // 282: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	28,  // 283: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	30,  // 284: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	37,  // 285: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	44,  // 286: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	88,  // 287: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	90,  // 288: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	97,  // 289: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	100, // 290: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	108, // 291: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	30,  // 292: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	88,  // 293: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	112, // 294: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	114, // 295: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	88,  // 296: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	117, // 297: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	121, // 298: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	76,  // 299: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	78,  // 300: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	80,  // 301: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	125, // 302: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	132, // 303: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	128, // 304: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	150, // 305: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	150, // 306: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	276, // [276:307] is the sub-list for method output_type
+	245, // [245:276] is the sub-list for method input_type
+	245, // [245:245] is the sub-list for extension type_name
+	245, // [245:245] is the sub-list for extension extendee
+	0,   // [0:245] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -14329,23 +14467,23 @@ func file_kvpb_kv_proto_init() {
 		(*TxnAnswer_Get)(nil),
 		(*TxnAnswer_Write)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[71].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[72].OneofWrappers = []any{
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[119].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[120].OneofWrappers = []any{
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
 		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[122].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[123].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[136].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[137].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -14378,7 +14516,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_SetGate)(nil),
 		(*Request_Evict)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[137].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[138].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -14419,7 +14557,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   146,
+			NumMessages:   147,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

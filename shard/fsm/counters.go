@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -142,6 +143,42 @@ func ReadCounters(view engine.View, r *kvpb.CountersRequest) (*kvpb.CountersResp
 		}
 	}
 	return response, nil
+}
+
+// VisitCounters passes each of the given namespaces that has keys in this shard to the callback, with its index.
+// The argument holds their [keys.CountersKey] in ascending order. The work follows the shorter of that list and the
+// shard's own. Like [ReadCounters], it may run on any goroutine, and visits nothing unless the counters are complete.
+func VisitCounters(view engine.Snapshot, sorted [][]byte, visit func(int, *keys.Counters)) (complete bool, err error) {
+	if cursor, err := readCursor(view); err != nil || cursor != keys.CountedAll || len(sorted) == 0 {
+		return cursor == keys.CountedAll, err
+	}
+	it, err := view.Iterate(sorted[0], kvpb.PrefixEnd(sorted[len(sorted)-1]))
+	if err != nil {
+		return false, err
+	}
+	defer it.Close()
+	var counters keys.Counters
+	it.First()
+	for i, key := range sorted {
+		isBehind := func() bool { return it.Valid() && bytes.Compare(it.Key(), key) < 0 }
+		if isBehind() {
+			it.Next()
+		}
+		if isBehind() {
+			it.SeekGE(key)
+		}
+		if !it.Valid() {
+			break
+		}
+		if !bytes.Equal(it.Key(), key) {
+			continue
+		}
+		if counters, err = keys.ParseCounters(it.Value()); err != nil {
+			return false, err
+		}
+		visit(i, &counters)
+	}
+	return true, it.Err()
 }
 
 func readCursor(from getter) (keys.Cursor, error) {
