@@ -272,7 +272,7 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 	r.scanner = scan.New(scan.Config{
 		Calls: r.calls, Gathered: r.gathered, MaxScans: r.config.MaxScans, WindowBytes: r.config.ScanWindowBytes, Account: r.accounts.Scans,
 	})
-	r.evictor = eviction.New(r.calls, r.guard, registry)
+	r.evictor = eviction.New(r.calls, r.scanner, r.guard, registry)
 	r.watches = watch.NewHub(watch.Config{
 		Dispatcher: r.dispatcher, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry, Account: r.accounts.Watches,
 		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout),
@@ -298,6 +298,7 @@ func (r *Router) onRoutes(t *routes.Table) {
 	r.pool.Keep(t.Addrs())
 	r.mesh.SetRouters(t.Cluster, t.Routers)
 	r.guard.ShareAmong(len(t.Routers))
+	r.guard.AssignCounting(r.mesh.ID(), t.Routers)
 	r.publishReadiness()
 	select {
 	case <-r.hasRoutes:
@@ -313,7 +314,7 @@ func (r *Router) onRoutes(t *routes.Table) {
 func (r *Router) measureQuotas(ctx context.Context) {
 	select {
 	case <-r.hasRoutes:
-		r.guard.CountData(ctx, guard.Sources{Counters: r.scanner.ReadCounters, Scan: r.scanner.Count, Shrink: r.evictor.Shrink}, r.config.Log)
+		r.guard.CountData(ctx, guard.Sources{Counters: r.scanner.GatherCounters, Scan: r.scanner.Count, Shrink: r.evictor.Shrink}, r.config.Log)
 	case <-ctx.Done():
 	}
 }

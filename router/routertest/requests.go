@@ -68,6 +68,9 @@ func (c *Cluster) execute(store ident.StoreID, s *shard, r *kvpb.Request) *kvpb.
 	if r.GetScanPage().GetOthers() != nil {
 		return c.mergedPage(store, s, r)
 	}
+	if r.GetCounters().GetOthers() != nil {
+		return c.mergedCounters(store, s, r)
+	}
 	return s.data.Do(r)
 }
 

@@ -153,9 +153,13 @@ func (a *Attempts) Repeat() {
 // It does nothing if the response does not prove leadership, as with a stale read.
 func (a *Attempts) Succeeded(c *Config, r *kvpb.Response) {
 	a.noteAnswer(c)
-	if a.needsLeader() && !request.Unconfirmed(a.request) && !slices.Contains(r.GetScanPage().GetLeftOut(), uint64(a.Route.Shard)) {
+	if a.needsLeader() && !request.Unconfirmed(a.request) && !leavesOut(r, a.Route.Shard) {
 		c.Routes.Confirm(a.Route, a.Store)
 	}
+}
+
+func leavesOut(r *kvpb.Response, shard ident.ShardID) bool {
+	return slices.Contains(r.GetScanPage().GetLeftOut(), uint64(shard)) || slices.Contains(r.GetCounters().GetLeftOut(), uint64(shard))
 }
 
 func (a *Attempts) needsLeader() bool { return a.Kind == Ordinary && !a.stale }

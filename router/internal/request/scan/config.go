@@ -1,6 +1,8 @@
 package scan
 
 import (
+	"time"
+
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 )
@@ -31,7 +33,14 @@ const (
 	minPageBytes   = 4 << 10
 )
 
-// maxCounterReads bounds how many shards ReadCounters asks concurrently for the storage usage of namespaces.
+const (
+	// gatherTime is how long a count waits for others. The counts of a router's quotas begin at the same instant.
+	gatherTime = time.Millisecond
+	// mergedCountTimeout is how long an unavailable target holds up the other shards of a merged read of counters.
+	mergedCountTimeout = time.Second
+)
+
+// maxCounterReads bounds the requests that a [counterRound] has in flight.
 const maxCounterReads = 64
 
 // maxDoublings bounds how often a scan doubles the number of records that it requests per page from a shard.

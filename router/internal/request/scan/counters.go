@@ -2,14 +2,14 @@ package scan
 
 import (
 	"context"
-	"errors"
+	"slices"
+	"sync"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
-	"github.com/miruvor/miruvor/router/routing/parts"
-	"github.com/miruvor/miruvor/router/routing/routes"
+	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 )
 
@@ -17,102 +17,105 @@ import (
 // guard.ReadCounters. Each shard's read is linearizable, but different shards are read at different moments. If a
 // shard fails, only the namespaces with a part in that shard get an error.
 func (s *Scanner) ReadCounters(ctx context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
-	ctx = guard.Trusted(ctx)
-	for {
-		// If a shard has split meanwhile, read all counters again. That is rare and cheap.
-		if results, moved := s.readCountersOnce(ctx, namespaces); !moved {
-			return results
-		}
+	counts := newCounts(namespaces)
+	for some := range slices.Chunk(counts, command.MaxCountedNamespaces) {
+		s.count(ctx, some)
+	}
+	return awaitCounts(ctx, counts)
+}
+
+// GatherCounters is like ReadCounters, but calls that arrive within gatherTime share their requests. Each call still
+// waits only for the shards of its own namespaces.
+func (s *Scanner) GatherCounters(ctx context.Context, namespaces ...keyspace.Namespace) []guard.Counters {
+	counts := newCounts(namespaces)
+	s.gather(counts...)
+	return awaitCounts(ctx, counts)
+}
+
+// CountCache gathers the size of a cache, and makes the stores go on recording the use of its keys. It returns false
+// if that has failed anywhere, as at a store of an older release.
+func (s *Scanner) CountCache(ctx context.Context, n keyspace.Namespace) (size keys.Amount, ok bool) {
+	c := newCount(n)
+	c.isCache = true
+	s.gather(c)
+	got := c.await(ctx)
+	return got.Total(), got.Err == nil && !c.unmerged
+}
+
+// ReadRemovals returns the keys of a namespace that the leaders of its shards have evicted or found expired. It
+// returns false if a store has not said so.
+func (s *Scanner) ReadRemovals(ctx context.Context, n keyspace.Namespace) (removals []*kvpb.Removals, ok bool) {
+	c := newCount(n)
+	c.onlyRemovals = true
+	s.count(ctx, []*namespaceCount{c})
+	return c.removals, c.result.Err == nil && !c.unmerged
+}
+
+// namespaceCount is one caller's wish for the counters of one namespace. A [counterRound] owns it until "done" is closed.
+type namespaceCount struct {
+	prefix  []byte
+	isCache bool
+	// onlyRemovals is set if the caller needs no counters. Such a count is alone in its round.
+	onlyRemovals bool
+
+	open     int // the reads that have yet to answer for it
+	result   guard.Counters
+	removals []*kvpb.Removals
+	unmerged bool // a store has not served a merged read
+	done     chan struct{}
+}
+
+func newCount(n keyspace.Namespace) *namespaceCount {
+	return &namespaceCount{prefix: n.Prefix(), done: make(chan struct{})}
+}
+
+func newCounts(namespaces []keyspace.Namespace) (counts []*namespaceCount) {
+	for _, n := range namespaces {
+		counts = append(counts, newCount(n))
+	}
+	return counts
+}
+
+func (c *namespaceCount) await(ctx context.Context) guard.Counters {
+	select {
+	case <-c.done:
+		return c.result
+	case <-ctx.Done():
+		return guard.Counters{Err: ctx.Err()}
 	}
 }
 
-// counterRead is a request to one shard for the storage usage of some namespaces, together with its response.
-type counterRead struct {
-	pin       parts.Pin
-	request   kvpb.CountersRequest
-	positions []int          // for each namespace in the request, its index in the result of ReadCounters
-	response  *kvpb.Response // nil if the shard has been replaced, as by a split
-}
-
-func (s *Scanner) readCountersOnce(ctx context.Context, namespaces []keyspace.Namespace) (results []guard.Counters, moved bool) {
-	results = make([]guard.Counters, len(namespaces))
-	table, notReady := s.calls.Dispatcher.Routes()
-	if notReady != nil {
-		return failAll(results, kvpb.Error(notReady)), false
-	}
-	reads := divideCounters(table, namespaces)
-	ended := make(chan *counterRead, min(len(reads), maxCounterReads))
-	started := 0
-	for done := range reads {
-		for ; started < min(len(reads), done+maxCounterReads); started++ {
-			s.startCounterRead(ctx, reads[started], ended)
-		}
-		select {
-		case r := <-ended:
-			if r.response == nil {
-				return nil, true
-			}
-			r.addTo(results)
-		case <-ctx.Done():
-			return failAll(results, ctx.Err()), false
-		}
-	}
-	return results, false
-}
-
-func divideCounters(table *routes.Table, namespaces []keyspace.Namespace) (reads []*counterRead) {
-	byShard := map[*routes.Route]*counterRead{}
-	for i, n := range namespaces {
-		prefix := n.Prefix()
-		for _, route := range table.Overlapping(parts.HashesOf(prefix)) {
-			r := byShard[route]
-			if r == nil {
-				r = &counterRead{pin: parts.PinOf(route)}
-				byShard[route] = r
-				reads = append(reads, r)
-			}
-			r.request.Namespaces = append(r.request.Namespaces, prefix)
-			r.positions = append(r.positions, i)
-		}
-	}
-	return reads
-}
-
-func (s *Scanner) startCounterRead(ctx context.Context, r *counterRead, ended chan<- *counterRead) {
-	respond := func(response *kvpb.Response) {
-		r.response = response
-		ended <- r
-	}
-	s.calls.Dispatcher.StartPinned(ctx, dispatch.Pinned{
-		Pin: r.pin, Request: &kvpb.Request{Call: &kvpb.Request_Counters{Counters: &r.request}},
-		Deadline: s.calls.StepDeadline(ctx), Respond: respond, Moved: func(*parts.Doubt) { respond(nil) },
-	})
-}
-
-func (r *counterRead) addTo(results []guard.Counters) {
-	for i, at := range r.positions {
-		counters, err := r.countersAt(i)
-		results[at].AddAll(&counters)
-		if err != nil && !errors.Is(results[at].Err, guard.ErrNoCounters) {
-			results[at].Err = err
-		}
-	}
-}
-
-func (r *counterRead) countersAt(i int) (keys.Counters, error) {
-	d, got := r.response.GetError(), r.response.GetCounters()
-	switch {
-	case d != nil && d.Reason != kvpb.Reason_REASON_UNIMPLEMENTED:
-		return keys.Counters{}, kvpb.Error(d)
-	case !got.GetComplete():
-		return keys.Counters{}, guard.ErrNoCounters
-	}
-	return keys.ParseCounters(got.Counters[i])
-}
-
-func failAll(results []guard.Counters, err error) []guard.Counters {
-	for i := range results {
-		results[i].Err = err
+func awaitCounts(ctx context.Context, counts []*namespaceCount) []guard.Counters {
+	results := make([]guard.Counters, len(counts))
+	for i, c := range counts {
+		results[i] = c.await(ctx)
 	}
 	return results
+}
+
+// gatheredCounts holds the counts whose round has not begun. None joins a running round, which may miss its writes.
+type gatheredCounts struct {
+	mu      sync.Mutex
+	waiting []*namespaceCount
+}
+
+func (s *Scanner) gather(counts ...*namespaceCount) {
+	g := &s.gatheredCounts
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if len(g.waiting) == 0 {
+		time.AfterFunc(gatherTime, s.countGathered)
+	}
+	g.waiting = append(g.waiting, counts...)
+}
+
+func (s *Scanner) countGathered() {
+	g := &s.gatheredCounts
+	g.mu.Lock()
+	counts := g.waiting
+	g.waiting = nil
+	g.mu.Unlock()
+	for some := range slices.Chunk(counts, command.MaxCountedNamespaces) {
+		go s.count(context.Background(), some) // The deadlines of its requests end the round.
+	}
 }

@@ -11,6 +11,7 @@
 //	a page of all shards, for a wide job         page.go
 //	range deletions                              deleterange.go
 //	the counts of quotas; sizes for clients      count.go; sizes.go
+//	which counters are read together; from where counters.go; counters_round.go
 //	page tokens; those of shards that have split token.go; token_split.go
 //
 // The goroutine of a call owns its state. The package must not import a listener.

@@ -16,6 +16,8 @@ import (
 
 // Scanner runs the scans and range deletions of one router. It is safe for concurrent use.
 type Scanner struct {
+	gatheredCounts gatheredCounts
+
 	calls       *calls.Runner
 	gathered    *calls.GatherLimiter
 	scans       *budget.Shared // counts the running scans

@@ -6,12 +6,14 @@
 //
 //	to change                                    edit
 //	how far below its quota a cache is shrunk    targets.go
+//	when one request to each store is enough     stores.go
 //	which shards evict                           coldest.go
 //	when writers wait, and when they are refused router/internal/tenant/guard/data_cache.go
 //	which keys are evicted                       kvnode/lru
 package eviction
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,7 +44,9 @@ const (
 	// measureTimeout is how long the Evictor waits for a shard to report its part of a namespace's size. It applies
 	// when several healthy shards are asked. Writes may wait much longer than this for eviction, so one unavailable
 	// shard does not make them fail.
-	measureTimeout = 2 * time.Second
+	measureTimeout = 2*time.Second - sumTimeout
+	// sumTimeout is how long the Evictor waits for the stores to sum up a cache, before it asks each shard.
+	sumTimeout = 250 * time.Millisecond
 	// refusedPause is how long the Evictor waits after all shards have refused to evict. Shards refuse if the
 	// router's copy of the access policy, which holds the quotas, is outdated. So the wait ends early when a new
 	// policy arrives.
@@ -56,6 +60,7 @@ type Evictor struct {
 	shardsOf func(prefix []byte) ([]parts.Pin, error)
 	send     func(context.Context, parts.Pin, *kvpb.EvictRequest) (*kvpb.EvictResponse, error)
 
+	stores  Stores
 	guard   *guard.Guard
 	evicted *prometheus.CounterVec
 	// The field "reports" merges concurrent calls of Evictor.Removals for one namespace, so that they ask the shards
@@ -67,9 +72,9 @@ type Evictor struct {
 }
 
 // New returns an Evictor, and registers its metric.
-func New(runner *calls.Runner, g *guard.Guard, metrics prometheus.Registerer) *Evictor {
+func New(runner *calls.Runner, stores Stores, g *guard.Guard, metrics prometheus.Registerer) *Evictor {
 	c := cluster{runner}
-	e := &Evictor{shardsOf: c.shardsOf, send: c.send, guard: g, byID: map[uint64]*tally{}}
+	e := &Evictor{shardsOf: c.shardsOf, send: c.send, stores: stores, guard: g, byID: map[uint64]*tally{}}
 	e.evicted = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "miruvor_router_evicted_keys_total", Help: "Keys that were evicted at this router's request, by the name of their namespace.",
 	}, []string{"name"})
@@ -102,6 +107,9 @@ func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.Cac
 	if current := policy.Namespace(n.Name); current.GetId() == n.ID && access.Evicts(current.GetQuota()) {
 		quota = current.GetQuota()
 	}
+	if size, ok := e.fits(ctx, n, quota); ok {
+		return size, nil
+	}
 	request := &kvpb.EvictRequest{
 		Prefix: n.Prefix(), IsCache: true, OnlyExpiring: quota.GetEviction() == pdpb.Eviction_EVICTION_VOLATILE_LRU, PolicyRevision: policy.Record().Revision,
 	}
@@ -123,7 +131,8 @@ func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.Cac
 	size := sizeOf(all)
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.tallyOf(n).exhausted = size.Exhausted
+	t := e.tallyOf(n)
+	t.exhausted, t.evicting = size.Exhausted, len(evicting) > 0
 	return size, nil
 }
 
@@ -133,6 +142,9 @@ func (p *part) answered() bool { return p.err == nil }
 // cache. If ctx ends before the shards have answered, Removals returns the totals that are known so far.
 func (e *Evictor) Removals(ctx context.Context, n guard.Namespace) (evicted, expired uint64) {
 	measured := e.reports.DoChan(fmt.Sprint(n.ID), func() (any, error) {
+		if e.tallyRemovals(n) {
+			return nil, nil
+		}
 		return e.measure(context.Background(), n, &kvpb.EvictRequest{Prefix: n.Prefix()})
 	})
 	select {
@@ -177,7 +189,7 @@ func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []
 	t := e.tallyOf(n)
 	last, failures := map[ident.ShardID]*kvpb.EvictResponse{}, map[ident.ShardID]error{}
 	for _, pin := range pins {
-		p := &part{pin: pin, got: t.last[pin.Shard], err: t.failures[pin.Shard], refusing: t.refusing[pin.Shard]}
+		p := &part{pin: pin, got: cmp.Or(t.last[pin.Shard], t.mean), err: t.failures[pin.Shard], refusing: t.refusing[pin.Shard]}
 		last[pin.Shard], failures[pin.Shard] = p.got, p.err
 		all = append(all, p)
 		if p.answered() {
@@ -186,6 +198,10 @@ func (e *Evictor) recall(n guard.Namespace, pins []parts.Pin) (all, available []
 	}
 	t.last, t.failures = last, failures
 	maps.DeleteFunc(t.refusing, func(shard ident.ShardID, _ bool) bool { return last[shard] == nil })
+	maps.DeleteFunc(t.removals, func(shard ident.ShardID, _ *kvpb.Removals) bool {
+		_, exists := last[shard]
+		return !exists
+	})
 	return all, available
 }
 
@@ -232,7 +248,8 @@ func (e *Evictor) ask(ctx context.Context, n guard.Namespace, request *kvpb.Evic
 		return
 	}
 	p.got = got
-	t.add(p.pin.Shard, got)
+	t.last[p.pin.Shard] = got
+	t.add(&kvpb.Removals{Shard: uint64(p.pin.Shard), Term: got.Term, Evicted: got.EvictedInTerm, Expired: got.ExpiredInTerm})
 	if request.IsCache {
 		e.evicted.WithLabelValues(n.Name).Add(float64(got.Evicted))
 	}

@@ -3,6 +3,7 @@ package eviction
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -11,11 +12,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/shard/keys"
 )
 
 // spreadCache is a cache with 1,000 keys in each of four shards, and the router that shrinks it.
@@ -28,10 +31,12 @@ type spreadCache struct {
 	keys     [4]uint64
 	down     [4]bool
 	revision uint64 // that the stores know
+	requests int    // to single shards
 }
 
 func newSpreadCache(t *testing.T) *spreadCache {
-	c := &spreadCache{t: t, keys: [4]uint64{1000, 1000, 1000, 1000}, revision: 1, evictor: New(nil, guard.Open(), prometheus.NewRegistry())}
+	c := &spreadCache{t: t, keys: [4]uint64{1000, 1000, 1000, 1000}, revision: 1}
+	c.evictor = New(nil, c, guard.Open(), prometheus.NewRegistry())
 	c.evictor.send = c.send
 	c.evictor.shardsOf = func([]byte) (pins []parts.Pin, _ error) {
 		for shard := range ident.ShardID(4) {
@@ -62,7 +67,10 @@ func (c *spreadCache) change(edit func()) {
 
 func (c *spreadCache) send(ctx context.Context, pin parts.Pin, r *kvpb.EvictRequest) (*kvpb.EvictResponse, error) {
 	var down bool
-	c.change(func() { down = c.down[pin.Shard] })
+	c.change(func() {
+		down = c.down[pin.Shard]
+		c.requests++
+	})
 	if down {
 		select {
 		case <-ctx.Done():
@@ -79,6 +87,21 @@ func (c *spreadCache) send(ctx context.Context, pin parts.Pin, r *kvpb.EvictRequ
 		c.keys[pin.Shard] = min(c.keys[pin.Shard], r.Target.Keys)
 	}
 	return &kvpb.EvictResponse{Keys: c.keys[pin.Shard], Counted: true}, nil
+}
+
+func (c *spreadCache) CountCache(ctx context.Context, _ keyspace.Namespace) (sum keys.Amount, ok bool) {
+	c.change(func() {
+		ok = !slices.Contains(c.down[:], true)
+		sum.Keys = c.keys[0] + c.keys[1] + c.keys[2] + c.keys[3]
+	})
+	if !ok {
+		<-ctx.Done()
+	}
+	return sum, ok
+}
+
+func (*spreadCache) ReadRemovals(context.Context, keyspace.Namespace) ([]*kvpb.Removals, bool) {
+	return []*kvpb.Removals{{Shard: 1, Term: 2, Evicted: 3, Expired: 4}}, true
 }
 
 func (c *spreadCache) shrink() (keys uint64, took time.Duration) {
@@ -104,7 +127,7 @@ func TestAnUnavailableShardNeitherStallsNorEmptiesTheOthers(t *testing.T) {
 				t.Errorf("writers would wait at %d keys", keys)
 			}
 		}
-		if total > measureTimeout || min(c.keys[1], c.keys[2], c.keys[3]) < 95 {
+		if total > 2*time.Second || min(c.keys[1], c.keys[2], c.keys[3]) < 95 {
 			t.Errorf("after %v the shards have %v keys", total, c.keys)
 		}
 
@@ -138,6 +161,23 @@ func TestARouterThatIsBehindWaitsForThePolicyAndEvictsByIt(t *testing.T) {
 		c.tellRouter(4, lruOf(2000))
 		if keys, _ := c.shrink(); keys < 1900 || keys > 2000 {
 			t.Errorf("the current quota has left %d keys", keys)
+		}
+	})
+}
+
+func TestACacheBelowItsQuotaAsksNoShard(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newSpreadCache(t)
+		c.change(func() { c.keys, c.requests = [4]uint64{500, 500, 500, 500}, 0 })
+		size, _ := c.shrink()
+		c.evictor.Removals(t.Context(), guard.NamespaceOf(c.record))
+		evicted, expired := c.evictor.Removals(t.Context(), guard.NamespaceOf(c.record))
+		if size != 2000 || evicted != 3 || expired != 4 || c.requests > 0 {
+			t.Errorf("%d keys, %d evicted and %d expired, after %d requests to shards", size, evicted, expired, c.requests)
+		}
+		c.change(func() { c.down[2] = true })
+		if size, _ := c.shrink(); size != 2000 {
+			t.Errorf("%d keys with an unavailable shard", size)
 		}
 	})
 }

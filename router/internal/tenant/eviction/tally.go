@@ -11,9 +11,15 @@ import (
 // replaced, the keys that it removed since its last report stay uncounted.
 type tally struct {
 	name             string
-	last             map[ident.ShardID]*kvpb.EvictResponse // each shard's last response, or nil
+	removals         map[ident.ShardID]*kvpb.Removals // each shard's last report
 	evicted, expired uint64
 	exhausted        bool
+	// evicting is set if the last measurement has found an excess. The next one will probably find one too.
+	evicting bool
+	// "last" holds each shard's response, if it has sent one since the stores last summed up the namespace. "mean" is
+	// an equal part of that sum, and stands in for the others. It may be nil.
+	last map[ident.ShardID]*kvpb.EvictResponse
+	mean *kvpb.EvictResponse
 	// failures holds, for each shard, the error of the last request for its size, or nil if that request succeeded.
 	failures map[ident.ShardID]error
 	// refusing holds the shards whose last request to evict keys has failed.
@@ -26,19 +32,29 @@ type tally struct {
 func newTally(name string) *tally {
 	return &tally{
 		name: name, last: map[ident.ShardID]*kvpb.EvictResponse{}, failures: map[ident.ShardID]error{},
-		refusing: map[ident.ShardID]bool{}, probing: map[ident.ShardID]bool{},
+		refusing: map[ident.ShardID]bool{}, probing: map[ident.ShardID]bool{}, removals: map[ident.ShardID]*kvpb.Removals{},
 	}
 }
 
-func (t *tally) add(shard ident.ShardID, got *kvpb.EvictResponse) {
-	before := t.last[shard]
+func (t *tally) add(got *kvpb.Removals) {
+	shard := ident.ShardID(got.Shard)
+	before := t.removals[shard]
 	if before.GetTerm() != got.Term {
 		before = nil
 	}
-	if got.EvictedInTerm < before.GetEvictedInTerm() || got.ExpiredInTerm < before.GetExpiredInTerm() {
+	if got.Evicted < before.GetEvicted() || got.Expired < before.GetExpired() {
 		return // a newer response has already been counted
 	}
-	t.evicted += got.EvictedInTerm - before.GetEvictedInTerm()
-	t.expired += got.ExpiredInTerm - before.GetExpiredInTerm()
-	t.last[shard] = got
+	t.evicted += got.Evicted - before.GetEvicted()
+	t.expired += got.Expired - before.GetExpired()
+	t.removals[shard] = got
+}
+
+func (t *tally) hasUnavailable() bool {
+	for _, err := range t.failures {
+		if err != nil {
+			return true
+		}
+	}
+	return false
 }

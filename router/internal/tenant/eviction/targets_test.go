@@ -59,10 +59,8 @@ func TestASmallCacheOnManyShardsEvictsOnlyItsExcess(t *testing.T) {
 
 func TestATallyGoesOnAcrossLeaders(t *testing.T) {
 	tally := newTally("cache")
-	for _, got := range []*kvpb.EvictResponse{
-		{Term: 2, EvictedInTerm: 10}, {Term: 2, EvictedInTerm: 15, ExpiredInTerm: 1}, {Term: 2, EvictedInTerm: 12}, {Term: 3, EvictedInTerm: 4},
-	} {
-		tally.add(7, got)
+	for _, got := range []*kvpb.Removals{{Term: 2, Evicted: 10}, {Term: 2, Evicted: 15, Expired: 1}, {Term: 2, Evicted: 12}, {Term: 3, Evicted: 4}} {
+		tally.add(got)
 	}
 	if tally.evicted != 19 || tally.expired != 1 {
 		t.Errorf("got %+v", tally)

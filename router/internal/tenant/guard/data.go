@@ -34,6 +34,7 @@ type dataQuota struct {
 	keys, bytes atomic.Uint64 // the usage as last measured
 	uncounted   uncounted     // what was written since the usage was last measured; used only if bytes are limited
 	rounds      countRounds
+	recent      recentWrites
 	// cache delays writes while eviction makes room for them. It is nil unless the quota belongs to a namespace that
 	// evicts keys.
 	cache *cacheGate
@@ -45,7 +46,7 @@ func newDataQuota(limit amount, spans []Span, cache *pdpb.Namespace) *dataQuota 
 	q := &dataQuota{
 		limit: limit, spans: spans,
 		uncounted: uncounted{lengths: map[uint64]uint64{}},
-		rounds:    countRounds{needed: newSignal(), written: newSignal(), refused: newSignal(), next: make(chan struct{})},
+		rounds:    countRounds{needed: newSignal(), soon: newSignal(), refused: newSignal(), next: make(chan struct{})},
 	}
 	q.counted, q.scanned = divideSpans(spans)
 	if cache != nil {
@@ -109,10 +110,7 @@ func (c *Caller) AuthorizeGrowth(action string, wait *Wait) *kvpb.ErrorDetail {
 // It does not block.
 func (c *Caller) AtQuota() bool {
 	for _, a := range c.accounts() {
-		if a.data == nil {
-			continue
-		}
-		if keys, bytes := a.data.reaches(a.data.limit); keys || bytes {
+		if a.data != nil && a.data.isFull() {
 			return true
 		}
 	}
@@ -145,7 +143,7 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 		if drains || k.part.Margin {
 			bound, reached = q.ceiling(), "twice its quota"
 		}
-		q.rounds.written.raise()
+		q.noteWrite(w)
 		if growth != write.AddsKeys {
 			bound.keys = 0
 		}

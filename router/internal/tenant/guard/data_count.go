@@ -25,11 +25,12 @@ type Sources struct {
 }
 
 // The type "counting" periodically measures how much of each key or storage quota is in use. It runs one goroutine
-// for each quota.
+// for each quota. They all wake at the same ticks, so that their reads of counters share one request to each store.
 type counting struct {
 	guard   *Guard
 	sources Sources
 	log     *slog.Logger
+	began   time.Time     // the first tick
 	slots   chan struct{} // a semaphore that admits maxScans scans
 	// The field "scanning" counts the quotas that are pausing between two scans of their usage. The pauses are much
 	// longer than the scans, so this is nearly all quotas that need scans. The pauses grow with this count, which
@@ -39,7 +40,7 @@ type counting struct {
 
 // CountData repeatedly measures how much of each quota of keys or storage is in use, until ctx ends.
 func (g *Guard) CountData(ctx context.Context, sources Sources, log *slog.Logger) {
-	c := &counting{guard: g, sources: sources, log: log, slots: make(chan struct{}, maxScans)}
+	c := &counting{guard: g, sources: sources, log: log, began: time.Now(), slots: make(chan struct{}, maxScans)}
 	var loops sync.WaitGroup
 	defer loops.Wait()
 	var running map[*dataQuota]context.CancelFunc
@@ -75,7 +76,7 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 		defer a.data.cache.stop()
 	}
 	for ctx.Err() == nil {
-		written := rounds.written.take()
+		written := a.data.takeWrites()
 		end := rounds.begin()
 		result := c.countOnce(ctx, a.data)
 		end(result)
@@ -83,66 +84,12 @@ func (c *counting) repeat(ctx context.Context, a *account) {
 			c.log.Warn("cannot count the data of a quota; the last count stays in force", "of", a.owner, "cause", result.err)
 			c.guard.failedCounts.Inc()
 		}
+		a.data.renewLeeway(written, uint64(c.guard.routers.Load()))
 		if result.scanned {
-			c.pauseAfterScan(ctx, rounds, result)
+			c.pauseAfterScan(ctx, a.data, result)
 		} else {
-			pauseAfterCounters(ctx, a.data, result, written)
+			c.pauseAfterCounters(ctx, a.data, result)
 		}
-	}
-}
-
-// pauseAfterCounters waits until it is time to read a quota's usage from the shards' counters again. The pause
-// depends on the situation:
-//   - After a failed read, it is failedCountPause.
-//   - If there were recent writes ("written"), it is at most countInterval. The last read may have missed writes that
-//     were still in flight.
-//   - Without recent writes, it is at most idleInterval. A new write shortens it.
-//
-// If a successful read has found the quota full, the pause is longer by fullPause.
-func pauseAfterCounters(ctx context.Context, q *dataQuota, last countResult, written bool) {
-	rounds := &q.rounds
-	if last.err != nil {
-		pause(ctx, failedCountPause, nil)
-		return
-	}
-	if keys, bytes := q.reaches(q.limit); keys || bytes {
-		pause(ctx, fullPause, nil)
-	}
-	if needed := pause(ctx, countInterval, rounds.needed); needed || written {
-		return
-	}
-	select {
-	case <-rounds.written:
-		// Put back the signal that this case has consumed, so that counting.repeat also learns that a write has
-		// arrived.
-		rounds.written.raise()
-	case <-rounds.needed:
-	case <-time.After(idleInterval - countInterval):
-	case <-ctx.Done():
-	}
-}
-
-// pauseAfterScan waits between two scans that measure a quota's usage. Scans are expensive, so the pause is normally
-// a large multiple of the last scan's duration. If writes are waiting for a new measurement, the pause is only as
-// long as that scan.
-func (c *counting) pauseAfterScan(ctx context.Context, rounds *countRounds, last countResult) {
-	quotas := c.scanning.Add(1)
-	defer c.scanning.Add(-1)
-	took, least := last.took, last.took
-	if last.err != nil {
-		took, least = min(took, failedCountPause), failedCountPause
-	}
-	routine := time.After(max(countInterval, took*pausePerScan*time.Duration(quotas)))
-	atLimit := time.Now().Add(max(countInterval, took*pausePerScanAtLimit))
-	pause(ctx, least, nil)
-	if needed := pause(ctx, time.Until(atLimit), rounds.needed); needed {
-		return
-	}
-	select {
-	case <-routine:
-	case <-rounds.needed:
-	case <-rounds.refused:
-	case <-ctx.Done():
 	}
 }
 

@@ -55,10 +55,18 @@ func (s *shards) serve(t *testing.T, g *guard.Guard) {
 
 // inShop returns a caller in a namespace that may store 1,000 bytes.
 func (s *shards) inShop(t *testing.T) *guard.Caller {
+	return s.inShopAt(t, "a", &pdpb.Quota{StorageBytes: 1000})
+}
+
+// listedRouters has two that count for the cluster, and "c".
+var listedRouters = []*pdpb.RouterReport{{PeerId: "c"}, {PeerId: "a"}, {PeerId: "b"}}
+
+func (s *shards) inShopAt(t *testing.T, router string, quota *pdpb.Quota) *guard.Caller {
 	g, _ := enforcing(&pdpb.AccessPolicy{
 		Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
-		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Quota: &pdpb.Quota{StorageBytes: 1000}}},
+		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Quota: quota}},
 	})
+	g.AssignCounting(router, listedRouters)
 	s.serve(t, g)
 	c := connect(g)
 	c.SetDefaultNamespace("shop")
@@ -84,8 +92,8 @@ func TestAnIdleNamespaceIsCountedSeldom(t *testing.T) {
 		var s shards
 		c := s.inShop(t)
 		pass(time.Minute + 5*time.Second)
-		expect(t, c, allowed, get("a"), put("a"))
-		pass(2 * countTime)
+		expect(t, c, allowed, get("a"), putOf(100))
+		pass(time.Second)
 		s.bytes.Store(500) // the count that the write has started came too early for it
 		pass(2 * time.Second)
 		if s.reads.Load() != 9 || !c.AtQuota() {
@@ -96,6 +104,66 @@ func TestAnIdleNamespaceIsCountedSeldom(t *testing.T) {
 		if c.AtQuota() {
 			t.Error("an idle router keeps its count")
 		}
+	})
+}
+
+func TestOnlyTwoRoutersCountWhatNoClientWrites(t *testing.T) {
+	for router, want := range map[string]uint64{"a": 7, "b": 7, "c": 1} {
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			var s shards
+			s.inShopAt(t, router, &pdpb.Quota{Keys: 10})
+			g, _ := enforcing(&pdpb.AccessPolicy{Quota: &pdpb.Quota{Keys: 10}})
+			g.AssignCounting(router, listedRouters)
+			s.serve(t, g)
+			pass(65 * time.Second)
+			if s.reads.Load() != want || s.scans.Load() != want {
+				t.Errorf("router %s: %d reads and %d scans", router, s.reads.Load(), s.scans.Load())
+			}
+			if shown := g.QuotaUsage()[""].Keys > 0; shown != g.CountsForCluster() {
+				t.Errorf("router %s shows its count: %v", router, shown)
+			}
+		})
+	}
+}
+
+func TestAQuotaIsCountedOftenOnlyIfTheWritesMatter(t *testing.T) {
+	for _, test := range []struct {
+		quota           *pdpb.Quota
+		stored          uint64
+		perSecond, want uint64
+	}{
+		{&pdpb.Quota{StorageBytes: 1 << 20}, 0, 1, 6},
+		{&pdpb.Quota{StorageBytes: 1 << 20}, 1<<19 - 100, 1, 60},
+		{&pdpb.Quota{Keys: 6400}, 0, 1, 6},
+		{&pdpb.Quota{Keys: 6400}, 0, 100, 60},
+		{&pdpb.Quota{Keys: 10}, 0, 1, 60},
+	} {
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			var s shards
+			s.bytes.Store(test.stored)
+			c := s.inShopAt(t, "c", test.quota)
+			for range 60 {
+				for range test.perSecond {
+					expect(t, c, allowed, putOf(100))
+				}
+				pass(time.Second)
+			}
+			if got := s.reads.Load() - 1; got != test.want {
+				t.Errorf("%+v: %d reads in a minute", test, got)
+			}
+		})
+	}
+}
+
+func TestAWriteWakesARouterThatHasStoppedCounting(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		var s shards
+		c := s.inShopAt(t, "c", &pdpb.Quota{StorageBytes: 1 << 20})
+		pass(time.Hour)
+		s.bytes.Store(1 << 19) // through another router
+		expect(t, c, allowed, put("a"))
+		pass(time.Second)
+		expect(t, c, full, put("a"))
 	})
 }
 

@@ -33,11 +33,11 @@ func (s signal) take() bool {
 type countRounds struct {
 	// These signals wake the goroutine that measures the quota's usage:
 	//   - "needed" asks for a measurement as soon as possible.
-	//   - "written" says that a write has arrived.
+	//   - "soon" says that the writes since the last measurement matter (see [recentWrites]).
 	//   - "refused" says that the quota has refused a write.
 	//
 	// The last two only shorten the pause before the next measurement.
-	needed, written, refused signal
+	needed, soon, refused signal
 
 	mu sync.Mutex
 	// next is closed when the next measurement ends. A measurement that is already running does not close it. The

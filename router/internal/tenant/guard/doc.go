@@ -30,7 +30,8 @@
 //	the cost of password hashes; how many may wait  internal/security/access/secret.go; authenticator.go there
 //	quotas of requests and bytes                    rates.go
 //	what a quota of keys or storage refuses         data.go; shard/write/growth.go
-//	when their data is counted; waits for a count   data_count.go; data_rounds.go
+//	when their data is counted; waits for a count   data_schedule.go; data_rounds.go
+//	how their data is counted                       data_count.go
 //	how long a write may wait, and where            data_wait.go
 //	which of their spans have counters              data_counters.go
 //	what may be written between two counts          data_uncounted.go

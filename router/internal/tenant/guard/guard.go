@@ -41,8 +41,10 @@ type Guard struct {
 	state     atomic.Pointer[state]
 	confirmed atomic.Pointer[time.Time] // when a placement driver last sent or confirmed the policy
 	routers   atomic.Int64              // how many routers the placement driver lists
-	watches   openWatches
-	sharing   sharing
+	// exempt is set while other routers make the routine counts (see [Guard.CountsForCluster]).
+	exempt  atomic.Bool
+	watches openWatches
+	sharing sharing
 
 	// Databases and namespaces store their keys under reserved prefixes. They cannot be enabled while an existing key
 	// has such a prefix. blockingKey is one such key, if any was found.

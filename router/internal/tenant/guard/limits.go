@@ -83,13 +83,18 @@ const (
 	// countInterval is the shortest time between two periodic measurements of a quota's usage. Writes can trigger a
 	// measurement sooner.
 	countInterval = time.Second
-	// idleInterval is how often a router measures a storage quota's usage while its own clients write nothing. The
-	// router must keep measuring for three reasons:
-	//   - Other routers may fill the quota.
+	// idleInterval is how often a router measures a quota that is full, or to which its clients write little. The
+	// routers that count for the cluster measure all quotas this often, for three reasons:
+	//   - Users of the root may fill a cache.
 	//   - The console shows the usage.
 	//   - The measurements tell the stores which namespaces are caches, whose keys may be evicted. Without them, the
 	//     stores would forget that.
 	idleInterval = 10 * time.Second
+	// countingRouters is how many routers count for the cluster. The second one covers for the first while the
+	// placement driver cannot report its loss.
+	countingRouters = 2
+	// leewayPart defines how much is little (see [recentWrites]).
+	leewayPart = 64
 	// fullPause is the shortest pause between two measurements of a full storage quota. Each measurement asks the
 	// shards how much data they hold.
 	fullPause = 2 * time.Millisecond

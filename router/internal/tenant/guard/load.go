@@ -148,7 +148,7 @@ func (c *Caller) AuditAlways(action, target string) {
 type QuotaUsage struct {
 	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys, MaxStorageBytes uint64
 	// Keys and StorageBytes are the usage as last measured. Counting stops at twice the quota, so the true usage may
-	// be higher.
+	// be higher. They are zero while only other routers measure it.
 	Keys, StorageBytes uint64
 	Throttled          bool
 }
@@ -168,8 +168,10 @@ func (g *Guard) QuotaUsage() map[string]QuotaUsage {
 			u.MaxBytesPerSecond = a.bytes.perSecond
 		}
 		if q := a.data; q != nil {
-			u.MaxKeys, u.Keys = q.limit.keys, q.keys.Load()
-			u.MaxStorageBytes, u.StorageBytes = q.limit.bytes, q.bytes.Load()
+			u.MaxKeys, u.MaxStorageBytes = q.limit.keys, q.limit.bytes
+			if !q.recent.dormant.Load() {
+				u.Keys, u.StorageBytes = q.keys.Load(), q.bytes.Load()
+			}
 		}
 		usage[name] = u
 	}

@@ -25,7 +25,7 @@ type Config struct {
 type Scan func(ctx context.Context, s guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error
 
 const (
-	// routinePause is the average time between two reads of all namespaces' sizes from the shards.
+	// routinePause is the time between two reads of all namespaces' sizes from the shards.
 	routinePause = 10 * time.Second
 	// tick is how often the Counter checks whether it must read the size of any namespace.
 	tick = time.Second
@@ -50,8 +50,8 @@ const (
 	askedBurst        = 5 * time.Second
 
 	// These constants limit the periodic scans that count the keys of namespaces. A namespace is being scanned for
-	// about 1/pausePerRoutineScan of the time, summed over all routers. Each router also averages at most one scan
-	// per routineGap, summed over all namespaces.
+	// about 1/pausePerRoutineScan of the time by each router that counts for the cluster. It also averages at most
+	// one scan per routineGap, summed over all namespaces.
 	pausePerRoutineScan = 200
 	routineGap          = 100 * time.Millisecond
 

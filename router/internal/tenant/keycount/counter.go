@@ -50,7 +50,8 @@ func New(config Config) *Counter {
 	return &Counter{config: config, slots: make(chan struct{}, maxScans), ctx: ctx, stop: stop, entries: map[uint64]*entry{}}
 }
 
-// Run reads the sizes of all namespaces regularly until ctx ends. It reads the size of a new namespace at once.
+// Run reads the sizes of all namespaces regularly until ctx ends, while this router counts for the cluster. It reads
+// the size of a new namespace at once.
 func (c *Counter) Run(ctx context.Context) {
 	defer context.AfterFunc(ctx, c.stop)()
 	var routineAt time.Time
@@ -59,9 +60,11 @@ func (c *Counter) Run(ctx context.Context) {
 		if policy := c.config.Guard.Policy(); policy != nil && c.config.Routes.Table() != nil {
 			c.checkReserved(policy)
 			all := !time.Now().Before(routineAt)
-			c.refresh(c.list(policy, all))
 			if all {
-				routineAt = time.Now().Add(spread(routinePause))
+				routineAt = time.Now().Add(routinePause - tick/2)
+			}
+			if records := c.list(policy, all); c.config.Guard.CountsForCluster() {
+				c.refresh(records)
 			}
 		}
 		select {
@@ -124,7 +127,7 @@ func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespa
 	return records
 }
 
-// refresh updates the sizes of namespaces. It sends one request to each shard, however many namespaces there
+// refresh updates the sizes of namespaces. It sends one request to each store, however many namespaces there
 // are.
 func (c *Counter) refresh(records []*pdpb.Namespace) {
 	if len(records) == 0 {
@@ -207,10 +210,6 @@ func (c *Counter) scanIfDue(n guard.Namespace, dueAt func(*entry) time.Time) <-c
 }
 
 func (c *Counter) finish(e *entry, size Size, began time.Time, err error) {
-	routers := 1
-	if table := c.config.Routes.Table(); table != nil {
-		routers = max(1, len(table.Routers))
-	}
 	now := time.Now()
 	took := now.Sub(began)
 	c.mu.Lock()
@@ -225,7 +224,7 @@ func (c *Counter) finish(e *entry, size Size, began time.Time, err error) {
 		e.askedAt = earliest
 	}
 	e.askedAt = e.askedAt.Add(took * pausePerAskedScan)
-	e.routineAt = now.Add(spread(max(routineGap*time.Duration(len(c.entries)), took*pausePerRoutineScan*time.Duration(routers))))
+	e.routineAt = now.Add(spread(max(routineGap*time.Duration(len(c.entries)), took*pausePerRoutineScan)))
 	close(e.scanning)
 	e.scanning = nil
 }

@@ -1,8 +1,10 @@
 // Package keycount finds out how many keys and bytes each database of each namespace has.
 //
-// Shards normally keep running totals of these sizes. A Counter reads the totals regularly for the placement driver,
-// and whenever a client asks. The root namespace has no totals, and neither has a cluster that is not fully upgraded.
-// In those cases the Counter scans the keys, with pauses that keep the load low.
+// Shards normally keep running totals of these sizes. A Counter reads the totals whenever a client asks, and in two
+// routers regularly for the placement driver.
+//
+// The root namespace has no totals, and neither has a cluster that is not fully upgraded. In those cases the Counter
+// scans the keys, with pauses that keep the load low.
 //
 // Databases and namespaces need reserved key prefixes. Before a cluster enables these features, the Counter checks
 // that no existing key has such a prefix (reserved.go).
