@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/internal/tenant/keycount"
 	"github.com/miruvor/miruvor/shard/command"
@@ -29,6 +30,11 @@ func (r *Router) openKeyCounts(*prometheus.Registry) error {
 		},
 	})
 	return nil
+}
+
+func (r *Router) lastCounts(namespace uint64) resp.Counts {
+	removals := r.evictor.Status(namespace)
+	return resp.Counts{Size: r.keyCounts.Last(namespace), Evicted: removals.Evicted, Expired: removals.Expired}
 }
 
 // reportNamespaces adds the size and traffic of each namespace to a report for the placement driver.

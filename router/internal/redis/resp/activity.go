@@ -21,6 +21,7 @@ type activity struct {
 	// and replace the whole list.
 	monitors atomic.Pointer[[]*monitor]
 	lookups  lookupTotals
+	recounts recounts
 	// These are running totals for INFO. "connections" counts all connections that the namespace has accepted.
 	// "rejected" counts those that its connection limit has refused.
 	connections, rejected atomic.Int64
@@ -95,6 +96,7 @@ type meter struct {
 	failure  string // the error code of the reply that is being written, if any
 	// refusedJob is the replying command if its job has reported a refusal at a limit, which its reply may repeat.
 	refusedJob *command
+	wrote      bool // the connection may have changed data since its last plain INFO
 }
 
 // recordCommand updates the statistics for CLIENT LIST and INFO.
@@ -125,6 +127,10 @@ func (c *conn) recordTransaction() {
 // MONITOR sees it later, after EXEC has run it.
 func (m *meter) accept(c *conn, cmd *command, args [][]byte) {
 	m.commands[cmd.index].calls.Add(1)
+	if cmd.mayWrite {
+		m.wrote = true
+		m.recounts.noteWrite()
+	}
 	if queued := c.tx.open && !cmd.immediate; !queued && !cmd.runsQueue {
 		c.feedMonitors(c.database, invocation{cmd, args})
 	}

@@ -96,12 +96,10 @@ func (c *conn) infoKeyspace(named bool) (rows []string) {
 			visible = append(visible, db)
 		}
 	}
-	if len(visible) == 0 || c.server.config.Size == nil || !c.server.config.Store.Ready() {
+	if len(visible) == 0 {
 		return nil
 	}
-	ctx, cancel := infoContext(named)
-	defer cancel()
-	size := c.server.config.Size(ctx, c.namespace.Namespace)
+	size := c.infoSize(named)
 	for _, db := range visible {
 		if a := size.Databases[db]; a.Keys > 0 {
 			rows = append(rows, fmt.Sprint("db", db), fmt.Sprintf("keys=%d,expires=%d,avg_ttl=%d", a.Keys, a.Expiring, a.AverageTTL.Milliseconds()))

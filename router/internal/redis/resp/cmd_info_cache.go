@@ -1,7 +1,6 @@
 package resp
 
 import (
-	"context"
 	"fmt"
 	"runtime/metrics"
 	"sync/atomic"
@@ -24,7 +23,8 @@ func (c *conn) infoMemory(named bool) []string {
 	metrics.Read(samples)
 	used, resident := samples[0].Value.Uint64(), samples[1].Value.Uint64()
 	if !c.namespace.IsRoot() {
-		used = c.namespaceBytes(named)
+		size := c.infoSize(named)
+		used = size.Total().Bytes
 		resident = used
 	}
 	quota := s.quotaOf(c.namespace.Namespace)
@@ -40,25 +40,6 @@ func (c *conn) infoMemory(named bool) []string {
 	size("maxmemory", quota.GetStorageBytes())
 	return append(rows, "maxmemory_policy", access.EvictionName(quota.GetEviction()),
 		"held_bytes", itoa(s.budget.Used()), "max_held_bytes", itoa(s.budget.Max), "number_of_cached_scripts", itoa(s.evaluator.CachedScripts()))
-}
-
-func (c *conn) namespaceBytes(named bool) uint64 {
-	if c.server.config.Size == nil || !c.server.config.Store.Ready() {
-		return 0
-	}
-	ctx, cancel := infoContext(named)
-	defer cancel()
-	size := c.server.config.Size(ctx, c.namespace.Namespace)
-	return size.Total().Bytes
-}
-
-// infoContext returns a context that limits how long one section of INFO waits for the shards. Pass true if the
-// client has asked for specific sections, as in INFO keyspace. The limit is then longer.
-func infoContext(named bool) (context.Context, context.CancelFunc) {
-	if named {
-		return context.WithTimeout(context.Background(), namedCountWait)
-	}
-	return context.WithTimeout(context.Background(), plainCountWait)
 }
 
 // quotaOf returns a namespace's quota. It returns nil for the root, and for a namespace without a quota.
@@ -84,12 +65,7 @@ func humanBytes(bytes uint64) string {
 // infoRemovals returns the INFO fields expired_keys and evicted_keys for the connection's namespace. The counts cover
 // the whole cluster, not only this router.
 func (c *conn) infoRemovals(named bool) []string {
-	var evicted, expired uint64
-	if removals := c.server.config.Removals; removals != nil && c.server.config.Store.Ready() {
-		ctx, cancel := infoContext(named)
-		defer cancel()
-		evicted, expired = removals(ctx, c.namespace.Namespace)
-	}
+	evicted, expired := c.removedKeys(named)
 	return []string{"expired_keys", fmt.Sprint(expired), "evicted_keys", fmt.Sprint(evicted)}
 }
 

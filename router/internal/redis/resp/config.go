@@ -59,6 +59,9 @@ type Config struct {
 	// Removals asks the shards how many keys of a namespace were evicted, and how many have expired. If ctx ends
 	// first, it returns the totals known so far. If the field is nil, INFO shows zero for both.
 	Removals func(ctx context.Context, n guard.Namespace) (evicted, expired uint64)
+	// LastCounts returns what Size and Removals have last found, and asks no store. If it is nil, a plain INFO shows
+	// none of that.
+	LastCounts func(namespace uint64) Counts
 	// MaxClients bounds the connections. Default 10,000, as in Redis. Further ones get an error
 	// and are closed.
 	MaxClients int

@@ -56,6 +56,7 @@
 //	which port calls itself a master            role.go
 //	what cluster clients see; MOVED             cluster.go, cmd_cluster.go
 //	a field of INFO; a setting of CONFIG GET    cmd_info.go; cmd_config.go
+//	when INFO asks the stores for counts        cmd_info_counts.go
 //	CLIENT KILL; what miructl top samples here  cmd_client_kill.go; load.go
 //	counts of commands and errors; MONITOR      activity.go, cmd_info_activity.go; cmd_monitor.go
 //	how refusals at limits are reported         conn_refusals.go, refusals.go; their names: internal/redislimit

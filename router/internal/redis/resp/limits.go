@@ -177,8 +177,13 @@ const (
 	//   - plainCountWait is for INFO without arguments. It is short, because libraries send INFO whenever they
 	//     connect.
 	//   - namedCountWait is for INFO with section names, as in "INFO keyspace".
-	plainCountWait = 20 * time.Millisecond
+	plainCountWait = 50 * time.Millisecond
 	namedCountWait = time.Second
+	// A plain INFO renews counts that are older than maxCountAge. After writes of other connections it renews them
+	// sooner: recountBurst times in a row, and then once in each recountInterval.
+	maxCountAge     = 10 * time.Second
+	recountInterval = time.Second
+	recountBurst    = 8
 	// maxMonitors bounds the MONITOR connections of one namespace, because each command is passed to all of them.
 	maxMonitors = 16
 	// maxMonitorBytes bounds the output that is queued for one MONITOR client. Lines beyond this size are dropped.

@@ -32,6 +32,8 @@ type command struct {
 	// needs says which permission and quota checks the command must pass. It is derived from the flags and the fields
 	// above.
 	needs needs
+	// mayWrite is derived too. It is set if the command can change the size of its namespace.
+	mayWrite bool
 
 	// A command that has no Plan function sets one of these functions instead:
 	//   - "local" runs when it is the command's turn to reply.
@@ -103,6 +105,7 @@ func newTable() table {
 
 func (t *table) addRows(cmd *command) {
 	cmd.index = len(t.rows)
+	cmd.mayWrite = cmd.HasFlag("write") || cmd.runsScript
 	cmd.inJob = eval.Command{Row: &cmd.Row, Index: cmd.index, Kind: cmd.kindInScript()}
 	t.rows = append(t.rows, cmd)
 	for i := range cmd.subs {
