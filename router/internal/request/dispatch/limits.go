@@ -80,6 +80,9 @@ const (
 	minFactor, maxShardFactor = 2, 8
 	factorStep                = 20 * time.Millisecond
 	maxTaken                  = 4 * time.Second
+	// manyComparisons is the number of compared keys from which a transaction may be costly. Fewer keys read at most as
+	// much as one op on a collection, and a key that many small transactions compare must not get a window.
+	manyComparisons = 16
 	// maxFurtherWait bounds how long the throttle may delay an expensive write if another write of the same user is
 	// already waiting. A write that would wait longer is refused.
 	maxFurtherWait = time.Second

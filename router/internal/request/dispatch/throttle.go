@@ -23,6 +23,8 @@ import (
 //   - If a user already has a write waiting, further writes may book only a short time ahead. One user thus cannot
 //     fill a shard's schedule.
 //
+// A transaction that only compares or reads counts as a write if it passes through the log.
+//
 // Most writes, such as a plain put, cost no more than their size suggests. They bypass the throttle.
 type throttle struct {
 	mu      sync.Mutex

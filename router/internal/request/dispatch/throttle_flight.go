@@ -5,6 +5,8 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 const causeCostlyWrites Cause = "costly_writes"
@@ -37,7 +39,7 @@ func (f *flight) attemptWithPermit() {
 // one commit for hundreds of cheap jobs would look expensive. Such a commit is throttled only if f.costlyFor names
 // the user to charge.
 func (f *flight) newPermit() *permit {
-	if !f.attempts.Writes() || f.attempts.Doubt != nil {
+	if !f.entersLog() || f.attempts.Doubt != nil {
 		return nil
 	}
 	targets := appendTargets(nil, f.req)
@@ -58,6 +60,16 @@ func (f *flight) newPermit() *permit {
 	return &permit{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
 }
 
+// entersLog reports whether every replica must apply the request. That holds for a transaction without writes too,
+// unless its keys are fetched (X12).
+func (f *flight) entersLog() bool {
+	if f.attempts.Writes() {
+		return true
+	}
+	txn := request.TxnOf(f.req)
+	return txn != nil && (f.txn == nil || write.HasRanges(txn))
+}
+
 // awaitPermit waits until the throttle lets the write start, and returns an error if the throttle refuses it. If the
 // client cancels, awaitPermit may return nil early. That is safe, because f.attempt checks for cancellation before it
 // sends anything.
@@ -73,8 +85,8 @@ func (f *flight) awaitPermit(at place) *kvpb.ErrorDetail {
 	if at == turnedAway {
 		wait := time.Until(x.startAt)
 		d := a.reject(causeCostlyWrites, uint32(max(retryMS, (wait-maxFurtherWait).Milliseconds())),
-			"the last such write to this key kept shard %d busy for %v, and costly writes of the shard or of user %s fill the next %v: "+
-				"send fewer, or keep less in one key", x.shard, x.reserved.Round(time.Millisecond), x.user, wait.Round(time.Millisecond))
+			"the last such write or comparison of this key or range kept shard %d busy for %v, and costly writes of the shard or of user %s fill the next %v: "+
+				"send fewer, or keep less in one key or range", x.shard, x.reserved.Round(time.Millisecond), x.user, wait.Round(time.Millisecond))
 		d.Shard = uint64(x.shard)
 		return d
 	}

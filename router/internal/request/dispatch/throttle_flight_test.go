@@ -3,6 +3,7 @@ package dispatch_test
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -111,6 +112,39 @@ func TestOfABurstOfCostlyWritesFewReachTheStoreAndTheRestLearnWhy(t *testing.T) 
 			t.Errorf("the store got %d of %d searches", n, burst)
 		}
 	})
+}
+
+func TestCostlyComparisonsAreThrottledAlthoughTheyWriteNothing(t *testing.T) {
+	absent := &kvpb.Compare{Key: []byte("k"), Condition: &kvpb.Condition{Is: &kvpb.Condition_Absent{Absent: true}}}
+	for name, compares := range map[string][]*kvpb.Compare{
+		"a range":   {{Range: &kvpb.RangeCondition{Prefix: []byte("{files}")}}},
+		"many keys": slices.Repeat([]*kvpb.Compare{absent}, 100),
+	} {
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			const burst = 100
+			h := open(t, 1)
+			var walks atomic.Int64
+			h.Play(func(_ ident.StoreID, _ *kvpb.Request, apply func() *kvpb.Response) (*kvpb.Response, bool) {
+				walks.Add(1)
+				<-time.After(200 * time.Millisecond) // the duration of a walk
+				response := apply()
+				response.Work = 64 << 20
+				return response, true
+			})
+			ctx, responses := client(nil), make(chan *kvpb.Response, burst)
+			for range burst {
+				h.start(ctx, &kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{Compare: compares}}}, responses)
+			}
+			for range burst {
+				if d := (<-responses).GetError(); d != nil && !strings.Contains(d.Message, "kept shard 1 busy") {
+					t.Fatalf("%s: the refusal is %v", name, d)
+				}
+			}
+			if n := walks.Load(); n == 0 || n > 10 {
+				t.Errorf("%s: the store got %d of %d transactions", name, n, burst)
+			}
+		})
+	}
 }
 
 func TestTheCostlyCommitOfAJobWaitsLikeAWriteOfItsUser(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // subject identifies writes with the same user, op and key. The throttle expects such writes to cost about the same,
@@ -20,6 +21,8 @@ type subject struct {
 	user   string
 	keySum uint64
 	op     collection.Code // the op on a collection; zero for SETRANGE and SETBIT
+	// compares is set for the comparisons of a transaction.
+	compares bool
 }
 
 // target is an operation in a write request that may need to be throttled, because it can be expensive despite its
@@ -56,7 +59,29 @@ func appendTargets(targets []target, r *kvpb.Request) []target {
 			targets = appendWrite(targets, op.GetWrite().GetGeneric(), op.GetWrite().GetSetRange())
 		}
 	}
-	return targets
+	return appendComparisons(targets, txn)
+}
+
+// appendComparisons appends one target for a transaction that compares ranges or many keys. Every replica reads each of
+// those records, with its value. The key of the target is the start of the range with the most records, or else the
+// first key.
+func appendComparisons(targets []target, txn *kvpb.TxnRequest) []target {
+	var widest *kvpb.RangeCondition
+	for r := range write.Ranges(txn) {
+		if widest == nil || len(r.Records) > len(widest.Records) {
+			widest = r
+		}
+	}
+	t := target{subject: subject{compares: true}}
+	switch {
+	case widest != nil:
+		t.key, _ = write.Bounds(widest)
+	case len(txn.GetCompare()) >= manyComparisons:
+		t.key = txn.Compare[0].GetKey()
+	default:
+		return targets
+	}
+	return append(targets, t)
 }
 
 // appendWrite appends a write to "targets" if the write may be expensive for a store. Only SetRange, SetBit and ops
