@@ -126,7 +126,7 @@ func NewReplica(id Identity, log *raftlog.Log, applied raftlog.Position, conf fs
 	r.spill = Spilling{replica: r}
 	r.catchUps = CatchUps{replica: r}
 	r.fitness = Fitness{replica: r}
-	r.syncLag = SyncLag{replica: r, synced: map[uint64]uint64{}}
+	r.syncLag = SyncLag{replica: r, reports: map[uint64]followerReport{}}
 	r.reads = newReads(first, c.ElectionTicks)
 	r.lease = newLeasing(c.Lease, c.ElectionTicks)
 	r.votes = votes{recorded: log.HardState(), silence: c.ElectionTicks}

@@ -14,15 +14,19 @@ import (
 // answer a client before the followers have synced the write to disk. The leader's own copy always counts as synced.
 // An election does not reset the measurement.
 //
-// Followers report their synced index in Message.Commit, which Raft does not use in responses.
+// Followers report their synced index in Message.Commit, which Raft does not use in responses. They report their applied
+// index in Message.RejectHint, which Raft uses only in a rejection (R52a).
 type SyncLag struct {
 	replica *Replica
 	// The writes in "answered" were acknowledged to clients, but may not yet be synced to disk on a majority. The
 	// oldest come first.
 	answered []answeredWrites
-	// synced is the durable index that each follower has last reported.
-	synced map[uint64]uint64
+	// reports has what each follower has last reported.
+	reports map[uint64]followerReport
 }
+
+// followerReport holds log indexes of a follower's state machine.
+type followerReport struct{ applied, synced uint64 }
 
 // answeredWrites records when a range of log entries was acknowledged to clients. "index" is the last log index of
 // the range. firstMs is when its first entry was acknowledged, as read from Config.Elapsed.
@@ -85,12 +89,28 @@ func (l *SyncLag) forgetSynced() {
 // Synced returns the index up to which a leader and a majority of its voters have synced the applied state.
 func (l *SyncLag) Synced() uint64 { return min(l.replica.durable, l.syncedByMajority()) }
 
-// syncedByMajority counts this replica as synced.
+// AwaitsApplying reports whether a majority has yet to apply a write that was answered more than limitMs ago.
+func (l *SyncLag) AwaitsApplying(limitMs, nowMs uint64) bool {
+	applied := l.AppliedByMajority()
+	return slices.ContainsFunc(l.answered, func(a answeredWrites) bool { return a.index > applied && a.firstMs+limitMs < nowMs })
+}
+
+// AppliedByMajority returns the index up to which enough followers have applied the log to form a majority with their
+// leader.
+func (l *SyncLag) AppliedByMajority() uint64 {
+	return l.ofMajority(func(r followerReport) uint64 { return r.applied })
+}
+
 func (l *SyncLag) syncedByMajority() uint64 {
+	return l.ofMajority(func(r followerReport) uint64 { return r.synced })
+}
+
+// ofMajority returns the highest index that a majority of the voters has reached. This replica has reached any index.
+func (l *SyncLag) ofMajority(index func(followerReport) uint64) uint64 {
 	voters := l.replica.conf.Voters
 	indexes := make([]uint64, len(voters))
 	for i, id := range voters {
-		indexes[i] = l.synced[id]
+		indexes[i] = index(l.reports[id])
 		if id == uint64(l.replica.id) {
 			indexes[i] = math.MaxUint64
 		}
@@ -103,33 +123,45 @@ func isResponseToLeader(m *raftpb.Message) bool {
 	return m.Type == raftpb.MsgAppResp || m.Type == raftpb.MsgHeartbeatResp
 }
 
-// The method "send" adds this follower's synced log index to a response to the leader. It stores the index plus 1,
+// The method "send" adds this follower's [followerReport] to a response to the leader. It stores each index plus 1,
 // because 0 means "not reported". Older releases always send 0.
 func (l *SyncLag) send(m *raftpb.Message) {
-	if isResponseToLeader(m) {
-		m.Commit = l.replica.durable + 1
+	if !isResponseToLeader(m) {
+		return
+	}
+	m.Commit = l.replica.durable + 1
+	if !m.Reject {
+		m.RejectHint = l.replica.applied + 1
 	}
 }
 
-// The method "receive" records the synced log index that a follower reports in a response.
+// The method "receive" records the [followerReport] in a response.
 //
-// Older releases report no index, and count as fully synced. Otherwise an upgrade would block writes, because a
-// leader refuses writes while its followers' syncs lag.
+// Older releases report no index, and count as up to date. Otherwise an upgrade would block writes, because a
+// leader holds writes back while its followers lag.
 func (l *SyncLag) receive(m *raftpb.Message) {
 	if !isResponseToLeader(m) {
 		return
 	}
-	reported := uint64(math.MaxUint64)
-	if m.Commit != 0 {
-		reported = m.Commit - 1
-	}
-	if _, known := l.synced[m.From]; !known {
+	report, known := l.reports[m.From]
+	if !known {
 		l.forgetFormerMembers()
 	}
-	l.synced[m.From] = reported
+	report.synced = reportedIndex(m.Commit)
+	if !m.Reject {
+		report.applied = reportedIndex(m.RejectHint)
+	}
+	l.reports[m.From] = report
+}
+
+func reportedIndex(field uint64) uint64 {
+	if field == 0 {
+		return math.MaxUint64
+	}
+	return field - 1
 }
 
 func (l *SyncLag) forgetFormerMembers() {
 	members := l.replica.conf.Members()
-	maps.DeleteFunc(l.synced, func(id, _ uint64) bool { return !slices.Contains(members, ident.PeerID(id)) })
+	maps.DeleteFunc(l.reports, func(id uint64, _ followerReport) bool { return !slices.Contains(members, ident.PeerID(id)) })
 }

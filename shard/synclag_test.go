@@ -12,7 +12,7 @@ func leaderOfFive() *SyncLag {
 	r := &Replica{id: 1, leaderTerm: 1}
 	r.conf.Voters = []uint64{1, 2, 3, 4, 5}
 	r.config.Elapsed = func() uint64 { return now }
-	r.syncLag = SyncLag{replica: r, synced: map[uint64]uint64{}}
+	r.syncLag = SyncLag{replica: r, reports: map[uint64]followerReport{}}
 	r.syncLag.Answered(10)
 	now = 500
 	r.syncLag.Answered(20)
@@ -49,6 +49,30 @@ func TestTheSyncLagIsTheAgeOfTheOldestWriteThatAMajorityLacks(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestALeaderKnowsWhatAMajorityHasApplied(t *testing.T) {
+	lag := leaderOfFive()
+	report := func(m raftpb.Message, applied uint64) {
+		(&SyncLag{replica: &Replica{applied: applied}}).send(&m)
+		if m.Reject && m.RejectHint != 99 {
+			t.Errorf("Raft's hint has become %d", m.RejectHint)
+		}
+		lag.receive(&m)
+	}
+	want := func(why string, index uint64) {
+		t.Helper()
+		if got := lag.AppliedByMajority(); got != index || lag.AwaitsApplying(1000, 1200) != (index < 10) {
+			t.Errorf("%s: got %d, want %d, and the first write to be awaited below 10", why, got, index)
+		}
+	}
+	report(raftpb.Message{Type: raftpb.MsgAppResp, From: 2}, 20)
+	report(raftpb.Message{Type: raftpb.MsgHeartbeatResp, From: 3}, 9)
+	want("the slower of two", 9)
+	report(raftpb.Message{Type: raftpb.MsgAppResp, From: 3, Reject: true, RejectHint: 99}, 15)
+	want("a rejection reports nothing", 9)
+	lag.receive(&raftpb.Message{Type: raftpb.MsgAppResp, From: 4})
+	want("an old release counts as up to date", 20)
 }
 
 func TestOnlyALeaderHasASyncLagAndAnElectionDoesNotResetIt(t *testing.T) {

@@ -74,7 +74,7 @@ func newApplier(s *Store, w *worker) *applier {
 }
 
 func (a *applier) run(ctx context.Context) {
-	a.pauses.inRealTime = true
+	a.pauses.inRealTime, a.pauses.began = true, time.Now()
 	for a.jobs.signal.wait(ctx) {
 		a.runOnce()
 	}
@@ -266,7 +266,7 @@ func (a *applier) fillBatch(p *progress) error {
 	for len(p.states) < p.open {
 		h, run := p.applying(), &p.jobs[len(p.states)].run.Run
 		run.Flusher, run.Cache = a, a.cache
-		run.Pauser, run.PauseBytes = a, pauseBatches*a.batchBytes
+		run.Pauser, run.PauseBytes, run.Stopwatch = a, pauseBatches*a.batchBytes, a
 		err := h.machine.Apply(run)
 		a.endJoin(h)
 		if errors.Is(err, engine.ErrDamaged) {

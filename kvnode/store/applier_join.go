@@ -1,7 +1,6 @@
 package store
 
 import (
-	"slices"
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
@@ -69,13 +68,4 @@ func (n *join) holdsBack(j *job) bool {
 		n.heldBack[id] = true
 	}
 	return n.heldBack[j.replica.shard]
-}
-
-// uncountHeldBack keeps room in the queue, which one last piece could fill. The caller holds a.jobs.mu.
-func (a *applier) uncountHeldBack() {
-	for id := range a.join.heldBack {
-		if i := slices.IndexFunc(a.jobs.items, func(j job) bool { return !j.isTask() && j.replica.shard == id }); i >= 0 {
-			a.leaveQueue(&a.jobs.items[i])
-		}
-	}
 }

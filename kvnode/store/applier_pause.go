@@ -28,6 +28,7 @@ import (
 //     dropPin and reviewSplit (see takePassing).
 //   - The shard that paused first cannot starve. Another shard may overtake only while it has called Pause less often
 //     than the first shard.
+//   - Jobs that wait for a paused shard take no room in the applier's queue, so they keep no other shard out of it.
 type pauses struct {
 	depth int // how many of the applier's work items are currently paused
 	// counts measures how much of the applier's time each shard has used. The unit is one call of Pause, which a
@@ -37,12 +38,32 @@ type pauses struct {
 	// When the applier pauses a slow shard, it puts unstarted work back into its queue. It then sets "postponed", so
 	// that runOnce reads the queue again.
 	postponed bool
+	// madeRoom is set if the current pause has taken jobs off the count of the applier's queue.
+	madeRoom bool
 	// inRealTime is true in a real store, and false in the simulator. Only if it is true may the applier sleep to
 	// give other goroutines the CPU (see shareCore).
 	inRealTime bool
 	// since is the time of the first call of PauseIfDue after the last pause, or zero.
 	since time.Time
+
+	// began is the origin of [pauses.now] in a real store. The simulator has "simulated" instead.
+	began     time.Time
+	simulated time.Duration
+	// paused is the total time that the work at each depth has spent in pauses.
+	paused [maxPaused + 1]time.Duration
+	// sleptAt is when shareCore last slept.
+	sleptAt time.Duration
 }
+
+func (p *pauses) now() time.Duration {
+	if p.inRealTime {
+		return time.Since(p.began)
+	}
+	return p.simulated
+}
+
+// Worked implements fsm.Stopwatch. In the simulator, the work before each pause counts as pauseInterval.
+func (a *applier) Worked() time.Duration { return a.pauses.now() - a.pauses.paused[a.pauses.depth] }
 
 var errFaultInPause = errors.New("the store has failed during a pause")
 
@@ -52,6 +73,9 @@ func (a *applier) Pause() error {
 	p := &a.progress[a.pauses.depth]
 	a.pauses.counts[p.applying().shard]++
 	a.pauses.since = time.Time{}
+	a.pauses.simulated += pauseInterval
+	began := a.pauses.now()
+	defer func() { a.pauses.paused[a.pauses.depth] += a.pauses.now() - began }()
 	a.step.Advance()
 	a.pauses.shareCore()
 	if a.pauses.depth == maxPaused {
@@ -62,11 +86,17 @@ func (a *applier) Pause() error {
 		a.postpone(p.jobs)
 		p.jobs = nil
 	case a.isolate(p):
-		a.leaveQueue(&p.jobs[len(p.states)])
+		for i := range p.jobs {
+			a.leaveQueue(&p.jobs[i])
+		}
 	default:
 		return errFaultInPause
 	}
 	passing := a.takePassing()
+	if a.pauses.madeRoom {
+		a.pauses.madeRoom = false
+		a.worker.inbox.post(queueHasRoom{})
+	}
 	a.pauses.depth++
 	a.execute(passing)
 	a.pauses.depth--
@@ -105,9 +135,13 @@ func (a *applier) search(h *replicaHandle, read func(*fsm.Machine) error) error 
 //   - While any goroutine is runnable, Go polls the network only every 10 ms.
 //   - The goroutines that handle a write call Gosched too. Each call would give the core back to the slow op for
 //     several milliseconds.
+//
+// It sleeps at most once per pauseInterval of work. Pauses that follow counted bytes can be 0.1 ms apart, and the timer
+// slack stretches a sleep to 4 ms. The op would then take 40 times as long as on a store that does not sleep.
 func (p *pauses) shareCore() {
-	if p.inRealTime && runtime.GOMAXPROCS(0) == 1 {
+	if p.inRealTime && p.now()-p.sleptAt >= pauseInterval && runtime.GOMAXPROCS(0) == 1 {
 		time.Sleep(time.Millisecond) // One millisecond is the shortest sleep that Go offers in an otherwise idle process.
+		p.sleptAt = p.now()
 	}
 }
 
@@ -123,19 +157,19 @@ func (a *applier) isolate(p *progress) bool {
 	return first == 0 || a.complete(p, first)
 }
 
-// The applier pauses a slow work item so that other shards can run. But one large item can use up the whole size
-// limit of the applier's queue. The worker could then queue nothing for those shards. So if j is larger than a batch,
-// leaveQueue stops counting j against the limit.
+// leaveQueue stops counting a job that is paused, or waits for a paused one, against the size limit of the applier's
+// queue. Such jobs could use up the limit, and the worker could then queue nothing for other shards. Raft still bounds
+// the entries that each replica has handed out to be applied.
 func (a *applier) leaveQueue(j *job) {
-	if bytes := j.run.Bytes(); bytes > a.batchBytes && !j.uncounted {
+	if !j.uncounted && !j.isTask() {
 		j.uncounted = true
-		a.queued.Add(-int64(bytes))
-		a.worker.inbox.post(queueHasRoom{})
+		a.queued.Add(-int64(j.run.Bytes()))
+		a.pauses.madeRoom = true
 	}
 }
 
 // queueHasRoom is an event that tells the worker that the applier's queue can take more work. The applier sends it
-// from leaveQueue, without waiting for a large, slow work item to finish.
+// during a pause, without waiting for the slow work item to finish.
 type queueHasRoom struct{}
 
 func (queueHasRoom) handle(w *worker) { w.submitBacklog() }
@@ -173,7 +207,9 @@ func (a *applier) takePassing() (passing []job) {
 		}
 		return passes
 	})
-	a.uncountHeldBack()
+	for i := range a.jobs.items {
+		a.leaveQueue(&a.jobs.items[i])
+	}
 	return passing
 }
 

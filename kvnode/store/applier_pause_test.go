@@ -3,8 +3,10 @@ package store
 import (
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"testing"
+	"time"
 
 	"go.etcd.io/raft/v3/raftpb"
 
@@ -136,6 +138,37 @@ func TestALargeRunLeavesRoomInTheQueueWhileItPauses(t *testing.T) {
 		x.want(t, "short 3", "wide 2")
 		if left := x.queued.Load(); left != 0 {
 			t.Errorf("%d bytes still count", left)
+		}
+	})
+}
+
+func TestTheRunsBehindALongOpLeaveRoomInTheQueue(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.queued.Store(0) // the rig's own runs were not counted
+		other := x.short(3)
+		x.enqueue(x.long(2))
+		x.post(job{replica: x.replicas[1], task: taskFunc(func() { x.tryEnqueue(other) })})
+		for x.queued.Load() < int64(2*maxQueuedBatches*x.batchBytes) {
+			x.enqueue(x.short(2))
+		}
+		x.runOnce()
+		if x.done[0] != "short 3" || x.queued.Load() != 0 {
+			t.Errorf("%q was answered first, and %d bytes still count", x.done[0], x.queued.Load())
+		}
+	})
+}
+
+func TestOnOneCoreALongOpSleepsByItsTimeAndNotByItsPauses(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPauseRig(t)
+		x.pauses.inRealTime, x.pauses.began = true, time.Now().Add(-time.Hour)
+		began := time.Now()
+		x.post(x.long(2), x.short(3))
+		x.want(t, "short 3", "long 2")
+		if sleeps := time.Since(began) / time.Millisecond; sleeps != 1 {
+			t.Errorf("an op that takes no time has slept %d times", sleeps)
 		}
 	})
 }

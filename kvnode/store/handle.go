@@ -50,6 +50,7 @@ type replicaHandle struct {
 	unapplied    []job // unapplied holds committed entries that have not been passed to the applier yet.
 	queueState   queueState
 	txns         replicaTxns
+	pacing       replicaPacing
 	eviction     replicaEviction
 	confirmation confirmation
 	eligibility  replicaEligibility

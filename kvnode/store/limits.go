@@ -3,6 +3,7 @@ package store
 import (
 	"time"
 
+	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/shard"
 )
 
@@ -75,6 +76,26 @@ const (
 	shortReadNodes = 32
 	// readYieldBytes is how much of a collection a long read loads before it lets other goroutines run.
 	readYieldBytes = 256 << 10
+)
+
+// workAllowance is the unapplied work that a [workAccount] may always have. Followers learn of a commit and report it
+// applied within about 200 ms, so a client that keeps a shard busy half of the time need not wait for them. Followers
+// that are ten times slower than their leader still stay within the default of Config.MaxSyncLag.
+var workAllowance = threshold.Size{Normal: int(100 * time.Millisecond), Tiny: int(pauseInterval)}
+
+// Limits on the pace of costly writes (pacing.go).
+const (
+	// leastBill is the least time that is billed at once. The times of quicker writes are added up until they reach it.
+	leastBill = 5 * time.Millisecond
+	// An account whose window is below openWindow counts as costly. That takes writes of 12 ms or more.
+	openWindow = 8
+	// costlyTicks (10 s) is how long an unused account is remembered as costly.
+	costlyTicks = 200
+	// Work earns credit if a majority has applied it within promptTicks (500 ms). Each tick takes 1/creditTicks of the
+	// credit away, so steady work holds the credit of 400 ms.
+	promptTicks, creditTicks = 10, 8
+	// The writes that wait in one account may take 1/waitingShare of Config.MaxShardBytes.
+	waitingShare = 4
 )
 
 // Limits on reporting a request's cost to the router (cost.go).

@@ -18,6 +18,7 @@ type metrics struct {
 	leftOutShards   prometheus.Counter
 	responseSyncs   prometheus.Counter
 	syncLagRefusals prometheus.Counter
+	pacedWrites     prometheus.Counter
 
 	snapshotsSent     prometheus.Counter
 	snapshotsFailed   prometheus.Counter
@@ -92,6 +93,7 @@ func newMetrics(r prometheus.Registerer, quiesced, skew func() float64) *metrics
 		appliedBytes:    counter("apply_bytes_total", "Bytes of the entries applied."),
 
 		responseSyncs:   counter("response_syncs_total", "Syncs that responses waited for. One sync serves all responses that wait."),
+		pacedWrites:     counter("paced_writes_total", "Writes that waited until most replicas had applied earlier costly writes of their namespace."),
 		syncLagRefusals: counter("sync_lag_refusals_total", "Writes refused because most replicas had not synced earlier ones for 2 s."),
 
 		leasedReads: counter("leased_reads_total", "Reads that were served under a lease."),

@@ -54,13 +54,18 @@ func (w *worker) checkSyncLag(h *replicaHandle, r *Request, nowMs uint64) *kvpb.
 	if !s.Durability.rules.Load().boundsLag || r.isRead() {
 		return nil
 	}
-	if !h.raft.SyncLag().Exceeds(uint64(s.config.MaxSyncLag.Milliseconds()), nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
+	limitMs := uint64(s.config.MaxSyncLag.Milliseconds())
+	if !h.raft.SyncLag().Exceeds(limitMs, nowMs) || w.eligibility.waivesSyncLag(h) || r.useReserve() {
 		return nil
 	}
 	// Wake the leader, in case it quiesced before a change of the durability settings turned this check on. A leader
 	// learns of its followers' syncs only through heartbeats. If it stayed quiesced, it would refuse writes forever.
 	w.touch(h)
 	s.metrics.syncLagRefusals.Inc()
+	if h.raft.SyncLag().AwaitsApplying(limitMs/2, nowMs) { // Applying then takes most of the time.
+		return busy(h.shard, 20, "most replicas of shard %v are far behind in applying its writes, because those take much work or the stores are slow "+
+			"or cut off; it accepts writes again when they have caught up", h.shard)
+	}
 	return busy(h.shard, 20, "most replicas of shard %v have not synced its writes for %v; it accepts writes again when their disks have caught up",
 		h.shard, s.config.MaxSyncLag)
 }

@@ -45,6 +45,8 @@ type Request struct {
 	// reaps is the command that removes the expired hash fields which a read has met (see noteExpiry).
 	reaps *command.Command
 	wait  *lockWait // nil until the request has run into a transaction's lock
+	// account is set while the write counts as running in a [workAccount].
+	account *workAccount
 	// pin is set if the request reads a cut or a snapshot. It is the snapshot to read instead of the shard's current data.
 	pin *cuts.Pin
 	// reserved is set if the request was admitted despite a full queue, and so counts against maxReservedBytes.
@@ -93,6 +95,9 @@ func (r *Request) refuse(d *kvpb.ErrorDetail) { r.send(kvpb.ErrorResponse(d)) }
 func (r *Request) send(response *kvpb.Response) {
 	response.Id = r.Call.Id
 	r.reportCost(response)
+	if r.proposal != nil {
+		r.reportTime()
+	}
 	r.store.inFlight.Add(-r.bytes)
 	if r.replica != nil {
 		r.replica.inFlight.Add(-r.bytes)

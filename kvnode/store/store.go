@@ -382,6 +382,7 @@ func (w *worker) close() {
 		abandon(w.drainQueue(h))
 		h.raft.Close(w.store.shuttingDown(h.shard))
 		w.txns.closeReplica(h, w.store.shuttingDown(h.shard))
+		h.pacing.refuseAll(w.store.shuttingDown(h.shard))
 		h.machine.Close()
 		h.view.Release()
 	}

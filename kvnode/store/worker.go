@@ -71,6 +71,7 @@ type worker struct {
 	journal    workerJournal
 	acks       workerAcknowledgements
 	gates      workerGates
+	pacer      workerPacer
 
 	// leaderships counts the leaderships that the worker has yet to transfer before the store stops.
 	leaderships atomic.Int64
@@ -104,7 +105,7 @@ func newWorker(s *Store, index int) *worker {
 	w.txns, w.drains, w.locks = workerTxns{f}, workerDrains{f}, workerLocks{f}
 	w.splits, w.journal = workerSplits{f}, workerJournal{feature: f}
 	w.acks = workerAcknowledgements{feature: f}
-	w.gates = workerGates{feature: f}
+	w.gates, w.pacer = workerGates{feature: f}, workerPacer{f}
 	w.eligibility = workerEligibility{feature: f}
 	return w
 }
@@ -284,6 +285,9 @@ func (w *worker) collect() bool {
 		h.raft.Ready(&w.out)
 		if h.txns.waiting() {
 			w.txns.review(h)
+		}
+		if h.pacing.waiting > 0 {
+			w.pacer.review(h)
 		}
 		if h.raft.HasWork() {
 			w.touch(h)

@@ -19,7 +19,7 @@ func (w *worker) handleRequests(requests []*Request) {
 			r.refuse(d)
 			continue
 		}
-		if w.parkForReservation(h, r) {
+		if w.pacer.parks(h, r, now) || w.parkForReservation(h, r) {
 			continue
 		}
 		if !r.isRead() && r.isStep() {

@@ -69,7 +69,7 @@ func (e *Evaluator) Compare(c *command.Command) (Outcome, error) {
 
 func (e *Evaluator) compareKeys(c *command.Command, compares []command.Command) (Outcome, error) {
 	for i := range compares {
-		r, err := e.live(compares[i].Key)
+		r, err := e.compared(&compares[i])
 		if err != nil {
 			return Outcome{}, err
 		}
@@ -88,6 +88,18 @@ func (e *Evaluator) compareKeys(c *command.Command, compares []command.Command) 
 		}
 	}
 	return Outcome{}, nil
+}
+
+// compared returns the live record that a comparison tests. It may lack a string that the comparison does not need.
+func (e *Evaluator) compared(c *command.Command) (*keys.Record, error) {
+	if c.Condition.Guard == command.IfValue || e.Glance == nil {
+		return e.live(c.Key)
+	}
+	r, expired, err := e.admit(e.Glance(c.Key))
+	if err != nil || expired {
+		return nil, err
+	}
+	return r, nil
 }
 
 // compareRanges walks the ranges first, which spares the records of a CompareCount their own reads (X36).

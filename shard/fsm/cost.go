@@ -1,6 +1,12 @@
 package fsm
 
-import "github.com/miruvor/miruvor/shard/engine"
+import (
+	"math"
+	"time"
+
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/engine"
+)
 
 // Cost is the work that applying a command took. It is not part of the stored outcome, because a retry that is
 // answered from the session costs nothing.
@@ -11,18 +17,40 @@ type Cost struct {
 	// CreatedBytes counts the bytes that the command has generated instead of receiving them from the client. For
 	// example, SetRange generates zeros to pad a string.
 	CreatedBytes uint32
+	// Took is the time that the command has taken on this replica, by Run.Stopwatch. Unlike Work, it includes whatever
+	// the engine had to do. It is zero for a plain put, whose size shows its cost.
+	Took time.Duration
+}
+
+// Stopwatch measures the time for which a state machine works. It stands still during the machine's pauses.
+type Stopwatch interface{ Worked() time.Duration }
+
+// costMark holds the readings from which a command's [Cost] is measured.
+type costMark struct {
+	work      int
+	stopwatch Stopwatch // nil if the command is not timed
+	worked    time.Duration
 }
 
 // beginCost starts to measure the cost of a command. Pass its result to Machine.cost.
-func (m *Machine) beginCost() (workBefore int) {
-	m.evaluator.Copied, m.evaluator.Created = 0, 0
-	return m.evaluator.Work
+func (m *Machine) beginCost(c *command.Command, stopwatch Stopwatch) costMark {
+	m.evaluator.Copied, m.evaluator.Created, m.glancedBytes = 0, 0, 0
+	mark := costMark{work: m.evaluator.Work}
+	if stopwatch != nil && !m.outcomeUnused && c.Reads() {
+		mark.stopwatch, mark.worked = stopwatch, stopwatch.Worked()
+	}
+	return mark
 }
 
 // cost returns the cost of the command that has run since beginCost.
-func (m *Machine) cost(workBefore int) Cost {
+func (m *Machine) cost(mark costMark) Cost {
 	e := &m.evaluator
-	return Cost{Work: uint32(e.Work - workBefore - e.Copied + e.Copied/copyDiscount), CreatedBytes: uint32(e.Created)}
+	work := int64(e.Work-mark.work-e.Copied) + (int64(e.Copied)+m.glancedBytes)/copyDiscount
+	cost := Cost{Work: uint32(min(work, math.MaxUint32)), CreatedBytes: uint32(e.Created)}
+	if mark.stopwatch != nil {
+		cost.Took = mark.stopwatch.Worked() - mark.worked
+	}
+	return cost
 }
 
 // Pauser keeps one shard from blocking others. A state machine calls Pause at intervals while it applies entries,
@@ -58,6 +86,13 @@ func (p *pauses) count(node []byte) error {
 	}
 	p.readBytes = 0
 	return p.pauser.Pause()
+}
+
+func (p *pauses) beforeRecord() error {
+	if !p.atRecords {
+		return nil
+	}
+	return p.count(nil)
 }
 
 // afterValue pauses between large values, of which a small command can read hundreds, for example to delete them.

@@ -61,7 +61,7 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 		if !part.Reads() || part.Kind == command.CompareCount || (part.Kind.IsComparison() && part.Condition.Guard == command.IfVersion) {
 			continue
 		}
-		r, err := m.read(part.Key)
+		r, _, err := records{m}.glance(part.Key)
 		if err != nil {
 			return false, err
 		}

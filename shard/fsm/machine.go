@@ -70,7 +70,10 @@ type Machine struct {
 	timeline, storedTimeline *Timeline
 	// evaluator runs commands on the machine's records. It also adds up their cost, which is limited for each log
 	// entry.
-	evaluator     effect.Evaluator
+	evaluator effect.Evaluator
+	// glancedBytes is the size of the records of which the current command has needed only the version and the expiry.
+	// It depends on what is buffered, so it counts towards the [Cost], and towards no limit.
+	glancedBytes  int64
 	savepoint     savepoint
 	bytesReturned int  // the size of the replies and old values that the current entry returns
 	loaded        bool // set once Machine.Load has run
@@ -332,14 +335,14 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		m.outcomeUnused, m.lastCommand = len(proposals) == 0, n == h.Count-1
 		m.overlay.commit = uint32(n)
 		m.notePastExpiries(&c)
-		workBefore := m.beginCost()
+		mark := m.beginCost(&c, run.Stopwatch)
 		outcome, err := m.applyOnce(&c, e.Index)
 		if err != nil {
 			return err
 		}
 		if n < len(proposals) {
 			proposals[n].Outcome = outcome
-			proposals[n].Cost = m.cost(workBefore)
+			proposals[n].Cost = m.cost(mark)
 		}
 	}
 	m.extendAncestry(h.HistoryID, before)

@@ -24,10 +24,8 @@ type savepoint struct {
 }
 
 func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
-	if s.m.pauses.atRecords {
-		if err := s.m.pauses.count(nil); err != nil {
-			return nil, false, err
-		}
+	if err := s.m.pauses.beforeRecord(); err != nil {
+		return nil, false, err
 	}
 	r, err = s.m.read(key)
 	if err != nil || r == nil {
@@ -39,6 +37,9 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 // glance implements effect.Evaluator.Glance. It drops the value of a buffered record too, because replicas buffer
 // differently, and must count the same bytes.
 func (s records) glance(key []byte) (r *keys.Record, expired bool, err error) {
+	if err := s.m.pauses.beforeRecord(); err != nil {
+		return nil, false, err
+	}
 	own := func(found *keys.Record) {
 		r, expired = found, found.Expired(s.Now())
 		if !expired && !r.IsHead() {
@@ -53,6 +54,9 @@ func (s records) glance(key []byte) (r *keys.Record, expired bool, err error) {
 		return r, expired, nil
 	}
 	s.m.key = keys.AppendData(s.m.key[:0], key)
+	if head, found := s.m.cached.get(s.m.key); found {
+		return new(head), head.Expired(s.Now()), nil
+	}
 	size := 0
 	unread := s.m.view.GetMany([][]byte{s.m.key}, func(_ int, value []byte, ok bool) {
 		if ok {
@@ -62,6 +66,7 @@ func (s records) glance(key []byte) (r *keys.Record, expired bool, err error) {
 			own(&stored)
 		}
 	})
+	s.m.glancedBytes += int64(size)
 	return r, expired, cmp.Or(unread, err, s.m.pauses.afterValue(size))
 }
 

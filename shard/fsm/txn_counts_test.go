@@ -70,6 +70,19 @@ func TestTheWalkProvesOnlyTheLiveVersionsThatItMeets(t *testing.T) {
 	}
 }
 
+func TestComparedValuesCountTowardsTheCost(t *testing.T) {
+	const size = 1 << 20
+	h := rangesHarness(t)
+	puts := h.do(command.Command{Kind: command.Put, Key: []byte("k"), Value: make([]byte, size)})
+	h.commit()
+	unchanged := command.Condition{Guard: command.IfVersion, Version: puts[0].Outcome.Version}
+	for _, c := range []command.Command{{Kind: command.Compare, Key: []byte("k"), Condition: unchanged}, rangeOf("k", "l", puts...), countOf("k", "l", 1)} {
+		if p := h.do(largeTxnOf(c))[0]; p.Outcome.Else || p.Cost.Work < size/copyDiscount || p.Cost.Work > 2*size/copyDiscount {
+			t.Errorf("kind %d: %+v costs %d", c.Kind, p.Outcome, p.Cost.Work)
+		}
+	}
+}
+
 func TestAPruneIsNoSecondRecord(t *testing.T) {
 	h := rangesHarness(t)
 	version := h.expect(0, plainPut("k")).Version

@@ -79,7 +79,7 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 		// For a shared lock, look up when the key expires. From then on, the lock must block readers, or they would
 		// see the key vanish while the transaction relies on it. The lookup is repeated when locks are rebuilt after
 		// a restart. It gives the same time, because a locked key cannot change.
-		r, err := m.read(a.key)
+		r, _, err := records{m}.glance(a.key)
 		if err != nil {
 			return err
 		}

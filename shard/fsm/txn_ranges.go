@@ -30,8 +30,9 @@ func (s *rangeSum) add(r *keys.Record, nowMs uint64) {
 
 // walkRanges implements effect.Evaluator.WalkRanges.
 //
-// Only the walk of a CompareCount has a limit and a cost. Both depend on the stored records alone, which all replicas
-// meet in the same order. They must not depend on tombstones, or on which records are still buffered (X39).
+// Only the walk of a CompareCount has a limit, and counts towards the work of its entry. Both depend on the stored
+// records alone, which all replicas meet in the same order. They must not depend on tombstones, or on which records are
+// still buffered (X39).
 func (m *Machine) walkRanges(ofKeys, ranges []command.Command, nowMs uint64) (w effect.Walk, err error) {
 	buffered := m.overlaidAround(ranges)
 	records, size := 0, uint64(0)
@@ -47,6 +48,8 @@ func (m *Machine) walkRanges(ofKeys, ranges []command.Command, nowMs uint64) (w 
 				records++
 				size += uint64(f.stringBytes())
 				w.TooLarge = records > m.txns.limits.rangeRecords || size > m.txns.limits.rangeBytes
+			} else {
+				m.glancedBytes += int64(f.stringBytes())
 			}
 			return sum.records <= c.Number && !w.TooLarge
 		})
