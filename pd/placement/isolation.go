@@ -19,6 +19,8 @@ type topology struct {
 	level int
 	// labelled is set if any store has a label that names a failure domain.
 	labelled bool
+	// widest is the index of the first label in which any two stores differ, or depth.
+	widest int
 	// steps[n] is the penalty for placing two replicas on stores that share n failure domains.
 	steps []float64
 }
@@ -44,7 +46,21 @@ func newTopology(snap *cluster.Snapshot, r Rules) topology {
 			t.labelled = t.labelled || code != 0
 		}
 	}
+	t.widest = t.depth
+	for at := range snap.Stores {
+		t.widest = min(t.widest, t.apart(0, at))
+	}
 	return t
+}
+
+// Domain numbers the widest failure domains that tell the stores apart, such as zones. It returns that of the store at
+// the given index. A replica that is alone in its domain is better isolated than any that is not.
+func (pc *PlanContext) Domain(at int) int {
+	t := &pc.topology
+	if t.widest == t.depth {
+		return 0
+	}
+	return int(t.codes[at*t.depth+t.widest])
 }
 
 // apart compares the location labels of two stores, from the largest failure domain to the smallest (by default zone,

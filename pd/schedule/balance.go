@@ -99,6 +99,9 @@ func (ps *pass) moveReplicaOff(from int, targets []int, heaviest float64) bool {
 			// have even more load.
 			return false
 		}
+		if ps.keptApart(from, to) {
+			continue
+		}
 		limit := ps.mostToMove(from, to)
 		if limit < ps.LeastBurden() || !ps.MayBalance(from, to, 0) {
 			if !ps.probe() {

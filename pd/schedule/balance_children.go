@@ -48,6 +48,7 @@ func (ps *pass) scatterChildren(targets []int) {
 	if len(ps.history.children) == 0 {
 		return
 	}
+	ps.probes = maxProbes
 	for i := range ps.Shards {
 		sh := &ps.Shards[i]
 		c := ps.history.children[sh.ID]

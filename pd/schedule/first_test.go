@@ -121,3 +121,13 @@ func TestShardsThatAreStillBeingCreatedCountForTheBalance(t *testing.T) {
 		t.Errorf("%s plans a move, because %s", ops[0].By, ops[0].Why)
 	}
 }
+
+// The stores of the smaller zones carry more, and can give nothing to the larger one.
+func TestANewStoreInTheLargestZoneGetsReplicas(t *testing.T) {
+	m := newModel(0, 0).joinInZones(100, 3).bootstrap(4096, 1<<20)
+	added := m.join(map[string]string{"zone": "a"})
+	m.tick()
+	if ops := m.controller.Running(); len(ops) == 0 || !ops[0].Wants(added.ID) {
+		t.Errorf("nothing moves to the new store: the schedulers planned %v", m.planned)
+	}
+}

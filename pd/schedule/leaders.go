@@ -30,7 +30,7 @@ func planLeaders(ps *pass) {
 		if source < 0 {
 			return
 		}
-		spent[source] = !ps.evenOut(source)
+		spent[source] = !ps.evenOut(source, spent)
 	}
 }
 
@@ -115,8 +115,14 @@ type handover struct {
 // evenOut plans leader transfers that leave the source store with one leader fewer, and reports whether it succeeded.
 // Leadership can move only between stores that have replicas of the same shard. Reaching a suitable target may
 // therefore take a chain of transfers, such as A to B and B to C.
-func (ps *pass) evenOut(source int) bool {
-	chain := ps.chain(source)
+//
+// A search that fails would fail for the stores that it has reached too, unless they have more to give. They are marked
+// as spent, or else each of them would search the whole cluster again.
+func (ps *pass) evenOut(source int, spent []bool) bool {
+	chain, reached := ps.chain(source)
+	for at := range reached {
+		spent[at] = spent[at] || ps.LeaderShare(at, -1) <= ps.LeaderShare(source, -1)
+	}
 	for _, h := range chain {
 		to := operation.Of(&ps.Shards[h.shard]).LedBy(ps.Stores[h.to].ID)
 		if !ps.add(h.shard, to, false, "store %v leads %s, and store %v leads %d",
@@ -129,9 +135,9 @@ func (ps *pass) evenOut(source int) bool {
 
 // chain returns the shortest series of leader transfers that leaves the source store with one leader fewer. For
 // example, the source passes shard 1 to store B, and B passes shard 2 to store C. Only C gains a leader. It must not
-// end up with more leaders than the source, relative to their weights. The result is empty if there is no such
-// series.
-func (ps *pass) chain(source int) []handover {
+// end up with more leaders than the source, relative to their weights. If there is no such series, it
+// returns the stores that the search has reached instead.
+func (ps *pass) chain(source int) (chain []handover, reached map[int]handover) {
 	_, led := ps.shardsOf()
 	ceiling, fillLimit := ps.LeaderShare(source, -1), ps.fillLimit()
 	came := map[int]handover{source: {shard: -1}}
@@ -139,7 +145,7 @@ func (ps *pass) chain(source int) []handover {
 		at := queue[0]
 		for _, i := range led[at] {
 			if !ps.probe() {
-				return nil
+				return nil, nil
 			}
 			if !ps.movable(int(i)) {
 				continue
@@ -150,13 +156,13 @@ func (ps *pass) chain(source int) []handover {
 				}
 				came[to] = handover{int(i), at, to}
 				if ps.LeaderShare(to, 1) <= ceiling {
-					return unwind(came, source, to)
+					return unwind(came, source, to), nil
 				}
 				queue = append(queue, to)
 			}
 		}
 	}
-	return nil
+	return nil, came
 }
 
 // transferees returns the indexes of the stores that could take over the leadership of a shard. It omits stores that
@@ -208,7 +214,7 @@ func explainLeadersOf(ps *pass, at int) {
 		sum += ps.Accounts[i].Leaders
 	}
 	ps.say("it leads %d of %s, its weight for leaders is %.3g", ps.Accounts[at].Leaders, plural.Of(sum, "shard"), ps.LeaderWeight(at))
-	if chain := ps.chain(at); len(chain) > 0 {
+	if chain, _ := ps.chain(at); len(chain) > 0 {
 		var via []ident.StoreID
 		for _, h := range chain {
 			via = append(via, ps.Stores[h.to].ID)

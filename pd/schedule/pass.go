@@ -105,6 +105,8 @@ type pass struct {
 	// held[i] lists the shards that have a replica on store i, and led[i] lists the shards that store i leads. Stores
 	// and shards are given by index. The method shardsOf builds both lists on first use.
 	held, led [][]int32
+	// taken caches the results of [pass.takenDomains] by store.
+	taken map[int]map[int]int
 	// sender has the shards, by index, whose repair needs a snapshot. See [senders].
 	sender map[int32]sender
 }
@@ -120,6 +122,7 @@ func open(in Input) *pass {
 		isPaused:    in.Paused,
 		busy:        make([]bool, len(in.Snapshot.Shards)),
 		probes:      maxProbes,
+		taken:       map[int]map[int]int{},
 		sender:      map[int32]sender{},
 	}
 	in.Controller.Book(ps.PlanContext)

@@ -27,6 +27,9 @@ func (ps *pass) shareSnapshots(shards []int32) {
 			s.queue[at] = append(s.queue[at], i)
 		}
 	}
+	if !slices.ContainsFunc(s.queue, func(queue []int32) bool { return len(queue) > 0 }) {
+		return
+	}
 	// An administrator who pauses the scheduler of leaders wants them to stay where they are.
 	if !ps.paused(leadersScheduler) {
 		s.evenOut()
