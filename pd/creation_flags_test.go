@@ -18,6 +18,19 @@ func TestANewClusterSurvivesAPowerFailureByDefault(t *testing.T) {
 	}
 }
 
+func TestANewClusterHasFourShardsPerStoreByDefault(t *testing.T) {
+	for stores, want := range map[int]int{1: 16, 4: 16, 5: 20, 100: 400, 2000: maxShards} {
+		c := Config{InitialStores: stores}.withDefaults()
+		if c.Shards != want {
+			t.Errorf("%d stores get %d shards, not %d", stores, c.Shards, want)
+		}
+		// A cluster that began with fewer shards is no reason for a notice.
+		if flag, given := c.creationFlags()["shards"]; given {
+			t.Errorf("the default for %d stores counts as --shards=%s", stores, flag)
+		}
+	}
+}
+
 func TestHealthNamesAnIgnoredFlagAndAsksForActionIfItPromisesSafety(t *testing.T) {
 	created := Config{WALSync: "interval", Shards: 4}.withDefaults().settings()
 	for _, c := range []struct {

@@ -238,6 +238,29 @@ func TestBootstrapResumesAfterAnyStep(t *testing.T) {
 	}
 }
 
+func TestTheNextLeaderKeepsThePlannedLayout(t *testing.T) {
+	etcd, stores := member.Client(t), []ident.StoreID{1, 2, 3, 4, 5}
+	first := newTerm(t, etcd, "pd")
+	if _, err := first.Bootstrap(t.Context(), settings(2), stores, [][]ident.StoreID{{5, 1, 3}, {2, 4, 1}}); err != nil {
+		t.Fatal(err)
+	}
+	first.Resign()
+	next := newTerm(t, etcd, "pd")
+	for done := false; !done; {
+		var err error
+		if done, err = next.Bootstrap(t.Context(), settings(2), stores, [][]ident.StoreID{{1, 2, 3}, {3, 4, 5}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p, err := next.Read(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(p.Shards[0].Stores, p.Shards[1].Stores, p.Bootstrap.Layout); got != "[5 1 3] [2 4 1] []" {
+		t.Errorf("the stores of the shards, and the layout that stays in etcd, are %s", got)
+	}
+}
+
 func checkBootstrapped(t *testing.T, term *Term, shards int, stores []ident.StoreID) {
 	t.Helper()
 	p, err := term.Read(t.Context())

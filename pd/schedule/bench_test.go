@@ -8,26 +8,25 @@ import (
 	"github.com/miruvor/miruvor/pd/cluster"
 )
 
-// big is a cluster of 1,000 stores in 10 zones and 10,000 shards.
-func big(place func(dice *rand.Rand, i int) [3]int) *model {
+// big is a new cluster of 1,000 stores and 10,000 shards.
+func big(zones int) *model {
+	m := newModel(0, 0).joinInZones(1000, zones).bootstrap(10_000, 0)
 	dice := rand.New(rand.NewPCG(3, 4))
-	m := newModel(0, 0)
-	for i := range 1000 {
-		m.join(map[string]string{"zone": fmt.Sprint(i % 10), "rack": fmt.Sprint(i % 100)})
-	}
-	for i := range 10_000 {
-		on := place(dice, i)
-		sh := m.addShard(1<<20+dice.Uint64N(1<<26), on[0]+1, on[1]+1, on[2]+1)
-		sh.Writes = dice.Float64() * 100
+	for _, sh := range m.shards {
+		sh.Bytes, sh.Writes = 1<<20+dice.Uint64N(1<<26), dice.Float64()*100
 	}
 	return m
 }
 
-func spread(_ *rand.Rand, i int) [3]int { return [3]int{i % 1000, (i + 1) % 1000, (i + 2) % 1000} }
-
-func anywhere(dice *rand.Rand, _ int) [3]int {
-	a := dice.IntN(1000)
-	return [3]int{a, (a + 1 + dice.IntN(400)) % 1000, (a + 450 + dice.IntN(400)) % 1000}
+// uneven is like big, but its replicas are placed at random.
+func uneven() *model {
+	m, dice := newModel(0, 0).joinInZones(1000, 10), rand.New(rand.NewPCG(3, 4))
+	for range 10_000 {
+		a := dice.IntN(1000)
+		sh := m.addShard(1<<20+dice.Uint64N(1<<26), a+1, (a+1+dice.IntN(400))%1000+1, (a+450+dice.IntN(400))%1000+1)
+		sh.Writes = dice.Float64() * 100
+	}
+	return m
 }
 
 // BenchmarkPass looks once at 1,000 stores and 10,000 shards: when all is well,
@@ -38,21 +37,18 @@ func BenchmarkPass(b *testing.B) {
 		name string
 		make func() *model
 	}{
-		{"calm", func() *model { return big(spread) }},
-		{"uneven", func() *model { return big(anywhere) }},
-		{"store lost", func() *model { m := big(spread); m.lose(func(i int) bool { return i == 17 }); return m }},
-		{"zone lost", func() *model { m := big(spread); m.lose(func(i int) bool { return i%10 == 4 }); return m }},
+		{"calm", func() *model { return big(10) }},
+		{"uneven", uneven},
+		{"store lost", func() *model { m := big(10); m.lose(func(i int) bool { return i == 17 }); return m }},
+		{"zone lost", func() *model { m := big(10); m.lose(func(i int) bool { return i%10 == 4 }); return m }},
 		{"zone lost, strictly apart", func() *model {
-			m := big(spread)
-			for i, s := range m.stores {
-				s.Labels = map[string]string{"zone": fmt.Sprint(i % 3)}
-			}
+			m := big(3)
 			m.rules.Isolation = "zone"
 			m.lose(func(i int) bool { return i%3 == 1 })
 			return m
 		}},
 		{"all in one zone but one", func() *model {
-			m := big(anywhere)
+			m := uneven()
 			for i, s := range m.stores {
 				s.Labels = map[string]string{"zone": fmt.Sprint(min(1, i))}
 			}
@@ -75,10 +71,7 @@ func BenchmarkPass(b *testing.B) {
 // BenchmarkIssues says what is the matter with 10,000 shards when a zone of
 // three is lost and no replica may stand elsewhere. The coordinator does so each second.
 func BenchmarkIssues(b *testing.B) {
-	m := big(spread)
-	for i, s := range m.stores {
-		s.Labels = map[string]string{"zone": fmt.Sprint(i % 3)}
-	}
+	m := big(3)
 	m.rules.Isolation = "zone"
 	m.lose(func(i int) bool { return i%3 == 1 })
 	snap := m.paintFast()

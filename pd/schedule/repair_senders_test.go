@@ -142,7 +142,7 @@ func TestARebuildMovesNoLeaderWhileTheirSchedulerIsPaused(t *testing.T) {
 	}
 }
 
-func TestAHundredStoresComeToRest(t *testing.T) {
+func TestALargeClusterComesToRest(t *testing.T) {
 	shards := 4096
 	if testing.Short() {
 		shards = 1600

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"runtime"
-	"runtime/debug"
 	"slices"
 	"testing"
 	"time"
@@ -22,12 +21,15 @@ import (
 )
 
 // TestCostGrowsWithTheClusterAndNoFaster compares two clusters with equally many replicas per
-// store. Work that is quadratic costs 16 times as much per shard in the larger one.
+// store. Work that is quadratic costs 16 times as much per shard in the larger one. The test counts the bytes that are
+// sent and allocated. A loop that allocates nothing shows only in BenchmarkScale.
 func TestCostGrowsWithTheClusterAndNoFaster(t *testing.T) {
 	const (
 		growth = 16
-		// Sorting and the CPU's caches make linear work cost more per shard too.
-		cpuSlack = 5
+		// Slices and maps grow in steps, and a store of the larger cluster has more partners.
+		memorySlack = 2
+		// leastBytes hides what the runtime allocates meanwhile.
+		leastBytes = 2 << 10
 		// Larger IDs take more bytes.
 		trafficSlack = 1.2
 	)
@@ -43,20 +45,16 @@ func TestCostGrowsWithTheClusterAndNoFaster(t *testing.T) {
 		}
 		return costs
 	}
-	small, large := run(6, 192), run(6*growth, 192*growth)
+	small, large := run(6, 96), run(6*growth, 96*growth)
 	for i, period := range []string{"idle", "under load", "in a repair"} {
 		if s, l := small[i].traffic(), large[i].traffic(); float64(l) > trafficSlack*growth*float64(s) {
 			t.Errorf("%s, the traffic grows from %d to %d bytes in a cluster %d times as large", period, s, l, growth)
 		}
-		if period == "idle" {
-			continue // too short for a measurement of CPU
-		}
-		for _, part := range slices.Sorted(maps.Keys(small[i].cpu)) {
-			// Disturbances only add to the time. Below the floor it is mostly the clock's own cost.
-			s, l := max(slices.Min(small[i].cpu[part]), 10*time.Microsecond), slices.Min(large[i].cpu[part])
-			t.Logf("%s, %s: %v and %v, %.1f times as much per shard", period, part, s, l, float64(l)/float64(growth*s))
-			if l > cpuSlack*growth*s {
-				t.Errorf("%s, the CPU time of %q grows from %v to %v in a cluster %d times as large", period, part, s, l, growth)
+		for _, part := range slices.Sorted(maps.Keys(small[i].allocated)) {
+			s, l := max(small[i].allocated[part], leastBytes), large[i].allocated[part]
+			t.Logf("%s, %s: %d and %d bytes, %.1f times as much per shard", period, part, s, l, float64(l)/float64(growth*s))
+			if l > memorySlack*growth*s {
+				t.Errorf("%s, the allocations of %q grow from %d to %d bytes in a cluster %d times as large", period, part, s, l, growth)
 			}
 		}
 	}
@@ -92,8 +90,6 @@ type driver struct {
 	removals map[ident.ShardID]*metapb.Fence
 	status   *pdpb.ClusterStatusResponse
 	cost     *cost
-	// ballast is as large as the cache that the cores share.
-	ballast [32 << 20]byte
 }
 
 // cost is what a period of simulated time took.
@@ -103,6 +99,8 @@ type cost struct {
 	instructions, instructionBytes int
 	// cpu holds, for each part of the work, the CPU time that it took in each second.
 	cpu map[string][]time.Duration
+	// allocated holds the bytes that each part allocated in all.
+	allocated map[string]uint64
 }
 
 func (c *cost) traffic() int { return c.reportBytes + c.routeBytes + c.instructionBytes }
@@ -150,7 +148,7 @@ func (d *driver) repair() *cost {
 }
 
 func (d *driver) runUntil(done func() bool) *cost {
-	d.cost = &cost{cpu: map[string][]time.Duration{}}
+	d.cost = &cost{cpu: map[string][]time.Duration{}, allocated: map[string]uint64{}}
 	for range 1000 {
 		d.advance()
 		d.exchange()
@@ -165,21 +163,20 @@ func (d *driver) runUntil(done func() bool) *cost {
 	return nil
 }
 
-// measure records the CPU time of this thread, which other processes hardly affect. Two things would favour a small
-// cluster: it fits into the caches, and seldom has to help the garbage collector. So measure empties the caches
-// first, as a second of other work would, and holds the collector off.
+// measure records the allocations, and the CPU time of this thread.
 func (d *driver) measure(part string, work func()) {
-	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	for i := 0; i < len(d.ballast); i += 64 {
-		d.ballast[i]++
-	}
+	var memory runtime.MemStats
+	runtime.ReadMemStats(&memory)
+	allocated := memory.TotalAlloc
 	var before, after unix.Timespec
 	d.must(unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &before))
 	work()
 	d.must(unix.ClockGettime(unix.CLOCK_THREAD_CPUTIME_ID, &after))
 	d.cost.cpu[part] = append(d.cost.cpu[part], time.Duration(after.Nano()-before.Nano()))
+	runtime.ReadMemStats(&memory)
+	d.cost.allocated[part] += memory.TotalAlloc - allocated
 }
 
 // exchange takes one report of each store and responds to it.

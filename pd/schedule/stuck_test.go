@@ -69,6 +69,21 @@ func TestAStoreThatCannotBecomeEmptyIsReportedWithTheReason(t *testing.T) {
 	}
 }
 
+func TestEveryStuckDrainOfALargeZoneIsReported(t *testing.T) {
+	m := newModel(0, 0).joinInZones(99, 3).bootstrap(4096, 1<<20)
+	m.rules.Isolation = "zone"
+	for _, s := range m.stores {
+		s.Draining = s.Labels["zone"] == "a"
+	}
+	shards := 0
+	for _, stuck := range m.findStuck() {
+		shards += stuck.Shards
+	}
+	if shards != len(m.shards) {
+		t.Errorf("%d of the %d shards that cannot leave the zone are reported", shards, len(m.shards))
+	}
+}
+
 func TestTheWeightZeroDoesNotWeakenTheSpreadAndSaysSo(t *testing.T) {
 	m := withOneSpare(1)
 	m.label("a", "b", "c", "b")
