@@ -7,6 +7,12 @@ const (
 	MaxAgeTicks = 2
 )
 
+// This limit is for packing writes into entries (writes.go).
+const (
+	// manyComparisons take a follower about as long as one more entry does, even if their values are small.
+	manyComparisons = 64
+)
+
 // If a lagging follower fails to catch up, its leader slows down writes (catchup_pace.go). These constants say when
 // and how much. The times assume the store's tick of 50 ms.
 const (

@@ -65,3 +65,15 @@ func TestCommitIndexIsWrittenWithTheNextEntry(t *testing.T) {
 		t.Errorf("the next entry gives the frames %+v, want one with %+v", out.Frames, want)
 	}
 }
+
+func TestALargeValidationEndsItsEntry(t *testing.T) {
+	unchanged := command.Command{Kind: command.Compare, Key: []byte("k"), Condition: command.Condition{Guard: command.IfVersion, Version: 1}}
+	for comparisons, want := range map[int]int{manyComparisons - 1: 3, manyComparisons: 2} {
+		put := &fsm.Proposal{Command: command.Command{Kind: command.Put, Key: []byte("k")}}
+		validation := command.Command{Kind: command.LargeTxn, Number: int64(comparisons), Writes: slices.Repeat([]command.Command{unchanged}, comparisons)}
+		w := writes{queued: []*fsm.Proposal{put, {Command: validation}, put}}
+		if proposals, _, _ := w.nextBatch(0, 0); len(proposals) != want {
+			t.Errorf("with %d comparisons, the entry has %d commands, want %d", comparisons, len(proposals), want)
+		}
+	}
+}

@@ -52,6 +52,9 @@ func (w *writes) nextBatch(elapsedMs, nowMs uint64) (proposals, late []*fsm.Prop
 		if len(proposals) > 0 && (p.Command.Boundary() || proposals[0].Command.Boundary()) {
 			break
 		}
+		if len(proposals) > 0 && endsEntry(&proposals[len(proposals)-1].Command) {
+			break
+		}
 		size := p.Command.Size()
 		if len(proposals) > 0 && bytes+size > command.MaxEntryBytes {
 			break
@@ -68,6 +71,9 @@ func (w *writes) nextBatch(elapsedMs, nowMs uint64) (proposals, late []*fsm.Prop
 	w.queued = w.queued[:rest]
 	return proposals, late, bytes
 }
+
+// endsEntry reports whether a command is worth an end of its entry, because followers can then skip it (X39).
+func endsEntry(c *command.Command) bool { return len(c.Writes) >= manyComparisons && c.OnlyValidates() }
 
 // abandon fails all writes. A write that was already proposed gets the first error, because its outcome is unknown. A
 // write that is still queued gets the second error, a refusal.

@@ -17,7 +17,7 @@ import (
 	"github.com/miruvor/miruvor/shard/engine"
 )
 
-// A listing compares a range of listedRecords large values. It takes the leader listingTime.
+// A listing compares a range of listedRecords large values, and puts a key. It takes the leader listingTime.
 const (
 	listedPrefix                    = "__ns:files__:0:"
 	listedRecords, listedValueBytes = 10, 64 << 10
@@ -108,10 +108,10 @@ func (x *pacingRig) speedUp() {
 	}
 }
 
-func (x *pacingRig) listing() *kvpb.Request { return comparison(x.listed) }
+func (x *pacingRig) listing() *kvpb.Request { return comparison(x.listed, puts("index").ThenOps...) }
 
-func comparison(r *kvpb.RangeCondition) *kvpb.Request {
-	txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: r}}}
+func comparison(r *kvpb.RangeCondition, then ...*kvpb.TxnOp) *kvpb.Request {
+	txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: r}}, ThenOps: then}
 	return &kvpb.Request{Call: &kvpb.Request_LargeTxn{LargeTxn: &kvpb.LargeTxnRequest{Txn: txn}}}
 }
 
@@ -167,6 +167,19 @@ func TestCostlyWorkEntersTheLogNoFasterThanAMajorityAppliesIt(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOnlyTheLeaderWalksTheRangeOfATransactionThatWritesNothing(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		x := newPacingRig(t, 1, 1)
+		if got := x.call(x.at, 1, comparison(x.listed)); !got.GetLargeTxn().GetTxn().GetSucceeded() {
+			t.Fatalf("got %v", got)
+		}
+		x.awaitSameApplied()
+		if own, others := x.own.listings(), x.followers[0].listings()+x.followers[1].listings(); own != 1 || others != 0 {
+			t.Errorf("the leader has walked the range %d times, and its followers %d times", own, others)
+		}
+	})
 }
 
 func TestASlowMinorityDoesNotSlowCostlyWork(t *testing.T) {

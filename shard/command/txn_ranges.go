@@ -23,6 +23,25 @@ func (c *Command) Counts() []Command {
 	return compares[first:]
 }
 
+// TestsOnlyVersions reports whether c is a comparison that needs nothing but the versions and expiries of whole records.
+func (c *Command) TestsOnlyVersions() bool {
+	return c.Kind == CompareCount || (c.Kind.IsComparison() && c.Condition.Guard == IfVersion)
+}
+
+// OnlyValidates reports whether c is a transaction in one shard that changes nothing, not even a session or the expired
+// fields of a hash. Its comparisons check the versions of earlier reads, and it has no operations.
+func (c *Command) OnlyValidates() bool {
+	if (c.Kind != Txn && c.Kind != LargeTxn) || c.Session.Client != 0 {
+		return false
+	}
+	for i := range c.Writes {
+		if !c.Writes[i].TestsOnlyVersions() {
+			return false
+		}
+	}
+	return true
+}
+
 // checkRanges allows ranges of one kind, as the last comparisons. Only a CompareCount can be locked, and so be in a part.
 func (c *Command) checkRanges(compares []Command) error {
 	records, counts := int64(0), 0

@@ -27,3 +27,22 @@ func TestSpansHaveExactlyTheKeysOfTheirRanges(t *testing.T) {
 		}
 	})
 }
+
+func TestATransactionOnlyValidatesIfItCanChangeNothing(t *testing.T) {
+	unchanged, count := Command{Kind: Compare, Condition: Condition{Guard: IfVersion}}, Command{Kind: CompareCount}
+	absent, guardedPut := Command{Kind: Compare, Condition: Condition{Guard: IfAbsent}}, Command{Kind: Put, Condition: unchanged.Condition}
+	for name, c := range map[string]struct {
+		command Command
+		want    bool
+	}{
+		"versions and a count":      {Command{Kind: LargeTxn, Writes: []Command{unchanged, count}}, true},
+		"a write":                   {Command{Kind: LargeTxn, Writes: []Command{unchanged, guardedPut}}, false},
+		"a test that reaps fields":  {Command{Kind: LargeTxn, Writes: []Command{absent, count}}, false},
+		"an outcome that is stored": {Command{Kind: LargeTxn, Writes: []Command{count}, Session: Session{Client: 1}}, false},
+		"a part that takes locks":   {Command{Kind: TxnPrepare, Writes: []Command{count}}, false},
+	} {
+		if got := c.command.OnlyValidates(); got != c.want {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

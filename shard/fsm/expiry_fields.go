@@ -58,7 +58,7 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 	var reaps []command.Command
 	for i := range parts {
 		part := &parts[i]
-		if !part.Reads() || part.Kind == command.CompareCount || (part.Kind.IsComparison() && part.Condition.Guard == command.IfVersion) {
+		if !part.Reads() || part.TestsOnlyVersions() {
 			continue
 		}
 		r, _, err := records{m}.glance(part.Key)

@@ -80,8 +80,8 @@ type Machine struct {
 	changed       bool // set if Machine.conf has changed since the last Flush
 	outcomeUnused bool // set if no proposal waits for the outcome of the current command
 	// lastCommand is set while the last command of a log entry runs. If that command is a TxnPrepare, followers skip
-	// its dry run (Machine.try). They need the dry run only to compute how much work remains allowed for later
-	// commands in the entry.
+	// its dry run (Machine.try). They also skip a transaction that only validates reads. They need either only to
+	// compute how much work remains allowed for later commands in the entry.
 	lastCommand bool
 	nodes       nodesOf // reads a collection's tree nodes; reused for each op
 	key         []byte  // a reused buffer for engine keys
@@ -360,6 +360,9 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 // apply executes a command. Range deletions and commands that concern the whole shard are handled here. All others go
 // to m.evaluator, which refuses unknown kinds.
 func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
+	if m.outcomeUnused && m.lastCommand && c.OnlyValidates() { // X39
+		return effect.Outcome{}, nil
+	}
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
 	}

@@ -47,3 +47,22 @@ func TestLeaderAndFollowerCountTheSameWorkForAPart(t *testing.T) {
 		}
 	}
 }
+
+// R38. The same holds for a transaction that only validates reads.
+func TestAValidationUsesTheBudgetOfItsEntryOnFollowersToo(t *testing.T) {
+	var used []int
+	for _, leads := range []bool{true, false} {
+		h := rangesHarness(t)
+		h.expect(0, plainPut("k"))
+		h.entry = []*Proposal{{Command: largeTxnOf(countOf("a", "z", 1))}, {Command: command.Command{Kind: command.Tick}}}
+		h.endEntry()
+		if !leads {
+			h.run.Bound = nil
+		}
+		h.endRun()
+		used = append(used, h.machine.evaluator.Work)
+	}
+	if used[0] == 0 || used[0] != used[1] {
+		t.Errorf("the leader counts %d bytes and a follower %d", used[0], used[1])
+	}
+}

@@ -60,7 +60,7 @@ func (f *flight) newPermit() *permit {
 	return &permit{user: user, targets: targets, groups: uint64(max(1, len(table.Addrs())/replicasPerShard))}
 }
 
-// entersLog reports whether every replica must apply the request. That holds for a transaction without writes too,
+// entersLog reports whether the request occupies its shard. That holds for a transaction without writes too,
 // unless its keys are fetched (X12).
 func (f *flight) entersLog() bool {
 	if f.attempts.Writes() {

@@ -62,7 +62,7 @@ func appendTargets(targets []target, r *kvpb.Request) []target {
 	return appendComparisons(targets, txn)
 }
 
-// appendComparisons appends one target for a transaction that compares ranges or many keys. Every replica reads each of
+// appendComparisons appends one target for a transaction that compares ranges or many keys. A store reads each of
 // those records, with its value. The key of the target is the start of the range with the most records, or else the
 // first key.
 func appendComparisons(targets []target, txn *kvpb.TxnRequest) []target {
