@@ -42,6 +42,12 @@ func InNamespace(full []byte) bool {
 	return hasPrefix(full, spreadStart) || hasPrefix(full, oneShardStart)
 }
 
+// OnlyInRoot reports whether no key with the given prefix can belong to a namespace.
+func OnlyInRoot(prefix []byte) bool {
+	begins := func(start string) bool { return len(prefix) <= len(start) && start[:len(prefix)] == string(prefix) }
+	return !InNamespace(prefix) && !begins(spreadStart) && !begins(oneShardStart)
+}
+
 // InOneShard reports whether a stored key has the prefix of a namespace that keeps all its keys in one shard.
 func InOneShard(full []byte) bool { return hasPrefix(full, oneShardStart) }
 

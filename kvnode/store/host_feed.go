@@ -23,6 +23,34 @@ func (q requestHost) Confirm() {
 	r.store.workerOf(r.shard()).touch(r.replica)
 }
 
+// CheckTerm confirms with [termChecks] that the replica still leads, so that a new watch wakes no quiesced group.
+func (q requestHost) CheckTerm() {
+	checks := &q.request.store.workerOf(q.request.shard()).termChecks
+	checks.queued = append(checks.queued, unconfirmedPosition{q.request})
+}
+
+// unconfirmedPosition is the [termWaiter] of a request for the present position of a shard's changes.
+type unconfirmedPosition struct{ request *Request }
+
+func (p unconfirmedPosition) eachReplica(_ *worker, visit func(*replicaHandle)) {
+	visit(p.request.replica)
+}
+
+func (p unconfirmedPosition) resume(w *worker) {
+	switch r, h := p.request, p.request.replica; {
+	case w.replicas[h.shard] != h:
+		r.refuse(r.deposed())
+	case h.confirmation.holds && h.raft.Upholds(&h.confirmation.ReadPoint):
+		r.page.Confirmed()
+	default:
+		requestHost{r}.Confirm() // A ReadIndex round also works while the members change.
+	}
+}
+
+func (p unconfirmedPosition) abandon() {
+	p.request.refuse(p.request.store.shuttingDown(p.request.shard()))
+}
+
 // PassToReader hands the request to a reader goroutine, which calls readFeedPage.
 func (q requestHost) PassToReader() {
 	q.request.store.workerOf(q.request.shard()).retainView(q.request)

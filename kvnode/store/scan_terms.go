@@ -11,9 +11,9 @@ import (
 	"github.com/miruvor/miruvor/shard"
 )
 
-// termChecks confirms that this store still leads some shards, for the pages of scans and for cuts. It needs only one
-// message for each peer store (R12a). A ReadIndex round would cost four messages for each shard, and keep all groups
-// awake.
+// termChecks confirms that this store still leads some shards, for the pages of scans, for cuts and for new watches. It
+// needs only one message for each peer store (R12a). A ReadIndex round would cost four messages for each shard, and keep
+// all groups awake.
 //
 // A round of checks has these steps:
 //

@@ -8166,7 +8166,12 @@ type FeedPageRequest struct {
 	// Makes the shard keep the values of its next changes too. Ignored below feature level 14.
 	KeepValues bool `protobuf:"varint,7,opt,name=keep_values,json=keepValues,proto3" json:"keep_values,omitempty"`
 	// Instead of after: return only this value.
-	Value         *KeptValue `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
+	Value *KeptValue `protobuf:"bytes,8,opt,name=value,proto3" json:"value,omitempty"`
+	// Only changes of these keys. Absent: all. A store may ignore it.
+	Filter *FeedFilter `protobuf:"bytes,9,opt,name=filter,proto3" json:"filter,omitempty"`
+	// Names a router's series of requests for one shard. With a filter, the request waits on while other keys change, and
+	// ends the wait of an earlier request of the series.
+	Cursor        uint64 `protobuf:"fixed64,10,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8257,6 +8262,75 @@ func (x *FeedPageRequest) GetValue() *KeptValue {
 	return nil
 }
 
+func (x *FeedPageRequest) GetFilter() *FeedFilter {
+	if x != nil {
+		return x.Filter
+	}
+	return nil
+}
+
+func (x *FeedPageRequest) GetCursor() uint64 {
+	if x != nil {
+		return x.Cursor
+	}
+	return 0
+}
+
+// FeedFilter selects the keys whose changes a router wants.
+type FeedFilter struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// At most 128, of 1 to 128 bytes. They ascend, and none begins with another.
+	Prefixes [][]byte `protobuf:"bytes,1,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
+	// Also every key outside the namespaces.
+	Root          bool `protobuf:"varint,2,opt,name=root,proto3" json:"root,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FeedFilter) Reset() {
+	*x = FeedFilter{}
+	mi := &file_kvpb_kv_proto_msgTypes[96]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FeedFilter) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FeedFilter) ProtoMessage() {}
+
+func (x *FeedFilter) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[96]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FeedFilter.ProtoReflect.Descriptor instead.
+func (*FeedFilter) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+}
+
+func (x *FeedFilter) GetPrefixes() [][]byte {
+	if x != nil {
+		return x.Prefixes
+	}
+	return nil
+}
+
+func (x *FeedFilter) GetRoot() bool {
+	if x != nil {
+		return x.Root
+	}
+	return false
+}
+
 // KeptValue names the value of a change, which a shard keeps although the key may have changed again.
 type KeptValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -8270,7 +8344,7 @@ type KeptValue struct {
 
 func (x *KeptValue) Reset() {
 	*x = KeptValue{}
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8282,7 +8356,7 @@ func (x *KeptValue) String() string {
 func (*KeptValue) ProtoMessage() {}
 
 func (x *KeptValue) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[96]
+	mi := &file_kvpb_kv_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8295,7 +8369,7 @@ func (x *KeptValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptValue.ProtoReflect.Descriptor instead.
 func (*KeptValue) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{96}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *KeptValue) GetNumber() uint64 {
@@ -8323,20 +8397,24 @@ type FeedPageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order of their versions, encoded as package shard/keys defines.
 	Changes []byte `protobuf:"bytes,1,opt,name=changes,proto3" json:"changes,omitempty"`
-	// No change up to here is left out.
+	// No change up to here is left out, unless the request has excluded it.
 	Reached *FeedPosition `protobuf:"bytes,2,opt,name=reached,proto3" json:"reached,omitempty"`
 	Hint    uint64        `protobuf:"varint,3,opt,name=hint,proto3" json:"hint,omitempty"`
 	// With the present position: the shard marks the commits of all later changes.
 	MarksCommits bool `protobuf:"varint,4,opt,name=marks_commits,json=marksCommits,proto3" json:"marks_commits,omitempty"`
 	// The kept value that was asked for. Empty if the shard no longer has it.
-	Value         []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
+	Value []byte `protobuf:"bytes,5,opt,name=value,proto3" json:"value,omitempty"`
+	// The store knows filters and cursors, whether or not the request had them.
+	CanFilter bool `protobuf:"varint,6,opt,name=can_filter,json=canFilter,proto3" json:"can_filter,omitempty"`
+	// The size of all changes that the shard has ever recorded. It shows how fast the history moves behind a filter.
+	RecordedBytes uint64 `protobuf:"varint,7,opt,name=recorded_bytes,json=recordedBytes,proto3" json:"recorded_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FeedPageResponse) Reset() {
 	*x = FeedPageResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8348,7 +8426,7 @@ func (x *FeedPageResponse) String() string {
 func (*FeedPageResponse) ProtoMessage() {}
 
 func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[97]
+	mi := &file_kvpb_kv_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8361,7 +8439,7 @@ func (x *FeedPageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FeedPageResponse.ProtoReflect.Descriptor instead.
 func (*FeedPageResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{97}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *FeedPageResponse) GetChanges() []byte {
@@ -8399,6 +8477,20 @@ func (x *FeedPageResponse) GetValue() []byte {
 	return nil
 }
 
+func (x *FeedPageResponse) GetCanFilter() bool {
+	if x != nil {
+		return x.CanFilter
+	}
+	return false
+}
+
+func (x *FeedPageResponse) GetRecordedBytes() uint64 {
+	if x != nil {
+		return x.RecordedBytes
+	}
+	return 0
+}
+
 type CreateSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in a scan. A range with a whole {tag}, or in a namespace of one shard, pauses no write.
@@ -8413,7 +8505,7 @@ type CreateSnapshotRequest struct {
 
 func (x *CreateSnapshotRequest) Reset() {
 	*x = CreateSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8425,7 +8517,7 @@ func (x *CreateSnapshotRequest) String() string {
 func (*CreateSnapshotRequest) ProtoMessage() {}
 
 func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[98]
+	mi := &file_kvpb_kv_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8438,7 +8530,7 @@ func (x *CreateSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{98}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CreateSnapshotRequest) GetStart() []byte {
@@ -8482,7 +8574,7 @@ type CreateSnapshotResponse struct {
 
 func (x *CreateSnapshotResponse) Reset() {
 	*x = CreateSnapshotResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8494,7 +8586,7 @@ func (x *CreateSnapshotResponse) String() string {
 func (*CreateSnapshotResponse) ProtoMessage() {}
 
 func (x *CreateSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[99]
+	mi := &file_kvpb_kv_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8507,7 +8599,7 @@ func (x *CreateSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*CreateSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{99}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *CreateSnapshotResponse) GetToken() []byte {
@@ -8538,7 +8630,7 @@ type GetSnapshotRequest struct {
 
 func (x *GetSnapshotRequest) Reset() {
 	*x = GetSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8550,7 +8642,7 @@ func (x *GetSnapshotRequest) String() string {
 func (*GetSnapshotRequest) ProtoMessage() {}
 
 func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[100]
+	mi := &file_kvpb_kv_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8563,7 +8655,7 @@ func (x *GetSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*GetSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{100}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetSnapshotRequest) GetToken() []byte {
@@ -8606,7 +8698,7 @@ type ScanSnapshotRequest struct {
 
 func (x *ScanSnapshotRequest) Reset() {
 	*x = ScanSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8618,7 +8710,7 @@ func (x *ScanSnapshotRequest) String() string {
 func (*ScanSnapshotRequest) ProtoMessage() {}
 
 func (x *ScanSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[101]
+	mi := &file_kvpb_kv_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8631,7 +8723,7 @@ func (x *ScanSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ScanSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{101}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ScanSnapshotRequest) GetToken() []byte {
@@ -8657,7 +8749,7 @@ type ReleaseSnapshotRequest struct {
 
 func (x *ReleaseSnapshotRequest) Reset() {
 	*x = ReleaseSnapshotRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +8761,7 @@ func (x *ReleaseSnapshotRequest) String() string {
 func (*ReleaseSnapshotRequest) ProtoMessage() {}
 
 func (x *ReleaseSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[102]
+	mi := &file_kvpb_kv_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +8774,7 @@ func (x *ReleaseSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{102}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReleaseSnapshotRequest) GetToken() []byte {
@@ -8700,7 +8792,7 @@ type ReleaseSnapshotResponse struct {
 
 func (x *ReleaseSnapshotResponse) Reset() {
 	*x = ReleaseSnapshotResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8712,7 +8804,7 @@ func (x *ReleaseSnapshotResponse) String() string {
 func (*ReleaseSnapshotResponse) ProtoMessage() {}
 
 func (x *ReleaseSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[103]
+	mi := &file_kvpb_kv_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8725,7 +8817,7 @@ func (x *ReleaseSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{103}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
 }
 
 type CreateCutRequest struct {
@@ -8742,7 +8834,7 @@ type CreateCutRequest struct {
 
 func (x *CreateCutRequest) Reset() {
 	*x = CreateCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8754,7 +8846,7 @@ func (x *CreateCutRequest) String() string {
 func (*CreateCutRequest) ProtoMessage() {}
 
 func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[104]
+	mi := &file_kvpb_kv_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8767,7 +8859,7 @@ func (x *CreateCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutRequest.ProtoReflect.Descriptor instead.
 func (*CreateCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{104}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *CreateCutRequest) GetHoldHistory() bool {
@@ -8809,7 +8901,7 @@ type CreateCutResponse struct {
 
 func (x *CreateCutResponse) Reset() {
 	*x = CreateCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8821,7 +8913,7 @@ func (x *CreateCutResponse) String() string {
 func (*CreateCutResponse) ProtoMessage() {}
 
 func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[105]
+	mi := &file_kvpb_kv_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8834,7 +8926,7 @@ func (x *CreateCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCutResponse.ProtoReflect.Descriptor instead.
 func (*CreateCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{105}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *CreateCutResponse) GetToken() []byte {
@@ -8883,7 +8975,7 @@ type CutPosition struct {
 
 func (x *CutPosition) Reset() {
 	*x = CutPosition{}
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8895,7 +8987,7 @@ func (x *CutPosition) String() string {
 func (*CutPosition) ProtoMessage() {}
 
 func (x *CutPosition) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[106]
+	mi := &file_kvpb_kv_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8908,7 +9000,7 @@ func (x *CutPosition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPosition.ProtoReflect.Descriptor instead.
 func (*CutPosition) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{106}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CutPosition) GetRange() *metapb.HashRange {
@@ -8937,7 +9029,7 @@ type CutChangesRequest struct {
 
 func (x *CutChangesRequest) Reset() {
 	*x = CutChangesRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8949,7 +9041,7 @@ func (x *CutChangesRequest) String() string {
 func (*CutChangesRequest) ProtoMessage() {}
 
 func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[107]
+	mi := &file_kvpb_kv_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8962,7 +9054,7 @@ func (x *CutChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesRequest.ProtoReflect.Descriptor instead.
 func (*CutChangesRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{107}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CutChangesRequest) GetToken() []byte {
@@ -8994,7 +9086,7 @@ type CutChangesResponse struct {
 
 func (x *CutChangesResponse) Reset() {
 	*x = CutChangesResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9006,7 +9098,7 @@ func (x *CutChangesResponse) String() string {
 func (*CutChangesResponse) ProtoMessage() {}
 
 func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[108]
+	mi := &file_kvpb_kv_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9019,7 +9111,7 @@ func (x *CutChangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutChangesResponse.ProtoReflect.Descriptor instead.
 func (*CutChangesResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{108}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CutChangesResponse) GetRecords() []*Record {
@@ -9057,7 +9149,7 @@ type CollectionEdit struct {
 
 func (x *CollectionEdit) Reset() {
 	*x = CollectionEdit{}
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9069,7 +9161,7 @@ func (x *CollectionEdit) String() string {
 func (*CollectionEdit) ProtoMessage() {}
 
 func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[109]
+	mi := &file_kvpb_kv_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9082,7 +9174,7 @@ func (x *CollectionEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectionEdit.ProtoReflect.Descriptor instead.
 func (*CollectionEdit) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{109}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *CollectionEdit) GetKey() []byte {
@@ -9125,7 +9217,7 @@ type ScanCutRequest struct {
 
 func (x *ScanCutRequest) Reset() {
 	*x = ScanCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9137,7 +9229,7 @@ func (x *ScanCutRequest) String() string {
 func (*ScanCutRequest) ProtoMessage() {}
 
 func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[110]
+	mi := &file_kvpb_kv_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9150,7 +9242,7 @@ func (x *ScanCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanCutRequest.ProtoReflect.Descriptor instead.
 func (*ScanCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{110}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ScanCutRequest) GetToken() []byte {
@@ -9176,7 +9268,7 @@ type ReleaseCutRequest struct {
 
 func (x *ReleaseCutRequest) Reset() {
 	*x = ReleaseCutRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9188,7 +9280,7 @@ func (x *ReleaseCutRequest) String() string {
 func (*ReleaseCutRequest) ProtoMessage() {}
 
 func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[111]
+	mi := &file_kvpb_kv_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9201,7 +9293,7 @@ func (x *ReleaseCutRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseCutRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{111}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ReleaseCutRequest) GetToken() []byte {
@@ -9219,7 +9311,7 @@ type ReleaseCutResponse struct {
 
 func (x *ReleaseCutResponse) Reset() {
 	*x = ReleaseCutResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9231,7 +9323,7 @@ func (x *ReleaseCutResponse) String() string {
 func (*ReleaseCutResponse) ProtoMessage() {}
 
 func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[112]
+	mi := &file_kvpb_kv_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9244,7 +9336,7 @@ func (x *ReleaseCutResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseCutResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseCutResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{112}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
 }
 
 // Mode says who may write a shard.
@@ -9263,7 +9355,7 @@ type Mode struct {
 
 func (x *Mode) Reset() {
 	*x = Mode{}
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9275,7 +9367,7 @@ func (x *Mode) String() string {
 func (*Mode) ProtoMessage() {}
 
 func (x *Mode) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[113]
+	mi := &file_kvpb_kv_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9288,7 +9380,7 @@ func (x *Mode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mode.ProtoReflect.Descriptor instead.
 func (*Mode) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{113}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Mode) GetKind() ModeKind {
@@ -9334,7 +9426,7 @@ type LossSigns struct {
 
 func (x *LossSigns) Reset() {
 	*x = LossSigns{}
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9346,7 +9438,7 @@ func (x *LossSigns) String() string {
 func (*LossSigns) ProtoMessage() {}
 
 func (x *LossSigns) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[114]
+	mi := &file_kvpb_kv_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9359,7 +9451,7 @@ func (x *LossSigns) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LossSigns.ProtoReflect.Descriptor instead.
 func (*LossSigns) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{114}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *LossSigns) GetTimeMs() uint64 {
@@ -9397,7 +9489,7 @@ type SetModeRequest struct {
 
 func (x *SetModeRequest) Reset() {
 	*x = SetModeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9409,7 +9501,7 @@ func (x *SetModeRequest) String() string {
 func (*SetModeRequest) ProtoMessage() {}
 
 func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[115]
+	mi := &file_kvpb_kv_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9422,7 +9514,7 @@ func (x *SetModeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeRequest.ProtoReflect.Descriptor instead.
 func (*SetModeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{115}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SetModeRequest) GetMode() *Mode {
@@ -9458,7 +9550,7 @@ type SetModeResponse struct {
 
 func (x *SetModeResponse) Reset() {
 	*x = SetModeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9470,7 +9562,7 @@ func (x *SetModeResponse) String() string {
 func (*SetModeResponse) ProtoMessage() {}
 
 func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[116]
+	mi := &file_kvpb_kv_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9483,7 +9575,7 @@ func (x *SetModeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetModeResponse.ProtoReflect.Descriptor instead.
 func (*SetModeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{116}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SetModeResponse) GetModes() []*Mode {
@@ -9514,7 +9606,7 @@ type Gate struct {
 
 func (x *Gate) Reset() {
 	*x = Gate{}
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9526,7 +9618,7 @@ func (x *Gate) String() string {
 func (*Gate) ProtoMessage() {}
 
 func (x *Gate) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[117]
+	mi := &file_kvpb_kv_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9539,7 +9631,7 @@ func (x *Gate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gate.ProtoReflect.Descriptor instead.
 func (*Gate) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{117}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Gate) GetPrefix() []byte {
@@ -9586,7 +9678,7 @@ type SetGateRequest struct {
 
 func (x *SetGateRequest) Reset() {
 	*x = SetGateRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9598,7 +9690,7 @@ func (x *SetGateRequest) String() string {
 func (*SetGateRequest) ProtoMessage() {}
 
 func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[118]
+	mi := &file_kvpb_kv_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9611,7 +9703,7 @@ func (x *SetGateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateRequest.ProtoReflect.Descriptor instead.
 func (*SetGateRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{118}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SetGateRequest) GetGate() *Gate {
@@ -9661,7 +9753,7 @@ type SetGateResponse struct {
 
 func (x *SetGateResponse) Reset() {
 	*x = SetGateResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9673,7 +9765,7 @@ func (x *SetGateResponse) String() string {
 func (*SetGateResponse) ProtoMessage() {}
 
 func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[119]
+	mi := &file_kvpb_kv_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9686,7 +9778,7 @@ func (x *SetGateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetGateResponse.ProtoReflect.Descriptor instead.
 func (*SetGateResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{119}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SetGateResponse) GetAccepted() bool {
@@ -9741,7 +9833,7 @@ type StandbyWriteRequest struct {
 
 func (x *StandbyWriteRequest) Reset() {
 	*x = StandbyWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9753,7 +9845,7 @@ func (x *StandbyWriteRequest) String() string {
 func (*StandbyWriteRequest) ProtoMessage() {}
 
 func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[120]
+	mi := &file_kvpb_kv_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9766,7 +9858,7 @@ func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
 func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{120}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *StandbyWriteRequest) GetEpoch() uint64 {
@@ -9864,7 +9956,7 @@ type StandbyEditRequest struct {
 
 func (x *StandbyEditRequest) Reset() {
 	*x = StandbyEditRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9876,7 +9968,7 @@ func (x *StandbyEditRequest) String() string {
 func (*StandbyEditRequest) ProtoMessage() {}
 
 func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9889,7 +9981,7 @@ func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
 func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *StandbyEditRequest) GetKey() []byte {
@@ -9930,7 +10022,7 @@ type StandbyEditResponse struct {
 
 func (x *StandbyEditResponse) Reset() {
 	*x = StandbyEditResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9942,7 +10034,7 @@ func (x *StandbyEditResponse) String() string {
 func (*StandbyEditResponse) ProtoMessage() {}
 
 func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9955,7 +10047,7 @@ func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
 func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *StandbyEditResponse) GetApplied() bool {
@@ -9980,7 +10072,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9992,7 +10084,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10005,7 +10097,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -10096,7 +10188,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10108,7 +10200,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10121,7 +10213,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -10170,7 +10262,7 @@ type SnapshotRange struct {
 
 func (x *SnapshotRange) Reset() {
 	*x = SnapshotRange{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10182,7 +10274,7 @@ func (x *SnapshotRange) String() string {
 func (*SnapshotRange) ProtoMessage() {}
 
 func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10195,7 +10287,7 @@ func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRange.ProtoReflect.Descriptor instead.
 func (*SnapshotRange) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SnapshotRange) GetStart() []byte {
@@ -10226,7 +10318,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10238,7 +10330,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10251,7 +10343,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -10301,7 +10393,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10313,7 +10405,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10326,7 +10418,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -10391,7 +10483,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10403,7 +10495,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10416,7 +10508,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -10478,7 +10570,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10490,7 +10582,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10503,7 +10595,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -10557,7 +10649,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10569,7 +10661,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10582,7 +10674,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -10633,7 +10725,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10645,7 +10737,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10658,7 +10750,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *EvictRequest) GetPrefix() []byte {
@@ -10711,7 +10803,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10723,7 +10815,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10736,7 +10828,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -10784,7 +10876,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10796,7 +10888,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10809,7 +10901,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -10862,7 +10954,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10874,7 +10966,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10887,7 +10979,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -10972,7 +11064,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10984,7 +11076,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10997,7 +11089,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -11039,7 +11131,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11051,7 +11143,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11064,7 +11156,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -11142,7 +11234,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11154,7 +11246,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11167,7 +11259,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Request) GetId() uint64 {
@@ -11750,7 +11842,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11762,7 +11854,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11775,7 +11867,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Response) GetId() uint64 {
@@ -12323,7 +12415,7 @@ type PolicyNotice struct {
 
 func (x *PolicyNotice) Reset() {
 	*x = PolicyNotice{}
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12335,7 +12427,7 @@ func (x *PolicyNotice) String() string {
 func (*PolicyNotice) ProtoMessage() {}
 
 func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12348,7 +12440,7 @@ func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyNotice.ProtoReflect.Descriptor instead.
 func (*PolicyNotice) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *PolicyNotice) GetRevision() uint64 {
@@ -12367,7 +12459,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12379,7 +12471,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12392,7 +12484,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -12411,7 +12503,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12423,7 +12515,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12436,7 +12528,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -12460,7 +12552,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12472,7 +12564,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12485,7 +12577,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -12552,7 +12644,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12564,7 +12656,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12577,7 +12669,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -12702,7 +12794,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12714,7 +12806,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12727,7 +12819,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -12748,7 +12840,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12760,7 +12852,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12773,7 +12865,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -12803,7 +12895,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12815,7 +12907,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12828,7 +12920,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -13437,7 +13529,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"generation\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1d\n" +
 	"\n" +
-	"history_id\x18\x03 \x01(\aR\thistoryId\"\xb4\x02\n" +
+	"history_id\x18\x03 \x01(\aR\thistoryId\"\xff\x02\n" +
 	"\x0fFeedPageRequest\x121\n" +
 	"\x05after\x18\x01 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\x05after\x120\n" +
 	"\x05range\x18\x02 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\x05range\x12\x1b\n" +
@@ -13447,17 +13539,27 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fwith_commits\x18\x06 \x01(\bR\vwithCommits\x12\x1f\n" +
 	"\vkeep_values\x18\a \x01(\bR\n" +
 	"keepValues\x12.\n" +
-	"\x05value\x18\b \x01(\v2\x18.miruvor.kv.v1.KeptValueR\x05value\"U\n" +
+	"\x05value\x18\b \x01(\v2\x18.miruvor.kv.v1.KeptValueR\x05value\x121\n" +
+	"\x06filter\x18\t \x01(\v2\x19.miruvor.kv.v1.FeedFilterR\x06filter\x12\x16\n" +
+	"\x06cursor\x18\n" +
+	" \x01(\x06R\x06cursor\"<\n" +
+	"\n" +
+	"FeedFilter\x12\x1a\n" +
+	"\bprefixes\x18\x01 \x03(\fR\bprefixes\x12\x12\n" +
+	"\x04root\x18\x02 \x01(\bR\x04root\"U\n" +
 	"\tKeptValue\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06length\x18\x03 \x01(\rR\x06length\"\xb2\x01\n" +
+	"\x06length\x18\x03 \x01(\rR\x06length\"\xf8\x01\n" +
 	"\x10FeedPageResponse\x12\x18\n" +
 	"\achanges\x18\x01 \x01(\fR\achanges\x125\n" +
 	"\areached\x18\x02 \x01(\v2\x1b.miruvor.kv.v1.FeedPositionR\areached\x12\x12\n" +
 	"\x04hint\x18\x03 \x01(\x04R\x04hint\x12#\n" +
 	"\rmarks_commits\x18\x04 \x01(\bR\fmarksCommits\x12\x14\n" +
-	"\x05value\x18\x05 \x01(\fR\x05value\"v\n" +
+	"\x05value\x18\x05 \x01(\fR\x05value\x12\x1d\n" +
+	"\n" +
+	"can_filter\x18\x06 \x01(\bR\tcanFilter\x12%\n" +
+	"\x0erecorded_bytes\x18\a \x01(\x04R\rrecordedBytes\"v\n" +
 	"\x15CreateSnapshotRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x16\n" +
@@ -13938,7 +14040,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 147)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 148)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
@@ -14045,65 +14147,66 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*Change)(nil),                  // 102: miruvor.kv.v1.Change
 	(*FeedPosition)(nil),            // 103: miruvor.kv.v1.FeedPosition
 	(*FeedPageRequest)(nil),         // 104: miruvor.kv.v1.FeedPageRequest
-	(*KeptValue)(nil),               // 105: miruvor.kv.v1.KeptValue
-	(*FeedPageResponse)(nil),        // 106: miruvor.kv.v1.FeedPageResponse
-	(*CreateSnapshotRequest)(nil),   // 107: miruvor.kv.v1.CreateSnapshotRequest
-	(*CreateSnapshotResponse)(nil),  // 108: miruvor.kv.v1.CreateSnapshotResponse
-	(*GetSnapshotRequest)(nil),      // 109: miruvor.kv.v1.GetSnapshotRequest
-	(*ScanSnapshotRequest)(nil),     // 110: miruvor.kv.v1.ScanSnapshotRequest
-	(*ReleaseSnapshotRequest)(nil),  // 111: miruvor.kv.v1.ReleaseSnapshotRequest
-	(*ReleaseSnapshotResponse)(nil), // 112: miruvor.kv.v1.ReleaseSnapshotResponse
-	(*CreateCutRequest)(nil),        // 113: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),       // 114: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),             // 115: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),       // 116: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),      // 117: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),          // 118: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),          // 119: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),       // 120: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),      // 121: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                    // 122: miruvor.kv.v1.Mode
-	(*LossSigns)(nil),               // 123: miruvor.kv.v1.LossSigns
-	(*SetModeRequest)(nil),          // 124: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),         // 125: miruvor.kv.v1.SetModeResponse
-	(*Gate)(nil),                    // 126: miruvor.kv.v1.Gate
-	(*SetGateRequest)(nil),          // 127: miruvor.kv.v1.SetGateRequest
-	(*SetGateResponse)(nil),         // 128: miruvor.kv.v1.SetGateResponse
-	(*StandbyWriteRequest)(nil),     // 129: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),      // 130: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),     // 131: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),    // 132: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),                // 133: miruvor.kv.v1.CutToken
-	(*SnapshotRange)(nil),           // 134: miruvor.kv.v1.SnapshotRange
-	(*CutPin)(nil),                  // 135: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),          // 136: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),         // 137: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),          // 138: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),           // 139: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),            // 140: miruvor.kv.v1.EvictRequest
-	(*EvictTarget)(nil),             // 141: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),                // 142: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),           // 143: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                 // 144: miruvor.kv.v1.Session
-	(*Target)(nil),                  // 145: miruvor.kv.v1.Target
-	(*Request)(nil),                 // 146: miruvor.kv.v1.Request
-	(*Response)(nil),                // 147: miruvor.kv.v1.Response
-	(*PolicyNotice)(nil),            // 148: miruvor.kv.v1.PolicyNotice
-	(*Requests)(nil),                // 149: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 150: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 151: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 152: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 153: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 154: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 155: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 156: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 157: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 158: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 159: miruvor.meta.v1.Peer
+	(*FeedFilter)(nil),              // 105: miruvor.kv.v1.FeedFilter
+	(*KeptValue)(nil),               // 106: miruvor.kv.v1.KeptValue
+	(*FeedPageResponse)(nil),        // 107: miruvor.kv.v1.FeedPageResponse
+	(*CreateSnapshotRequest)(nil),   // 108: miruvor.kv.v1.CreateSnapshotRequest
+	(*CreateSnapshotResponse)(nil),  // 109: miruvor.kv.v1.CreateSnapshotResponse
+	(*GetSnapshotRequest)(nil),      // 110: miruvor.kv.v1.GetSnapshotRequest
+	(*ScanSnapshotRequest)(nil),     // 111: miruvor.kv.v1.ScanSnapshotRequest
+	(*ReleaseSnapshotRequest)(nil),  // 112: miruvor.kv.v1.ReleaseSnapshotRequest
+	(*ReleaseSnapshotResponse)(nil), // 113: miruvor.kv.v1.ReleaseSnapshotResponse
+	(*CreateCutRequest)(nil),        // 114: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),       // 115: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),             // 116: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),       // 117: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),      // 118: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),          // 119: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),          // 120: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),       // 121: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),      // 122: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                    // 123: miruvor.kv.v1.Mode
+	(*LossSigns)(nil),               // 124: miruvor.kv.v1.LossSigns
+	(*SetModeRequest)(nil),          // 125: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),         // 126: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                    // 127: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),          // 128: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),         // 129: miruvor.kv.v1.SetGateResponse
+	(*StandbyWriteRequest)(nil),     // 130: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 131: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 132: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 133: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 134: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 135: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 136: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 137: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 138: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 139: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 140: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 141: miruvor.kv.v1.EvictRequest
+	(*EvictTarget)(nil),             // 142: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 143: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 144: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 145: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 146: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 147: miruvor.kv.v1.Request
+	(*Response)(nil),                // 148: miruvor.kv.v1.Response
+	(*PolicyNotice)(nil),            // 149: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 150: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 151: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 152: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 153: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 154: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 155: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 156: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 157: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 158: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 159: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 160: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	118, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	119, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
 	11,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
 	9,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
@@ -14126,7 +14229,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	11,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	31,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	14,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	152, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	153, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	9,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	10,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	12,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -14138,7 +14241,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	25,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	27,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	32,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	152, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	153, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	16,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	18,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	20,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -14157,11 +14260,11 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	38,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	41,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	41,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	152, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	153, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	35,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	43,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	152, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	153, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
 	42,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
 	47,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
 	46,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
@@ -14170,7 +14273,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	12,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
 	51,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
 	51,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	156, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	157, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
 	49,  // 69: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	50,  // 70: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
 	52,  // 71: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
@@ -14180,7 +14283,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	55,  // 75: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	55,  // 76: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	49,  // 77: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	144, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	145, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	59,  // 79: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	64,  // 80: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	52,  // 81: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -14202,218 +14305,219 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	77,  // 97: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
 	81,  // 98: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
 	78,  // 99: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	152, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	153, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	14,  // 101: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
 	84,  // 102: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	11,  // 103: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	12,  // 104: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	144, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	145, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	11,  // 106: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
 	92,  // 107: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
 	12,  // 108: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	118, // 109: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	119, // 109: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
 	103, // 110: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	102, // 111: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
 	99,  // 112: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
 	96,  // 113: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
 	101, // 114: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
 	97,  // 115: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	152, // 116: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	153, // 116: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 117: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 118: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 119: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
 	103, // 120: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	156, // 121: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	105, // 122: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	103, // 123: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	87,  // 124: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	115, // 125: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	126, // 126: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	156, // 127: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	103, // 128: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	115, // 129: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 130: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	118, // 131: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	103, // 132: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	87,  // 133: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	4,   // 134: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	123, // 135: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	122, // 136: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	122, // 137: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	123, // 138: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	5,   // 139: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	126, // 140: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	157, // 141: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	126, // 142: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	36,  // 143: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	77,  // 144: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	79,  // 145: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	130, // 146: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	10,  // 147: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	37,  // 148: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	78,  // 149: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	80,  // 150: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	131, // 151: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	135, // 152: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	134, // 153: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	156, // 154: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
-	6,   // 155: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	134, // 156: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	103, // 157: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	126, // 158: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	91,  // 159: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	115, // 160: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 161: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	141, // 162: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	142, // 163: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	158, // 164: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	145, // 165: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	13,  // 166: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	15,  // 167: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	17,  // 168: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	19,  // 169: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	91,  // 170: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	21,  // 171: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 172: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	25,  // 173: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	27,  // 174: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	36,  // 175: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	94,  // 176: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	32,  // 177: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	42,  // 178: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	104, // 179: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	45,  // 180: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	53,  // 181: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	56,  // 182: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	60,  // 183: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	57,  // 184: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	62,  // 185: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	65,  // 186: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	70,  // 187: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	82,  // 188: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	85,  // 189: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	67,  // 190: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	136, // 191: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	138, // 192: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	139, // 193: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	124, // 194: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	127, // 195: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	140, // 196: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	144, // 197: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	152, // 198: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 199: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	16,  // 200: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	18,  // 201: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	20,  // 202: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	93,  // 203: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	22,  // 204: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 205: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	26,  // 206: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	28,  // 207: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	37,  // 208: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	95,  // 209: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	33,  // 210: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	44,  // 211: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	106, // 212: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	48,  // 213: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	54,  // 214: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	58,  // 215: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	61,  // 216: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	58,  // 217: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	63,  // 218: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	66,  // 219: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	71,  // 220: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	83,  // 221: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	86,  // 222: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	69,  // 223: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	137, // 224: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	93,  // 225: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	14,  // 226: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	122, // 227: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	128, // 228: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	143, // 229: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	148, // 230: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	146, // 231: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	147, // 232: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	7,   // 233: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	8,   // 234: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	151, // 235: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	158, // 236: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	155, // 237: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	64,  // 238: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	126, // 239: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	154, // 240: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	152, // 241: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	156, // 242: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	158, // 243: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	159, // 244: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	13,  // 245: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	15,  // 246: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	17,  // 247: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	19,  // 248: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	21,  // 249: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 250: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	25,  // 251: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	27,  // 252: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	29,  // 253: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	36,  // 254: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	42,  // 255: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	87,  // 256: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	89,  // 257: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	96,  // 258: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	98,  // 259: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	107, // 260: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	109, // 261: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	110, // 262: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	111, // 263: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	113, // 264: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	119, // 265: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	116, // 266: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	120, // 267: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	75,  // 268: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	77,  // 269: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	79,  // 270: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	124, // 271: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	129, // 272: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	127, // 273: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	149, // 274: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	149, // 275: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	14,  // 276: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	16,  // 277: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	18,  // 278: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	20,  // 279: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	22,  // 280: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 281: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	26,  // 282: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	28,  // 283: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	30,  // 284: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	37,  // 285: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	44,  // 286: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	88,  // 287: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	90,  // 288: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	97,  // 289: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	100, // 290: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	108, // 291: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	30,  // 292: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	88,  // 293: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	112, // 294: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	114, // 295: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	88,  // 296: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	117, // 297: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	121, // 298: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	76,  // 299: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	78,  // 300: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	80,  // 301: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	125, // 302: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	132, // 303: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	128, // 304: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	150, // 305: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	150, // 306: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	276, // [276:307] is the sub-list for method output_type
-	245, // [245:276] is the sub-list for method input_type
-	245, // [245:245] is the sub-list for extension type_name
-	245, // [245:245] is the sub-list for extension extendee
-	0,   // [0:245] is the sub-list for field type_name
+	157, // 121: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	106, // 122: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	105, // 123: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
+	103, // 124: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	87,  // 125: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	116, // 126: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	127, // 127: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	157, // 128: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	103, // 129: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	116, // 130: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	12,  // 131: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	119, // 132: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	103, // 133: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	87,  // 134: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	4,   // 135: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
+	124, // 136: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	123, // 137: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	123, // 138: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	124, // 139: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	5,   // 140: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
+	127, // 141: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	158, // 142: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	127, // 143: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	36,  // 144: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	77,  // 145: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	79,  // 146: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	131, // 147: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	10,  // 148: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	37,  // 149: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	78,  // 150: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	80,  // 151: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	132, // 152: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	136, // 153: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	135, // 154: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	157, // 155: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	6,   // 156: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
+	135, // 157: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	103, // 158: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	127, // 159: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	91,  // 160: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	116, // 161: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 162: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	142, // 163: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	143, // 164: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	159, // 165: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	146, // 166: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	13,  // 167: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	15,  // 168: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	17,  // 169: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	19,  // 170: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	91,  // 171: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	21,  // 172: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 173: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	25,  // 174: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	27,  // 175: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	36,  // 176: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	94,  // 177: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	32,  // 178: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	42,  // 179: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	104, // 180: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	45,  // 181: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	53,  // 182: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	56,  // 183: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	60,  // 184: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	57,  // 185: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	62,  // 186: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	65,  // 187: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	70,  // 188: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	82,  // 189: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	85,  // 190: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	67,  // 191: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	137, // 192: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	139, // 193: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	140, // 194: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	125, // 195: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	128, // 196: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	141, // 197: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	145, // 198: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	153, // 199: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	14,  // 200: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	16,  // 201: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	18,  // 202: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	20,  // 203: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	93,  // 204: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	22,  // 205: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 206: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	26,  // 207: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	28,  // 208: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	37,  // 209: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	95,  // 210: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	33,  // 211: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	44,  // 212: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	107, // 213: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	48,  // 214: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	54,  // 215: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	58,  // 216: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	61,  // 217: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	58,  // 218: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	63,  // 219: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	66,  // 220: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	71,  // 221: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	83,  // 222: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	86,  // 223: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	69,  // 224: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	138, // 225: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	93,  // 226: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	14,  // 227: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	123, // 228: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	129, // 229: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	144, // 230: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	149, // 231: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	147, // 232: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	148, // 233: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	7,   // 234: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	8,   // 235: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	152, // 236: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	159, // 237: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	156, // 238: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	64,  // 239: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	127, // 240: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	155, // 241: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	153, // 242: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	157, // 243: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	159, // 244: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	160, // 245: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	13,  // 246: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	15,  // 247: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	17,  // 248: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	19,  // 249: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	21,  // 250: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	23,  // 251: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	25,  // 252: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	27,  // 253: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	29,  // 254: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	36,  // 255: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	42,  // 256: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	87,  // 257: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	89,  // 258: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	96,  // 259: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	98,  // 260: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	108, // 261: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	110, // 262: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	111, // 263: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	112, // 264: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	114, // 265: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	120, // 266: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	117, // 267: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	121, // 268: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	75,  // 269: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	77,  // 270: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	79,  // 271: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	125, // 272: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	130, // 273: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	128, // 274: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	150, // 275: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	150, // 276: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	14,  // 277: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	16,  // 278: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	18,  // 279: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	20,  // 280: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	22,  // 281: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	24,  // 282: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	26,  // 283: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	28,  // 284: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	30,  // 285: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	37,  // 286: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	44,  // 287: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	88,  // 288: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	90,  // 289: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	97,  // 290: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	100, // 291: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	109, // 292: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	30,  // 293: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	88,  // 294: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	113, // 295: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	115, // 296: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	88,  // 297: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	118, // 298: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	122, // 299: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	76,  // 300: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	78,  // 301: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	80,  // 302: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	126, // 303: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	133, // 304: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	129, // 305: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	151, // 306: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	151, // 307: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	277, // [277:308] is the sub-list for method output_type
+	246, // [246:277] is the sub-list for method input_type
+	246, // [246:246] is the sub-list for extension type_name
+	246, // [246:246] is the sub-list for extension extendee
+	0,   // [0:246] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -14471,19 +14575,19 @@ func file_kvpb_kv_proto_init() {
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[120].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[121].OneofWrappers = []any{
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
 		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[123].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[124].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[137].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[138].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -14516,7 +14620,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_SetGate)(nil),
 		(*Request_Evict)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[138].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[139].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -14557,7 +14661,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      9,
-			NumMessages:   147,
+			NumMessages:   148,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -15,14 +17,23 @@ func (s *Store) servePage(ctx context.Context, r *kvpb.Request, send func(*kvpb.
 }
 
 // awaitPage answers a long poll for a shard's changes. It waits until the shard's version exceeds the version in the
-// request, or until the poll times out. It returns nil if the store must not respond.
+// request, or until the poll times out. The poll of a cursor with a filter also waits while its page is empty. It
+// returns nil if the store must not respond.
 func (c *Cluster) awaitPage(ctx context.Context, s *Store, r *kvpb.Request) *kvpb.Response {
 	ask := r.GetFeedPage()
 	until := time.Now().Add(time.Duration(min(ask.WaitMs, r.TimeoutMs/2)) * time.Millisecond)
 	for ctx.Err() == nil {
 		answer := c.Answer(s.ID, r)
-		if page := answer.GetFeedPage(); page == nil || ask.After == nil || page.Reached.Version > ask.After.Version || time.Now().After(until) {
+		switch page := answer.GetFeedPage(); {
+		case page == nil, ask.After == nil, len(page.Changes) > 0, time.Now().After(until):
 			return answer
+		case page.Reached.Version <= ask.After.Version:
+		case ask.Filter == nil, ask.Cursor == 0:
+			return answer
+		default:
+			r = proto.CloneOf(r)
+			ask = r.GetFeedPage()
+			ask.After, ask.Hint = page.Reached, page.Hint
 		}
 		awaitNextPoll(ctx)
 	}

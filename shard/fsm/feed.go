@@ -74,6 +74,9 @@ type History struct {
 // Bytes returns the total size of the changes that the shard's change history now holds.
 func (h *History) Bytes() uint64 { return h.recordedBytes - h.trimmedBytes }
 
+// RecordedBytes returns the total size of the changes that were ever added to the history.
+func (h *History) RecordedBytes() uint64 { return h.recordedBytes }
+
 // IsHeld reports whether a backup requires the shard to keep recording its changes at the time nowMs, by the shard's
 // clock.
 func (h *History) IsHeld(nowMs uint64) bool { return nowMs < h.HeldUntilMs }
@@ -324,6 +327,7 @@ func (m *Machine) TakeHistory() *History {
 	}
 	m.feed.unpublished = false
 	h := m.feed.History
+	m.feed.Shrink()
 	h.Ancestry = h.Ancestry.in(&m.state)
 	return &h
 }

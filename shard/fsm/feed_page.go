@@ -21,13 +21,14 @@ type PageQuery struct {
 	Generation uint32 // the generation of the replica that serves the page
 	// WithCommits is false for a router that cannot decode keys.Change.Remaining and keys.Change.Kept.
 	WithCommits bool
+	Filter      *keys.Filter
 }
 
 // QueryOf turns a request for a page of the change history into a PageQuery. The generation is that of the replica
 // which serves the request. r.After must be set.
 func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 	q := PageQuery{After: r.After.Version, Hashes: partition.Whole, MaxBytes: maxPageBytes, Hint: r.Hint, Generation: generation}
-	q.WithCommits = r.WithCommits
+	q.WithCommits, q.Filter = r.WithCommits, FilterOf(r)
 	if r.Range != nil {
 		q.Hashes = partition.Range{First: partition.Hash(r.Range.First), Last: partition.Hash(r.Range.Last)}
 	}
@@ -35,6 +36,17 @@ func QueryOf(r *kvpb.FeedPageRequest, generation uint32) PageQuery {
 		q.MaxBytes = min(int(r.MaxBytes), maxPageBytes)
 	}
 	return q
+}
+
+// FilterOf returns the filter of a request for a page. A malformed filter selects all keys, as an absent one does.
+func FilterOf(r *kvpb.FeedPageRequest) *keys.Filter {
+	if r.Filter == nil {
+		return nil
+	}
+	if f := (&keys.Filter{Prefixes: r.Filter.Prefixes, Root: r.Filter.Root}); f.Valid() {
+		return f
+	}
+	return nil
 }
 
 // ReadPage reads one page of the shard's history of recent writes. The argument h is a copy of the history's
@@ -121,7 +133,7 @@ func copyChanges(page *keys.Page, r *historyRecord, q *PageQuery, upTo uint64) (
 			return 0, err
 		}
 		version++
-		if version <= q.After || (q.Hashes != partition.Whole && !q.Hashes.Contains(partition.Of(c.Key))) {
+		if version <= q.After || !q.Filter.Selects(c.Key) || (q.Hashes != partition.Whole && !q.Hashes.Contains(partition.Of(c.Key))) {
 			continue
 		}
 		encoded = encoded[:len(encoded)-len(rest)]

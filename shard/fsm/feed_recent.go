@@ -13,6 +13,9 @@ import (
 // this struct stays valid while the state machine keeps writing.
 type recent struct {
 	older, newer historyRecord
+	// displaced has the buffers before "older" that were dropped since the last TakeHistory, oldest first. They let
+	// [History.EachKeySince] see all of a large batch.
+	displaced []historyRecord
 }
 
 // maxChangeHead is the largest size of an encoded keys.Change, not counting its key and value.
@@ -25,6 +28,9 @@ func (r *recent) add(c *keys.Change, version uint64) {
 		*r = recent{}
 	}
 	if len(r.newer.changes)+maxChangeHead+len(c.Key)+min(c.Length, keys.MaxChangeValue) > cap(r.newer.changes) {
+		if len(r.older.changes) > 0 && len(r.displaced) < maxDisplacedBuffers {
+			r.displaced = append(r.displaced, r.older)
+		}
 		r.older = r.newer
 		r.newer = historyRecord{first: version, changes: make([]byte, 0, recentBytes)}
 	}
@@ -41,6 +47,37 @@ func (h *History) HasRecent(after uint64) bool {
 	}
 	return h.Recording && h.recent.newer.last == h.Version && max(h.Floor+1, oldest.first) <= after+1 && after < h.Version
 }
+
+// EachKeySince visits the keys of the changes after a version, which should be that of the previous result of
+// TakeHistory. It reports false if some of them are not in memory, and may have visited others by then.
+func (h *History) EachKeySince(version uint64, visit func(key []byte)) (complete bool) {
+	for i := range h.recent.displaced {
+		version = eachKeyAfter(&h.recent.displaced[i], version, visit)
+	}
+	version = eachKeyAfter(&h.recent.older, version, visit)
+	return eachKeyAfter(&h.recent.newer, version, visit) == h.Version && h.Recording
+}
+
+// eachKeyAfter returns the version that it has reached. It visits nothing unless the record continues from "after".
+func eachKeyAfter(r *historyRecord, after uint64, visit func(key []byte)) (reached uint64) {
+	if r.first > after+1 || r.last <= after {
+		return after
+	}
+	var c keys.Change
+	for rest, version := r.changes, r.first; len(rest) > 0; version++ {
+		var err error
+		if rest, err = keys.ParseChange(rest, &c); err != nil {
+			return after
+		}
+		if version > after {
+			visit(c.Key)
+		}
+	}
+	return r.last
+}
+
+// Shrink frees the memory that only EachKeySince needs.
+func (h *History) Shrink() { h.recent.displaced = nil }
 
 // RecentPage is like ReadPage, but reads the page of the change history from memory, which takes microseconds. Call
 // it only if HasRecent(q.After) is true.

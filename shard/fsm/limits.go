@@ -73,6 +73,8 @@ const (
 const (
 	// recentBytes is the size of each of the two buffers in which a leader keeps its newest writes for watches.
 	recentBytes = 8 << 10
+	// maxDisplacedBuffers bounds the further buffers that hold the writes of one batch until the store has seen them.
+	maxDisplacedBuffers = 128
 )
 
 // removalGroups is the number of groups into which a shard hashes its keys to track deletions. The shard remembers

@@ -35,6 +35,7 @@ func (s *Store) feedPage(r *kvpb.FeedPageRequest, generation uint32) *kvpb.Respo
 		}
 		invariant.NoError(err, "read a page of changes")
 	}
+	page.CanFilter, page.RecordedBytes = true, history.RecordedBytes()
 	return &kvpb.Response{Answer: &kvpb.Response_FeedPage{FeedPage: page}}
 }
 

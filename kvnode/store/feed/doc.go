@@ -8,6 +8,7 @@
 //
 //	to change                                      edit
 //	whether a page is answered, refused or held    page.go
+//	which waiting pages a change wakes             replica.go, parked.go
 //	when a shard records; how long a backup holds  replica.go
 //	when it keeps values                           page.go, replica.go
 //	when the history is trimmed, and how far       trim.go

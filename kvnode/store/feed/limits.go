@@ -6,6 +6,10 @@ const (
 	// maxWaitingPages bounds the requests that wait for changes on a store. A router has one such request for each
 	// shard that it watches.
 	maxWaitingPages = 16 << 10
+	// A parked page is answered, although it is empty, when the shard has recorded maxSkippedBytes of other changes, or
+	// 1/skippedShare of what it may keep. Otherwise the router's position would be trimmed before it learns a newer one.
+	maxSkippedBytes = 1 << 20
+	skippedShare    = 4
 	// reviewTicks is the interval, one second, at which a worker measures its shards' change histories. At the same
 	// interval, it turns off the recording of changes in shards that no longer need it.
 	reviewTicks = 20

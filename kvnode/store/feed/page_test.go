@@ -67,6 +67,11 @@ func (c *call) PassToReader()              { c.trace += "reader" }
 func (c *call) WaitUntil(ms uint32) uint64 { return uint64(ms) }
 func (c *call) Late() bool                 { return false }
 
+func (c *call) CheckTerm() {
+	c.trace += "check, "
+	c.page.Confirmed()
+}
+
 func (c *call) Confirm() {
 	c.trace += "round, "
 	c.page.Confirmed()
@@ -74,7 +79,7 @@ func (c *call) Confirm() {
 
 func TestThePositionDecidesWhatBecomesOfAPage(t *testing.T) {
 	for after, want := range map[*kvpb.FeedPosition]string{
-		nil:       "round, 20",
+		nil:       "check, 20",
 		at(2, 9):  "REASON_HISTORY_GONE",
 		at(2, 10): "reader",
 		at(1, 15): "reader",
@@ -95,12 +100,15 @@ func TestAWaitingPageEndsWithAChangeItsTimeOrItsLeader(t *testing.T) {
 		"REASON_NOT_LEADER":    func(x *rig) { x.notLeader = &kvpb.ErrorDetail{Reason: kvpb.Reason_REASON_NOT_LEADER} },
 		"REASON_SHUTTING_DOWN": func(x *rig) { x.worker.Close() },
 	} {
-		x := newRig()
-		c := x.ask(at(2, 20))
-		end(x)
-		x.pass(0)
-		if waiting := x.service.waitingPages.Load(); c.trace != want || waiting != 0 {
-			t.Errorf("got %q, want %q; %d pages wait", c.trace, want, waiting)
+		// A page with a filter is parked. The rig has no change in memory, so the filter cannot exclude any.
+		for _, filter := range []*kvpb.FeedFilter{nil, {Root: true}} {
+			x := newRig()
+			c := x.askFor(&kvpb.FeedPageRequest{After: at(2, 20), WaitMs: 1000, Cursor: 1, Filter: filter})
+			end(x)
+			x.pass(0)
+			if waiting := x.service.waitingPages.Load(); c.trace != want || waiting != 0 {
+				t.Errorf("with the filter %v: got %q, want %q; %d pages wait", filter, c.trace, want, waiting)
+			}
 		}
 	}
 }
@@ -151,7 +159,7 @@ func TestValuesAreKeptFromTheFirstRequestUntilNoneHasComeForAWhile(t *testing.T)
 	}
 	x.NoteHistory(keepingValues())
 	x.proposals[0].Done(x.proposals[0])
-	if c.trace != "round, 20" {
+	if c.trace != "check, 20" {
 		t.Errorf("the request got %q", c.trace)
 	}
 	x.pass(time.Minute - time.Second)

@@ -38,7 +38,9 @@ type Replica struct {
 	// history describes the changes that the shard has recorded so far. It is nil when the replica has just started
 	// or has just installed a snapshot. The next applied entry sets it.
 	history *fsm.History
+	// waiting holds the pages that are served again after every change. Those with a filter wait in "parked" instead.
 	waiting []*Page
+	parked  parked
 	listed  bool // listed is set while this replica is in Worker.waiting.
 	// askedMs is when a router last asked for changes, on the clock Config.Elapsed. A leader stops recording changes
 	// if this time is too long ago. A follower keeps the field at the current time, so that it does not stop the
@@ -60,13 +62,41 @@ func (w *Worker) NewReplica(shard ident.ShardID, row *metapb.Shard, host Host) *
 // NoteHistory takes the new state of the shard's change history after entries were applied, and serves the requests
 // that wait for changes.
 func (r *Replica) NoteHistory(history *fsm.History) {
+	r.unparkFor(history)
+	history.Shrink()
 	r.history = history
 	r.servePages()
 }
 
+// unparkFor unparks the pages that the step from r.history to the next history concerns.
+func (r *Replica) unparkFor(next *fsm.History) {
+	if len(r.parked.all) == 0 {
+		return
+	}
+	skipped := next.RecordedBytes() - r.parked.sinceBytes
+	if skipped >= min(maxSkippedBytes, r.worker.shardBytes/skippedShare) {
+		r.unparkAll()
+		for _, p := range r.waiting {
+			p.untilMs = 0
+		}
+		return
+	}
+	complete := next.EachKeySince(r.history.Version, func(key []byte) {
+		for p := r.parked.match(key); p != nil; p = r.parked.match(key) {
+			r.unpark(p)
+		}
+	})
+	if !complete || next.Values.Keeping != r.history.Values.Keeping {
+		r.unparkAll()
+	}
+}
+
 // ForgetHistory is called when a snapshot has replaced the replica's data, including its change history. Requests for
 // changes then wait for the next call of NoteHistory.
-func (r *Replica) ForgetHistory() { r.history = nil }
+func (r *Replica) ForgetHistory() {
+	r.unparkAll()
+	r.history = nil
+}
 
 // Hold makes the shard keep its history of changes for the next incremental backup (B8). It proposes a command that
 // keeps the history for the duration Config.Hold. It does nothing if the history is already kept almost that long.
@@ -134,23 +164,65 @@ func (r *Replica) completeSet(set *fsm.Proposal) {
 	}
 }
 
-// holdPage adds a request for changes to the replica's waiting list, from which servePages retries it. If too many
-// requests wait on this store, it refuses the request.
+// holdPage adds a request for changes to the replica's waiting list, from which servePages retries it.
 func (r *Replica) holdPage(p *Page) {
+	if r.admitWait(p) {
+		r.waiting = append(r.waiting, p)
+	}
+}
+
+// park makes a page wait for a change that its filter selects. The history must have no such change after the page's
+// position. A router that widens its filter abandons its waiting request, so park answers that one.
+func (r *Replica) park(p *Page) {
+	if earlier := r.parked.byCursor[p.ask.Cursor]; earlier != nil {
+		r.parked.remove(earlier)
+		r.service.waitingPages.Add(-1)
+		earlier.respondAt(r.history.Version)
+	}
+	if !r.admitWait(p) {
+		return
+	}
+	if len(r.parked.all) == 0 {
+		r.parked.sinceBytes = r.history.RecordedBytes()
+	}
+	r.parked.add(p)
+}
+
+// unpark moves a page to the waiting list, at the end of r.history.
+func (r *Replica) unpark(p *Page) {
+	r.parked.remove(p)
+	if h := r.history; p.after.Version < h.Version {
+		p.after, p.hint = h.Ancestry.Position(r.row.Generation, h.Version), h.Next-1
+	}
+	r.waiting = append(r.waiting, p)
+}
+
+func (r *Replica) unparkAll() { r.unparkIf(func(*Page) bool { return true }) }
+
+func (r *Replica) unparkIf(due func(*Page) bool) {
+	for i := len(r.parked.all) - 1; i >= 0; i-- {
+		if p := r.parked.all[i]; due(p) {
+			r.unpark(p)
+		}
+	}
+}
+
+// admitWait counts a request that begins to wait. If too many requests wait on this store, it refuses the request.
+func (r *Replica) admitWait(p *Page) bool {
 	s := r.service
 	if s.waitingPages.Add(1) > maxWaitingPages {
 		s.waitingPages.Add(-1)
 		p.request.Refuse(refusal.Busy(r.shard, 100, "%d pages of watches wait on store %v already", maxWaitingPages, s.config.Store))
-		return
+		return false
 	}
-	r.waiting = append(r.waiting, p)
 	if !r.listed {
 		r.listed = true
 		r.worker.waiting = append(r.worker.waiting, r)
 	}
+	return true
 }
 
-// servePages tries again to serve each request that waits for changes.
+// servePages tries again to serve each request of the waiting list.
 func (r *Replica) servePages() {
 	for _, p := range r.takePages() {
 		p.Serve()

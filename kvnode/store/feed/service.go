@@ -82,16 +82,21 @@ func (w *Worker) Tick(ticks uint64, stopping bool) {
 // which no longer leads.
 func (w *Worker) checkWaitingPages(now uint64) {
 	for _, r := range w.waiting {
-		over := slices.ContainsFunc(r.waiting, func(p *Page) bool { return p.untilMs <= now })
-		if over || r.host.CheckLeader() != nil {
+		deposed := r.host.CheckLeader() != nil
+		over := func(p *Page) bool { return deposed || p.untilMs <= now }
+		r.unparkIf(over)
+		if slices.ContainsFunc(r.waiting, over) {
 			r.servePages()
+		}
+		for _, p := range r.parked.all {
+			r.noteAsked(p.ask, now)
 		}
 		for _, p := range r.waiting {
 			r.noteAsked(p.ask, now)
 		}
 	}
 	w.waiting = slices.DeleteFunc(w.waiting, func(r *Replica) bool {
-		r.listed = len(r.waiting) > 0
+		r.listed = len(r.waiting)+len(r.parked.all) > 0
 		return !r.listed
 	})
 }
@@ -123,6 +128,7 @@ func (w *Worker) measure() {
 // Close refuses the requests that wait for changes. It is called when the store stops.
 func (w *Worker) Close() {
 	for _, r := range w.waiting {
+		r.unparkAll()
 		for _, p := range r.takePages() {
 			p.request.Refuse(refusal.ShuttingDown(w.service.config.Store, r.shard))
 		}

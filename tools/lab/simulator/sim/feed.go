@@ -31,6 +31,9 @@ type consumer struct {
 	paused bool
 	// slow makes this simulated watch pause after each page, so that a split can begin and finish between two pages.
 	slow bool
+	// cursor is zero unless the requests have filters (F29). "filter" is that of the latest request.
+	cursor uint64
+	filter *keys.Filter
 }
 
 // trims reports whether the shards in this run discard their recorded changes so soon that a simulated watch may miss
@@ -58,6 +61,9 @@ func (w *World) startConsumers() {
 	ids := append(w.shardIDs(), targetShard)
 	for i, id := range ids {
 		c := &consumer{world: w, shard: id, slow: w.shape.splits && i == len(ids)-1}
+		if w.seed/16%2 == 1 {
+			c.cursor = uint64(i + 1)
+		}
 		w.consumers = append(w.consumers, c)
 		w.after(w.between(0, 100*millisecond), c.next)
 	}
@@ -103,7 +109,10 @@ func (c *consumer) next() {
 		return
 	}
 	again(150 * millisecond)
-	page := &kvpb.FeedPageRequest{After: c.at, Hint: c.hint, WaitMs: 100, MaxBytes: pick[uint32](w, 0, 1, 100)}
+	page := &kvpb.FeedPageRequest{After: c.at, Hint: c.hint, WaitMs: 100, MaxBytes: pick[uint32](w, 0, 1, 100), Cursor: c.cursor}
+	if c.filter = c.chooseFilter(); c.filter != nil {
+		page.Filter = &kvpb.FeedFilter{Prefixes: c.filter.Prefixes}
+	}
 	w.askPage(n, c.shard, page, func(r *kvpb.Response) {
 		if c.asked != asked || c.paused {
 			return
@@ -116,6 +125,34 @@ func (c *consumer) next() {
 		}
 		again(w.between(100*microsecond, 8*millisecond))
 	})
+}
+
+// chooseFilter selects up to three keys that the shard has written, or their beginnings.
+func (c *consumer) chooseFilter() *keys.Filter {
+	if c.cursor == 0 || len(c.seen) == 0 {
+		return nil
+	}
+	w := c.world
+	prefixes := make([][]byte, w.rng.IntN(4))
+	for i := range prefixes {
+		key := pick(w, c.seen...).key
+		prefixes[i] = []byte(key[:max(0, len(key)-pick(w, 0, 0, 0, 1))])
+	}
+	return keys.NewFilter(prefixes, false)
+}
+
+// passUnsent advances this simulated watch over the writes that its page must leave out, up to a sequence number. It
+// takes those that the filter excludes from the checker, so that its copy of the keys stays complete.
+func (c *consumer) passUnsent(h *history, upTo uint64) {
+	for {
+		c.passForeign(h, upTo)
+		next := uint64(len(c.seen) + 1)
+		if next > upTo || h.at(next) == nil || c.filter.Selects([]byte(h.at(next).key)) {
+			return
+		}
+		c.seen = append(c.seen, *h.at(next))
+		h.at(next).applyTo(c.state)
+	}
 }
 
 func (c *consumer) receive(n *node, r *kvpb.Response) {
@@ -147,7 +184,7 @@ func (c *consumer) checkPage(n *node, page *kvpb.FeedPageResponse) {
 		w.fail("shard %v: generation %d serves the position %v, and has lost changes before it", c.shard, page.Reached.Generation, c.at)
 	default:
 		c.takeChanges(h, page.Changes)
-		c.passForeign(h, end)
+		c.passUnsent(h, end)
 		if uint64(len(c.seen)) != end {
 			w.fail("shard %v: a page reaches sequence %d, and its changes end at %d", c.shard, end, len(c.seen))
 		}
@@ -160,7 +197,7 @@ func (c *consumer) takeChanges(h *history, changes []byte) {
 	for rest := (keys.Page{Bytes: changes}); len(rest.Bytes) > 0; {
 		err := rest.Next(&change)
 		sequence := w.checker.sequence(c.shard, rest.Version)
-		c.passForeign(h, sequence)
+		c.passUnsent(h, sequence)
 		due := uint64(len(c.seen) + 1)
 		if err != nil || sequence != due || h.at(due) == nil {
 			w.fail("shard %v: a consumer gets sequence %d instead of %d (%v)", c.shard, sequence, due, err)
