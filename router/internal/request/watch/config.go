@@ -38,6 +38,12 @@ const (
 	// before it answers, and the router then asks again. A shorter wait would reveal new routes and unresponsive
 	// stores sooner, but would cost more requests.
 	pageWait = 2 * time.Second
+	// narrowAfter is how long the router goes on asking for the keys of a watch that has ended. A watch that reconnects
+	// within that time needs no wider filter.
+	narrowAfter = 5 * time.Second
+	// maxAbandoned bounds how many requests in a row a cursor abandons for a wider filter. The next one does not wait
+	// at the store and is not abandoned, so that a stream of new watches cannot starve the others.
+	maxAbandoned = 2
 )
 
 // These limits apply to the messages that a watch sends to its client (deliver.go).
@@ -111,7 +117,7 @@ const (
 	maxPagesAtOnce = 64
 )
 
-// These limits apply when a watch starts (start.go).
+// These limits apply when a watch starts (positions.go).
 const (
 	// maxPositionReads bounds the concurrent requests of a starting watch, which asks each shard for the position of
 	// its latest change.
@@ -119,6 +125,9 @@ const (
 	// maxSplitRetries bounds the retries of a starting watch. The watch asks each shard for the current position in
 	// its changes, and must ask again if a shard splits meanwhile.
 	maxSplitRetries = 4
+	// maxSurveyWait bounds how long a reading of the positions waits for its predecessor, which may be held up by a
+	// store that hangs.
+	maxSurveyWait = time.Second
 )
 
 // This limit applies to resume tokens (token.go).

@@ -3,6 +3,7 @@ package watch
 import (
 	"context"
 	"math"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,8 +18,13 @@ import (
 //
 // Invariant: c.position advances only after the changes up to it are queued, and both happen under mu. So a watch
 // that joins under mu misses nothing, and a watch that has caught up is never behind the cursor's position.
+//
+// Invariant: c.filter covers every watch that has caught up (F29). A watch catches up only under mu and while it is
+// covered, and each later filter is chosen under mu from interests that include the watch.
 type cursor struct {
 	hub    *Hub
+	id     uint64    // names the cursor at the stores
+	own    *interest // of the bound watches that have one hash
 	hashes partition.Range
 	ctx    context.Context // cancelled when the cursor is stopped
 	cancel context.CancelFunc
@@ -32,8 +38,12 @@ type cursor struct {
 	mu          sync.Mutex
 	ring        ring
 	backfilling bool
+	// filter is that of the latest request. Only cursor.run changes it, and may read it without the lock.
+	filter  *keys.Filter
+	union   union
+	abandon context.CancelFunc // gives up the latest request; nil if that does not wait
 	// waiters holds the lagging watches that are waiting for a response from the store. They are woken by the
-	// cursor's first response, and whenever cursor.backfill has fetched missed changes.
+	// cursor's first response, by a change of its filter, and whenever cursor.backfill has fetched missed changes.
 	waiters map[*watch]struct{}
 
 	// Only the goroutine of cursor.run uses the following fields.
@@ -46,7 +56,7 @@ type cursor struct {
 }
 
 func newCursor(h *Hub, hashes partition.Range) *cursor {
-	c := &cursor{hub: h, hashes: hashes, waiters: map[*watch]struct{}{}}
+	c := &cursor{hub: h, id: rand.Uint64() | 1, own: newInterest(), hashes: hashes, waiters: map[*watch]struct{}{}}
 	c.ctx, c.cancel = context.WithCancel(h.running)
 	return c
 }
@@ -56,8 +66,8 @@ func (c *cursor) release() { c.users.Add(-1) }
 func (c *cursor) retired() bool { return c.ctx.Err() != nil }
 
 func (c *cursor) run() {
-	var after *kvpb.FeedPosition
-	var hint uint64
+	var last *kvpb.FeedPageResponse
+	abandoned := 0
 	for used := time.Now(); !c.retired(); {
 		if c.users.Load() > 0 {
 			used = time.Now()
@@ -65,25 +75,66 @@ func (c *cursor) run() {
 			c.cancel()
 			return
 		}
-		ask := &kvpb.FeedPageRequest{After: after, Hint: hint, WaitMs: uint32(pageWait.Milliseconds()), KeepValues: c.valueUsers.Load() > 0}
-		got, d := c.hub.fetch(c.ctx, c.hashes, ask)
+		ctx, cancel := context.WithCancel(c.ctx)
+		got, d := c.hub.fetch(ctx, c.hashes, c.nextRequest(last, abandoned < maxAbandoned, cancel))
+		wasAbandoned := d != nil && ctx.Err() != nil
+		cancel()
+		if wasAbandoned {
+			abandoned++
+			continue
+		}
+		abandoned = 0
 		if d == nil {
-			d = c.publish(after, got)
+			d = c.publish(last, got)
 		}
 		if d != nil {
 			c.handleFailure(d)
 			continue
 		}
-		after, hint = got.Reached, got.Hint
+		last = got
 		if d := c.pace.pauseAfter(len(got.Changes), c.hub.pageBytes(), time.Now()); d > 0 {
 			pause(c.ctx, d)
 		}
 	}
 }
 
+// nextRequest returns the request for the page after the last response, which is nil at first. If the request may wait,
+// a watch that its filter does not cover can abandon it.
+func (c *cursor) nextRequest(last *kvpb.FeedPageResponse, mayWait bool, abandon context.CancelFunc) *kvpb.FeedPageRequest {
+	r := &kvpb.FeedPageRequest{After: last.GetReached(), Hint: last.GetHint(), KeepValues: c.valueUsers.Load() > 0, Cursor: c.id}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.abandon = nil
+	if mayWait {
+		r.WaitMs, c.abandon = uint32(pageWait.Milliseconds()), abandon
+	}
+	// A store that cannot filter would keep each abandoned request waiting. Without a filter, none is abandoned.
+	var filter *keys.Filter
+	if last.GetCanFilter() {
+		filter = c.wanted()
+	}
+	if filter != c.filter {
+		c.filter = filter
+		c.wakeWaiters()
+	}
+	r.Filter = filterMessage(filter)
+	return r
+}
+
+// wanted returns a filter that covers all watches that are bound to the cursor. The caller must hold mu.
+func (c *cursor) wanted() *keys.Filter { return c.union.of(c.hub.wide.current(), c.own.current()) }
+
+func filterMessage(f *keys.Filter) *kvpb.FeedFilter {
+	if f == nil {
+		return nil
+	}
+	return &kvpb.FeedFilter{Prefixes: f.Prefixes, Root: f.Root}
+}
+
 // publish takes a store's response with new changes, and queues each change for the watches of its key.
-func (c *cursor) publish(after *kvpb.FeedPosition, got *kvpb.FeedPageResponse) *kvpb.ErrorDetail {
-	p := page{after: positionOf(after), reached: positionOf(got.Reached), changes: got.Changes}
+func (c *cursor) publish(last, got *kvpb.FeedPageResponse) *kvpb.ErrorDetail {
+	after := last.GetReached()
+	p := page{after: positionOf(after), reached: positionOf(got.Reached), changes: got.Changes, filter: c.filter}
 	if after != nil && p.reached == p.after {
 		return nil
 	}
@@ -99,7 +150,11 @@ func (c *cursor) publish(after *kvpb.FeedPosition, got *kvpb.FeedPageResponse) *
 		return nil
 	}
 	c.ring.live.add(p, share, math.MaxInt)
-	c.countPassed(len(p.changes))
+	passed := uint64(len(p.changes))
+	if last.CanFilter && got.RecordedBytes > last.RecordedBytes {
+		passed = got.RecordedBytes - last.RecordedBytes
+	}
+	c.countPassed(int64(passed))
 	return nil
 }
 
@@ -141,11 +196,11 @@ func malformedPage(hashes partition.Range, err error) *kvpb.ErrorDetail {
 // countPassed adds up the bytes of changes that the shard has produced since all watches last got a resume token.
 // When the sum reaches idleTokenBytes, it asks the Hub to send new tokens. Otherwise the tokens of idle watches would
 // expire, because a shard keeps only its recent changes.
-func (c *cursor) countPassed(bytes int) {
+func (c *cursor) countPassed(bytes int64) {
 	if round := c.hub.round.Load(); round != c.round {
 		c.round, c.passedBytes = round, 0
 	}
-	c.passedBytes += int64(bytes)
+	c.passedBytes += bytes
 	if c.passedBytes >= idleTokenBytes {
 		c.hub.passedBytes.Store(c.passedBytes)
 	}
@@ -179,6 +234,7 @@ func (c *cursor) retire() {
 }
 
 // join helps a lagging watch to catch up with this cursor. p is the watch's progress in the cursor's shard.
+//   - If the cursor's filter does not cover the watch, join returns nil, and the watch is woken when it does.
 //   - If the watch has caught up, join subscribes it to new changes, and returns nil.
 //   - If the missed changes are in memory, join returns the next pages of them.
 //   - Otherwise join returns nil, and the watch is woken when the store has sent more changes.
@@ -189,26 +245,33 @@ func (c *cursor) join(w *watch, p *part) []page {
 		w.leave(c)
 		return nil
 	}
+	if !c.filter.Covers(w.selection.filter) {
+		c.waiters[w] = struct{}{}
+		if c.abandon != nil {
+			c.abandon()
+		}
+		return nil
+	}
 	at := c.position.Load()
 	from, verified, live := w.goLive(p, at)
 	if live {
 		return nil
 	}
-	if next := c.ring.after(from); len(next) > 0 {
+	if next := c.ring.after(from, w.selection.filter); len(next) > 0 {
 		return next
 	}
 	c.waiters[w] = struct{}{}
 	if !c.backfilling && (at != nil || !verified) {
 		c.backfilling = true
-		go c.backfill(w, p, from, verified)
+		go c.backfill(w, p, from, verified, c.wanted())
 	}
 	return nil
 }
 
 // backfill asks the store for the next batch of changes that a lagging watch has missed, starting after "from". If
 // the store can no longer continue from that position, backfill fails the watch.
-func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
-	r := &kvpb.FeedPageRequest{After: from.message()}
+func (c *cursor) backfill(w *watch, p *part, from position, verified bool, filter *keys.Filter) {
+	r := &kvpb.FeedPageRequest{After: from.message(), Filter: filterMessage(filter)}
 	if verified {
 		// If the position is known to be valid, let the store wait briefly for the changes after it. The current
 		// leader has them, and answers at once. But the request may reach a former leader that lacks them. Without
@@ -230,7 +293,7 @@ func (c *cursor) backfill(w *watch, p *part, from position, verified bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if reached := positionOf(got.GetReached()); reached.version > from.version {
-		c.ring.older.add(page{after: from, reached: reached, changes: got.Changes}, share, maxOlderPages)
+		c.ring.older.add(page{after: from, reached: reached, changes: got.Changes, filter: filter}, share, maxOlderPages)
 	}
 	c.backfilling = false
 	c.wakeWaiters()

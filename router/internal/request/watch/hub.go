@@ -22,9 +22,12 @@ import (
 // the watches of a changed key. A watch that is up to date need not track its progress, because its position is
 // simply that of the cursors.
 type Hub struct {
-	config  Config
-	index   *index
-	slots   budget.Shared // limits the number of watches; each watch takes one slot
+	config Config
+	index  *index
+	slots  budget.Shared // limits the number of watches; each watch takes one slot
+	// wide is the interest of the watches that span all shards. Each cursor has that of the others.
+	wide    *interest
+	surveys surveys
 	values  *values
 	metrics metrics
 	// "trusted" is the context for the requests that the router makes on behalf of all watches. Such requests skip
@@ -48,6 +51,7 @@ type Hub struct {
 // NewHub returns a Hub and registers its metrics. The caller must then call Run.
 func NewHub(c Config) *Hub {
 	h := &Hub{config: c, index: newIndex(), trusted: guard.Trusted(context.Background()), cursors: map[partition.Range]*cursor{}}
+	h.wide, h.surveys.newest = newInterest(), map[subject]*survey{}
 	h.slots.Max = int64(c.MaxWatches)
 	h.slots.Join(c.Account)
 	h.values = newValues(c.RingBytes / valuesShare)
@@ -205,10 +209,14 @@ func (h *Hub) fetch(ctx context.Context, hashes partition.Range, r *kvpb.FeedPag
 				return response.GetFeedPage(), d
 			}
 		case <-ctx.Done():
-			return nil, kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the watch was canceled")
+			return nil, canceled()
 		}
 		pause(ctx, busyPause)
 	}
+}
+
+func canceled() *kvpb.ErrorDetail {
+	return kvpb.Detail(kvpb.Reason_REASON_DEADLINE, "the watch was canceled")
 }
 
 func pause(ctx context.Context, d time.Duration) {

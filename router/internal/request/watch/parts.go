@@ -39,8 +39,8 @@ type part struct {
 
 // reached returns the watch's position in this hash range's history of changes.
 //
-// Once the watch has caught up (p.live), p.position advances only when a watched key changes. p.cursor reads all of
-// the shard's changes, and may be further on. The later of the two positions then counts.
+// Once the watch has caught up (p.live), p.position advances only when a watched key changes. p.cursor also passes
+// the shard's other changes, and may be further on. The later of the two positions then counts.
 func (p *part) reached() position {
 	if p.live {
 		return later(p.position, *p.cursor.position.Load())
@@ -115,15 +115,21 @@ func (w *watch) bind(prepare func([]part) []part) *kvpb.ErrorDetail {
 		if w.needsValues() {
 			p.cursor.valueUsers.Add(1)
 		}
+		if !w.isWide() {
+			p.cursor.own.add(&w.selection)
+		}
 		p.listed = false
 	})
 	w.behind, w.unbound = len(w.parts), false
 	w.cursors, w.ahead = nil, slices.Delete(w.ahead, 0, len(w.ahead))
-	if len(w.parts) == len(cursors) && w.selection.hashes == partition.Whole {
+	if len(w.parts) == len(cursors) && w.isWide() {
 		w.cursors = w.hub.share(cursors)
 	}
 	return nil
 }
+
+// isWide reports whether the watch spans all shards. Any other has one hash.
+func (w *watch) isWide() bool { return w.selection.hashes == partition.Whole }
 
 // unbind detaches hash ranges of the watch from the cursors. The ranges keep their positions. The caller must hold mu.
 func (w *watch) unbind(parts []part) {
@@ -137,6 +143,9 @@ func (w *watch) unbind(parts []part) {
 		}
 		if w.needsValues() {
 			p.cursor.valueUsers.Add(-1)
+		}
+		if !w.isWide() {
+			p.cursor.own.remove(&w.selection)
 		}
 		p.cursor.release()
 		p.cursor, p.rebound = nil, true

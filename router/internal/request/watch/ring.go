@@ -3,16 +3,22 @@ package watch
 import (
 	"slices"
 	"sort"
+
+	"github.com/miruvor/miruvor/shard/keys"
 )
 
-// page is a batch of changes from one shard: all changes between two positions. A page is immutable.
+// page is a batch of changes from one shard: all changes between two positions that its filter selects. A page is
+// immutable.
 type page struct {
 	after, reached position
 	changes        []byte // the changes in the encoding of keys.Page
+	filter         *keys.Filter
+	bytes          int // the memory that the page takes in its queue
 }
 
 // pageOverhead is the memory that a buffered batch of changes takes in addition to the encoded changes.
-const pageOverhead = 96
+// prefixOverhead is that of a prefix in a filter, whose bytes belong to the watches.
+const pageOverhead, prefixOverhead = 96, 24
 
 // continues reports whether this page holds the next changes for a watch at the given position. The position's
 // version must lie between the page's start (p.after) and its end (p.reached).
@@ -34,15 +40,21 @@ type ring struct {
 }
 
 // The method "after" looks up the cached changes that follow a position, and returns them as consecutive batches. It
-// returns nil if the very next changes are not in the cache.
-func (r *ring) after(at position) []page {
+// returns nil if the very next changes are not in the cache. Only pages whose filters cover "needed" count.
+func (r *ring) after(at position, needed *keys.Filter) []page {
 	live := r.live.list
 	i := sort.Search(len(live), func(i int) bool { return live[i].reached.version > at.version })
 	if i < len(live) && live[i].continues(at) {
-		return slices.Clone(live[i:min(len(live), i+maxPagesAtOnce)])
+		next := live[i:min(len(live), i+maxPagesAtOnce)]
+		if narrow := slices.IndexFunc(next, func(p page) bool { return !p.filter.Covers(needed) }); narrow >= 0 {
+			next = next[:narrow]
+		}
+		if len(next) > 0 {
+			return slices.Clone(next)
+		}
 	}
 	for _, p := range r.older.list {
-		if p.continues(at) {
+		if p.continues(at) && p.filter.Covers(needed) {
 			return []page{p}
 		}
 	}
@@ -60,10 +72,14 @@ type pages struct {
 // add appends a batch of changes, and drops the oldest batches while a limit is exceeded. It always keeps the new
 // batch.
 func (q *pages) add(p page, maxBytes, maxPages int) {
+	p.bytes = len(p.changes) + pageOverhead
+	if p.filter != nil && (len(q.list) == 0 || q.list[len(q.list)-1].filter != p.filter) {
+		p.bytes += len(p.filter.Prefixes) * prefixOverhead
+	}
 	q.list = append(q.list, p)
-	q.bytes += len(p.changes) + pageOverhead
+	q.bytes += p.bytes
 	for len(q.list) > 1 && (q.bytes > maxBytes || len(q.list) > maxPages) {
-		q.bytes -= len(q.list[0].changes) + pageOverhead
+		q.bytes -= q.list[0].bytes
 		q.list[0] = page{}
 		q.list = q.list[1:]
 	}

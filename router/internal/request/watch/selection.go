@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
@@ -12,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -25,24 +27,28 @@ type selection struct {
 	// skipsReserved says that the watched range contains keys of other databases, which the watch must skip. That
 	// happens only in database 0 of the root namespace, whose keys are stored without a prefix.
 	skipsReserved bool
-	hashes        partition.Range
+	// skipsNamespaces is like skipsReserved, but keeps the other databases of the root.
+	skipsNamespaces bool
+	hashes          partition.Range
+	// filter is what the watch needs of a page (F29).
+	filter *keys.Filter
 }
 
 // resolve returns the caller's keyspace, the request with the keys as they are stored, and what it selects.
-func resolve(ctx context.Context, r *kvpb.WatchRequest) (keys *plainkeys.Keyspace, full *kvpb.WatchRequest, s selection, d *kvpb.ErrorDetail) {
-	if keys, d = guard.From(ctx).Keyspace(ctx, "watch"); d == nil {
-		full, d = keys.FullWatch(r)
+func resolve(ctx context.Context, r *kvpb.WatchRequest) (chosen *plainkeys.Keyspace, full *kvpb.WatchRequest, s selection, d *kvpb.ErrorDetail) {
+	if chosen, d = guard.From(ctx).Keyspace(ctx, "watch"); d == nil {
+		full, d = chosen.FullWatch(r)
 	}
 	if d == nil {
-		s, d = selectionOf(full, keys)
+		s, d = selectionOf(full, chosen)
 	}
-	return keys, full, s, d
+	return chosen, full, s, d
 }
 
 // selectionOf validates a watch request, and describes which keys it watches. The keys in the request must already
 // have their namespace and database prefix. The second argument is the namespace and database that the client has
 // chosen, or nil.
-func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kvpb.ErrorDetail) {
+func selectionOf(r *kvpb.WatchRequest, chosen *plainkeys.Keyspace) (selection, *kvpb.ErrorDetail) {
 	ways := min(1, len(r.Key)) + min(1, len(r.Prefix)) + min(1, len(r.Start)+len(r.End))
 	longest := max(len(r.Key), len(r.Prefix), len(r.Start), len(r.End))
 	switch {
@@ -63,9 +69,9 @@ func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kv
 		s.prefix = r.Prefix
 	default:
 		s.span = guard.Span{Start: r.Start, End: r.End}
-		s.prefix = commonPrefix(r.Start, r.End)
+		s.prefix = keys.CommonPrefix(r.Start, r.End)
 	}
-	_, s.skipsReserved = keys.Divide(nil, s.span.Start, s.span.End)
+	_, s.skipsReserved = chosen.Divide(nil, s.span.Start, s.span.End)
 	s.whole = !s.skipsReserved && bytes.Equal(s.span.Start, s.prefix) && bytes.Equal(s.span.End, kvpb.PrefixEnd(s.prefix))
 	// Narrow the watch to a single hash if it covers one key, or a prefix with a complete hash tag. It then has to
 	// follow only one shard.
@@ -73,19 +79,29 @@ func selectionOf(r *kvpb.WatchRequest, keys *plainkeys.Keyspace) (selection, *kv
 		hash := partition.Of(s.prefix)
 		s.hashes = partition.Range{First: hash, Last: hash}
 	}
+	s.filter = s.narrowestFilter()
 	return s, nil
 }
 
-func commonPrefix(a, b []byte) []byte {
-	n := 0
-	for n < min(len(a), len(b)) && a[n] == b[n] {
-		n++
+// skipNamespaces limits a selection of all keys to those of the root namespace.
+func (s *selection) skipNamespaces() {
+	s.skipsNamespaces, s.whole = true, false
+	s.filter = &keys.Filter{Root: true}
+}
+
+// narrowestFilter returns a filter that covers the selection with one prefix, or else with the root, or else nil.
+func (s *selection) narrowestFilter() *keys.Filter {
+	touchesNamespaces := slices.ContainsFunc(keyspace.NamespaceRanges(), func(r keyspace.Range) bool {
+		return bytes.Compare(s.span.Start, r.End) < 0 && (len(s.span.End) == 0 || bytes.Compare(r.Start, s.span.End) < 0)
+	})
+	if s.skipsReserved || (len(s.prefix) == 0 && !touchesNamespaces) {
+		return &keys.Filter{Root: true}
 	}
-	return a[:n]
+	return keys.NewFilter([][]byte{s.prefix}, false)
 }
 
 func (s *selection) holds(key []byte) bool {
-	if s.skipsReserved && keyspace.Reserved(key) {
+	if (s.skipsReserved && keyspace.Reserved(key)) || (s.skipsNamespaces && keyspace.InNamespace(key)) {
 		return false
 	}
 	return bytes.Compare(key, s.span.Start) >= 0 && (len(s.span.End) == 0 || bytes.Compare(key, s.span.End) < 0)

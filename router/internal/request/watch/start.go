@@ -5,11 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -51,36 +48,6 @@ func (w *watch) now(ctx context.Context) ([]mark, error) {
 		return nil, belowWholeCommits()
 	}
 	return marks, err
-}
-
-// The method "now" asks the shards of a range of hashes for the position of their latest change, which makes them
-// record the later ones. It also reports whether all of them mark the commits of those (F23).
-func (h *Hub) now(ctx context.Context, hashes partition.Range, keepValues bool) (marks []mark, marksCommits bool, err error) {
-	for retries := 0; ; retries++ {
-		shards, d := h.shards(hashes)
-		if d != nil {
-			return nil, false, kvpb.Error(d)
-		}
-		marks = make([]mark, len(shards))
-		marking := make([]bool, len(shards))
-		reads, ctx := errgroup.WithContext(guard.Trusted(ctx))
-		reads.SetLimit(maxPositionReads)
-		for i := range marks {
-			marks[i].hashes = intersection(shards[i], hashes)
-			reads.Go(func() error {
-				got, d := h.fetch(ctx, marks[i].hashes, &kvpb.FeedPageRequest{KeepValues: keepValues})
-				if d != nil {
-					return kvpb.Error(d)
-				}
-				marks[i].position, marking[i] = positionOf(got.Reached), got.MarksCommits
-				return nil
-			})
-		}
-		err = reads.Wait()
-		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_EPOCH_STALE || retries == maxSplitRetries {
-			return marks, !slices.Contains(marking, false), err
-		}
-	}
 }
 
 // sendState scans the watched keys and sends their current records, called the initial state (F9). "first" holds each

@@ -36,6 +36,7 @@ type watch struct {
 	selection    selection
 	keysOnly     bool
 	wholeCommits bool
+	internal     bool // the watch is the router's own, and takes none of Hub.slots
 	wake         chan struct{}
 	// slot is the watch's position among the watches of the same key or prefix in Hub.index. The index's lock guards
 	// it.
@@ -111,6 +112,10 @@ func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error 
 	if d != nil {
 		return kvpb.Error(d)
 	}
+	return w.run(r)
+}
+
+func (w *watch) run(r *kvpb.WatchRequest) error {
 	err := w.start(r)
 	for err == nil {
 		if err = w.turns(); err == nil {
@@ -135,7 +140,6 @@ func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream 
 	if r.WholeCommits && len(r.Key) == 0 {
 		w.caller.NoteRange(guard.WholeCommitWatches, selected.span)
 	}
-	w.ignoreContext = context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })
 	return w, nil
 }
 
@@ -168,7 +172,7 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 		return d
 	}
 	w.owner = w.caller.Owner()
-	if !w.hub.slots.TryAcquire(w.owner, 1) {
+	if !w.internal && !w.hub.slots.TryAcquire(w.owner, 1) {
 		w.releaseQuota()
 		return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router allows %d watches%s: close some, ask another router, or raise --max-watches",
 			c.Account.Limit(int64(c.MaxWatches)), w.hub.slots.Explain(w.owner, "watches"))
@@ -177,6 +181,12 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 		w.releaseSlot()
 		return shuttingDown()
 	}
+	if w.isWide() {
+		// The watches that start together are all added before one of them binds, so cursors widen their filters once.
+		w.hub.wide.add(&w.selection)
+	}
+	ctx := w.ctx
+	w.ignoreContext = context.AfterFunc(ctx, func() { w.fail(ctx.Err()) })
 	return nil
 }
 
@@ -184,7 +194,9 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 // watches.
 func (w *watch) releaseSlot() {
 	w.releaseQuota()
-	w.hub.slots.Release(w.owner, 1)
+	if !w.internal {
+		w.hub.slots.Release(w.owner, 1)
+	}
 }
 
 // close ends a watch that has failed with err, and returns the error for its client.
@@ -200,6 +212,9 @@ func (w *watch) close(err error) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.unbind(w.parts)
+	if w.isWide() {
+		w.hub.wide.remove(&w.selection)
+	}
 	w.queue = nil
 	return err
 }
