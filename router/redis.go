@@ -28,7 +28,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 	if err != nil {
 		return err
 	}
-	store := redisStore{calls: r.calls, scanner: r.scanner, watches: r.watches}
+	store := redisStore{calls: r.calls, scanner: r.scanner}
 	var combined *resp.Combined
 	if r.config.LocalStore != nil && r.ceiling != nil {
 		combined = &resp.Combined{MaxOverdraftBytes: r.ceiling.MaxBytes()}
@@ -38,7 +38,7 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
 		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: r.config.RedisNamespace,
 		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Claims: &r.claims, Memory: r.accounts, Combined: combined,
-		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: store.follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
+		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: r.watches.Follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
 		LastCounts: r.lastCounts, TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters, SlowRequest: r.config.SlowRequest,
 	})
 	if err != nil {

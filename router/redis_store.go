@@ -3,16 +3,13 @@ package router
 import (
 	"cmp"
 	"context"
-	"math"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/request/scan"
-	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -24,7 +21,6 @@ import (
 type redisStore struct {
 	calls   *calls.Runner
 	scanner *scan.Scanner
-	watches *watch.Hub
 }
 
 // Start sends a request with the default timeout, because the Redis protocol has no deadlines.
@@ -79,22 +75,6 @@ func (s redisStore) Scan(ctx context.Context, r *kvpb.ScanRequest, yield func(*k
 // DeleteRange deletes keys in steps, without reporting progress.
 func (s redisStore) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest) error {
 	return s.scanner.DeleteRange(ctx, r, func(*kvpb.DeleteRangeResponse) error { return nil })
-}
-
-// follow passes the changes of all keys, without values, to the Redis server (see resp.Feed). It runs a single watch,
-// however many Redis clients there are.
-func (s redisStore) follow(ctx context.Context, send func([]*kvpb.Change)) error {
-	// This watch needs no memory limit, because it holds one message at a time and the messages have no values. If it
-	// shared the memory limit of the clients' watches, slow clients could stall it.
-	unlimited := &budget.Budget{Max: math.MaxInt64}
-	return s.watches.Watch(guard.Trusted(ctx), &kvpb.WatchRequest{KeysOnly: true}, watch.Sink{
-		Budget: unlimited,
-		Send: func(m *kvpb.WatchResponse, charged int) error {
-			send(m.Changes)
-			unlimited.Release(charged)
-			return nil
-		},
-	})
 }
 
 // Ready reports whether the router has routes.

@@ -152,9 +152,9 @@ func (c *conn) setEvents(classes eventClasses) error {
 		return commands.Plain(s.eventStore.set(c, classes))
 	}
 	if classes.enabled() {
-		s.follower.acquire()
-		defer s.follower.release()
-		if unsupported(s.follower.await(c.clientCtx, false)) {
+		feed := s.follower.acquire(c.namespace.Namespace.Namespace)
+		defer s.follower.release(feed)
+		if unsupported(s.follower.await(c.clientCtx, feed)) {
 			return errNeedsWatchLevel(eventsSetting)
 		}
 	}

@@ -18,8 +18,8 @@ type subscriber struct {
 	// be checked again.
 	policy <-chan struct{}
 
-	eventNames int  // the number of subscriptions that get keyspace events
-	listening  bool // the connection is registered for keyspace events
+	eventNames int      // the number of subscriptions that get keyspace events
+	listening  *feedRun // set while the connection is registered for keyspace events
 	// readable holds the keys that the user could read when its rights were last checked. It is used only for
 	// keyspace events.
 	readable guard.Spans

@@ -21,6 +21,7 @@ import (
 type tracker struct {
 	*tracking.Client
 	trackingMode
+	feed *feedRun // of the connection's namespace, which cannot change while it tracks
 
 	// caching is set by CLIENT CACHING. The next command's keys are then tracked in OPTIN mode, and not tracked in
 	// OPTOUT mode.
@@ -39,12 +40,12 @@ type tracker struct {
 // key as soon as the client has read it.
 func (c *conn) beginTracking(broadcast bool) error {
 	f := &c.server.follower
-	f.acquire()
-	if unsupported(f.await(c.clientCtx, false)) {
-		f.release()
+	feed := f.acquire(c.namespace.Namespace.Namespace)
+	if unsupported(f.await(c.clientCtx, feed)) {
+		f.release(feed)
 		return errNeedsWatchLevel("CLIENT TRACKING")
 	}
-	c.tracker = &tracker{Client: c.server.tracking.NewClient(c.caller.Owner(), broadcast)}
+	c.tracker = &tracker{Client: c.server.tracking.NewClient(&feed.tracked, c.caller.Owner(), broadcast), feed: feed}
 	c.tracker.policy, c.tracker.readable = c.readableKeys()
 	return nil
 }
@@ -54,7 +55,7 @@ func (c *conn) endTracking() (mayCache bool) {
 		return false
 	}
 	mayCache = c.tracker.Close()
-	c.server.follower.release()
+	c.server.follower.release(c.tracker.feed)
 	c.tracker = nil
 	c.recordTracking()
 	return mayCache

@@ -112,23 +112,20 @@ func writeEventName(cause kvpb.ChangeCause) string {
 	}
 }
 
-// publishEvents turns changes of keys into keyspace events, and queues the events for this router's subscribers
-// (F15).
-func (s *Server) publishEvents(changes []*kvpb.Change) {
-	listening := s.follower.listeningNamespaces()
-	if len(listening) == 0 {
+// publishEvents turns the changes of a namespace's keys into keyspace events, and queues the events for this router's
+// subscribers (F15).
+func (s *Server) publishEvents(n keyspace.Namespace, changes []*kvpb.Change) {
+	classes := s.eventClassesOf(n.Name)
+	if !classes.enabled() {
 		return
 	}
-	policy, hasKeyspaces, delivered := s.config.Guard.Policy(), s.config.Guard.HasKeyspaces(), int64(0)
+	hasKeyspaces, delivered := s.config.Guard.HasKeyspaces(), int64(0)
 	for _, change := range changes {
 		k, key, ok := keyspace.Keyspace{}, change.Key, true
 		if hasKeyspaces {
 			k, key, ok = keyspace.Parse(change.Key)
 		}
-		if !ok || listening[k.Namespace.Name] == 0 {
-			continue
-		}
-		if classes := s.eventClassesUnder(policy, k.Namespace.Name); classes.enabled() {
+		if ok && k.Namespace == n {
 			delivered += s.publishEventsOf(change, k, len(change.Key)-len(key), classes)
 		}
 	}
@@ -175,23 +172,24 @@ func (f family) getsEvents(name []byte) bool {
 // beginListening registers the connection for keyspace events, before it subscribes to them. It returns the
 // error reply or nil.
 func (c *conn) beginListening() error {
-	if c.subscriber.listening {
+	if c.subscriber.listening != nil {
 		return nil
 	}
 	c.server.syncEventsOf(c.namespace.Name)
-	if err := c.server.follower.addListener(c); err != nil {
+	feed, err := c.server.follower.addListener(c)
+	if err != nil {
 		return commands.ReplyError(err)
 	}
-	c.subscriber.listening = true
+	c.subscriber.listening = feed
 	c.subscriber.readable, _ = c.caller.ReadableSpans() // after an error, no keys count as readable
 	return nil
 }
 
 // endListeningIfUnused unregisters the connection from keyspace events if it has no subscription to them left.
 func (c *conn) endListeningIfUnused() {
-	if s := c.subscriber; s != nil && s.listening && s.eventNames == 0 {
-		s.listening = false
-		c.server.follower.removeListener(c)
+	if s := c.subscriber; s != nil && s.listening != nil && s.eventNames == 0 {
+		c.server.follower.removeListener(s.listening, c)
+		s.listening = nil
 	}
 }
 
@@ -200,7 +198,7 @@ func (c *conn) endListeningIfUnused() {
 // of those keys have stopped.
 func (c *conn) checkEventRights() {
 	s := c.subscriber
-	if !s.listening || c.err != nil {
+	if s.listening == nil || c.err != nil {
 		return
 	}
 	c.awaitIdentity()

@@ -2,90 +2,110 @@ package resp
 
 import (
 	"context"
-	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/redis/tracking"
 )
 
-// Feed streams the changes of all keys, without their values, to the callback. It returns when ctx ends, or when it
-// may have missed a change. An error with REASON_UNIMPLEMENTED means that the feature level is too low.
+// Feed streams the changes of one namespace's keys, without their values, to the callback. It returns when ctx ends, or
+// when it may have missed a change. An error with REASON_UNIMPLEMENTED means that the feature level is too low.
 //
 // All calls of the callback come from one goroutine. The first call, which may be empty, marks the start of the
 // stream: every change that commits after it is delivered.
-type Feed func(ctx context.Context, send func([]*kvpb.Change)) error
+type Feed func(ctx context.Context, n keyspace.Namespace, send func([]*kvpb.Change)) error
 
-func noFeed(context.Context, func([]*kvpb.Change)) error {
+func noFeed(context.Context, keyspace.Namespace, func([]*kvpb.Change)) error {
 	return kvpb.Errorf(kvpb.Reason_REASON_UNIMPLEMENTED, "this server has no change feed")
 }
 
-// follower receives the stream of all key changes (the Feed) while any connection of this router needs it. It passes
-// the changes on to CLIENT TRACKING and to the subscribers of keyspace events. It is unrelated to a Raft follower.
+// follower receives a namespace's stream of key changes (the Feed) while any connection of this router needs it. It
+// passes the changes on to CLIENT TRACKING and to the subscribers of keyspace events. It is unrelated to a Raft follower.
 //
-// Changes that happen while the stream is down are never delivered. Clients must learn of this gap. So tracking
-// clients are told to flush their caches, and subscribers are disconnected. The follower does both when the stream
-// fails, and again when it resumes.
+// Changes that happen while a stream is down are never delivered. The namespace's clients must learn of this gap. So
+// tracking clients are told to flush their caches, and subscribers are disconnected. The follower does both when the
+// stream fails, and again when it resumes.
 type follower struct {
 	server        *Server
 	interruptions atomic.Int64
 
-	mu    sync.Mutex
-	users int
-	// run is the state of the latest feed. The field stays set after that feed has been stopped.
-	run *feedRun
-	// listeners maps each subscriber of keyspace events to its namespace. Each subscriber keeps the feed running.
-	listeners map[*conn]string
-	// listening counts the subscribers of keyspace events in each namespace. It is copied on write, so a reader may
-	// keep using the map after unlocking f.mu.
-	listening map[string]int
+	mu sync.Mutex
+	// runs has the latest run of each namespace, until its goroutine ends. A namespace that is spread gets another run,
+	// because its keys get another prefix.
+	runs map[keyspace.Namespace]*feedRun
+	// stopTicking ends follower.tick, which runs while "runs" is not empty.
+	stopTicking func()
 }
 
-// feedRun is the state of the stream of key changes during one period of use. The period starts when a first
-// connection needs the stream, and ends when none does. follower.mu guards the fields.
+// feedRun is the state of a namespace's stream of key changes during one period of use. The period starts when a first
+// connection needs the stream, and ends when none does.
 type feedRun struct {
-	cancel func()
-	began  time.Time
-	ended  chan struct{}
+	namespace keyspace.Namespace
+	cancel    func()
+	began     time.Time
+	ended     chan struct{}
+	tracked   tracking.Stream
 
+	// follower.mu guards the following fields.
+	users     int
+	listeners map[*conn]struct{} // the subscribers of keyspace events, each of which is one of the users
 	following bool
 	err       error         // why the stream of key changes last failed; nil while it works
 	changed   chan struct{} // closed and replaced whenever the stream of key changes starts or fails
 }
 
-// acquire keeps the feed running until f.release is called. It starts the feed if necessary.
-func (f *follower) acquire() {
+// acquire keeps the feed of a namespace running until f.release is called. It starts the feed if necessary.
+func (f *follower) acquire(n keyspace.Namespace) *feedRun {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.users++
-	if f.users > 1 {
-		return
+	previous := f.runs[n]
+	if previous != nil && previous.users > 0 {
+		previous.users++
+		return previous
+	}
+	if len(f.runs) == 0 {
+		ticking, stop := context.WithCancel(context.Background())
+		f.runs, f.stopTicking = map[keyspace.Namespace]*feedRun{}, stop
+		go f.tick(ticking)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	previous := f.run
-	r := &feedRun{cancel: cancel, began: time.Now(), ended: make(chan struct{}), changed: make(chan struct{})}
-	f.run = r
+	r := &feedRun{
+		namespace: n, cancel: cancel, began: time.Now(), ended: make(chan struct{}),
+		users: 1, listeners: map[*conn]struct{}{}, changed: make(chan struct{}),
+	}
+	f.runs[n] = r
 	go func() {
-		defer close(r.ended)
+		defer f.forget(r)
 		if previous != nil {
-			// Wait until the previous stream has ended. If two streams ran at once, events would be sent twice.
+			// Wait until the previous stream has ended. If two streams ran at once, events could be sent out of order.
 			<-previous.ended
 		}
-		var ticking sync.WaitGroup
-		ticking.Go(func() { f.tick(ctx) })
 		f.follow(ctx, r)
-		ticking.Wait()
 	}()
+	return r
 }
 
-func (f *follower) release() {
+func (f *follower) release(r *feedRun) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.users--
-	if f.users == 0 {
-		f.run.cancel()
+	r.users--
+	if r.users == 0 {
+		r.cancel()
+	}
+}
+
+func (f *follower) forget(r *feedRun) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	close(r.ended)
+	if f.runs[r.namespace] == r {
+		delete(f.runs, r.namespace)
+	}
+	if len(f.runs) == 0 {
+		f.stopTicking()
 	}
 }
 
@@ -93,13 +113,15 @@ func (f *follower) follow(ctx context.Context, r *feedRun) {
 	s := f.server
 	for pause := minFeedPause; ctx.Err() == nil; pause = min(2*pause, maxFeedPause) {
 		started := false
-		err := s.config.Feed(ctx, func(changes []*kvpb.Change) {
+		err := s.config.Feed(ctx, r.namespace, func(changes []*kvpb.Change) {
 			if !started {
 				started = true
 				f.setState(r, nil)
 			}
 			s.tracking.Apply(changes)
-			s.publishEvents(changes)
+			if f.hasListeners(r) {
+				s.publishEvents(r.namespace, changes)
+			}
 		})
 		if started {
 			pause = minFeedPause
@@ -108,25 +130,24 @@ func (f *follower) follow(ctx context.Context, r *feedRun) {
 			break
 		}
 		if f.setState(r, err) {
-			f.warn(err)
+			f.warn(r, err)
 		}
 		wait(ctx, pause)
 	}
-	s.tracking.SetCurrent(false)
 }
 
 // setState records the state of the stream. A nil err means that the stream has started, and any other err means that
 // it has failed. The result is true only for the first failure of a series.
 func (f *follower) setState(r *feedRun, err error) (first bool) {
 	following := err == nil
-	f.server.tracking.SetCurrent(following)
+	f.server.tracking.SetCurrent(&r.tracked, following)
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if r.following && !following {
 		f.interruptions.Add(1)
 	}
-	if r.following != following && r == f.run {
-		f.disconnectListeners(func(string) bool { return true })
+	if r.following != following {
+		f.disconnectListeners(r)
 	}
 	first = !following && r.err == nil
 	r.following, r.err = following, err
@@ -135,10 +156,11 @@ func (f *follower) setState(r *feedRun, err error) (first bool) {
 	return first
 }
 
-func (f *follower) warn(err error) {
+func (f *follower) warn(r *feedRun, err error) {
 	unneeded := unsupported(err) && !f.server.events.classes().enabled()
 	if !unneeded && kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_SHUTTING_DOWN {
-		f.server.config.Log.Warn("cannot follow the changes of keys; Redis clients cache nothing and get no keyspace events for now", "cause", err)
+		f.server.config.Log.Warn("cannot follow the changes of keys; Redis clients cache nothing and get no keyspace events for now",
+			"namespace", r.namespace.Name, "cause", err)
 	}
 }
 
@@ -146,12 +168,12 @@ func unsupported(err error) bool {
 	return kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED
 }
 
-// disconnectListeners closes the connections that subscribe to keyspace events in the affected namespaces. The
-// protocol has no other way to report missed events. Namespaces whose events are off are spared, because nothing was
-// missed there. The caller holds f.mu.
-func (f *follower) disconnectListeners(affected func(namespace string) bool) {
-	for c, namespace := range f.listeners {
-		if affected(namespace) && f.server.eventClassesOf(namespace).enabled() {
+// disconnectListeners closes the connections that subscribe to a namespace's keyspace events. The protocol has no other
+// way to report missed events. They are spared if the events are off, because nothing was missed then. The caller holds
+// f.mu.
+func (f *follower) disconnectListeners(r *feedRun) {
+	if f.server.eventClassesOf(r.namespace.Name).enabled() {
+		for c := range r.listeners {
 			c.Kill()
 		}
 	}
@@ -160,24 +182,22 @@ func (f *follower) disconnectListeners(affected func(namespace string) bool) {
 func (f *follower) tick(ctx context.Context) {
 	for wait(ctx, feedTick); ctx.Err() == nil; wait(ctx, feedTick) {
 		f.server.tracking.RepeatFlush()
-		f.server.syncEventsOf(slices.Collect(maps.Keys(f.listeningNamespaces()))...)
+		f.server.syncEventsOf(f.listeningNamespaces()...)
 	}
 }
 
 var errFeedLate = kvpb.Errorf(kvpb.Reason_REASON_BUSY, "not every shard has answered yet: try again")
 
-// await waits until the stream is running, or returns the reason why it is not. The caller must have called f.acquire.
-// If "needed" is false, await waits only for the first attempt to start the stream.
-func (f *follower) await(ctx context.Context, needed bool) error {
+// await waits for the first attempt to start an acquired stream, and returns the reason if it is not running.
+func (f *follower) await(ctx context.Context, r *feedRun) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.awaitLocked(ctx, needed)
+	return f.awaitLocked(ctx, r, false)
 }
 
 // awaitLocked waits until the stream is running, or returns the reason why it is not. If "needed" is false, it waits
 // only for the first attempt to start the stream. The caller holds f.mu, which is released during the wait.
-func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
-	r := f.run
+func (f *follower) awaitLocked(ctx context.Context, r *feedRun, needed bool) error {
 	deadline := r.began.Add(feedStartTime)
 	if needed {
 		deadline = time.Now().Add(feedWaitTime)
@@ -207,49 +227,48 @@ func (f *follower) awaitLocked(ctx context.Context, needed bool) error {
 //
 // If events are enabled but the stream does not start, addListener fails. The exception is a cluster whose feature
 // level is too low for events. SUBSCRIBE must still work in such a cluster.
-func (f *follower) addListener(c *conn) error {
-	f.acquire()
+func (f *follower) addListener(c *conn) (*feedRun, error) {
+	r := f.acquire(c.namespace.Namespace.Namespace)
 	needed := f.server.eventClassesOf(c.namespace.Name).enabled()
 	f.mu.Lock()
-	err := f.awaitLocked(c.clientCtx, needed)
+	err := f.awaitLocked(c.clientCtx, r, needed)
 	if !needed || unsupported(err) {
 		err = nil
 	}
 	if err == nil {
-		f.listeners[c] = c.namespace.Name
-		f.countListener(c.namespace.Name, 1)
+		r.listeners[c] = struct{}{}
 	}
 	f.mu.Unlock()
 	if err != nil {
-		f.release()
+		f.release(r)
+		return nil, err
 	}
-	return err
+	return r, nil
 }
 
-func (f *follower) removeListener(c *conn) {
+func (f *follower) removeListener(r *feedRun, c *conn) {
 	f.mu.Lock()
-	f.countListener(f.listeners[c], -1)
-	delete(f.listeners, c)
+	delete(r.listeners, c)
 	f.mu.Unlock()
-	f.release()
+	f.release(r)
 }
 
-// countListener adjusts the number of a namespace's subscribers of keyspace events. It changes a copy of the map,
-// because other goroutines read the old map without the lock. The caller holds f.mu.
-func (f *follower) countListener(namespace string, change int) {
-	f.listening = maps.Clone(f.listening)
-	f.listening[namespace] += change
-	if f.listening[namespace] == 0 {
-		delete(f.listening, namespace)
-	}
-}
-
-// listeningNamespaces returns the number of subscribers of keyspace events in each namespace. The map must not be
-// changed.
-func (f *follower) listeningNamespaces() map[string]int {
+func (f *follower) hasListeners(r *feedRun) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return f.listening
+	return len(r.listeners) > 0
+}
+
+// listeningNamespaces returns the names of the namespaces that have subscribers of keyspace events.
+func (f *follower) listeningNamespaces() (names []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for n, r := range f.runs {
+		if len(r.listeners) > 0 {
+			names = append(names, n.Name)
+		}
+	}
+	return names
 }
 
 // reportGap disconnects the subscribers of keyspace events in the affected namespaces, so that they learn that events
@@ -257,21 +276,30 @@ func (f *follower) listeningNamespaces() map[string]int {
 func (f *follower) reportGap(affected func(namespace string) bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.disconnectListeners(affected)
+	for n, r := range f.runs {
+		if affected(n.Name) {
+			f.disconnectListeners(r)
+		}
+	}
 }
 
-func (f *follower) countListeners() int64 {
+func (f *follower) countListeners() (count int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	return int64(len(f.listeners))
+	for _, r := range f.runs {
+		count += int64(len(r.listeners))
+	}
+	return count
 }
 
-// failing returns 1 if connections need the change feed and the feed has failed, and otherwise 0.
+// failing returns 1 if connections need a feed that has failed, and otherwise 0.
 func (f *follower) failing() int64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.users > 0 && f.run.err != nil {
-		return 1
+	for _, r := range f.runs {
+		if r.users > 0 && r.err != nil {
+			return 1
+		}
 	}
 	return 0
 }

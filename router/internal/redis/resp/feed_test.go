@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -68,13 +70,18 @@ func (f *fakeFeed) reportReads(r *kvpb.Request) {
 	}
 }
 
-func (f *fakeFeed) follow(ctx context.Context, send func([]*kvpb.Change)) error {
+func (f *fakeFeed) follow(ctx context.Context, n keyspace.Namespace, send func([]*kvpb.Change)) error {
 	failed := make(chan error, 1)
 	f.following.Lock()
 	if f.refusal != nil {
 		failed <- f.refusal
 	} else {
-		f.followers[failed] = send
+		f.followers[failed] = func(changes []*kvpb.Change) {
+			send(slices.DeleteFunc(slices.Clone(changes), func(c *kvpb.Change) bool {
+				_, own := n.Cut(c.Key)
+				return !own && !n.IsRoot() // The root gets all keys, as it does until namespaces are enabled.
+			}))
+		}
 		send(nil)
 	}
 	f.following.Unlock()

@@ -118,7 +118,7 @@ func New(c Config) (*Server, error) {
 	s.tracking = tracking.NewTable(caches.Tracking)
 	s.events.value, _ = parseEventClasses(c.KeyspaceEvents) // Config.validate has checked the value
 	s.eventStore = eventStore{turn: make(chan struct{}, 1), fullAt: map[uint64]time.Time{}}
-	s.follower = follower{server: s, listeners: map[*conn]string{}, listening: map[string]int{}}
+	s.follower = follower{server: s}
 	c.Mesh.Handle(s.runRelayedOp)
 	return s, nil
 }

@@ -20,8 +20,9 @@ const (
 // Client tracks the keys that the client on one connection may have cached. Only one goroutine at a time may call its
 // methods.
 type Client struct {
-	table *Table
-	owner string
+	table  *Table
+	stream *Stream
+	owner  string
 	// In broadcast mode, the client is notified of every changed key that has one of its prefixes, even if it has not
 	// read the key.
 	broadcast bool
@@ -70,10 +71,14 @@ type Entry struct {
 
 // NewClient starts tracking for a connection that has enabled CLIENT TRACKING. The owner is the user that is charged
 // for the memory. The caller must close the result.
-func (t *Table) NewClient(owner string, broadcast bool) *Client {
-	c := &Client{table: t, owner: owner, broadcast: broadcast, ready: make(chan struct{}, 1), keys: map[string]*Entry{}}
+func (t *Table) NewClient(s *Stream, owner string, broadcast bool) *Client {
+	c := &Client{table: t, stream: s, owner: owner, broadcast: broadcast, ready: make(chan struct{}, 1), keys: map[string]*Entry{}}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if s.clients == nil {
+		s.clients = map[*Client]struct{}{}
+	}
+	s.clients[c] = struct{}{}
 	t.clients[c] = struct{}{}
 	return c
 }
@@ -121,7 +126,7 @@ func (c *Client) WillRead(key []byte) *Entry {
 	t := c.table
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if !t.current {
+	if !c.stream.current {
 		c.force(key, unknownVersion)
 		return nil
 	}
@@ -161,8 +166,8 @@ func (c *Client) HasRead(key []byte, since Moment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
-	case t.current && c.broadcast:
-	case t.current && *t.stripeOf(key) <= since:
+	case c.stream.current && c.broadcast:
+	case c.stream.current && *t.stripeOf(key) <= since:
 		if e, _ := t.add(c, key); e != nil {
 			e.shown, e.scripted = 0, true
 		}
@@ -269,6 +274,7 @@ func (c *Client) Close() (mayCache bool) {
 	c.prefixes = nil
 	c.flushDue = true
 	delete(t.clients, c)
+	delete(c.stream.clients, c)
 	return mayCache
 }
 

@@ -1,9 +1,9 @@
 // Package tracking remembers which clients of a router cache which keys, and finds the keys that
 // they must drop (docs/guides/pubsub.md).
 //
-// A Table holds the keys of all clients under one lock, and gets every change of the cluster. A
-// Client belongs to one connection. The package knows neither the Redis protocol nor users, and
-// starts no goroutine.
+// A Table holds the keys of all clients under one lock, and gets the changes of their namespaces,
+// each from its own Stream. A Client belongs to one connection. The package knows neither the Redis
+// protocol nor users, and starts no goroutine.
 //
 //	to change                                 edit
 //	what a change does; a full table          table.go

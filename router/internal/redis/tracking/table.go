@@ -34,7 +34,7 @@ const (
 //     began, so the read sees that change. A change that arrives later finds the key in the table.
 //  2. A change is not sent to the client at once, but only noted in the table. The client's connection collects the
 //     changed keys while no read is in flight. An invalidation thus never overtakes the reply to a read.
-//  3. In case of doubt, a key counts as changed. A client must drop its whole cache when the stream of changes stops
+//  3. In case of doubt, a key counts as changed. A client must drop its whole cache when its stream of changes stops
 //     or resumes, or when its keys do not fit. While the stream is stopped, every read is invalidated at once.
 type Table struct {
 	maxBytes int
@@ -44,7 +44,6 @@ type Table struct {
 	prefixRoom budget.Shared
 
 	mu       sync.Mutex
-	current  bool              // current is true while the stream of key changes from the stores is working and up to date.
 	keys     map[string]*Entry // for each key, a linked list with one Entry per client that tracks it
 	prefixes map[string]map[*Client]struct{}
 	// lengths counts the tracked prefixes of each length, to speed up matching. For example, if all prefixes have 3
@@ -61,6 +60,13 @@ type Table struct {
 	entries               int
 	invalidations         int64
 	flushes               [numCauses]int64
+}
+
+// Stream stands for one stream of key changes from the stores, which has all keys that its clients may read. Its
+// failure concerns no other client. The zero value is a stream that has not started. Table.mu guards the fields.
+type Stream struct {
+	current bool // the stream is working and up to date
+	clients map[*Client]struct{}
 }
 
 // Moment is a logical time: the number of key changes that the Table has processed so far.
@@ -81,7 +87,7 @@ const (
 )
 
 // NewTable returns an empty table of tracked keys. The table uses at most maxBytes of memory, and at most half of
-// that for tracked prefixes. Call SetCurrent(true) once the table is receiving the stores' key changes.
+// that for tracked prefixes.
 func NewTable(maxBytes int) *Table {
 	return &Table{
 		maxBytes: maxBytes, seed: maphash.MakeSeed(), keys: map[string]*Entry{}, prefixes: map[string]map[*Client]struct{}{},
@@ -94,30 +100,29 @@ func NewTable(maxBytes int) *Table {
 // to word the error message.
 func (t *Table) PrefixRoom() *budget.Shared { return &t.prefixRoom }
 
-// SetCurrent tells the table whether the stream of key changes from the stores is working and up to date. Clients
-// miss invalidations while the stream is down. So all clients must drop their caches when it stops, and again when it
-// resumes.
-func (t *Table) SetCurrent(current bool) {
+// SetCurrent tells the table whether a stream of key changes is working and up to date. Clients miss invalidations
+// while their stream is down. So they must drop their caches when it stops, and again when it resumes.
+func (t *Table) SetCurrent(s *Stream, current bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.current == current {
+	if s.current == current {
 		return
 	}
-	t.current = current
-	for c := range t.clients {
+	s.current = current
+	for c := range s.clients {
 		t.flush(c, Interrupted)
 	}
 }
 
-// RepeatFlush tells the clients in broadcast mode to drop their caches, if the stream of key changes is down.
+// RepeatFlush tells the clients in broadcast mode to drop their caches, if their stream of key changes is down.
 //
-// All clients dropped their caches when the stream stopped. But a broadcast client may since have refilled its cache
+// Its clients dropped their caches when the stream stopped. But a broadcast client may since have refilled its cache
 // through other connections, whose reads are not tracked. Only another flush invalidates those values.
 func (t *Table) RepeatFlush() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for c := range t.clients {
-		if !t.current && c.broadcast {
+		if !c.stream.current && c.broadcast {
 			t.flush(c, Interrupted)
 		}
 	}

@@ -10,15 +10,25 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/tracking"
 )
 
-func newTable(maxBytes int) *tracking.Table {
-	table := tracking.NewTable(maxBytes)
-	table.SetCurrent(true)
+// fedTable is a table with one stream, which has started.
+type fedTable struct {
+	*tracking.Table
+	stream *tracking.Stream
+}
+
+func newTable(maxBytes int) fedTable {
+	table := fedTable{tracking.NewTable(maxBytes), &tracking.Stream{}}
+	table.SetCurrent(table.stream, true)
 	return table
+}
+
+func (t fedTable) NewClient(owner string, broadcast bool) *tracking.Client {
+	return t.Table.NewClient(t.stream, owner, broadcast)
 }
 
 func key(i int) []byte { return fmt.Appendf(nil, "key:%06d", i) }
 
-func change(table *tracking.Table, key []byte) { table.Apply([]*kvpb.Change{{Key: key, Version: 1}}) }
+func change(table fedTable, key []byte) { table.Apply([]*kvpb.Change{{Key: key, Version: 1}}) }
 
 // take returns all stale keys, or "all" for a flush.
 func take(c *tracking.Client) (keys []string) {
@@ -104,7 +114,7 @@ func TestPrefixesAreFlushedAgainWhileChangesAreMissing(t *testing.T) {
 	plain, broadcast := table.NewClient("", false), table.NewClient("", true)
 	table.RepeatFlush()
 	expect(t, broadcast)
-	table.SetCurrent(false)
+	table.SetCurrent(table.stream, false)
 	expect(t, plain, "all")
 	expect(t, broadcast, "all")
 	table.RepeatFlush()
@@ -151,4 +161,16 @@ func TestAFullTableFlushesTheUserThatHoldsTheMost(t *testing.T) {
 	if table.Stats().Flushes[tracking.Full] == 0 {
 		t.Error("the table was never full")
 	}
+}
+
+func TestAStreamThatFailsFlushesOnlyItsOwnClients(t *testing.T) {
+	table := newTable(1 << 20)
+	other := fedTable{table.Table, &tracking.Stream{}}
+	table.SetCurrent(other.stream, true)
+	own, spared := table.NewClient("", true), other.NewClient("", true)
+	table.SetCurrent(table.stream, false)
+	table.RepeatFlush()
+	spared.WillRead(key(1))
+	expect(t, own, "all")
+	expect(t, spared)
 }
