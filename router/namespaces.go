@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -37,7 +38,12 @@ func (r *Router) lastCounts(namespace uint64) resp.Counts {
 	return resp.Counts{Size: r.keyCounts.Last(namespace), Evicted: removals.Evicted, Expired: removals.Expired}
 }
 
-// reportNamespaces adds the size and traffic of each namespace to a report for the placement driver.
+// sizeReportedFor is how long a router reports a size that it has counted only for its own clients. By then, the routers
+// that count for the cluster have a newer one.
+const sizeReportedFor = 15 * time.Second
+
+// reportNamespaces adds the size and traffic of namespaces to a report for the placement driver. It leaves out those of
+// which this router knows nothing new, so that the driver's work does not grow with routers times namespaces.
 func (r *Router) reportNamespaces(state *pdpb.RouterState, policy *access.Policy) {
 	reserved := r.keyCounts.Reserved()
 	state.KeyspacesFree, state.KeyspacesBlockedBy = reserved.None, reserved.First
@@ -48,7 +54,8 @@ func (r *Router) reportNamespaces(state *pdpb.RouterState, policy *access.Policy
 			Id: n.Id, Throttled: r.guard.Throttles(n.Name),
 			ReadsPerSecond: t.GetReadsPerSecond(), WritesPerSecond: t.GetWritesPerSecond(), BytesPerSecond: t.GetBytesPerSecond(),
 		}
-		if size := r.keyCounts.Last(n.Id); !size.CountedAt.IsZero() {
+		size := r.keyCounts.Last(n.Id)
+		if !size.CountedAt.IsZero() && (r.guard.CountsForCluster() || time.Since(size.CountedAt) < sizeReportedFor) {
 			total := size.Total()
 			usage.Counted, usage.CountedMsAgo = true, uint64(time.Since(size.CountedAt).Milliseconds())
 			usage.Keys, usage.StorageBytes = total.Keys, total.Bytes
@@ -56,7 +63,9 @@ func (r *Router) reportNamespaces(state *pdpb.RouterState, policy *access.Policy
 		r.guard.AddSpreadReport(usage)
 		evictions := r.evictor.Status(n.Id)
 		usage.EvictedKeys, usage.EvictionExhausted = evictions.Evicted, evictions.Exhausted
-		state.Namespaces = append(state.Namespaces, usage)
+		if proto.Size(usage) > proto.Size(&pdpb.NamespaceUsage{Id: n.Id}) {
+			state.Namespaces = append(state.Namespaces, usage)
+		}
 	}
 }
 

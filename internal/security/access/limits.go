@@ -37,8 +37,8 @@ const (
 
 // The limit on the number of namespaces (namespace.go).
 const (
-	// maxNamespaces bounds the number of namespaces in a cluster. A bound is needed because each router sends the
-	// usage of every namespace to the placement driver once a second.
+	// maxNamespaces bounds the number of namespaces in a cluster. A bound is needed because each change sends
+	// the whole access policy to every router and store.
 	maxNamespaces = 1000
 )
 

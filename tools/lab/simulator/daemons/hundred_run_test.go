@@ -74,7 +74,6 @@ type fleet struct {
 }
 
 func startFleet(t *testing.T, size fleetSize) *fleet {
-	f := &fleet{size: size, meter: newFleetMeter(size)}
 	log := io.Discard
 	if *logDir != "" {
 		file, err := os.Create(filepath.Join(*logDir, fmt.Sprint("machines-", size.machines, ".log")))
@@ -84,14 +83,18 @@ func startFleet(t *testing.T, size fleetSize) *fleet {
 		t.Cleanup(func() { _ = file.Close() })
 		log = file
 	}
-	f.cluster = startCluster(t, NewSite(log), layout{
+	c := startCluster(t, NewSite(log), layout{
 		stores: size.machines, routers: size.machines, shards: size.shards, drivers: fleetZones, zones: fleetZones, importTakes: 10 * time.Millisecond,
 	})
-	var err error
-	f.pd, err = pd.Open(f.router.driverAddrs, pd.Options{Dial: f.site.Dial()})
-	f.must(err)
-	t.Cleanup(func() { _ = f.pd.Close() })
-	return f
+	t.Logf("%d machines have started, at %v of CPU", size.machines, cpuTime().Round(time.Second))
+	return newFleet(c, size)
+}
+
+func newFleet(c *cluster, size fleetSize) *fleet {
+	client, err := pd.Open(c.router.driverAddrs, pd.Options{Dial: c.site.Dial()})
+	c.must(err)
+	c.t.Cleanup(func() { _ = client.Close() })
+	return &fleet{cluster: c, size: size, pd: client, meter: newFleetMeter(size)}
 }
 
 func (f *fleet) run() {
