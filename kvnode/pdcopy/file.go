@@ -39,6 +39,7 @@ type file struct {
 	dir, directoryID string
 	// size is the length of the file as this process has left it. room is how many uncompressed bytes it may append.
 	size, room int
+	packer     *gzip.Writer // reused, because it has a megabyte of tables
 }
 
 func (f *file) path() string  { return filepath.Join(f.dir, FileName) }
@@ -129,12 +130,15 @@ func (f *file) pack(c *pdpb.RecordsCopy) ([]byte, error) {
 		return nil, err
 	}
 	var member bytes.Buffer
-	packed, _ := gzip.NewWriterLevel(&member, gzip.BestSpeed) // cannot fail, because the compression level is valid
-	packed.Comment = f.label()
-	if _, err := packed.Write(plain); err != nil {
+	if f.packer == nil {
+		f.packer, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // cannot fail, because the compression level is valid
+	}
+	f.packer.Reset(&member)
+	f.packer.Comment = f.label()
+	if _, err := f.packer.Write(plain); err != nil {
 		return nil, err
 	}
-	err = packed.Close()
+	err = f.packer.Close()
 	return member.Bytes(), err
 }
 

@@ -19,16 +19,17 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 )
 
-// Copy is a store's copy of the placement driver's records. It is safe for concurrent use. An update creates a new
-// pdpb.RecordsCopy instead of modifying the old one.
+// Copy is a store's copy of the placement driver's records. It is safe for concurrent use.
 type Copy struct {
 	file file // owned by the Run goroutine
 	log  *slog.Logger
 	// changed signals to the Run goroutine that the records have changed and must be saved.
 	changed chan struct{}
 
-	mu            sync.Mutex
+	mu sync.Mutex
+	// latest and saved describe the newest records and those on disk, as [Header] does.
 	latest, saved *pdpb.RecordsCopy
+	records       map[string][]byte
 	// unsaved holds the records that have changed since the last save began. It is nil if the file must be replaced.
 	unsaved map[string][]byte
 	// settled is closed once the disk holds no outdated copy of the placement driver's records. Either c.latest has
@@ -50,7 +51,8 @@ func Open(dataDir, directoryID string, log *slog.Logger) *Copy {
 		}
 		stored = &pdpb.RecordsCopy{}
 	}
-	c.latest, c.saved = stored, stored
+	c.latest, c.saved, c.records = Header(stored), Header(stored), map[string][]byte{}
+	maps.Copy(c.records, stored.Records)
 	close(c.settled)
 	return c
 }
@@ -90,13 +92,7 @@ func isClosed(c <-chan struct{}) bool {
 func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if next := updated(c.latest, update); next != c.latest {
-		c.latest = next
-		if update.GetSince() == 0 {
-			c.unsaved = nil
-		} else if c.unsaved != nil {
-			maps.Copy(c.unsaved, update.Records)
-		}
+	if c.merge(update) {
 		c.settled = make(chan struct{})
 		select {
 		case c.changed <- struct{}{}:
@@ -106,34 +102,34 @@ func (c *Copy) apply(update *pdpb.RecordsCopy) (settled <-chan struct{}, overdue
 	return c.settled, c.overdue
 }
 
-// updated returns the placement driver's records that result from applying "update" to "was". If nothing changes, it
-// returns "was".
+// merge applies an update in memory, and reports whether that has changed anything. The caller holds c.mu.
 //
 // It need not check for missed updates. Each heartbeat stream begins with all records, and then delivers every change
 // in order.
-func updated(was, update *pdpb.RecordsCopy) *pdpb.RecordsCopy {
+func (c *Copy) merge(update *pdpb.RecordsCopy) bool {
 	switch {
-	case update == nil && was.Version != 0 && !was.Abandoned:
-		return &pdpb.RecordsCopy{Term: was.Term, TermNonce: was.TermNonce, Version: was.Version, Records: was.Records, Abandoned: true}
+	case update == nil && c.latest.Version != 0 && !c.latest.Abandoned:
+		c.latest.Abandoned, c.unsaved = true, nil
+		return true
 	case update.GetVersion() == 0:
-		return was
+		return false
 	case update.Since == 0:
-		return update
+		c.records, c.unsaved = map[string][]byte{}, nil
+	case c.unsaved != nil:
+		maps.Copy(c.unsaved, update.Records)
 	}
-	next := &pdpb.RecordsCopy{Term: update.Term, TermNonce: update.TermNonce, Version: update.Version}
-	next.Records = maps.Clone(was.Records)
-	if next.Records == nil {
-		next.Records = map[string][]byte{}
-	}
-	maps.Copy(next.Records, update.Records)
-	return next
+	c.latest = Header(update)
+	maps.Copy(c.records, update.Records)
+	return true
 }
 
 // Latest returns the newest copy of the placement driver's records, which may not be on disk yet.
 func (c *Copy) Latest() *pdpb.RecordsCopy {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.latest
+	latest := Header(c.latest)
+	latest.Records = maps.Clone(c.records)
+	return latest
 }
 
 // Saved returns which version of the placement driver's records is on disk. The result omits the records themselves.
@@ -172,13 +168,10 @@ func (c *Copy) Run(ctx context.Context, saved func()) {
 //   - While the file is outdated, the store ignores all instructions except leader transfers. On a full disk, it
 //     would ignore even the instructions that free space.
 func (c *Copy) save() error {
-	c.mu.Lock()
-	latest, settled, changes := c.latest, c.settled, Header(c.latest)
-	changes.Records, c.unsaved = c.unsaved, map[string][]byte{}
-	c.mu.Unlock()
-
 	var failure error
-	if changes.Records == nil || !c.file.extend(changes) {
+	latest, settled := c.takeUnsaved(false)
+	if latest.Records == nil || !c.file.extend(latest) {
+		latest, settled = c.takeUnsaved(true)
 		failure = c.file.write(latest)
 	}
 	if failure != nil {
@@ -189,11 +182,23 @@ func (c *Copy) save() error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.saved, c.overdue = latest, false
+	c.saved, c.overdue = Header(latest), false
 	if !isClosed(settled) {
 		close(settled)
 	}
 	return failure
+}
+
+// takeUnsaved begins a save. It returns all records, or else the value of c.unsaved.
+func (c *Copy) takeUnsaved(all bool) (_ *pdpb.RecordsCopy, settled chan struct{}) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	taken := Header(c.latest)
+	taken.Records, c.unsaved = c.unsaved, map[string][]byte{}
+	if all {
+		taken.Records = maps.Clone(c.records)
+	}
+	return taken, c.settled
 }
 
 // Header returns the metadata of a RecordsCopy, without the records.
