@@ -165,11 +165,11 @@ func (r Replacements) checkShard(sh *shard, s *store, now time.Time) error {
 	}
 	voters := votersOf(leader.Peers)
 	// Do not replace store s while the shard is still rebuilding the voter of another replaced store. Make an
-	// exception if s has only a learner, which may be the replica being rebuilt. Otherwise the driver would wait
-	// forever for a rebuild on the unusable store s.
-	learns := peerOn(leader.Peers, s.id()).GetRole() == metapb.PeerRole_PEER_ROLE_LEARNER
+	// exception if s has no voter, because the rebuild may be going to s, before or after its learner has joined.
+	// Otherwise the driver would wait forever for a rebuild on the unusable store s.
+	votes := peerOn(voters, s.id()) != nil
 	for _, p := range voters {
-		if other := r.view.stores[ident.StoreID(p.Store)]; !learns && other != nil && other.record.Replaced {
+		if other := r.view.stores[ident.StoreID(p.Store)]; votes && other != nil && other.record.Replaced {
 			return fmt.Errorf("has not yet rebuilt the replica of store %d", p.Store)
 		}
 	}

@@ -78,8 +78,13 @@ func TestAStoreIsReplacedOnlyIfItsShardsAreSafeWithoutIt(t *testing.T) {
 		"another replacement": {func(w *world, l, _ report) {
 			w.register(4, 1)
 			w.removeStore(4, true)
-			l.Peers[2].Store = 4
+			l.Peers = append(l.Peers, &metapb.Peer{Id: uint64(ident.NewPeerID(4, 1, 1)), Store: 4, Role: metapb.PeerRole_PEER_ROLE_VOTER})
 		}, "not yet rebuilt the replica of store 4"},
+		"it has yet to join in place of a replaced store": {func(w *world, l, _ report) {
+			w.register(4, 1)
+			w.removeStore(4, true)
+			l.Peers[2].Store = 4
+		}, "<nil>"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newReplacingWorld(t)
