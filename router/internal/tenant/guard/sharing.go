@@ -132,17 +132,18 @@ func (g *Guard) divideQuotas(s *state) {
 	// reported their usage.
 	p := pool{reporting: 1 + len(reports), routers: max(1+len(reports), int(g.routers.Load()))}
 	g.sharing.silent = 0
+	byAccount := map[string][]*relaypb.AccountUsage{}
+	for _, r := range reports {
+		for name, u := range r.accounts {
+			byAccount[name] = append(byAccount[name], u)
+		}
+	}
 	for name, a := range s.accounts {
 		if !a.isShared() {
 			continue
 		}
 		g.sharing.silent = p.routers - p.reporting
-		p.others = p.others[:0]
-		for _, r := range reports {
-			if u := r.accounts[name]; u != nil {
-				p.others = append(p.others, u)
-			}
-		}
+		p.others = byAccount[name]
 		p.divideRate(a.requests, (*relaypb.AccountUsage).GetRequests)
 		p.divideRate(a.bytes, (*relaypb.AccountUsage).GetBytes)
 		g.watches.divide(a.watches, p, now)
