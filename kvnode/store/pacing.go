@@ -20,7 +20,7 @@ import (
 // the followers are slower, for example because their caches are cold, one client can thus leave them minutes of work.
 // No limit on bytes notices that. All later writes would wait for that work, at the limit of R52 or after an election.
 //
-// So the leader times each write other than a plain put, and bills the time to a [workAccount]. The bill is open until
+// So the leader times each write other than plain puts, and bills the time to a [workAccount]. The bill is open until
 // a majority has applied the write. While an account has too much open, its further writes wait in order of arrival.
 // The writes of other accounts pass them.
 //
@@ -87,9 +87,6 @@ type workBill struct {
 
 func allowance() time.Duration { return time.Duration(workAllowance.Get()) }
 
-// windowFor returns how many writes of the given duration fit the allowance.
-func windowFor(took time.Duration) int { return int(max(1, allowance()/max(took, time.Microsecond))) }
-
 func (a *workAccount) isCostly() bool { return a.window < openWindow }
 
 // isOverdrawn expects each running write to cost as much as the latest one.
@@ -119,7 +116,7 @@ func (p *replicaPacing) find(source workSource) *workAccount {
 // parks returns true if it has made an admitted request wait, or has refused it. A write that has waited passes through
 // worker.handleRequests again.
 func (wp *workerPacer) parks(h *replicaHandle, r *Request, nowMs uint64) bool {
-	if len(h.pacing.accounts) == 0 || r.isRead() || !r.proposal.Command.Reads() {
+	if len(h.pacing.accounts) == 0 || r.isRead() || r.proposal.Command.OnlyPuts() {
 		return false
 	}
 	if r.account != nil || r.reservation.measured || request.Resolves(r.Call) { // the first two have passed before
@@ -248,7 +245,7 @@ func (p *replicaPacing) refuseAll(why *kvpb.ErrorDetail) {
 // response, so the client's next write meets the bill.
 func (r *Request) reportTime() {
 	h, took := r.replica, r.proposal.Cost.Took
-	e := writeTimed{replica: h, account: r.account, took: took}
+	e := writeTimed{replica: h, account: r.account, took: took, long: r.proposal.Cost.Long}
 	if took > 0 && h.pacing.unbilled.Add(int64(took)) >= int64(leastBill) {
 		e.billed = time.Duration(h.pacing.unbilled.Swap(0))
 		e.source, e.index = sourceOf(&r.proposal.Command), h.appliedIndex.Load()
@@ -263,6 +260,7 @@ type writeTimed struct {
 	replica *replicaHandle // nil if the write was refused before it reached one
 	account *workAccount   // in which the write has counted as running, or nil
 	took    time.Duration  // zero if the write was not applied
+	long    bool           // as in fsm.Cost
 
 	// The write pays if "billed" is not zero.
 	billed time.Duration
@@ -270,12 +268,22 @@ type writeTimed struct {
 	index  uint64
 }
 
+// window returns how many such writes fit the allowance. Only a long write makes its account costly, because on a busy
+// machine any write can take a few time slices.
+func (e writeTimed) window() int {
+	fit := int(allowance() / max(e.took, time.Microsecond))
+	if e.long {
+		return max(fit, 1)
+	}
+	return max(fit, openWindow)
+}
+
 func (e writeTimed) handle(w *worker) {
 	a, h := e.account, e.replica
 	if a != nil {
 		a.running--
 		if e.took > 0 {
-			a.window, a.latest = min(a.window+1, windowFor(e.took)), e.took
+			a.window, a.latest = min(a.window+1, e.window()), e.took
 		}
 	}
 	if h == nil || w.replicas[h.shard] != h || !h.raft.Leads() {
@@ -298,5 +306,5 @@ func (p *replicaPacing) bill(e *writeTimed, tick uint64) {
 	a.bills = append(a.bills, workBill{index: e.index, tick: tick, took: e.billed})
 	a.owed += e.billed
 	a.billedTick, a.latest = tick, e.took
-	a.window = min(a.window, windowFor(e.took))
+	a.window = min(a.window, e.window())
 }

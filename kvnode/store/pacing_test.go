@@ -198,6 +198,16 @@ func TestASlowMinorityDoesNotSlowCostlyWork(t *testing.T) {
 	})
 }
 
+func TestOnlyALongWriteMakesItsAccountCostly(t *testing.T) {
+	for _, long := range []bool{false, true} {
+		var p replicaPacing
+		p.bill(&writeTimed{took: listingTime, billed: listingTime, long: long}, 0)
+		if got := p.accounts[0].isCostly(); got != long {
+			t.Errorf("after a write that is long (%v), the account is costly: %v", long, got)
+		}
+	}
+}
+
 func TestRefusalsNameTheWorkThatFollowersHaveYetToApply(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newPacingRig(t, 100, 100)

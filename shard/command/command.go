@@ -134,6 +134,20 @@ func (c *Command) Reads() bool {
 	return c.Kind != Put || c.Condition.Guard != Unguarded || c.ReturnPrevious || c.Expiry.Lifetime != Forever
 }
 
+// OnlyPuts reports whether the command is a put without a condition or a previous value in its outcome, or a batch of
+// such puts.
+func (c *Command) OnlyPuts() bool {
+	if c.Kind != Batch {
+		return c.Kind == Put && !c.MayAmplify()
+	}
+	for i := range c.Writes {
+		if !c.Writes[i].OnlyPuts() {
+			return false
+		}
+	}
+	return true
+}
+
 // MayAmplify reports whether the command may write or return far more bytes than it carries. That happens if it
 // rewrites or returns the key's previous value.
 func (c *Command) MayAmplify() bool {

@@ -18,8 +18,10 @@ type Cost struct {
 	// example, SetRange generates zeros to pad a string.
 	CreatedBytes uint32
 	// Took is the time that the command has taken on this replica, by Run.Stopwatch. Unlike Work, it includes whatever
-	// the engine had to do. It is zero for a plain put, whose size shows its cost.
+	// the engine had to do. It is zero for plain puts, whose size shows their cost.
 	Took time.Duration
+	// Long says that the command has offered to pause. Otherwise a high Took may only mean that the CPU was taken away.
+	Long bool
 }
 
 // Stopwatch measures the time for which a state machine works. It stands still during the machine's pauses.
@@ -34,9 +36,9 @@ type costMark struct {
 
 // beginCost starts to measure the cost of a command. Pass its result to Machine.cost.
 func (m *Machine) beginCost(c *command.Command, stopwatch Stopwatch) costMark {
-	m.evaluator.Copied, m.evaluator.Created, m.glancedBytes = 0, 0, 0
+	m.evaluator.Copied, m.evaluator.Created, m.glancedBytes, m.pauses.offered = 0, 0, 0, false
 	mark := costMark{work: m.evaluator.Work}
-	if stopwatch != nil && !m.outcomeUnused && c.Reads() {
+	if stopwatch != nil && !m.outcomeUnused && !c.OnlyPuts() {
 		mark.stopwatch, mark.worked = stopwatch, stopwatch.Worked()
 	}
 	return mark
@@ -46,7 +48,7 @@ func (m *Machine) beginCost(c *command.Command, stopwatch Stopwatch) costMark {
 func (m *Machine) cost(mark costMark) Cost {
 	e := &m.evaluator
 	work := int64(e.Work-mark.work-e.Copied) + (int64(e.Copied)+m.glancedBytes)/copyDiscount
-	cost := Cost{Work: uint32(min(work, math.MaxUint32)), CreatedBytes: uint32(e.Created)}
+	cost := Cost{Work: uint32(min(work, math.MaxUint32)), CreatedBytes: uint32(e.Created), Long: m.pauses.offered}
 	if mark.stopwatch != nil {
 		cost.Took = mark.stopwatch.Worked() - mark.worked
 	}
@@ -75,6 +77,7 @@ type pauses struct {
 	// only the B+tree nodes of collections are counted. If atRecords is set, the records of user keys count too. It
 	// is set during a command with very many keys.
 	atRecords bool
+	offered   bool // the current command has called the pauser
 }
 
 // count keeps a long command from blocking other shards. Call it with each B+tree node or value that is read. It
@@ -84,7 +87,7 @@ func (p *pauses) count(node []byte) error {
 	if p.readBytes < p.everyBytes || p.pauser == nil {
 		return nil
 	}
-	p.readBytes = 0
+	p.readBytes, p.offered = 0, true
 	return p.pauser.Pause()
 }
 
@@ -107,6 +110,7 @@ func (p *pauses) ifDue() error {
 	if p.pauser == nil {
 		return nil
 	}
+	p.offered = true
 	return p.pauser.PauseIfDue()
 }
 
