@@ -334,7 +334,7 @@ sdk-bench: build ## Measure the Python and Node.js clients beside unary calls an
 	scripts/sdk tools
 	MIRUVOR_BIN="$(CURDIR)/bin" SDK_BENCH_TIME=$(SDK_BENCH_TIME) $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run TestSDKBenchmark ./tools/lab/e2e
 
-scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps or is slow, shards split by themselves.
+scenarios: build ## Run the end-to-end tests that take longest: a zone is lost, a store flaps or is slow, shards split by themselves, twelve hosts meet faults (needs root).
 	MIRUVOR_BIN="$(CURDIR)/bin" E2E_SCENARIOS=1 $(GO) test -count=1 -v -timeout $(E2E_TIMEOUT) -run 'EndToEndScenario$(SCENARIOS)' ./tools/lab/e2e
 
 s3-outage: build ## Back up and restore 2 GB while S3 is slow, fails, and is down for three minutes; installs its tools.

@@ -11,7 +11,9 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/miruvor/miruvor/internal/testutil/netnstest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
@@ -56,13 +58,9 @@ func TestEndToEndCapacityOverSSH(t *testing.T) {
 	}
 }
 
-// inNamespaces runs the test again in new namespaces, with which its mounts, links and processes end.
-// It returns a directory to that run, and "" to the first.
+// inNamespaces calls [netnstest.Enter] if the test has what it needs.
 func inNamespaces(t *testing.T) string {
 	t.Helper()
-	if dir := os.Getenv("SSH_TEST_DIR"); dir != "" {
-		return dir
-	}
 	if os.Getenv("MIRUVOR_BIN") == "" {
 		t.Skip("needs the built binaries: make e2e")
 	}
@@ -75,18 +73,7 @@ func inNamespaces(t *testing.T) string {
 			cannotRun("needs OpenSSH's client and server: %v", err)
 		}
 	}
-	unshare := func(args ...string) *exec.Cmd {
-		return exec.Command("unshare", append([]string{"--mount", "--net", "--pid", "--kill-child", "--mount-proc"}, args...)...)
-	}
-	if out, err := unshare("sh", "-ec", "ip link add type bridge; ip link add type veth").CombinedOutput(); err != nil {
-		cannotRun("needs iproute2, and root with the right to make namespaces: %v: %s", err, out)
-	}
-	cmd := unshare(os.Args[0], "-test.timeout=9m", "-test.run=^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), "SSH_TEST_DIR="+t.TempDir())
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return ""
+	return netnstest.Enter(t, 9*time.Minute, cannotRun)
 }
 
 const sshd = "/usr/sbin/sshd"
