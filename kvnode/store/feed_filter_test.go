@@ -91,6 +91,37 @@ func TestAPageThatArrivesAfterOtherChangesWaitsOn(t *testing.T) {
 	x.wantChanges(p, "k")
 }
 
+// F30. More is written between two requests of a cursor than the leader keeps in memory.
+func TestACursorIsParkedOnABusyShardUnlessItsPageHasChanges(t *testing.T) {
+	x := newTxnRig(t)
+	ask := func(after *kvpb.FeedPosition, prefixes ...string) *pendingCall {
+		x.putTogether("other", 30)
+		return x.send(feedCall(&kvpb.FeedPageRequest{After: after, Cursor: 1, Filter: filterOf(prefixes...), WaitMs: 2000}))
+	}
+	readEmptyPage := func() *kvpb.FeedPosition {
+		x.pass(2 * time.Second)
+		p := ask(x.must(feedCall(&kvpb.FeedPageRequest{})).GetFeedPage().Reached, "k")
+		x.wantChanges(p)
+		return p.GetFeedPage().Reached
+	}
+
+	p := ask(readEmptyPage(), "k")
+	if p.Response != nil {
+		t.Fatalf("the cursor goes on reading other keys: %v", p.Response)
+	}
+	x.must(putCall("k1", "v"))
+	x.wantChanges(p, "k1")
+
+	after := readEmptyPage()
+	x.must(putCall("k2", "v"))
+	x.wantChanges(ask(after, "k"), "k2")
+	x.wantChanges(ask(after, "k"), "k2") // the router has lost the response
+
+	after = readEmptyPage()
+	x.must(putCall("wider", "v"))
+	x.wantChanges(ask(after, "k", "w"), "wider")
+}
+
 // F30.
 func TestACursorHasOneParkedPage(t *testing.T) {
 	x := newTxnRig(t)

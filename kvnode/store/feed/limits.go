@@ -10,6 +10,8 @@ const (
 	// 1/skippedShare of what it may keep. Otherwise the router's position would be trimmed before it learns a newer one.
 	maxSkippedBytes = 1 << 20
 	skippedShare    = 4
+	// placeholderMs is how long a placeholder waits for its cursor's next request. It exceeds any usual round trip.
+	placeholderMs = 1000
 	// reviewTicks is the interval, one second, at which a worker measures its shards' change histories. At the same
 	// interval, it turns off the recording of changes in shards that no longer need it.
 	reviewTicks = 20

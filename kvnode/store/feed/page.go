@@ -38,7 +38,7 @@ type Request interface {
 // watch's position in the shard's history of changes.
 type Page struct {
 	replica *Replica
-	request Request
+	request Request // nil for a placeholder (see [Replica.keepPlace])
 	ask     *kvpb.FeedPageRequest
 	filter  *keys.Filter
 	// after and hint begin as those of ask, and advance over the changes that the page has skipped while it was parked.
@@ -72,7 +72,7 @@ func (r *Replica) NewPage(request Request, ask *kvpb.FeedPageRequest) *Page {
 //	the position is lost or trimmed  HISTORY_GONE
 //	the position is at the end       the request waits for a change, or until its time is up
 //	the position is near the end     the request is answered from memory, or is parked if its filter selects nothing there
-//	otherwise                        a reader goroutine reads the page
+//	otherwise                        a reader goroutine reads the page, unless it is known to be empty and is parked
 //
 // The last four cases need no ReadIndex round, because a page from a deposed leader can be late but not wrong. They
 // do not wake the replica either, so a shard that is watched and idle stays quiesced.
@@ -112,8 +112,7 @@ func (p *Page) Serve() {
 	case history.HasRecent(after.Version):
 		p.serveRecent(history)
 	case after.Version < history.Version:
-		p.history = history
-		p.request.PassToReader()
+		p.serveOlder(history)
 	case p.mayPark():
 		r.park(p)
 	case r.service.config.Elapsed() < p.untilMs:
@@ -130,6 +129,17 @@ func (p *Page) serveRecent(history *fsm.History) {
 		return
 	}
 	p.finish(history, page, err)
+}
+
+func (p *Page) serveOlder(history *fsm.History) {
+	r := p.replica
+	if p.mayPark() && r.parked.provesEmpty(p) {
+		r.park(p)
+		return
+	}
+	r.keepPlace(p)
+	p.history = history
+	p.request.PassToReader()
 }
 
 // mayPark reports whether the request wants to wait while other keys change.

@@ -71,6 +71,12 @@ func without(pages []*Page, p *Page) []*Page {
 	return slices.Delete(pages, at, at+1)
 }
 
+// provesEmpty reports whether the parked page of p's cursor shows that no change after p's position passes p's filter.
+func (x *parked) provesEmpty(p *Page) bool {
+	earlier := x.byCursor[p.ask.Cursor]
+	return earlier != nil && earlier.after.Version <= p.after.Version && earlier.filter.Covers(p.filter)
+}
+
 // match returns one of the pages whose filters select the key, or nil.
 func (x *parked) match(key []byte) *Page {
 	if len(x.root) > 0 && !keyspace.InNamespace(key) {

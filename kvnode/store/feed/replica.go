@@ -172,25 +172,52 @@ func (r *Replica) holdPage(p *Page) {
 }
 
 // park makes a page wait for a change that its filter selects. The history must have no such change after the page's
-// position. A router that widens its filter abandons its waiting request, so park answers that one.
+// position.
 func (r *Replica) park(p *Page) {
-	if earlier := r.parked.byCursor[p.ask.Cursor]; earlier != nil {
-		r.parked.remove(earlier)
-		r.service.waitingPages.Add(-1)
-		earlier.respondAt(r.history.Version)
+	r.vacate(p.ask.Cursor)
+	if r.admitWait(p) {
+		r.parked.add(p)
 	}
-	if !r.admitWait(p) {
+}
+
+// keepPlace parks a placeholder for the cursor of a page that goes to a reader. While it stays parked, it proves that
+// the cursor's next page is empty. Otherwise a cursor would never be parked on a shard that writes more in one round trip
+// than it keeps in memory, and would read all that shard's changes.
+func (r *Replica) keepPlace(p *Page) {
+	if p.filter == nil || p.ask.Cursor == 0 || len(r.parked.all) >= maxWaitingPages {
 		return
 	}
+	r.vacate(p.ask.Cursor)
+	r.list()
+	r.parked.add(&Page{
+		ask: p.ask, filter: p.filter, after: &kvpb.FeedPosition{Version: r.history.Version},
+		untilMs: r.service.config.Elapsed() + placeholderMs,
+	})
+}
+
+// vacate prepares to park a page of the cursor. It answers the cursor's parked request, which the router has abandoned
+// for one with a wider filter.
+func (r *Replica) vacate(cursor uint64) {
 	if len(r.parked.all) == 0 {
 		r.parked.sinceBytes = r.history.RecordedBytes()
 	}
-	r.parked.add(p)
+	earlier := r.parked.byCursor[cursor]
+	if earlier == nil {
+		return
+	}
+	r.parked.remove(earlier)
+	if earlier.request != nil {
+		r.service.waitingPages.Add(-1)
+		earlier.respondAt(r.history.Version)
+	}
 }
 
-// unpark moves a page to the waiting list, at the end of r.history.
+// unpark moves a page to the waiting list, at the end of r.history. It drops a placeholder.
 func (r *Replica) unpark(p *Page) {
 	r.parked.remove(p)
+	if p.request == nil {
+		return
+	}
 	if h := r.history; p.after.Version < h.Version {
 		p.after, p.hint = h.Ancestry.Position(r.row.Generation, h.Version), h.Next-1
 	}
@@ -215,11 +242,16 @@ func (r *Replica) admitWait(p *Page) bool {
 		p.request.Refuse(refusal.Busy(r.shard, 100, "%d pages of watches wait on store %v already", maxWaitingPages, s.config.Store))
 		return false
 	}
+	r.list()
+	return true
+}
+
+// list makes the worker check the replica's pages at each tick.
+func (r *Replica) list() {
 	if !r.listed {
 		r.listed = true
 		r.worker.waiting = append(r.worker.waiting, r)
 	}
-	return true
 }
 
 // servePages tries again to serve each request of the waiting list.
