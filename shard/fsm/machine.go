@@ -360,9 +360,6 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 // apply executes a command. Range deletions and commands that concern the whole shard are handled here. All others go
 // to m.evaluator, which refuses unknown kinds.
 func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
-	if m.outcomeUnused && m.lastCommand && c.OnlyValidates() { // X39
-		return effect.Outcome{}, nil
-	}
 	if m.exceedsEntryBudget(c) {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, nil
 	}

@@ -337,6 +337,10 @@ func (m *Machine) applyOnce(c *command.Command, index uint64) (effect.Outcome, e
 	if c.Step != nil {
 		return m.applyStep(c, index)
 	}
+	// X39. This test cannot be in apply, which also gets transactions in pieces, whose outcomes change the state.
+	if m.outcomeUnused && m.lastCommand && c.OnlyValidates() {
+		return effect.Outcome{}, nil
+	}
 	if c.Session.Client == 0 {
 		return m.apply(c)
 	}

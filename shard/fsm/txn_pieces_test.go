@@ -150,3 +150,39 @@ func TestATransactionBuffersEachNodeOnce(t *testing.T) {
 		t.Errorf("the batch holds %d bytes of nodes", got)
 	}
 }
+
+// X39. A follower may not skip it, because its outcome goes into the session and decides whether the pieces stay.
+func TestFollowersEvaluateAValidationInPieces(t *testing.T) {
+	for _, locked := range []bool{false, true} {
+		var stored [][]byte
+		for _, leads := range []bool{true, false} {
+			h := pieceHarness(t)
+			unchanged := command.Condition{Guard: command.IfVersion, Version: h.expect(0, plainPut("a")).Version}
+			pieces := piecesOf(1, command.Command{Kind: command.Compare, Key: []byte("a"), Condition: unchanged})
+			h.expectApplied(pieces[:2]...)
+			if locked {
+				h.expectApplied(prepareOf(1, plainPut("a")))
+			}
+			h.entry = []*Proposal{{Command: inSession(pieces[2], 1)}}
+			h.endEntry()
+			if !leads {
+				h.run.Bound = nil
+			}
+			h.commit()
+			stored = append(stored, h.recordsUnder(keys.Session, keys.Pieces))
+		}
+		if len(stored[0]) == 0 || !bytes.Equal(stored[0], stored[1]) {
+			t.Errorf("safety violation: with a lock (%v), the leader stores %q and a follower %q", locked, stored[0], stored[1])
+		}
+	}
+}
+
+func (h *harness) recordsUnder(kinds ...keys.Prefix) (joined []byte) {
+	for _, kind := range kinds {
+		for _, key := range h.keysUnder(kind) {
+			value, _, _ := h.view.Get(key)
+			joined = slices.Concat(joined, key, value)
+		}
+	}
+	return joined
+}
