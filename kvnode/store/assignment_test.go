@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/kvnode/localspace"
 	"github.com/miruvor/miruvor/proto/localpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -82,5 +83,22 @@ func TestARunningStoreSpreadsShardsWhoseIDsShareAFactor(t *testing.T) {
 			t.Errorf("%s, four replicas use %d of four workers", when, len(used))
 		}
 		c.restart(1)
+	}
+}
+
+func TestAResumedSplitKeepsItsWorkerAlthoughTheParentIsGone(t *testing.T) {
+	c := newClusterWith(t, 0, func(c *cluster) { c.workers = 4 })
+	parent := &metapb.Shard{Id: 7, Split: &metapb.Split{Children: []*metapb.SplitChild{{Shard: 8}, {Shard: 9}}}}
+	e := c.stores[1].config.Engine
+	b := e.NewBatch()
+	localspace.PutSplit(b, &localpb.Split{Parent: parent})
+	c.must(e.Commit(b, true))
+	b.Release()
+	c.restart(1)
+	s := c.stores[1]
+	resumed := s.workerOf(7)
+	s.Execute(&pdpb.Order{Shard: parent, Step: &pdpb.Order_Transfer{}})
+	if got := s.workerOf(7); got != resumed {
+		t.Errorf("the split was resumed by worker %d, and its events go to worker %d", resumed.index, got.index)
 	}
 }

@@ -33,6 +33,7 @@ func (s *Store) resumeSplits(rows []*localpb.Replica) (spaces []engine.Space, er
 			}
 			spaces = append(spaces, x.trackSpace, x.children[0].space, x.children[1].space)
 		}
+		s.assignWorker(record.Parent) // The parent's replica may be gone.
 		a := s.workerOf(x.id()).applier
 		a.addSplit(x)
 		a.queueReview(x)
