@@ -35,8 +35,8 @@ type workerPacer struct{ feature }
 // replicaPacing is a leader's state for the [workerPacer].
 type replicaPacing struct {
 	// The worker owns these.
-	accounts []*workAccount
-	waiting  int // the writes that wait in all accounts
+	accounts     []*workAccount
+	waitingBytes int64 // of the writes that wait in all accounts
 	// unbilled is the time of quick writes since the last bill. The write that takes it to leastBill pays for them all.
 	// Each source thus pays its share on average, and few writes cost the worker an event.
 	unbilled atomic.Int64
@@ -131,7 +131,7 @@ func (wp *workerPacer) parks(h *replicaHandle, r *Request, nowMs uint64) bool {
 	case len(a.waiting) == 0 && a.hasRoom():
 		a.start(r)
 		return false
-	case wp.isDue(r, nowMs), len(a.waiting) > 0 && a.waitingBytes+r.bytes > wp.store.config.MaxShardBytes/waitingShare:
+	case wp.isDue(r, nowMs), !h.pacing.mayWait(a, r.bytes, wp.store.config.MaxShardBytes):
 		r.refuse(pacingRefusal(h))
 		return true
 	}
@@ -140,10 +140,16 @@ func (wp *workerPacer) parks(h *replicaHandle, r *Request, nowMs uint64) bool {
 	}
 	a.waiting = append(a.waiting, r)
 	a.waitingBytes += r.bytes
-	h.pacing.waiting++
+	h.pacing.waitingBytes += r.bytes
 	wp.store.metrics.pacedWrites.Inc()
 	wp.worker.touch(h)
 	return true
+}
+
+// mayWait bounds the waiting writes of the account and of the shard, which take the memory of the whole store.
+func (p *replicaPacing) mayWait(a *workAccount, bytes, maxShardBytes int64) bool {
+	fitsAccount := a.waitingBytes == 0 || a.waitingBytes+bytes <= maxShardBytes/waitingShare
+	return fitsAccount && (p.waitingBytes == 0 || p.waitingBytes+bytes <= maxShardBytes)
 }
 
 func (a *workAccount) start(r *Request) {
@@ -189,7 +195,7 @@ func (wp *workerPacer) tick(h *replicaHandle) {
 }
 
 func (p *replicaPacing) endWait(a *workAccount, r *Request) {
-	p.waiting--
+	p.waitingBytes -= r.bytes
 	a.waitingBytes -= r.bytes
 }
 
@@ -209,7 +215,8 @@ func (wp *workerPacer) review(h *replicaHandle) {
 		a.settle(applied, wp.worker.ticks)
 		for len(a.waiting) > 0 && a.hasRoom() {
 			r := a.waiting[0]
-			a.waiting = slices.Delete(a.waiting, 0, 1)
+			a.waiting[0] = nil
+			a.waiting = a.waiting[1:]
 			p.endWait(a, r)
 			a.start(r)
 			admitted = append(admitted, r)
@@ -238,7 +245,7 @@ func (p *replicaPacing) refuseAll(why *kvpb.ErrorDetail) {
 			r.refuse(why)
 		}
 	}
-	p.accounts, p.waiting = nil, 0
+	p.accounts, p.waitingBytes = nil, 0
 }
 
 // reportTime tells the worker what an ending write has cost, if the [workerPacer] needs to know. The event precedes the
@@ -292,7 +299,7 @@ func (e writeTimed) handle(w *worker) {
 	if e.billed > 0 {
 		h.pacing.bill(&e, w.ticks)
 	}
-	if h.pacing.waiting > 0 || h.quiescence.quiesced {
+	if h.pacing.waitingBytes > 0 || h.quiescence.quiesced {
 		w.touch(h)
 	}
 }

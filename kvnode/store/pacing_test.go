@@ -208,6 +208,24 @@ func TestOnlyALongWriteMakesItsAccountCostly(t *testing.T) {
 	}
 }
 
+func TestTheWaitingWritesOfManyAccountsLeaveMemoryForOtherShards(t *testing.T) {
+	const maxShardBytes, writeBytes = 64 << 20, 1 << 20
+	var p replicaPacing
+	for range 100 {
+		a := &workAccount{}
+		for p.mayWait(a, writeBytes, maxShardBytes) {
+			a.waitingBytes += writeBytes
+			p.waitingBytes += writeBytes
+		}
+		if a.waitingBytes > maxShardBytes/waitingShare {
+			t.Fatalf("%d bytes wait in one account", a.waitingBytes)
+		}
+	}
+	if p.waitingBytes != maxShardBytes {
+		t.Errorf("%d bytes wait in the shard", p.waitingBytes)
+	}
+}
+
 func TestRefusalsNameTheWorkThatFollowersHaveYetToApply(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		x := newPacingRig(t, 100, 100)

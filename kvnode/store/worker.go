@@ -286,7 +286,7 @@ func (w *worker) collect() bool {
 		if h.txns.waiting() {
 			w.txns.review(h)
 		}
-		if h.pacing.waiting > 0 {
+		if h.pacing.waitingBytes > 0 {
 			w.pacer.review(h)
 		}
 		if h.raft.HasWork() {
