@@ -251,7 +251,9 @@ func TestAWriteStopsWaitingForFollowersWhenItsLeaderStepsDown(t *testing.T) {
 		x := newPacingRig(t, 100, 100)
 		x.overdraw()
 		x.isolate(x.at)
-		if d := x.call(x.at, 1, x.listing()).GetError(); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Reason != kvpb.Reason_REASON_NOT_LEADER {
+		patient := x.listing()
+		patient.TimeoutMs = 10_000
+		if d := x.call(x.at, 1, patient).GetError(); d.GetKind() != kvpb.Kind_KIND_REFUSED || d.Reason != kvpb.Reason_REASON_NOT_LEADER {
 			t.Errorf("the waiting listing gets %v", d)
 		}
 	})
