@@ -32,8 +32,8 @@ type Hub struct {
 	queued     budget.Budget // limits the memory of the messages in the subscribers' queues
 	subscribed budget.Shared // limits the memory of the subscriptions
 
-	delivered, evicted atomic.Int64
-	evicting           sync.Mutex
+	delivered, evicted, triedPatterns atomic.Int64
+	evicting                          sync.Mutex
 
 	interests interests
 
@@ -179,10 +179,15 @@ func (h *Hub) eachMatch(op *relaypb.Op, visit func(Kind, *topic)) {
 	if op.Kind != Channel {
 		return
 	}
+	var tried int64
 	for _, t := range h.topics[Pattern][string(prefix)] {
+		tried++
 		if h.match(t.name[len(prefix):], channel) {
 			visit(Pattern, t)
 		}
+	}
+	if tried > 0 {
+		h.triedPatterns.Add(tried)
 	}
 }
 

@@ -14,6 +14,7 @@ func (m *Mesh) Register(r prometheus.Registerer) {
 	r.MustRegister(
 		counter("published", "Messages that clients of this router published.", m.published.Load),
 		counter("deliveries", "Messages queued for subscribers of this router, once for each subscription.", m.hub.delivered.Load),
+		counter("pattern_comparisons", "Times that a message's channel was compared with a pattern.", m.hub.triedPatterns.Load),
 		counter("dropped", "Messages that could not be forwarded, once for each router.", m.dropped.Load),
 		counter("slow_subscribers", "Subscribers disconnected for their backlog.", m.hub.evicted.Load),
 		gauge("subscribers", "Connections with subscriptions.", m.hub.countSubscribers),
