@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -53,8 +54,8 @@ func TestEveryPatchApplies(t *testing.T) {
 }
 
 func TestOnlyALineOfItsOwnNamesATest(t *testing.T) {
-	got := directedBy([]byte("A bug.\nFound by TestX in ./a/b.\n\n--- a/x\n"))
-	if got == nil || *got != (directed{pkg: "./a/b", name: "TestX"}) {
+	got := directedBy([]byte("A bug.\nFound by TestX in ./a/b.\nFound by TestY/z in ./c.\n\n--- a/x\n"))
+	if !slices.Equal(got, []directed{{pkg: "./a/b", name: "TestX"}, {pkg: "./c", name: "TestY/z"}}) {
 		t.Errorf("%+v", got)
 	}
 	if got := directedBy([]byte("A bug that is Found by TestX in ./a/b.\n")); got != nil {

@@ -89,7 +89,7 @@ type mutant struct {
 	chaos  string
 	rounds int
 	// test, if set, is the Go test that must find the planted bug. The simulator then runs only with a seedFlag.
-	test *directed
+	tests []directed
 	// routerSeeds is set if the randomized tests in router/simtest must also find the planted bug.
 	routerSeeds bool
 	// seedFlag is an optional flag, such as -splits, that limits the simulator to one kind of scenario.
@@ -129,9 +129,9 @@ func (m *mutant) check() error {
 	case m.real:
 		return m.compile(overlay, files)
 	case m.routerSeeds:
-		return errors.Join(m.runTest(overlay), m.runRouterSeeds(overlay))
-	case m.test != nil:
-		if err := m.runTest(overlay); err != nil || m.seedFlag == "" {
+		return errors.Join(m.runTests(overlay), m.runRouterSeeds(overlay))
+	case m.tests != nil:
+		if err := m.runTests(overlay); err != nil || m.seedFlag == "" {
 			return err
 		}
 	}
@@ -151,13 +151,13 @@ func (m *mutant) apply() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	m.test = directedBy(patch)
-	m.routerSeeds = m.test != nil && byRouterSeeds.Match(patch)
+	m.tests = directedBy(patch)
+	m.routerSeeds = m.tests != nil && byRouterSeeds.Match(patch)
 	if match := bySomeSeeds.FindSubmatch(patch); match != nil {
 		m.seedFlag = "-" + string(match[1])
 	}
 	if match := inRealCluster.FindSubmatch(patch); match != nil {
-		m.real, m.chaosFlags = m.test == nil && m.seedFlag == "", string(match[1])
+		m.real, m.chaosFlags = m.tests == nil && m.seedFlag == "", string(match[1])
 	}
 	if match := reportedAs.FindSubmatch(patch); match != nil {
 		if m.report, err = regexp.Compile(string(match[1])); err != nil {
