@@ -20,6 +20,8 @@ const latency = 2 * time.Millisecond
 // network carries streams of bytes as TCP does. During a partition, the bytes are delayed until the partition ends.
 type network struct {
 	latency time.Duration
+	// tap, if set, returns writers that get a copy of each direction of a connection between two machines.
+	tap func(caller *machine) (sent, received io.Writer)
 
 	mu        sync.Mutex
 	listeners map[string]*listener
@@ -84,6 +86,9 @@ func (e *endpoint) dial(ctx context.Context, addr string) (net.Conn, error) {
 	}
 	near, far := newConn(e, l.addr), newConn(l.owner, l.addr)
 	near.peer, far.peer = far, near
+	if e.network.tap != nil && e.machine != nil && l.owner.machine != nil {
+		near.tap, far.tap = e.network.tap(e.machine)
+	}
 	select {
 	case l.accepted <- far:
 		return near, nil
@@ -127,6 +132,7 @@ type conn struct {
 	open  context.Context
 	close context.CancelFunc
 	wake  chan struct{}
+	tap   io.Writer
 
 	mu       sync.Mutex
 	received bytes.Buffer
@@ -135,7 +141,7 @@ type conn struct {
 }
 
 func newConn(owner *endpoint, addr net.Addr) *conn {
-	c := &conn{owner: owner, addr: addr, wake: make(chan struct{}, 1)}
+	c := &conn{owner: owner, addr: addr, wake: make(chan struct{}, 1), tap: io.Discard}
 	c.open, c.close = context.WithCancel(owner.life)
 	return c
 }
@@ -184,6 +190,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	if c.owner.life.Err() != nil || c.open.Err() != nil {
 		return 0, net.ErrClosed
 	}
+	_, _ = c.tap.Write(p)
 	to := c.peer
 	if m := c.owner.machine; m != nil {
 		m.packets.sent.Add(1)

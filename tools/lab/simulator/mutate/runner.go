@@ -88,7 +88,7 @@ type mutant struct {
 	seeds  uint64
 	chaos  string
 	rounds int
-	// test, if set, is the Go test that must find the planted bug. The simulator then runs only with a seedFlag.
+	// tests are the Go tests that must find the planted bug. With any, the simulator runs only with a seedFlag.
 	tests []directed
 	// routerSeeds is set if the randomized tests in router/simtest must also find the planted bug.
 	routerSeeds bool
