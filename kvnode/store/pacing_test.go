@@ -175,7 +175,7 @@ func TestOnlyTheLeaderWalksTheRangeOfATransactionThatWritesNothing(t *testing.T)
 		if got := x.call(x.at, 1, comparison(x.listed)); !got.GetLargeTxn().GetTxn().GetSucceeded() {
 			t.Fatalf("got %v", got)
 		}
-		x.awaitSameApplied()
+		x.eventually("all replicas have applied the entry and quiesced", func() bool { return x.quiescedCount() == 3 })
 		if own, others := x.own.listings(), x.followers[0].listings()+x.followers[1].listings(); own != 1 || others != 0 {
 			t.Errorf("the leader has walked the range %d times, and its followers %d times", own, others)
 		}
