@@ -79,6 +79,6 @@ func checkWatchesStartTogether(t *testing.T) {
 		return least
 	}
 	if one, hundred := start(1), start(100); hundred > 3*one {
-		t.Errorf("one watch takes %d requests to start, and a hundred take %d", one, hundred)
+		t.Errorf("one watch takes %d requests and responses to start, and a hundred take %d", one, hundred)
 	}
 }

@@ -50,7 +50,7 @@ var baseSizes = sizes{routers: 2, stores: 3, shards: 20, quotas: 6, connections:
 type counts uint
 
 const (
-	requests counts = 1 << iota // from routers to stores
+	requests counts = 1 << iota // from routers to stores, and their responses
 	raft                        // messages of Raft
 	checks                      // term checks between stores, each for many shards
 	entries                     // of the log

@@ -13,6 +13,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
+	"google.golang.org/protobuf/reflect/protoreflect"
 	"storj.io/drpc/drpcmigrate"
 	"storj.io/drpc/drpcwire"
 
@@ -172,9 +173,9 @@ func (s *decodedStream) countDRPC(kind drpcwire.Kind, message []byte) {
 	case kind != drpcwire.KindMessage:
 	case bytes.Equal(message, []byte{0}):
 		w.counts[method+":keepalive"]++
-	case !s.fromCaller: // Each response belongs to a request that was counted.
 	case method == "Shards/Serve":
-		w.countRequests(message)
+		w.countCalls(message, s.fromCaller)
+	case !s.fromCaller: // A store answers another only once on each stream.
 	case method == "Peers/Deliver":
 		w.countEnvelopes(message)
 	default:
@@ -182,15 +183,27 @@ func (s *decodedStream) countDRPC(kind drpcwire.Kind, message []byte) {
 	}
 }
 
-func (w *wiretap) countRequests(message []byte) {
-	var batch kvpb.Requests
-	w.check(batch.UnmarshalVT(message))
-	for _, r := range batch.Requests {
-		m, name := r.ProtoReflect(), "probe"
-		if call := m.WhichOneof(m.Descriptor().Oneofs().ByName("call")); call != nil {
+// countCalls counts responses too, because a write can answer the requests of watches that have waited since before it.
+func (w *wiretap) countCalls(message []byte, areRequests bool) {
+	count := func(m protoreflect.Message) {
+		name := "probe"
+		if call := m.WhichOneof(m.Descriptor().Oneofs().Get(0)); call != nil {
 			name = string(call.Name())
 		}
 		w.counts[storeRequest+name]++
+	}
+	var requests kvpb.Requests
+	var responses kvpb.Responses
+	if areRequests {
+		w.check(requests.UnmarshalVT(message))
+	} else {
+		w.check(responses.UnmarshalVT(message))
+	}
+	for _, r := range requests.Requests {
+		count(r.ProtoReflect())
+	}
+	for _, r := range responses.Responses {
+		count(r.ProtoReflect())
 	}
 }
 
