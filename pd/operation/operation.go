@@ -65,9 +65,10 @@ func New(snap *cluster.Snapshot, sh *cluster.ShardInfo, to Layout, by, why strin
 }
 
 // SendFrom makes the operation begin with a leader transfer to the given voter, which then sends the snapshots. The
-// operation must not remove the present leader or that voter.
+// operation must add a replica, and must not remove the present leader or that voter.
 func (op *Operation) SendFrom(voter ident.StoreID) {
-	op.Steps = slices.Insert(op.Steps, 0, Step(TransferLeader{To: voter, Away: []ident.StoreID{op.From.Leader}}))
+	add := op.Steps[slices.IndexFunc(op.Steps, addsLearner)].(AddLearner)
+	op.Steps = slices.Insert(op.Steps, 0, Step(TransferLeader{To: voter, Away: []ident.StoreID{op.From.Leader}, Receiver: add.Store}))
 }
 
 // sender returns the store that will send the operation's snapshots.
@@ -81,8 +82,11 @@ func (op *Operation) sender(sh *cluster.ShardInfo) ident.StoreID {
 }
 
 // Moves reports whether the operation copies the shard's data to a new replica.
-func (op *Operation) Moves() bool {
-	return slices.ContainsFunc(op.Steps, func(s Step) bool { _, ok := s.(AddLearner); return ok })
+func (op *Operation) Moves() bool { return slices.ContainsFunc(op.Steps, addsLearner) }
+
+func addsLearner(s Step) bool {
+	_, ok := s.(AddLearner)
+	return ok
 }
 
 // Wants reports whether a store has a replica in the operation's target layout.

@@ -50,6 +50,9 @@ type Change struct{ Promote, Remove []ident.StoreID }
 type TransferLeader struct {
 	To   ident.StoreID
 	Away []ident.StoreID
+	// Receiver is set if the transfer only chooses the sender of that store's snapshot. Once the store's learner has
+	// joined, the step is done whichever replica leads, so that an election does not set the operation back.
+	Receiver ident.StoreID
 }
 
 // Done reports whether the replica is a voter, or a live learner that has caught up.
@@ -185,6 +188,9 @@ func (s Change) String() string {
 
 // Done reports whether the store s.To leads the shard. If s.Away lists stores, any leader outside that list will do.
 func (s TransferLeader) Done(sh *cluster.ShardInfo) bool {
+	if s.Receiver != 0 && sh.Peer(s.Receiver) != nil {
+		return true
+	}
 	if len(s.Away) > 0 {
 		return sh.Leader != 0 && !slices.Contains(s.Away, sh.Leader.Store())
 	}
