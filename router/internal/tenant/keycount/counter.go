@@ -34,6 +34,8 @@ type Counter struct {
 // fields.
 type entry struct {
 	size Size
+	// readFrom is when the read of counters began that last set the size.
+	readFrom time.Time
 	// "listed" lets the Counter recognize a new namespace, and measure it without waiting for the next periodic
 	// update. It is set when the Counter first sees the namespace in the access policy.
 	listed bool
@@ -86,9 +88,10 @@ func spread(pause time.Duration) time.Duration { return pause/2 + rand.N(pause) 
 // scans are rate-limited. If no scan is allowed yet, or if ctx ends first, Size returns the last known size.
 func (c *Counter) Size(ctx context.Context, n guard.Namespace) Size {
 	if !n.IsRoot() {
+		began := time.Now()
 		counters := c.config.Counters(ctx, n.Namespace)[0]
 		if !errors.Is(counters.Err, guard.ErrNoCounters) {
-			return c.note(n, &counters)
+			return c.note(n, &counters, began)
 		}
 	}
 	if scanning := c.scanIfDue(n, func(e *entry) time.Time { return e.askedAt }); scanning != nil {
@@ -137,19 +140,22 @@ func (c *Counter) refresh(records []*pdpb.Namespace) {
 	for i, record := range records {
 		namespaces[i] = access.NamespaceOf(record)
 	}
+	began := time.Now()
 	all := c.config.Counters(c.ctx, namespaces...)
 	for i, record := range records {
 		if errors.Is(all[i].Err, guard.ErrNoCounters) {
 			c.scanIfDue(guard.NamespaceOf(record), func(e *entry) time.Time { return e.routineAt })
 			continue
 		}
-		c.note(guard.NamespaceOf(record), &all[i])
+		c.note(guard.NamespaceOf(record), &all[i], began)
 	}
 }
 
 // note converts the shards' counters for a namespace into a Size, which it caches and returns. If reading the
 // counters has failed, it returns the previously cached size.
-func (c *Counter) note(n guard.Namespace, counters *guard.Counters) Size {
+//
+// A read does not replace the result of one that began later, because it may have missed the writes in between.
+func (c *Counter) note(n guard.Namespace, counters *guard.Counters, began time.Time) Size {
 	if counters.Err != nil {
 		c.logFailure(n, counters.Err)
 		return c.Last(n.ID)
@@ -161,7 +167,9 @@ func (c *Counter) note(n guard.Namespace, counters *guard.Counters) Size {
 	size.Other = amountOf(counters.Counters[keys.NoDatabase], size.CountedAt)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.entryOf(n.ID).size = size
+	if e := c.entryOf(n.ID); !began.Before(e.readFrom) {
+		e.size, e.readFrom = size, began
+	}
 	return size
 }
 

@@ -101,6 +101,29 @@ func TestNamespacesWithCountersAreReadTogetherAndNeverScanned(t *testing.T) {
 	})
 }
 
+func TestASlowReadDoesNotReplaceALaterOne(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		shop, slow := &pdpb.Namespace{Name: "shop", Id: 9}, make(chan struct{})
+		var reads atomic.Uint64
+		c := startWith(t, reserved(shop), nil, func(context.Context, ...keyspace.Namespace) []guard.Counters {
+			var counters guard.Counters
+			read := reads.Add(1)
+			counters.Add(0, keys.Amount{Keys: read})
+			if read == 1 {
+				<-slow
+			}
+			return []guard.Counters{counters}
+		})
+		<-time.After(time.Millisecond)
+		c.Size(t.Context(), guard.NamespaceOf(shop))
+		close(slow)
+		synctest.Wait()
+		if got := c.Last(shop.Id).Databases[0].Keys; got != 2 {
+			t.Errorf("it remembers the result of read %d", got)
+		}
+	})
+}
+
 func TestClientsCannotKeepACounterCounting(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		var seconds atomic.Int64
