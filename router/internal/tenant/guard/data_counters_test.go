@@ -159,10 +159,10 @@ func TestAWriteWakesARouterThatHasStoppedCounting(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		var s shards
 		c := s.inShopAt(t, "c", &pdpb.Quota{StorageBytes: 1 << 20})
-		pass(time.Hour)
+		pass(time.Hour + 100*time.Millisecond)
 		s.bytes.Store(1 << 19) // through another router
 		expect(t, c, allowed, put("a"))
-		pass(time.Second)
+		pass(2 * countTime)
 		expect(t, c, full, put("a"))
 	})
 }

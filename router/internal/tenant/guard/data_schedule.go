@@ -21,7 +21,8 @@ type recentWrites struct {
 	// keys and bytes are the most that the writes since the start of the last measurement may have added.
 	keys, bytes             atomic.Uint64
 	leewayKeys, leewayBytes atomic.Uint64
-	// dormant is set if the router has skipped a routine measurement. Its last one is then too old to give any leeway.
+	// dormant is set if the router has skipped a routine measurement. Other routers may have filled the quota since
+	// its last one, so the next write starts a measurement at once. It does not wait for the result.
 	dormant atomic.Bool
 }
 
@@ -31,7 +32,10 @@ func (q *dataQuota) noteWrite(w *write.Write) {
 	if q.limit.keys > 0 && w.Growth() == write.AddsKeys {
 		added.keys = r.keys.Add(1)
 	}
-	if r.dormant.Load() || r.passLeeway(added) {
+	if r.dormant.Load() {
+		q.rounds.needed.raise()
+	}
+	if r.passLeeway(added) {
 		q.rounds.soon.raise()
 	}
 }
