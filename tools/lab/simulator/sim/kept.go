@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -44,10 +45,13 @@ func (k *keptChecker) check(n *node, record *localpb.Kept) {
 	//   - An administrator has forced a recovery.
 	//   - There was a recovery, and the store cannot prove that the data is safe to delete. Either the data is
 	//     unreadable, or an old feature level has recorded too little about earlier generations.
-	//   - The replica was removed while it waited for its first snapshot, which has then taken it beyond its removal.
-	//     The driver vouches only for the entries up to there.
+	//   - The replica was removed while it waited for a snapshot, which has then taken it beyond its removal. The driver
+	//     vouches only for the entries up to there. A damaged replica may have lost its log, and so its ID, meanwhile.
 	p := n.reached(ident.ShardID(record.State.Shard))
-	overtaken := p.conf.Left(ident.PeerID(n.rows[p.shard].GetPeer())) && p.since > p.conf.Index
+	isOwn := func(id ident.PeerID) bool { return id.Store() == n.id }
+	removed := p.conf.Left(ident.PeerID(n.rows[p.shard].GetPeer())) ||
+		(slices.ContainsFunc(p.conf.Departed, isOwn) && !slices.ContainsFunc(p.conf.Members(), isOwn))
+	overtaken := removed && p.installed > p.conf.Index
 	unprovable := w.recovered > 0 && (record.State.Unreadable || newReleases(w.seed).level < level.Repair)
 	if !k.forced && !unprovable && !overtaken {
 		w.fail("store %v keeps its copy of shard %d after ordinary faults, because %s", n.id, record.State.Shard, record.Reason)

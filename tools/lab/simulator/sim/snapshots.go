@@ -256,7 +256,7 @@ func (n *node) checkInstalled(row *localpb.Replica) {
 		return
 	}
 	w.checker.checkContents(n, id, space, state)
-	p := &progress{shard: id, sequence: state.Sequence, index: state.Applied.Index, generation: state.Generation}
+	p := &progress{shard: id, sequence: state.Sequence, index: state.Applied.Index, generation: state.Generation, installed: state.Applied.Index}
 	if state.Generation > was.generation {
 		p.since = state.Applied.Index
 	}

@@ -28,6 +28,8 @@ type progress struct {
 	// since is the log index of the snapshot with which the replica began its generation, or 0 if it needed no
 	// snapshot.
 	since uint64
+	// installed is the log index of the snapshot from which the space was made in this boot, or 0.
+	installed uint64
 }
 
 // touched holds the writes that one engine batch makes to one space.
