@@ -108,6 +108,7 @@ func (e *Evictor) Shrink(ctx context.Context, record *pdpb.Namespace) (guard.Cac
 		quota = current.GetQuota()
 	}
 	if size, ok := e.fits(ctx, n, quota); ok {
+		e.evicted.WithLabelValues(n.Name) // so that the series of a cache exists before its first eviction
 		return size, nil
 	}
 	request := &kvpb.EvictRequest{
