@@ -49,7 +49,7 @@ var joinedBudgets = map[string]string{
 
 // exemptBudgets says why each of the others needs no account.
 var exemptBudgets = map[string]string{
-	"router.unlimited":    "the router's own watch holds one message at a time",
+	"watch.unlimited":     "each of the router's own watches holds one message at a time",
 	"dispatch.requests":   "counts requests, for which their listeners are charged",
 	"dispatch.waiting":    "is a part of dispatch.requests",
 	"rpc.unary":           "is a part of dispatch.requests",

@@ -61,10 +61,11 @@ func readsOfTheApplier() map[string]map[string]func(*machineRig) {
 	compare := command.Command{
 		Kind: command.CompareRange, Key: []byte(deadTag), Value: []byte(deadTag + "~"), Condition: command.Condition{Guard: command.IfVersion},
 	}
+	put := command.Command{Kind: command.Put, Key: []byte("other")} // The rig is a follower, which skips a transaction without writes.
 	return map[string]map[string]func(*machineRig){
 		string(keys.AppendData(nil, []byte(deadTag))): {
 			"a range deletion":   apply(command.Command{Kind: command.DeleteRange, Number: 1}),
-			"a range comparison": apply(command.Command{Kind: command.LargeTxn, Number: 1, Writes: []command.Command{compare}}),
+			"a range comparison": apply(command.Command{Kind: command.LargeTxn, Number: 1, Writes: []command.Command{compare, put}}),
 			"counting the keys":  apply(command.Command{Kind: command.Count, Number: 1}),
 			"the search for keys to evict": func(x *machineRig) {
 				check(x.t, x.Search(x, func(m *fsm.Machine) error { return m.VisitCache([]byte(deadTag), nil, nil, nil) }))
