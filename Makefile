@@ -457,7 +457,7 @@ backup-seeds: ## Cross faults of a primary with faults of its backups' bucket, f
 
 hundred: MACHINES = 10,100
 hundred: ## Run whole clusters of MACHINES (10,100) stores and routers through faults and growth, in virtual time; needs 12 GiB.
-	GOMEMLIMIT=11GiB $(GO) test -count=1 -v -timeout 0 -run '^TestManyMachinesLoseNothingAndComeToRest$$' ./tools/lab/simulator/daemons -machines $(MACHINES)
+	GOMEMLIMIT=11GiB $(GO) test -count=1 -v -timeout 2h -run '^TestManyMachinesLoseNothingAndComeToRest$$' ./tools/lab/simulator/daemons -machines $(MACHINES)
 
 model: MODEL ?= small
 model: ## Check the models of recovery, splits and transactions with Spin, and replay simulator runs against the first.
