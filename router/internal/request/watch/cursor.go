@@ -67,7 +67,6 @@ func (c *cursor) retired() bool { return c.ctx.Err() != nil }
 
 func (c *cursor) run() {
 	var last *kvpb.FeedPageResponse
-	abandoned := 0
 	for used := time.Now(); !c.retired(); {
 		if c.users.Load() > 0 {
 			used = time.Now()
@@ -75,15 +74,7 @@ func (c *cursor) run() {
 			c.cancel()
 			return
 		}
-		ctx, cancel := context.WithCancel(c.ctx)
-		got, d := c.hub.fetch(ctx, c.hashes, c.nextRequest(last, abandoned < maxAbandoned, cancel))
-		wasAbandoned := d != nil && ctx.Err() != nil
-		cancel()
-		if wasAbandoned {
-			abandoned++
-			continue
-		}
-		abandoned = 0
+		got, d := c.fetchAfter(last)
 		if d == nil {
 			d = c.publish(last, got)
 		}
@@ -98,15 +89,34 @@ func (c *cursor) run() {
 	}
 }
 
-// nextRequest returns the request for the page after the last response, which is nil at first. If the request may wait,
-// a watch that its filter does not cover can abandon it.
-func (c *cursor) nextRequest(last *kvpb.FeedPageResponse, mayWait bool, abandon context.CancelFunc) *kvpb.FeedPageRequest {
+// fetchAfter gets the page after the last response, which is nil at first. A request that replaces an abandoned one has
+// only the rest of its time, so that new watches cannot keep the others from learning of an outage.
+func (c *cursor) fetchAfter(last *kvpb.FeedPageResponse) (*kvpb.FeedPageResponse, *kvpb.ErrorDetail) {
+	began := time.Now()
+	for abandoned := 0; ; abandoned++ {
+		wait := pageWait - time.Since(began)
+		if abandoned >= maxAbandoned {
+			wait = 0
+		}
+		ctx, cancel := context.WithCancel(c.ctx)
+		got, d := c.hub.fetchUntil(ctx, c.hashes, c.nextRequest(last, wait, cancel), began.Add(c.hub.config.Timeout))
+		wasAbandoned := d != nil && ctx.Err() != nil && !c.retired()
+		cancel()
+		if !wasAbandoned {
+			return got, d
+		}
+	}
+}
+
+// nextRequest returns the request for the page after the last response. If the request may wait at the store, a watch
+// that its filter does not cover can abandon it.
+func (c *cursor) nextRequest(last *kvpb.FeedPageResponse, wait time.Duration, abandon context.CancelFunc) *kvpb.FeedPageRequest {
 	r := &kvpb.FeedPageRequest{After: last.GetReached(), Hint: last.GetHint(), KeepValues: c.valueUsers.Load() > 0, Cursor: c.id}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.abandon = nil
-	if mayWait {
-		r.WaitMs, c.abandon = uint32(pageWait.Milliseconds()), abandon
+	if wait > 0 {
+		r.WaitMs, c.abandon = uint32(wait.Round(time.Millisecond).Milliseconds()), abandon
 	}
 	// A store that cannot filter would keep each abandoned request waiting. Without a filter, none is abandoned.
 	var filter *keys.Filter

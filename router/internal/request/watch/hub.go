@@ -197,9 +197,12 @@ func (h *Hub) pageBytes() int { return min(max(h.ringShare()/4, minPageBytes), m
 
 // fetch requests a page of changes for a range of hashes. It retries for up to Config.Timeout.
 func (h *Hub) fetch(ctx context.Context, hashes partition.Range, r *kvpb.FeedPageRequest) (*kvpb.FeedPageResponse, *kvpb.ErrorDetail) {
+	return h.fetchUntil(ctx, hashes, r, time.Now().Add(h.config.Timeout))
+}
+
+func (h *Hub) fetchUntil(ctx context.Context, hashes partition.Range, r *kvpb.FeedPageRequest, deadline time.Time) (*kvpb.FeedPageResponse, *kvpb.ErrorDetail) {
 	r.Range = &metapb.HashRange{First: uint32(hashes.First), Last: uint32(hashes.Last)}
 	r.MaxBytes, r.WithCommits = uint32(h.pageBytes()), true
-	deadline := time.Now().Add(h.config.Timeout)
 	responses := make(chan *kvpb.Response, 1)
 	for {
 		h.config.Dispatcher.StartFeedPage(ctx, r, deadline, func(response *kvpb.Response) { responses <- response })

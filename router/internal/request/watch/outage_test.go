@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -191,6 +192,32 @@ func TestAResumedWatchGetsTheChangesOfTheAvailableShards(t *testing.T) {
 			if m, err := w.Receive(); !m.GetCatchingUp() {
 				t.Fatalf("a message %v while a shard is unavailable: %v", m, err)
 			}
+		}
+	})
+}
+
+func TestWatchesThatResumeDuringAnOutageDoNotPutOffItsReport(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, router.Config{})
+		var resuming []*kvpb.WatchRequest
+		for _, prefix := range []string{"a", "b"} {
+			w := h.Watch(t, &kvpb.WatchRequest{Prefix: []byte(prefix)})
+			w.AwaitToken()
+			resuming = append(resuming, &kvpb.WatchRequest{Prefix: []byte(prefix), ResumeToken: w.Token})
+			w.Cancel()
+		}
+		w := h.Watch(t, &kvpb.WatchRequest{Prefix: []byte("k")})
+		time.Sleep(10 * time.Second)         // in virtual time, until the filter is narrow again
+		w.Want(h.PutMany(t, "k", 1, "v")...) // so that the router's next request begins now
+		refusePages(h, "k", kvpb.Reason_REASON_NOT_LEADER)
+		began := time.Now()
+		for _, r := range resuming {
+			time.Sleep(1500 * time.Millisecond) // in virtual time
+			h.BeginWatch(t.Context(), t, r)
+		}
+		w.WantEnd(kvpb.Reason_REASON_NO_QUORUM, "is unavailable")
+		if took := time.Since(began); took < 4*time.Second || took > 6*time.Second {
+			t.Errorf("the watch has ended after %v, want 5 s", took)
 		}
 	})
 }
