@@ -24,7 +24,7 @@ type Cost struct {
 	Long bool
 }
 
-// Stopwatch measures the time for which a state machine works. It stands still during the machine's pauses.
+// Stopwatch measures the time for which a state machine works. It leaves out the time of its pauses.
 type Stopwatch interface{ Worked() time.Duration }
 
 // costMark holds the readings from which a command's [Cost] is measured.

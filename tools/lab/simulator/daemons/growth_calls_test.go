@@ -29,7 +29,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 )
 
-// pollPause lets the routers renew their requests for changes, which they delay after a page that nobody wanted.
+// pollPause lets the routers renew their requests for changes, which they delay after a page that matched no listener.
 const pollPause = 30 * time.Millisecond
 
 // call is one case of a [row].
