@@ -51,7 +51,8 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.Advertise, "advertise-addr", "", "`address` advertised to clients, if different from --addr")
 	f.StringVar(&c.AdvertisePeer, "advertise-peer-addr", "", "`address` at which other routers reach --addr, if --advertise-addr is a load balancer")
 	f.StringSliceVar(&c.PD, "pd", defaults.PD, "comma-separated `addresses` of the placement drivers")
-	f.StringToStringVar(&c.Labels, "label", nil, "where the router runs, `name=value`, such as zone=a; stale reads go to the nearest replica, and leaders move toward their traffic")
+	f.StringToStringVar(&c.Labels, "label", nil,
+		"where the router runs, `name=value`, such as zone=a; stale reads go to the nearest replica, and leaders move toward their traffic")
 	f.StringVar(&c.AuditLog, "audit-log", "", "append refusals and administrative actions to this `file` instead of the log")
 	f.DurationVar(&c.MaxAccessAge, "max-access-age", 0,
 		"refuse all clients while no placement driver has confirmed the users for this `time` (default: keep serving)")

@@ -39,7 +39,8 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: r.config.RedisNamespace,
 		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Claims: &r.claims, Memory: r.accounts, Combined: combined,
 		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: r.watches.Follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
-		LastCounts: r.lastCounts, TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters, SlowRequest: r.config.SlowRequest,
+		LastCounts: r.lastCounts, TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters,
+		SlowRequest: r.config.SlowRequest,
 	})
 	if err != nil {
 		return err

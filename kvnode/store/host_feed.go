@@ -26,7 +26,7 @@ func (q requestHost) Confirm() {
 // CheckTerm confirms with [termChecks] that the replica still leads, so that a new watch wakes no quiesced group.
 func (q requestHost) CheckTerm() {
 	checks := &q.request.store.workerOf(q.request.shard()).termChecks
-	checks.queued = append(checks.queued, unconfirmedPosition{q.request})
+	checks.queued = append(checks.queued, unconfirmedPosition(q))
 }
 
 // unconfirmedPosition is the [termWaiter] of a request for the present position of a shard's changes.

@@ -33,8 +33,12 @@ func TestALargeRouterAcceptsMoreConnectionsIfItMayOpenTheirFiles(t *testing.T) {
 		totalMiB        Size
 		openFiles, want int
 	}{
-		{1024, 1 << 20, 4096}, {8 << 10, 1 << 20, 10_000}, {32 << 10, 1 << 20, 32 << 10},
-		{256 << 10, 1 << 20, 1 << 16}, {256 << 10, 1 << 30, 100_000}, {256 << 10, 1024, 10_000},
+		{1024, 1 << 20, 4096},
+		{8 << 10, 1 << 20, 10_000},
+		{32 << 10, 1 << 20, 32 << 10},
+		{256 << 10, 1 << 20, 1 << 16},
+		{256 << 10, 1 << 30, 100_000},
+		{256 << 10, 1024, 10_000},
 	} {
 		r := Router{OpenFiles: c.openFiles}
 		if r.Divide(c.totalMiB * MiB); r.RedisClients != c.want || r.GRPCClients != c.want || r.HTTPClients != c.want {

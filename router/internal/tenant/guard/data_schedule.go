@@ -99,14 +99,14 @@ func (c *counting) pauseAfterCounters(ctx context.Context, q *dataQuota, last co
 // a large multiple of the last scan's duration. If writes are waiting for a new measurement, the pause is only as
 // long as that scan.
 func (c *counting) pauseAfterScan(ctx context.Context, q *dataQuota, last countResult) {
-	rounds, quotas := &q.rounds, time.Duration(c.scanning.Add(1))
+	rounds, quotas := &q.rounds, c.scanning.Add(1)
 	defer c.scanning.Add(-1)
 	took, least := last.took, last.took
 	if last.err != nil {
 		took, least = min(took, failedCountPause), failedCountPause
 	}
 	ended := time.Now()
-	routine := time.After(max(countInterval, took*pausePerScan*quotas))
+	routine := time.After(max(countInterval, took*pausePerScan*time.Duration(quotas)))
 	atLimit := ended.Add(max(countInterval, took*pausePerScanAtLimit))
 	pause(ctx, least, nil)
 	if needed := pause(ctx, time.Until(atLimit), rounds.needed); needed {

@@ -212,7 +212,7 @@ func (s *scene) callHTTP(ctx context.Context, as tenant, method, target, body st
 	if as != rootTenant {
 		request.Header.Set("Authorization", "Bearer "+s.tokens[as])
 	}
-	response, err := s.http.Do(request) //nolint:bodyclose // It is closed when the case ends.
+	response, err := s.http.Do(request)
 	s.must(err)
 	context.AfterFunc(ctx, func() { response.Body.Close() })
 	var answer []byte
