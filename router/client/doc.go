@@ -47,6 +47,7 @@ package client
 //	Get, BatchGet; a write and its options          kv.go; write.go, wire.go
 //	BatchWrite; Txn; Transact and its retries       batch.go; txn.go; transact.go
 //	Tx; its scans; what its commit compares         transact_tx.go; transact_scan.go; transact_view.go
+//	the increments of a Tx                          transact_increment.go
 //	snapshots; the bounds of a Range                snapshot.go; keyrange.go
 //	Scan; DeleteRange; when either has stalled      scan.go; deleterange.go; watchdog.go
 //	Watch; whole commits; its connections           watch.go; watch_commits.go; watch_stream.go

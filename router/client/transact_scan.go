@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"iter"
 	"slices"
@@ -30,6 +31,8 @@ func (tx *Tx) Scan(r Range) iter.Seq2[Record, error] {
 // It refuses a range without bounds, so that an unset variable cannot delete everything. The Start []byte{0} selects
 // all keys.
 func (tx *Tx) DeleteRange(r Range) (deleted uint64, err error) {
+	tx.pendingReads.Add(1) // also while the scan yields, so that no commit has only some of the deletions
+	defer tx.pendingReads.Add(-1)
 	tx.checkWritable()
 	if r.bounds() == (keyRange{}) {
 		return 0, tx.fail(invalid("the range to delete has no prefix and no bound: to delete all keys, give the start []byte{0}"))
@@ -76,7 +79,7 @@ func (s *txScan) run() error {
 		}
 	}
 	for len(s.own) > 0 {
-		if err := s.visitOwn(0); err != nil {
+		if err := s.visitOwn(Answer{}); err != nil {
 			return err
 		}
 	}
@@ -96,7 +99,7 @@ func (s *txScan) prepare() Range {
 			continue
 		}
 		s.own = append(s.own, *k)
-		if stored.Limit > 0 && stored.Limit <= maxTxKeys && !k.answer.Found {
+		if stored.Limit > 0 && stored.Limit <= maxTxKeys && k.isRemoved() {
 			stored.Limit++
 		}
 	}
@@ -110,12 +113,12 @@ func (s *txScan) prepare() Range {
 func (s *txScan) merge(stored Record) error {
 	key := string(stored.Key)
 	for len(s.own) > 0 && s.own[0].key != key && (s.own[0].key < key) != s.request.Reverse {
-		if err := s.visitOwn(0); err != nil {
+		if err := s.visitOwn(Answer{}); err != nil {
 			return err
 		}
 	}
 	if len(s.own) > 0 && s.own[0].key == key {
-		return s.visitOwn(stored.Version)
+		return s.visitOwn(Answer{Record: stored, Found: true})
 	}
 	if err := s.advance(key, stored.Version); err != nil {
 		return err
@@ -123,16 +126,20 @@ func (s *txScan) merge(stored Record) error {
 	return s.emit(stored)
 }
 
-// visitOwn handles the next own write. The argument is the stored version of its key, or zero if there is none.
-func (s *txScan) visitOwn(version uint64) error {
+// visitOwn handles the next key with own writes, given what the cluster has there.
+func (s *txScan) visitOwn(stored Answer) error {
 	k := s.own[0]
 	s.own = s.own[1:]
-	if err := s.advance(k.key, version); err != nil || !k.answer.Found {
+	if err := s.advance(k.key, stored.Record.Version); err != nil || k.isRemoved() {
 		return err
 	}
 	record := Record{Key: []byte(k.key)}
 	if !s.request.KeysOnly {
-		record.Value = bytes.Clone(k.answer.Record.Value)
+		own, err := addDeltas(k.key, *cmp.Or(k.answer, &stored), k.deltas)
+		if err != nil {
+			return s.tx.fail(err)
+		}
+		record.Value = bytes.Clone(own.Record.Value)
 	}
 	return s.emit(record)
 }

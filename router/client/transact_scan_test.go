@@ -6,6 +6,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -26,6 +27,7 @@ const (
 	stepGet = iota
 	stepPut
 	stepDelete
+	stepIncrement
 	stepDeleteRange
 	stepScan // and all above
 )
@@ -49,7 +51,9 @@ func (s txStep) runIn(tx *client.Tx) (seen []string, _ error) {
 		record, _, err := tx.Get([]byte(s.key))
 		return []string{string(record.Value)}, err
 	case stepPut:
-		tx.Put([]byte(s.key), []byte("own"))
+		tx.Put([]byte(s.key), []byte("-7"))
+	case stepIncrement:
+		tx.Increment([]byte(s.key), int64(s.stopAt))
 	case stepDelete:
 		tx.Delete([]byte(s.key))
 	case stepDeleteRange:
@@ -82,7 +86,10 @@ func (s txStep) runOn(state map[string]string) (seen []string) {
 	case stepGet:
 		return []string{state[s.key]}
 	case stepPut:
-		state[s.key] = "own"
+		state[s.key] = "-7"
+	case stepIncrement:
+		before, _ := strconv.Atoi(state[s.key])
+		state[s.key] = strconv.Itoa(before + s.stopAt)
 	case stepDelete:
 		delete(state, s.key)
 	case stepDeleteRange:
@@ -121,7 +128,7 @@ func TestACommittedTransactionEqualsItsSerialExecution(t *testing.T) {
 		for round := range 1500 {
 			meddle()
 			tx, disturbed := kv.Begin(t.Context()), false
-			steps, seen := make([]txStep, 2+r.IntN(3)), map[int][]string{}
+			steps, seen := make([]txStep, 2+r.IntN(4)), map[int][]string{}
 			for i := range steps {
 				steps[i] = randomStep(r)
 				seen[i], _ = steps[i].runIn(tx) // Commit returns the error
@@ -162,6 +169,25 @@ func TestTransactNamesTheRangeThatKeptChanging(t *testing.T) {
 		})
 		if err == nil || !strings.Contains(err.Error(), `["hot/", "hot0")`) || !strings.Contains(err.Error(), "snapshot") {
 			t.Error(err)
+		}
+	})
+}
+
+func TestAnOpenScanDoesNotSeeLaterWrites(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		kv := open(t, client.Options{}, start(t, newData()))
+		kv.BatchWrite(t.Context(), client.PutOp([]byte("a"), nil), client.PutOp([]byte("b"), []byte("1")), client.PutOp([]byte("c"), nil))
+		tx := kv.Begin(t.Context())
+		tx.Increment([]byte("b"), 1)
+		var seen []string
+		for record, err := range tx.Scan(client.Range{}) {
+			seen = append(seen, fmt.Sprintf("%s=%s %v", record.Key, record.Value, err))
+			tx.Increment([]byte("b"), 10)
+			tx.Get([]byte("b"))
+			tx.Delete([]byte("c"))
+		}
+		if want := []string{"a= <nil>", "b=2 <nil>", "c= <nil>"}; !slices.Equal(seen, want) {
+			t.Errorf("got %q, want %q", seen, want)
 		}
 	})
 }

@@ -191,3 +191,30 @@ func TestTxnResultErrExplainsARollback(t *testing.T) {
 		}
 	})
 }
+
+func TestAFunctionThatReturnsDuringTheReadOfAGoroutineCommitsNothing(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		f := start(t, newData())
+		kv := open(t, client.Options{}, f)
+		arrived, returned := make(chan struct{}), make(chan struct{})
+		f.play(func(r *kvpb.Request) (*kvpb.Response, bool) {
+			if string(r.GetGet().GetKey()) == "slow" {
+				close(arrived)
+				<-returned
+			}
+			return nil, false
+		})
+		var group sync.WaitGroup
+		err := kv.Transact(t.Context(), func(tx *client.Tx) error {
+			tx.Put(hot, nil)
+			group.Go(func() { tx.Get([]byte("slow")) })
+			<-arrived
+			return nil
+		})
+		close(returned)
+		group.Wait()
+		if _, found, _ := kv.Get(t.Context(), hot); found || !errors.Is(err, client.ErrRefused) {
+			t.Errorf("the key exists: %v, and the result is %v", found, err)
+		}
+	})
+}

@@ -108,12 +108,19 @@ func (tx *Tx) GetMany(keys [][]byte) ([]Answer, error) {
 	answers := make([]Answer, len(keys))
 	for i, key := range keys {
 		answers[i] = *tx.answerFor(string(key))
+		if k := tx.view.find(string(key)); k != nil && len(k.deltas) > 0 {
+			sum, err := addDeltas(k.key, answers[i], k.deltas)
+			if err != nil {
+				return nil, tx.fail(err)
+			}
+			answers[i], k.answer, k.deltas = sum, &sum, nil
+		}
 		answers[i].Record.Key, answers[i].Record.Value = key, bytes.Clone(answers[i].Record.Value)
 	}
 	return answers, nil
 }
 
-// answerFor returns nil if the key must be read from the cluster.
+// answerFor returns the answer before txKey.deltas, or nil if the key must be read from the cluster.
 func (tx *Tx) answerFor(key string) *Answer {
 	if k := tx.view.find(key); k != nil && k.answer != nil {
 		return k.answer
@@ -154,21 +161,31 @@ func (tx *Tx) touch(key string) (*txKey, error) {
 func (tx *Tx) Put(key, value []byte, options ...WriteOption) {
 	op := PutOp(key, value, options...)
 	put := op.write.GetPut()
-	tx.write(key, op, Answer{Record: Record{Value: put.Value}, Found: true})
+	tx.replace(key, op, Answer{Record: Record{Value: put.Value}, Found: true})
 	if put.Condition != nil {
 		_ = tx.fail(invalid("Tx.Put takes no condition: read the key with Tx.Get, or use Tx.Require")) // the commit returns it
 	}
 }
 
 // Delete buffers a removal of the key, which takes effect when the transaction commits.
-func (tx *Tx) Delete(key []byte) { tx.write(key, DeleteOp(key), Answer{}) }
+func (tx *Tx) Delete(key []byte) { tx.replace(key, DeleteOp(key), Answer{}) }
 
-func (tx *Tx) write(key []byte, op Op, result Answer) {
-	tx.checkWritable()
-	if k, err := tx.touch(string(key)); err == nil { // otherwise the commit returns the error
-		k.written, k.answer = true, &result
-		tx.writes = append(tx.writes, op)
+func (tx *Tx) replace(key []byte, op Op, result Answer) {
+	if k := tx.write(key, op); k != nil {
+		k.answer, k.deltas = &result, nil
 	}
+}
+
+// write buffers an operation, and returns its key's entry. It returns nil after an error, which the commit reports.
+func (tx *Tx) write(key []byte, op Op) *txKey {
+	tx.checkWritable()
+	k, err := tx.touch(string(key))
+	if err != nil {
+		return nil
+	}
+	k.written = true
+	tx.writes = append(tx.writes, op)
+	return k
 }
 
 // Require makes the commit depend on conditions, such as the method Held of a lock's claim in package coord. They are
@@ -258,19 +275,24 @@ func (tx *Tx) send(t Txn) (held bool, err error) {
 		return false, tx.earlier.explain(tx.ctx, err)
 	}
 	if got.Succeeded && !got.Applied && len(t.Then) > 0 {
-		return true, rollbackCause(got)
+		return true, rollbackCause(got, t.Then)
 	}
 	return got.Succeeded, nil
 }
 
 // rollbackCause returns the refusal of the write that has rolled a commit back.
-func rollbackCause(got *kvpb.TxnResponse) error {
+func rollbackCause(got *kvpb.TxnResponse, writes []Op) error {
 	refusal := got.Refusal
 	if int(got.FailedOp) < len(got.Answers) { // an older router ignores quiet
 		refusal = cmp.Or(refusal, got.Answers[got.FailedOp].GetError())
 	}
 	if refusal == nil {
 		return failure(nil, kvpb.Reason_REASON_FAULT, "the router's response names no cause for the rollback of the transaction")
+	}
+	if int(got.FailedOp) < len(writes) {
+		if increment := writes[got.FailedOp].write.GetIncrement(); increment != nil {
+			return incrementFailure(string(increment.Key), fromDetail(refusal))
+		}
 	}
 	return fromDetail(refusal)
 }

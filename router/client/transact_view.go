@@ -24,10 +24,15 @@ type txKey struct {
 	read    bool
 	version uint64 // as read; zero if the key was absent
 	written bool
-	// answer is what Tx.Get returns: the last own write, or else the result of a get. It is nil for a key that only a
-	// scan has seen, because a transaction may scan more values than it should keep. An Answer is never modified.
+	// answer is the last own put or delete, or else the result of a get. It is nil for a key that only a scan has seen,
+	// because a transaction may scan more values than it should keep. An Answer is never modified.
 	answer *Answer
+	// deltas are the own increments that follow the answer, or without one the stored record.
+	deltas []int64
 }
+
+// isRemoved reports whether the last own write of a written key is a delete.
+func (k *txKey) isRemoved() bool { return len(k.deltas) == 0 && !k.answer.Found }
 
 func (v *view) search(key string) int {
 	return sort.Search(len(v.keys), func(i int) bool { return v.keys[i].key >= key })

@@ -9,7 +9,8 @@
 #   do     fill writes count keys, seen expects them from the calls of next, split splits a shard,
 #          save writes a value to $file, connections expects count open ones at $balancer (a TCP proxy),
 #          failed-over expects that the attempts to connect there did not wait for each other,
-#          first expects the value as the first event from next
+#          first expects the value as the first event from next,
+#          hold keeps back the answers to the gets of a key and to the scans with that prefix, until release
 #
 # @ stands for a prefix of the case's own. $version, $token and $out are the last version, resume token and
 # output of miructl. Each case begins connected, as a user who may read and write. A case with "everywhere" runs
@@ -18,6 +19,10 @@
 # "in" names the transaction or snapshot in which a call runs. list returns a whole scan, or leaves its loop after
 # count records. The function of transact runs ops. Its first count runs then apply meddle outside the transaction,
 # and with "raise" they throw. seats runs count transactions that each add a key if the prefix has fewer than limit.
+# tallies runs count transactions that each read and add a key of their own under the prefix, and increment the key.
+#
+# "as" names a call of a transaction that the driver makes without waiting for it, until "call: result" with "of".
+# Go makes such calls in turn and has no answer held back, so it shows what the other clients must give.
 
 - name: put, get and delete
   steps:
@@ -666,6 +671,144 @@
   steps:
     - {fault: lose-reply}
     - {call: transact, ops: [{call: list, prefix: "@"}, {call: put, key: "@a", value: x}], want: {runs: 1, outcomes: [{size: 0}, {}]}}
+
+- name: a swap whose first read is answered last
+  everywhere: true
+  steps:
+    - &twoKeys {call: batch_write, ops: [{call: put, key: "@r/a", value: "1"}, {call: put, key: "@r/b", value: "2"}]}
+    - {call: begin, in: t}
+    - {do: hold, key: "@r/a"}
+    - {call: get, in: t, key: "@r/a", as: x}
+    - {call: get, in: t, key: "@r/b", as: y}
+    - {call: result, of: y, want: {value: "2"}}
+    - {call: put, in: t, key: "@r/a", value: "2"}
+    - {call: get, in: t, key: "@r/a", want: {value: "2"}}
+    - {do: release}
+    - {call: result, of: x, want: {value: "1"}}
+    - {call: put, in: t, key: "@r/b", value: "1"}
+    - {call: commit, in: t}
+    - {call: list, prefix: "@", want: {records: ["@r/a=2", "@r/b=1"]}}
+
+- name: a read that a write overtakes is compared at the commit
+  steps:
+    - *twoKeys
+    - {call: begin, in: t}
+    - {do: hold, key: "@r/a"}
+    - {call: batch_get, in: t, keys: ["@r/b", "@r/a"], as: x}
+    - {call: delete, in: t, key: "@r/a"}
+    - {call: increment, in: t, key: "@r/b", delta: "5"}
+    - {do: release}
+    - {call: result, of: x, want: {values: ["2", "1"]}}
+    - {call: put, key: "@r/a", value: rival}
+    - {call: commit, in: t, want: {error: refused BUSY, conflict: true}}
+
+- name: a slow range deletion keeps later writes, and later reads wait for it only within its range
+  everywhere: true
+  steps:
+    - *twoKeys
+    - {call: begin, in: t}
+    - {do: hold, key: "@r/"}
+    - {call: delete_range, in: t, prefix: "@r/", as: deletion}
+    - {call: put, in: t, key: "@r/a", value: later}
+    - {call: batch_get, in: t, keys: ["@r/a", "@r/b"], as: x}
+    - {call: list, in: t, prefix: "@", as: y}
+    - {call: put, in: t, key: "@r/c", value: last}
+    - {call: get, in: t, key: "@outside", want: {found: false}}
+    - {do: release}
+    - {call: result, of: x, want: {values: [later, null]}}
+    - {call: result, of: y, want: {records: ["@r/a=later"]}}
+    - {call: result, of: deletion, want: {deleted: 2}}
+    - {call: commit, in: t}
+    - {call: list, prefix: "@", want: {records: ["@r/a=later", "@r/c=last"]}}
+
+- name: a slow read does not see a later range deletion
+  steps:
+    - *twoKeys
+    - {call: begin, in: t}
+    - {do: hold, key: "@r/a"}
+    - {call: get, in: t, key: "@r/a", as: x}
+    - {call: list, in: t, prefix: "@r/a", as: y}
+    - {call: delete_range, in: t, prefix: "@r/", want: {deleted: 2}}
+    - {do: release}
+    - {call: result, of: x, want: {value: "1"}}
+    - {call: result, of: y, want: {records: ["@r/a=1"]}}
+    - {call: commit, in: t}
+    - {call: count, prefix: "@", want: {size: 0}}
+
+- name: overlapping range deletions take different keys
+  steps:
+    - *twoKeys
+    - {call: begin, in: t}
+    - {do: hold, key: "@r/"}
+    - {call: delete_range, in: t, prefix: "@r/", limit: 1, as: x}
+    - {call: delete_range, in: t, prefix: "@r/", limit: 1, as: y}
+    - {do: release}
+    - {call: result, of: y, want: {deleted: 1}}
+    - {call: result, of: x, want: {deleted: 1}}
+    - {call: commit, in: t}
+    - {call: count, prefix: "@", want: {size: 0}}
+
+- name: transactions that increment one counter run once each
+  everywhere: true
+  steps:
+    - {call: tallies, key: "@n", prefix: "@go/", count: 16, by: go, start: true, want: {runs: 16}}
+    - {call: tallies, key: "@n", prefix: "@own/", count: 32, want: {runs: 32}}
+    - {do: join}
+    - {call: get, key: "@n", want: {value: "48"}}
+    - {call: count, prefix: "@", want: {size: 49}}
+
+- name: an increment conflicts only if its transaction reads the key
+  everywhere: true
+  steps:
+    - {call: transact, ops: [&addOne {call: increment, key: "@n", delta: "1"}], meddle: [*addOne], count: 1, want: {runs: 1}}
+    - call: transact
+      ops: [*addOne, {call: get, key: "@n"}]
+      meddle: [*addOne]
+      count: 1
+      want: {runs: 2, outcomes: [{}, {value: "4", version: "0"}]}
+    - {fault: lose-reply}
+    - {call: transact, ops: [*addOne, {call: put, key: "@a", value: x}], want: {runs: 1}}
+    - {call: get, key: "@n", want: {value: "5"}}
+
+- name: a transaction sees its increments among its other writes
+  everywhere: true
+  steps:
+    - {call: put, key: "@a", value: "10", ttl_ms: 600000}
+    - {call: put, key: "@b", value: "20", ttl_ms: 600000}
+    - {call: put, key: "@c", value: "30"}
+    - {call: begin, in: t}
+    - {call: increment, in: t, key: "@a", delta: "5"}
+    - {call: increment, in: t, key: "@a", delta: "-20"}
+    - {call: delete, in: t, key: "@b"}
+    - {call: increment, in: t, key: "@b", delta: "2"}
+    - {call: increment, in: t, key: "@c", delta: "1"}
+    - {call: put, in: t, key: "@c", value: "7", ttl_ms: 600000}
+    - {call: increment, in: t, key: "@c", delta: "1"}
+    - {call: increment, in: t, key: "@d", delta: "0"}
+    - {call: increment, in: t, key: "@e", delta: "1"}
+    - {call: delete_range, in: t, prefix: "@e", want: {deleted: 1}}
+    - {call: list, in: t, prefix: "@", want: {records: &sums ["@a=-5", "@b=2", "@c=8", "@d=0"]}}
+    - {call: batch_get, in: t, keys: ["@a", "@b", "@c", "@d", "@e", "@a"], want: {values: ["-5", "2", "8", "0", null, "-5"]}}
+    - {call: commit, in: t}
+    - {call: list, prefix: "@", want: {records: *sums}}
+    - {call: get, key: "@a", want: {expires: true}}
+    - {call: get, key: "@b", want: {expires: false}}
+    - {call: get, key: "@c", want: {expires: true}}
+
+- name: an increment that fails names its key, and its transaction writes nothing
+  everywhere: true
+  steps:
+    - {call: load, key: "@hash", type: hash, elements: [[f, v]], by: go}
+    - {call: batch_write, ops: [{call: put, key: "@text", value: "007"}, {call: put, key: "@most", value: "9223372036854775806"}]}
+    - {call: transact, ops: [*addOne, &toText {call: increment, key: "@text", delta: "1"}], want: &noInteger {error: refused NOT_AN_INTEGER, message: /text}}
+    - {call: transact, ops: [*addOne, *toText, {call: put, key: "@text", value: "1"}], want: *noInteger}
+    - {call: transact, ops: [*addOne, *toText, {call: get, key: "@text"}], want: *noInteger}
+    - {call: transact, ops: [*addOne, *toText, {call: list, prefix: "@text"}], want: *noInteger}
+    - {call: transact, ops: [{call: put, key: "@many/", count: 1100}, *toText], want: *noInteger}
+    - {call: transact, ops: [*addOne, &toMost {call: increment, key: "@most", delta: "1"}, *toMost], want: &overflow {error: refused OVERFLOW, message: /most}}
+    - {call: transact, ops: [*addOne, *toMost, *toMost, {call: get, key: "@most"}], want: *overflow}
+    - {call: transact, ops: [*addOne, {call: increment, key: "@hash", delta: "1"}], want: {error: refused INVALID_ARGUMENT, message: /hash}}
+    - {call: list, prefix: "@", want: {records: ["@hash=<hash>", "@most=9223372036854775806", "@text=007"]}}
 
 # The ten anomalies of Hermitage (github.com/ept/hermitage), none of which a serializable transaction allows.
 - name: "G0: two transactions do not interleave their writes"

@@ -96,6 +96,8 @@ type sdkStep struct {
 	Failure   []sdkStep         `json:"failure,omitempty"`
 
 	In        string    `json:"in,omitempty"`        // names a transaction or snapshot
+	As        string    `json:"as,omitempty"`        // names a call of a transaction that the driver does not wait for
+	Of        string    `json:"of,omitempty"`        // the call whose result the driver waits for
 	Unchanged bool      `json:"unchanged,omitempty"` // compare the range and the records of the last list
 	Meddle    []sdkStep `json:"meddle,omitempty"`
 	Raise     bool      `json:"raise,omitempty"`
@@ -172,7 +174,9 @@ func (c *sdkCluster) runCase(t *testing.T, driver sdkDriver, layout sdkLayout, s
 	for _, step := range steps {
 		r.run(r.parse(step))
 	}
-	if r.routers.locked(func() bool { return r.routers.onNextReply != nil || r.routers.busyLast || r.routers.stopNext }) {
+	if r.routers.locked(func() bool {
+		return r.routers.onNextReply != nil || r.routers.busyLast || r.routers.stopNext || r.routers.held != nil
+	}) {
 		t.Error("a fault has not struck")
 	}
 	return r.routers
@@ -199,6 +203,8 @@ func (r *caseRun) run(s sdkStep) {
 		r.variables["out"] = strings.TrimSpace(admin.ctl(strings.Fields(s.Ctl)...))
 	case s.Do == "join":
 		r.join()
+	case s.Do == "hold" || s.Do == "release":
+		r.holdOrRelease(s)
 	case s.Do == "save":
 		if err := os.WriteFile(r.variables["file"], []byte(s.Value+"\n"), 0o600); err != nil {
 			r.t.Fatal(err)
@@ -231,6 +237,18 @@ func (r *caseRun) run(s sdkStep) {
 	case !r.routers.arm(s.Fault, s.Count):
 		r.t.Fatalf("unknown step %+v", s)
 	}
+}
+
+// holdOrRelease does nothing for Go, whose transactions make their calls in turn. It shows what the others must give.
+func (r *caseRun) holdOrRelease(s sdkStep) {
+	if _, isGo := r.driver.(*goDriver); isGo {
+		return
+	}
+	if s.Do == "hold" {
+		r.routers.hold(s.Key)
+		return
+	}
+	eventually(r.t, stepTimeout, "an answer to hold back", r.routers.release)
 }
 
 func (r *caseRun) call(s sdkStep) {

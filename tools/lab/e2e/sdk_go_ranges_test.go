@@ -59,6 +59,8 @@ func (d *goDriver) runInTx(tx *client.Tx, s sdkStep) (sdkResult, error) {
 		}
 	case "delete":
 		tx.Delete([]byte(s.Key))
+	case "increment":
+		tx.Increment([]byte(s.Key), s.delta())
 	case "require":
 		tx.Require(d.comparisons(s)...)
 	default:
@@ -120,6 +122,26 @@ func (d *goDriver) seats(ctx context.Context, s sdkStep) (sdkResult, error) {
 	}
 	group.Wait()
 	return sdkResult{"done": done.Load()}, errors.Join(errs...)
+}
+
+func (d *goDriver) tallies(ctx context.Context, s sdkStep) (sdkResult, error) {
+	var runs atomic.Int64
+	var group sync.WaitGroup
+	errs := make([]error, s.Count)
+	for i := range errs {
+		group.Go(func() {
+			errs[i] = d.kv.Transact(ctx, func(tx *client.Tx) error {
+				runs.Add(1)
+				own := fmt.Append(nil, s.Prefix, i)
+				_, _, err := tx.Get(own)
+				tx.Put(own, nil)
+				tx.Increment([]byte(s.Key), 1)
+				return err
+			})
+		})
+	}
+	group.Wait()
+	return sdkResult{"done": s.Count, "runs": runs.Load()}, errors.Join(errs...)
 }
 
 // goSnapshot is a snapshot, and the watch that continues from it.

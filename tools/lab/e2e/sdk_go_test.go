@@ -29,7 +29,7 @@ type goDriver struct {
 	stopItems func()
 	token     []byte
 
-	named  map[string]any    // transactions and snapshots
+	named  map[string]any    // transactions, snapshots, and the results of calls with "as"
 	listed client.Comparison // that the result of the last list is unchanged
 }
 
@@ -38,7 +38,11 @@ func (d *goDriver) call(s sdkStep) sdkResult {
 	defer cancel()
 	result, err := d.run(ctx, s)
 	if err != nil {
-		return failureResult(err)
+		result = failureResult(err)
+	}
+	if s.As != "" {
+		d.named[s.As] = result
+		return nil
 	}
 	return result
 }
@@ -76,6 +80,10 @@ func (d *goDriver) run(ctx context.Context, s sdkStep) (sdkResult, error) {
 		return d.transact(ctx, s)
 	case "seats":
 		return d.seats(ctx, s)
+	case "tallies":
+		return d.tallies(ctx, s)
+	case "result":
+		return d.named[s.Of].(sdkResult), nil
 	case "connect":
 		return nil, d.connect(ctx, s)
 	case "get":

@@ -49,6 +49,7 @@ type faultyRouters struct {
 	noCommits    bool
 	streaming    *front // has the newest scan or watch
 	shared       bool   // a message had several requests
+	held         *heldAnswers
 }
 
 func newFaultyRouters(t *testing.T, router *grpc.ClientConn, creds credentials.TransportCredentials) *faultyRouters {
@@ -173,6 +174,7 @@ func (p *faultyRouters) forward(f *front, client grpc.ServerStream) error {
 			header, _ := router.Header()
 			_ = client.SetHeader(header) // the send fails too
 		}
+		c.holdBack(m)
 		pause := c.editReplies(m)
 		if err := c.send(m); err != nil {
 			return err
@@ -203,6 +205,7 @@ type proxiedCall struct {
 	sending sync.Mutex
 	// onReply changes the reply to a request, and reports whether it goes on to the client. It needs mu.
 	onReply map[uint64]func(*kvpb.Response) bool
+	scan    *kvpb.ScanRequest // if the call is one; needs mu
 }
 
 func (c *proxiedCall) send(m proto.Message) error {
@@ -249,6 +252,8 @@ func (c *proxiedCall) editRequests(m proto.Message) (proto.Message, error) {
 		if refusals != nil {
 			return &kvpb.Responses{Responses: refusals}, nil
 		}
+	case *kvpb.ScanRequest:
+		c.scan = m
 	case *kvpb.BatchGetRequest:
 		if len(m.Keys) == 0 && c.busyProbes > 0 {
 			c.busyProbes--
@@ -300,6 +305,8 @@ func (c *proxiedCall) editRequest(r *kvpb.Request) []*kvpb.Response {
 	case c.stopNext || c.front.stopping:
 		c.stopNext, c.front.stopping = false, true
 		return []*kvpb.Response{refusal(0, kvpb.Reason_REASON_SHUTTING_DOWN), refusal(r.Id, kvpb.Reason_REASON_SHUTTING_DOWN)}
+	case r.GetGet() != nil && c.held.has(r.GetGet().Key):
+		c.onReply[r.Id] = c.sendAfter(c.held)
 	case c.busyRequests > 0:
 		c.busyRequests--
 		return []*kvpb.Response{refusal(r.Id, kvpb.Reason_REASON_BUSY)}

@@ -116,14 +116,15 @@ func TestSDKClientsKeepTheContract(t *testing.T) {
 		group.Go(func() {
 			t.Run(runtime.name, func(t *testing.T) {
 				c.runCases(t, startDriver(t, runtime), cases)
-				t.Run("own tests", func(t *testing.T) { c.runOwnTests(t, runtime) })
+				t.Run("own tests", func(t *testing.T) { c.runOwnTests(t, runtime, "client_test") })
+				t.Run("overlapping calls", func(t *testing.T) { c.runOwnTests(t, runtime, "order_test") })
 			})
 		})
 	}
 }
 
-func (c *sdkCluster) runOwnTests(t *testing.T, runtime sdkRuntime) {
-	cmd := runtime.program(t, "client_test")
+func (c *sdkCluster) runOwnTests(t *testing.T, runtime sdkRuntime, program string) {
+	cmd := runtime.program(t, program)
 	cmd.Env = append(os.Environ(), "MIRUVOR_ENDPOINTS="+c.router.addr, "MIRUVOR_TLS_CA="+c.ca, "MIRUVOR_USER=app", "MIRUVOR_PASSWORD="+c.password)
 	out, err := cmd.CombinedOutput()
 	t.Logf("%s", out)

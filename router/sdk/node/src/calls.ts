@@ -2,7 +2,7 @@
 
 import { Alarm, type Cluster, pause, Retries } from "./cluster.js";
 import { type EncodedComparison, encodeComparison } from "./compare.js";
-import { FaultError, fromDetail, isRetried, own, RefusedError } from "./errors.js";
+import { FaultError, fromDetail, incrementFailure, isRetried, own, RefusedError } from "./errors.js";
 import type * as pb from "./kv_pb.js";
 import { encodeStale, encodeTxnOp, encodeWrite, type Get, type Txn, toBytes, type Write } from "./ops.js";
 import {
@@ -127,10 +127,11 @@ export async function commit(
   if (answer.case !== "txn") throw mismatch();
   const { succeeded, applied, refusal, answers, failedOp } = answer.value;
   if (!succeeded || applied || writes.length === 0) return succeeded;
-  if (refusal) throw fromDetail(refusal);
-  const failed = answers[failedOp]?.is; // an older router ignores quiet
-  if (failed?.case === "error") throw fromDetail(failed.value);
-  throw new FaultError("FAULT", "the router's response names no cause for the rollback of the transaction");
+  const answered = answers[failedOp]?.is; // an older router ignores quiet
+  const cause = refusal ?? (answered?.case === "error" ? answered.value : undefined);
+  if (!cause) throw new FaultError("FAULT", "the router's response names no cause for the rollback of the transaction");
+  const write = writes[failedOp];
+  throw write?.op === "increment" ? incrementFailure(toBytes(write.key), fromDetail(cause)) : fromDetail(cause);
 }
 
 /** Makes a call that the stream does not carry, and retries it like a read. */

@@ -84,6 +84,12 @@ export function wrongTypeError(detail: string): MiruvorError {
   return Object.assign(new RefusedError("INVALID_ARGUMENT", detail), { wrongType: true });
 }
 
+/** Names the key of the increment that has failed a transaction. */
+export function incrementFailure(key: Buffer, cause: MiruvorError): MiruvorError {
+  const detail = `cannot increment the key ${JSON.stringify(key.toString())}, so nothing was written: ${cause.detail}`;
+  return Object.assign(new RefusedError(cause.reason, detail), { wrongType: cause.wrongType });
+}
+
 /** Returns an error of this package, and throws any other. */
 export function own(error: unknown): MiruvorError {
   if (error instanceof MiruvorError) return error;

@@ -109,7 +109,7 @@ function encodeExpiry(ttlMs: number | undefined, keep = false): MessageInitShape
 }
 
 /** A number from 2^53 on may have been rounded already. */
-function encodeDelta(delta: bigint | number): bigint {
+export function encodeDelta(delta: bigint | number): bigint {
   const isExact = typeof delta === "bigint" ? delta === BigInt.asIntN(64, delta) : Number.isSafeInteger(delta);
   if (isExact) return BigInt(delta);
   throw new RangeError(`delta is ${delta}: give an integer below 2^53, or a bigint that fits 64 bits`);

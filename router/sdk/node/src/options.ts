@@ -67,6 +67,7 @@ const calls = {
   "tx.scan": call(`${keyRange} keysOnly`, range),
   "tx.deleteRange": call(keyRange, range, condition),
   "tx.put": call("ttlMs keepTtl", condition, ttl),
+  "tx.increment": call("", condition, ttl),
   "tx.delete": call("", condition, value, severalKeys),
   "a transaction": call("compare success failure", condition, branch, ttl),
   "a comparison": call("key when", condition, severalKeys),

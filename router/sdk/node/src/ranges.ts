@@ -30,6 +30,11 @@ export class Bounds {
     return this.start <= name && (!this.end || name < this.end);
   }
 
+  overlaps(other: Bounds): boolean {
+    const first = later(this.start, other.start);
+    return this.contains(first) && other.contains(first);
+  }
+
   /** Returns the part that a scan has passed when it yields the key. */
   through(name: string, reverse?: boolean): Bounds {
     return reverse ? new Bounds(name, this.end) : new Bounds(this.start, `${name}\0`);
@@ -55,6 +60,12 @@ export class Bounds {
 export function encodeRange(range: KeyRange): { prefix?: Buffer; start?: Buffer; end?: Buffer } {
   const bounds = Bounds.of(range);
   return isGiven(range.start, range.end, range.after) ? bounds.encode() : { prefix: toBytes(range.prefix ?? "") };
+}
+
+/** Copies the bounds, so that the caller may reuse its buffers at once. */
+export function copyRange({ prefix, start, end, after, limit, reverse }: KeyRange): KeyRange {
+  const copy = (bound?: Bytes) => toBytes(bound ?? "");
+  return { prefix: copy(prefix), start: copy(start), end: copy(end), after: copy(after), limit, reverse };
 }
 
 export function isGiven(...bounds: (Bytes | undefined)[]): boolean {

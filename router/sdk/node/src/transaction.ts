@@ -8,23 +8,26 @@ import * as limits from "./limits.js";
 import {
   type Bytes,
   type Comparison,
+  encodeDelta,
   type KeyRange,
   type PutOptions,
   type RangeComparison,
   toBytes,
-  type Write,
 } from "./ops.js";
 import { checkComparisons, checkOptions } from "./options.js";
-import { Bounds, isGiven, keyOf, limitOf, nameOf, SortedNames } from "./ranges.js";
+import { Bounds, copyRange, isGiven, keyOf, limitOf, nameOf } from "./ranges.js";
 import { Reads } from "./reads.js";
 import { KeyValue } from "./results.js";
 import { pages } from "./scan.js";
+import { type Effect, type KeyWrite, Writes } from "./writes.js";
 
 /**
  * One run of a transaction function, which is valid until that returns. It can read and write 16,384 keys.
  *
  * Its reads see its own writes, which have the version 0. Only the commit proves that they were of one moment, so
  * until then they may show a state that never existed. After a failed read it commits nothing.
+ *
+ * Its calls may overlap. They take effect in the order in which they were made, whenever they are awaited.
  */
 export interface Transaction {
   /** Reads a key. */
@@ -40,6 +43,13 @@ export interface Transaction {
   put(key: Bytes, value: Bytes, options?: Pick<PutOptions, "ttlMs" | "keepTtl">): void;
   /** Removes a key at the commit. */
   delete(key: Bytes): void;
+  /**
+   * Adds to a decimal integer at the commit. An absent key counts as 0, and the expiry stays.
+   *
+   * It reads nothing, so it causes no conflict unless the transaction also reads the key. If the value is no integer
+   * or the sum overflows, the transaction throws RefusedError and writes nothing.
+   */
+  increment(key: Bytes, delta?: bigint | number): void;
   /** Scans a range, removes its keys at the commit, and returns their number. */
   deleteRange(range: KeyRange): Promise<number>;
   /** Commits only if the comparisons hold, such as claim.held. Otherwise the commit throws ConditionFailedError. */
@@ -53,18 +63,26 @@ export interface OpenTransaction extends Transaction {
   [Symbol.dispose](): void;
 }
 
-/** A key that a scan passes, with its stored version and what the transaction sees there. */
+/** A key that a scan passes. It has a stored record, own writes, or both. */
 interface Step {
   name: string;
-  version: bigint;
-  record?: KeyValue;
+  stored?: KeyValue;
+  effect?: Effect;
+}
+
+/** A range deletion whose keys are not known yet. */
+interface PendingDeletion {
+  position: number;
+  bounds: Bounds;
+  deleted: Promise<number>;
 }
 
 export class Run implements OpenTransaction {
   readonly reads = new Reads();
-  readonly #known = new Map<string, KeyValue | undefined>(); // what get has fetched, or the last own write
-  readonly #written = new SortedNames();
-  #writes: Write[] = [];
+  readonly #stored = new Map<string, KeyValue | undefined>(); // what gets have fetched
+  #writes = new Writes();
+  #position = 0; // of the next call; see Writes
+  readonly #deletions = new Set<PendingDeletion>();
   #required: EncodedComparison[] = [];
   readonly #keys = new Set<string>(); // read or written
   readonly #scans = new Set<Alarm>(); // each ends the call of an open scan
@@ -80,90 +98,54 @@ export class Run implements OpenTransaction {
     private readonly hasFunction: boolean,
   ) {}
 
-  async get(key: Bytes, options: unknown = {}): Promise<KeyValue | undefined> {
-    checkOptions("tx.get", options);
-    return (await this.batchGet([key]))[0];
-  }
-
-  async batchGet(keys: readonly Bytes[], options: unknown = {}): Promise<(KeyValue | undefined)[]> {
-    checkOptions("tx.batchGet", options);
-    const names = keys.map((key) => nameOf(toBytes(key)));
-    await this.#read(async () => {
-      const deadline = this.deadline();
-      const missing = [...new Set(names)].filter((name) => !this.#known.has(name) && this.reads.versionOf(name) !== 0n);
-      for (let first = 0; first < missing.length; first += limits.maxBatchCalls) {
-        await Promise.all(
-          missing.slice(first, first + limits.maxBatchCalls).map((name) => this.#fetch(name, deadline)),
-        );
-      }
+  get(key: Bytes, options: unknown = {}): Promise<KeyValue | undefined> {
+    return this.#start(() => {
+      checkOptions("tx.get", options);
+      return this.#batchGet([nameOf(toBytes(key))], this.#position++).then(([record]) => record);
     });
-    return names.map((name) => this.#known.get(name));
   }
 
-  /** It learns of a key only when the application takes it, so the commit compares no more than that has read. */
+  batchGet(keys: readonly Bytes[], options: unknown = {}): Promise<(KeyValue | undefined)[]> {
+    return this.#start(() => {
+      checkOptions("tx.batchGet", options);
+      const names = keys.map((key) => nameOf(toBytes(key)));
+      return this.#batchGet(names, this.#position++);
+    });
+  }
+
   async *scan(options: KeyRange & { keysOnly?: boolean } = {}): AsyncGenerator<KeyValue, void> {
     checkOptions("tx.scan", options);
-    const { reverse, keysOnly } = options;
-    const bounds = Bounds.of(options);
-    let left = limitOf(options) ?? Infinity;
-    this.#checkReadable();
-    if (bounds.isEmpty) return;
-    const own = this.#ownSteps(bounds, reverse, keysOnly);
-    const limit = left === Infinity ? undefined : left + own.filter(({ record }) => !record).length;
-    const alarm = new Alarm();
-    const stored = pages(this.cluster, { ...options, limit, staleMs: undefined, signal: alarm.signal });
-    this.#scans.add(alarm);
-    try {
-      let rest = bounds;
-      for (let done = false; !done; ) {
-        const page = await this.#read(() => alarm.bound(this.deadline(), stored.next()));
-        done = !!page.done;
-        for (const { name, version, record } of page.done ? own.reverse() : merge(page.value, own, reverse)) {
-          this.#learn(() => {
-            this.reads.observeGap(rest.beyond(name, !reverse));
-            this.#observe(name, version);
-            this.reads.cover(bounds.through(name, reverse));
-          });
-          rest = rest.beyond(name, reverse);
-          if (!record) continue;
-          yield record;
-          if (--left === 0) return;
-        }
-      }
-      this.#learn(() => {
-        this.reads.observeGap(rest);
-        this.reads.cover(bounds);
-      });
-    } finally {
-      this.#scans.delete(alarm);
-      await stored.return();
-    }
+    yield* this.#scan(options, this.#position++);
   }
 
   put(key: Bytes, value: Bytes, options: Pick<PutOptions, "ttlMs" | "keepTtl"> = {}): void {
     checkOptions("tx.put", options);
     const { ttlMs, keepTtl } = options;
-    const record = new KeyValue(toBytes(key), toBytes(value), 0n);
-    this.#write({ op: "put", key: record.key, value: record.value, ttlMs, keepTtl }, record);
+    this.#write({ op: "put", key: toBytes(key), value: toBytes(value), ttlMs, keepTtl }, this.#position++);
   }
 
   delete(key: Bytes, options: unknown = {}): void {
     checkOptions("tx.delete", options);
-    this.#write({ op: "delete", key: toBytes(key) }, undefined);
+    this.#write({ op: "delete", key: toBytes(key) }, this.#position++);
   }
 
-  async deleteRange(range: KeyRange): Promise<number> {
-    checkOptions("tx.deleteRange", range);
-    return this.#read(async () => {
-      if (!isGiven(range.prefix, range.start, range.end, range.after)) {
-        throw new RefusedError("INVALID_ARGUMENT", 'the range has no bound: to delete all keys, give start: "\\0"');
-      }
-      let deleted = 0;
-      for await (const { key } of this.scan({ ...range, keysOnly: true })) {
-        this.delete(key);
-        deleted++;
-      }
-      return deleted;
+  increment(key: Bytes, delta: bigint | number = 1, options: unknown = {}): void {
+    checkOptions("tx.increment", options);
+    this.#write({ op: "increment", key: toBytes(key), delta: encodeDelta(delta) }, this.#position++);
+  }
+
+  deleteRange(range: KeyRange): Promise<number> {
+    return this.#start(() => {
+      checkOptions("tx.deleteRange", range);
+      return this.#read(async () => {
+        if (!isGiven(range.prefix, range.start, range.end, range.after)) {
+          throw new RefusedError("INVALID_ARGUMENT", 'the range has no bound: to delete all keys, give start: "\\0"');
+        }
+        const position = this.#position++;
+        const deletion = { position, bounds: Bounds.of(range), deleted: this.#deleteRange(range, position) };
+        this.#deletions.add(deletion);
+        return deletion.deleted.finally(() => this.#deletions.delete(deletion));
+      });
     });
   }
 
@@ -193,7 +175,7 @@ export class Run implements OpenTransaction {
     this[Symbol.dispose]();
     if (this.#failure) throw this.#failure;
     if (threw) {
-      this.#writes = [];
+      this.#writes = new Writes();
       this.#required = [];
     } else if (this.#pendingReads > 0) {
       throw new TypeError("the transaction ended during a read, so nothing was written: await it");
@@ -202,10 +184,10 @@ export class Run implements OpenTransaction {
 
   /** Returns false after a conflict. */
   async tryCommit(): Promise<boolean> {
-    if (this.#writes.length === 0 && this.#required.length === 0 && this.reads.areOfOneMoment) return true;
+    const writes = this.#writes.inOrder();
+    if (writes.length === 0 && this.#required.length === 0 && this.reads.areOfOneMoment) return true;
     const deadline = this.deadline();
-    if (await calls.commit(this.cluster, [...this.reads.encode(), ...this.#required], this.#writes, deadline))
-      return true;
+    if (await calls.commit(this.cluster, [...this.reads.encode(), ...this.#required], writes, deadline)) return true;
     if (this.#required.length === 0 || (await calls.commit(this.cluster, this.#required, [], deadline))) return false;
     throw new ConditionFailedError(
       "INVALID_ARGUMENT",
@@ -216,7 +198,7 @@ export class Run implements OpenTransaction {
   /** Names the keys and ranges that it reads and writes, sorted so that two calls do not wait for each other. */
   contended(): string[] {
     const names = new Set<string>();
-    for (const name of this.#writes.map(({ key }) => nameOf(key))) {
+    for (const name of this.#writes.names()) {
       if (this.reads.versions.has(name)) names.add(`key ${name}`);
       const range = this.reads.rangeOf(name);
       if (range) names.add(`range ${range.start} ${range.end}`);
@@ -224,20 +206,106 @@ export class Run implements OpenTransaction {
     return [...names].sort();
   }
 
-  async #fetch(name: string, deadline: number): Promise<void> {
-    const record = await calls.get(this.cluster, keyOf(name), deadline);
-    if (this.#known.has(name)) return; // a concurrent get or put was faster
-    this.#observe(name, record?.version ?? 0n);
-    this.#known.set(name, record);
+  /**
+   * Begins a call. The application may await it late, or never if another call throws first. Its failure then must not
+   * end the process as an unhandled rejection, and it is not lost, because it prevents the commit.
+   */
+  #start<T>(call: () => Promise<T>): Promise<T> {
+    try {
+      this.#checkRunning();
+      const result = call();
+      result.catch(() => {});
+      return result;
+    } catch (mistake) {
+      return Promise.reject(mistake);
+    }
   }
 
-  /** Returns the own writes in a range as if it had no records, with the first of the scan at the end. */
-  #ownSteps(bounds: Bounds, reverse?: boolean, keysOnly?: boolean): Step[] {
-    const steps = this.#written.within(bounds).map((name) => {
-      const put = this.#known.get(name);
-      return { name, version: 0n, record: put && keysOnly ? new KeyValue(put.key, Buffer.alloc(0), 0n) : put };
+  #batchGet(names: string[], position: number): Promise<(KeyValue | undefined)[]> {
+    return this.#read(async () => {
+      const deletions = this.#deletionsBefore(position, (bounds) => names.some((name) => bounds.contains(name)));
+      if (deletions) await deletions;
+      const effects = new Map(names.map((name) => [name, this.#writes.effectBefore(position, name)]));
+      const missing = [...effects.keys()].filter((name) => !effects.get(name)?.replaces && this.#needsRead(name));
+      const deadline = this.deadline();
+      for (let first = 0; first < missing.length; first += limits.maxBatchCalls) {
+        await Promise.all(
+          missing.slice(first, first + limits.maxBatchCalls).map((name) => this.#fetch(name, deadline)),
+        );
+      }
+      return names.map((name) => recordOf({ name, stored: this.#stored.get(name), effect: effects.get(name) }));
     });
-    return reverse ? steps : steps.reverse();
+  }
+
+  #needsRead(name: string): boolean {
+    return !this.#stored.has(name) && this.reads.versionOf(name) !== 0n;
+  }
+
+  async #fetch(name: string, deadline: number): Promise<void> {
+    const record = await calls.get(this.cluster, keyOf(name), deadline);
+    if (this.#stored.has(name)) return; // another get was faster
+    this.#observe(name, record?.version ?? 0n);
+    this.#stored.set(name, record);
+  }
+
+  /** It learns of a key only when the application takes it, so the commit compares no more than that has read. */
+  async *#scan(options: KeyRange & { keysOnly?: boolean }, position: number): AsyncGenerator<KeyValue, void> {
+    const { reverse, keysOnly } = options;
+    const [bounds, range] = [Bounds.of(options), copyRange(options)];
+    let left = limitOf(range) ?? Infinity;
+    this.#checkReadable();
+    if (bounds.isEmpty) return;
+    const deletions = this.#deletionsBefore(position, (deleted) => deleted.overlaps(bounds));
+    if (deletions) await this.#read(() => deletions);
+    this.#checkReadable();
+    const effects = this.#writes.effectsBefore(position, bounds);
+    const limit = left === Infinity ? undefined : left + effects.filter(({ removes }) => removes).length;
+    const own: Step[] = (reverse ? effects : effects.reverse()).map((effect) => ({ name: effect.name, effect }));
+    const alarm = new Alarm();
+    const stored = pages(this.cluster, { ...range, limit, keysOnly, signal: alarm.signal });
+    this.#scans.add(alarm);
+    try {
+      let rest = bounds;
+      for (let done = false; !done; ) {
+        const page = await this.#read(() => alarm.bound(this.deadline(), stored.next()));
+        done = !!page.done;
+        for (const step of page.done ? own.reverse() : merge(page.value, own, reverse)) {
+          const record = this.#learn(() => {
+            this.reads.observeGap(rest.beyond(step.name, !reverse));
+            this.#observe(step.name, step.stored?.version ?? 0n);
+            this.reads.cover(bounds.through(step.name, reverse));
+            return recordOf(step, keysOnly);
+          });
+          rest = rest.beyond(step.name, reverse);
+          if (!record) continue;
+          yield record;
+          if (--left === 0) return;
+        }
+      }
+      this.#learn(() => {
+        this.reads.observeGap(rest);
+        this.reads.cover(bounds);
+      });
+    } finally {
+      this.#scans.delete(alarm);
+      await stored.return();
+    }
+  }
+
+  async #deleteRange(range: KeyRange, position: number): Promise<number> {
+    let deleted = 0;
+    for await (const { key } of this.#scan({ ...range, keysOnly: true }, position)) {
+      this.#write({ op: "delete", key }, position);
+      deleted++;
+    }
+    return deleted;
+  }
+
+  /** Returns the end of the earlier range deletions that may remove a key of a read. No other call delays a read. */
+  #deletionsBefore(position: number, overlaps: (bounds: Bounds) => boolean): Promise<unknown> | undefined {
+    const pending = [...this.#deletions].filter((other) => other.position < position && overlaps(other.bounds));
+    if (pending.length === 0) return undefined;
+    return Promise.all(pending.map(({ deleted }) => deleted)).then(() => this.#checkReadable());
   }
 
   async #read<T>(read: () => Promise<T>): Promise<T> {
@@ -253,10 +321,10 @@ export class Run implements OpenTransaction {
   }
 
   /** Is like #read, for what has arrived already. */
-  #learn(observe: () => void): void {
+  #learn<T>(observe: () => T): T {
     this.#checkReadable();
     try {
-      observe();
+      return observe();
     } catch (error) {
       throw this.#fail(error);
     }
@@ -268,13 +336,10 @@ export class Run implements OpenTransaction {
     if (this.#failure) throw this.#failure;
   }
 
-  #write(write: Write, record: KeyValue | undefined): void {
+  #write(write: KeyWrite, position: number): void {
     this.#checkRunning();
-    const name = nameOf(write.key);
-    this.#writes.push(write);
-    this.#written.add(name);
-    this.#known.set(name, record);
-    this.#count(name);
+    this.#writes.add(position, write);
+    this.#count(nameOf(write.key));
   }
 
   #count(name: string): void {
@@ -301,17 +366,24 @@ export class Run implements OpenTransaction {
   }
 }
 
+/** Returns what the transaction sees at a key. */
+function recordOf({ name, stored, effect }: Step, keysOnly = false): KeyValue | undefined {
+  if (!effect) return stored;
+  if (!keysOnly) return effect.apply(stored);
+  return effect.removes ? undefined : new KeyValue(keyOf(name), Buffer.alloc(0), 0n);
+}
+
 /** Yields the steps through the last record of a page, and takes those of own writes from the end of their list. */
 function* merge(page: KeyValue[], own: Step[], reverse = false): Generator<Step> {
   for (const stored of page) {
-    const step: Step = { name: nameOf(stored.key), version: stored.version, record: stored };
+    const step: Step = { name: nameOf(stored.key), stored };
     for (
       let write = own.at(-1);
       write && (reverse ? write.name >= step.name : write.name <= step.name);
       write = own.at(-1)
     ) {
       own.pop();
-      if (write.name === step.name) step.record = write.record;
+      if (write.name === step.name) step.effect = write.effect;
       else yield write;
     }
     yield step;

@@ -79,6 +79,7 @@ onACluster("an option is refused if ignoring it would give a wrong result", asyn
     [(o) => kv.batchWrite([put, o]), [{ op: "increment", key, ttlMs: 1 }]],
     [(o) => kv.txn(o), [{ if: [], success: [put] }, { else: [put] }, { success: [{ ...put, nx: true }] }, [put]]],
     [(o) => kv.transact((tx) => tx.put(key, "v", o)), [{ when: "absent" }]],
+    [(o) => kv.transact((tx) => Reflect.apply(tx.increment, tx, [key, 1, o])), [{ ttlMs: 1 }]],
     [
       (o) => kv.transact((tx) => tx.deleteRange(o)),
       [{ prefix: key, match: "a*" }, { prefix: key, when: "absent" }, key],

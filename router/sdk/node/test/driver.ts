@@ -7,7 +7,7 @@ import * as miruvor from "../src/index.js";
 /** tools/lab/e2e/sdk_cases_test.go has the fields. A call reads only those that its steps have. */
 type Step = Record<"call" | "key" | "value" | "delta" | "routers" | "ca" | "user" | "password", string> &
   Partial<Record<"cert" | "cert_key" | "bearer" | "token_file" | "when" | "prefix" | "from" | "to" | "token", string>> &
-  Partial<Record<"namespace" | "type" | "in" | "after", string>> &
+  Partial<Record<"namespace" | "type" | "in" | "after" | "as" | "of", string>> &
   Partial<Record<"timeout_ms" | "size" | "ttl_ms" | "limit" | "database", number>> &
   Partial<Record<"keep_ttl" | "previous" | "one_moment" | "held" | "reverse", boolean>> &
   Partial<Record<"with_state" | "outages" | "changes" | "established" | "commits", boolean>> &
@@ -119,6 +119,7 @@ let token = "";
 let listed: miruvor.RangeComparison; // by the last call of list
 const transactions = new Map<string | undefined, miruvor.OpenTransaction>();
 const snapshots = new Map<string | undefined, miruvor.Snapshot>();
+const pending = new Map<string | undefined, Promise<unknown>>();
 
 const transaction = (s: Step) => transactions.get(s.in) ?? assert.fail(`no transaction is named ${s.in}`);
 const reader = (s: Step) => transactions.get(s.in) ?? snapshots.get(s.in) ?? kv;
@@ -146,7 +147,9 @@ function describeBatch({ events, resumeToken }: miruvor.EventBatch): string {
 
 async function perform(step: Step): Promise<unknown> {
   const call = calls[step.call] ?? assert.fail(`no call is named ${step.call}`);
-  return (await call(step)) ?? {};
+  if (!step.as) return (await call(step)) ?? {};
+  pending.set(step.as, call(step).catch(errorResult));
+  return {};
 }
 
 async function open<T>(source: AsyncIterable<T>, describe: (item: T) => string): Promise<void> {
@@ -202,7 +205,10 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
   },
   delete: async (s) => (s.in ? transaction(s).delete(s.key) : outcomeResult(await kv.delete(s.key, options(s)))),
   expire: async (s) => outcomeResult(await kv.expire(s.key, s.ttl_ms ?? null)),
-  increment: async (s) => ({ sum: await kv.increment(s.key, BigInt(s.delta), options(s)) }),
+  async increment(s) {
+    if (s.in) return transaction(s).increment(s.key, BigInt(s.delta));
+    return { sum: await kv.increment(s.key, BigInt(s.delta), options(s)) };
+  },
   batch_get: async (s) => ({
     values: (await reader(s).batchGet(s.keys, { oneMoment: s.one_moment })).map((r) => r && describeBatchValue(r)),
   }),
@@ -243,6 +249,7 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
     return { done: (await Promise.all(Array.from({ length: count }, transfer))).filter(Boolean).length };
   },
   begin: async (s) => void transactions.set(s.in, kv.begin()),
+  result: async (s) => pending.get(s.of),
   commit: (s) => transaction(s).commit(),
   require: async (s) => transaction(s).require(...comparisons(s)),
   delete_range: async (s) => ({ deleted: await transaction(s).deleteRange(range(s)) }),
@@ -268,6 +275,17 @@ const calls: Record<string, (step: Step) => Promise<unknown>> = {
         return taken < limit;
       });
     return { done: (await Promise.all(Array.from({ length: count }, take))).filter(Boolean).length };
+  },
+  async tallies({ key, prefix, count }) {
+    let runs = 0;
+    const tally = (_: unknown, number: number) =>
+      kv.transact(async (tx) => {
+        runs++;
+        await tx.get(`${prefix}${number}`);
+        tx.put(`${prefix}${number}`, "");
+        tx.increment(key);
+      });
+    return { done: (await Promise.all(Array.from({ length: count }, tally))).length, runs };
   },
   snapshot: async (s) => void snapshots.set(s.in, await kv.snapshot({ ...bounds(s), withWatch: s.with_watch })),
   close: async (s) => snapshots.get(s.in)?.close(),

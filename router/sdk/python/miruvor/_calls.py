@@ -7,7 +7,7 @@ from google.protobuf.message import Message
 
 from . import kv_pb2 as pb
 from ._cluster import Cluster, Retries, pause, within
-from ._errors import Error, FaultError, RefusedError, from_detail, is_retried
+from ._errors import Error, FaultError, RefusedError, from_detail, increment_failure, is_retried
 from ._ops import Duration, Get, Write, encode_stale, encode_txn_op, encode_write
 from ._ranges import Comparisons, encode_comparisons
 from ._results import BatchError, Outcome, Record, TxnResult, decode_get, decode_write
@@ -109,10 +109,14 @@ async def commit(cluster: Cluster, compare: list[pb.Compare], writes: list[pb.Tx
     if not got.succeeded or got.applied or not writes:
         return got.succeeded
     if got.HasField("refusal"):
-        raise from_detail(got.refusal)
-    if got.failed_op < len(got.answers) and got.answers[got.failed_op].HasField("error"):
-        raise from_detail(got.answers[got.failed_op].error)  # an older router ignores quiet
-    raise FaultError("FAULT", "the router's response names no cause for the rollback of the transaction")
+        refusal = from_detail(got.refusal)
+    elif got.failed_op < len(got.answers) and got.answers[got.failed_op].HasField("error"):
+        refusal = from_detail(got.answers[got.failed_op].error)  # an older router ignores quiet
+    else:
+        raise FaultError("FAULT", "the router's response names no cause for the rollback of the transaction")
+    if got.failed_op < len(writes) and (failed := writes[got.failed_op].write).HasField("increment"):
+        raise increment_failure(failed.increment.key, refusal)
+    raise refusal
 
 
 async def unary(cluster: Cluster, operation: str, method: str, request: Message, deadline: float) -> bytes:

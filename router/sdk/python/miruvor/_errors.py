@@ -78,6 +78,17 @@ def wrong_type(message: str) -> Error:
     return error
 
 
+def increment_failure(key: bytes, cause: Error) -> Error:
+    """Names the key of the increment that has failed a transaction."""
+    error = type(cause)(cause.reason, f"cannot increment the key {quote(key)}, so nothing was written: {cause.message}")
+    error.wrong_type = cause.wrong_type
+    return error
+
+
+def quote(key: bytes) -> str:
+    return f'"{repr(key)[2:-1]}"'
+
+
 def is_retried(error: Error) -> bool:
     """Whether the client sends a read, or a write with its session, again."""
     return error.reason in _RETRIED

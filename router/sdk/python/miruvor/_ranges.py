@@ -50,6 +50,10 @@ class Bounds(NamedTuple):
     def contains(self, key: bytes) -> bool:
         return self.start <= key and (not self.end or key < self.end)
 
+    def overlaps(self, other: "Bounds") -> bool:
+        first = max(self.start, other.start)
+        return self.contains(first) and other.contains(first)
+
     def through(self, key: bytes, reverse: bool) -> "Bounds":
         """Returns the part that a scan has passed when it yields the key."""
         return Bounds(key, self.end) if reverse else Bounds(self.start, key + b"\0")

@@ -4,7 +4,7 @@ from bisect import bisect_left, bisect_right, insort
 from typing import NamedTuple
 
 from . import kv_pb2 as pb
-from ._errors import ConflictError
+from ._errors import ConflictError, quote
 from ._ranges import Bounds, compare_range
 
 
@@ -81,12 +81,12 @@ class Reads:
         bounds = next(iter(self.ranges), None) if key is None else self.range_of(key)
         if bounds is not None:
             remedy = "scan fewer keys, read from a snapshot if the transaction writes nothing, or allow more time"
-            return Suspect(f"the range [{_quote(bounds.start)}, {_quote(bounds.end)})", remedy)
-        return Suspect("the transaction's keys" if key is None else f"the key {_quote(key)}")
+            return Suspect(f"the range [{quote(bounds.start)}, {quote(bounds.end)})", remedy)
+        return Suspect("the transaction's keys" if key is None else f"the key {quote(key)}")
 
     def _conflict(self, key: bytes) -> ConflictError:
         self._changed = key
-        return ConflictError("BUSY", f"another writer changed the key {_quote(key)} between two reads: begin again")
+        return ConflictError("BUSY", f"another writer changed the key {quote(key)} between two reads: begin again")
 
 
 def keys_within(keys: list[bytes], bounds: Bounds) -> list[bytes]:
@@ -96,7 +96,3 @@ def keys_within(keys: list[bytes], bounds: Bounds) -> list[bytes]:
 
 def _start(bounds: Bounds) -> bytes:
     return bounds.start
-
-
-def _quote(key: bytes) -> str:
-    return f'"{repr(key)[2:-1]}"'

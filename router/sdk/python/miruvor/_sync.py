@@ -36,7 +36,7 @@ def _blocking(method: Callable[Concatenate[A, P], Coroutine[Any, Any, T]]) -> Ca
     def call(self: _Facade[A], /, *args: P.args, **kwargs: P.kwargs) -> T:
         return _background.run(method(self._async, *args, **kwargs))
 
-    return functools.update_wrapper(call, method)
+    return functools.update_wrapper(call, method, updated=())  # without the mark of a coroutine function
 
 
 def _iterating(method: Callable[Concatenate[A, P], AsyncStream[T]]) -> Callable[Concatenate[_Facade[A], P], Stream[T]]:
@@ -227,6 +227,7 @@ class Transaction(_Facade[AsyncTransaction]):
         self._async = run
         self.put = run.put
         self.delete = run.delete
+        self.increment = run.increment
         self.require = run.require
 
     def __enter__(self) -> Self:

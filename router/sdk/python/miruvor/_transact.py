@@ -101,7 +101,7 @@ class Runs:
 def _contended(run: AsyncTransaction) -> list[Bounds]:
     """Returns the keys and ranges that a run reads and writes, sorted so that two calls do not wait for each other."""
     reads, contended = run._reads, set()
-    for key in run._written if run._writes else ():
+    for key in run._writes.keys():
         if key in reads.versions:
             contended.add(Bounds(key, key + b"\0"))
         if (scanned := reads.range_of(key)) is not None:

@@ -6,13 +6,14 @@ It imports both, because the blocking client and the dataclasses get their metho
 """
 
 import ast
+import asyncio
 import importlib.util
 import inspect
 import re
 import sys
 import types
 import typing
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from inspect import Parameter
 from pathlib import Path
 
@@ -46,7 +47,7 @@ def compare(path: str, old: object, new: object) -> Iterator[str]:
 def kind_of(value: object) -> str:
     if isinstance(value, type):
         return "class"
-    if inspect.iscoroutinefunction(value):
+    if asyncio.iscoroutinefunction(value):  # in Python 3.11, inspect does not know the mark of a plain function
         return "coroutine"
     is_method_descriptor = isinstance(value, property) and callable(value)
     return "function" if inspect.isroutine(value) or is_method_descriptor else "attribute"
@@ -100,8 +101,14 @@ def compare_calls(path: str, old: Callable[..., object], new: Callable[..., obje
     for name, parameter in after.parameters.items():
         if name not in before.parameters and parameter.default is Parameter.empty and parameter.kind not in VARIADIC:
             yield f"{path}({name}): became required"
-    if not fits(after.return_annotation, before.return_annotation):
+    if not fits(result_of(after), result_of(before)):
         yield f"{path}: returns {name_of(after.return_annotation)}"
+
+
+def result_of(signature: inspect.Signature) -> object:
+    """Gives the same for an async def and for a function that returns its coroutine. kind_of tells which to await."""
+    result = signature.return_annotation
+    return typing.get_args(result)[-1] if typing.get_origin(result) is Coroutine else result
 
 
 def compare_inputs(path: str, old: object, new: object) -> Iterator[str]:

@@ -3,15 +3,17 @@
 It uses Client, and so AsyncClient below it.
 """
 
+import asyncio
 import json
 import logging
 import sys
 from collections.abc import Generator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from itertools import islice
 from typing import Any
 
 import miruvor
+from miruvor import _background
 
 Json = dict[str, Any]
 
@@ -134,6 +136,20 @@ def outcome_result(outcome: miruvor.Outcome) -> Json:
     }
 
 
+def listing_result(records: list[miruvor.Record]) -> Json:
+    return {"records": [f"{r.key.decode()}={describe_value(r)}" for r in records[:100]], "size": len(records)}
+
+
+async def call_in(tx: miruvor.AsyncTransaction, step: Json) -> Json:
+    if step["call"] == "get":
+        return record_result(await tx.get(step["key"]))
+    if step["call"] == "batch_get":
+        return {"values": [record and record.text for record in await tx.batch_get(step["keys"])]}
+    if step["call"] == "delete_range":
+        return {"deleted": await tx.delete_range(**scanned(step))}
+    return listing_result([record async for record in tx.scan(**scanned(step))])
+
+
 class Driver:
     """Has a method for each call."""
 
@@ -144,11 +160,12 @@ class Driver:
     listed: tuple[miruvor.Range, miruvor.Unchanged]  # by the last call of list
     transactions: dict[str, miruvor.Transaction]
     snapshots: dict[str, miruvor.Snapshot]
+    pending: dict[str, Future[Json]]
 
     def connect(self, step: Json) -> None:
         if hasattr(self, "kv"):
             self.kv.close()
-        self.transactions, self.snapshots = {}, {}
+        self.transactions, self.snapshots, self.pending = {}, {}, {}
         self.kv = miruvor.Client(
             step["routers"],
             tls=miruvor.TLS(step["ca"], step.get("cert"), step.get("cert_key")),
@@ -197,6 +214,9 @@ class Driver:
         return outcome_result(self.kv.expire(step["key"], seconds(step, "ttl_ms")))
 
     def increment(self, step: Json) -> Json:
+        if "in" in step:
+            self.transactions[step["in"]].increment(step["key"], int(step["delta"]))
+            return {}
         return {"sum": str(self.kv.increment(step["key"], int(step["delta"]), timeout=seconds(step, "timeout_ms")))}
 
     def batch_get(self, step: Json) -> Json:
@@ -259,6 +279,15 @@ class Driver:
     def begin(self, step: Json) -> None:
         self.transactions[step["in"]] = self.kv.begin()
 
+    def start(self, step: Json) -> None:
+        """Makes a call without waiting for it, which a blocking transaction cannot do."""
+        call = call_in(self.transactions[step["in"]]._async, step)
+        self.pending[step["as"]] = asyncio.run_coroutine_threadsafe(call, _background._running_loop())
+        _background.run(asyncio.sleep(0))  # the loop begins its tasks in order
+
+    def result(self, step: Json) -> Json:
+        return self.pending.pop(step["of"]).result()
+
     def commit(self, step: Json) -> None:
         self.transactions[step["in"]].commit()
 
@@ -300,6 +329,22 @@ class Driver:
 
         with ThreadPoolExecutor(step["count"]) as threads:
             return {"done": sum(threads.map(take, range(step["count"])))}
+
+    def tallies(self, step: Json) -> Json:
+        runs = []
+
+        def tally(number: int) -> None:
+            def run(tx: miruvor.Transaction) -> None:
+                runs.append(number)
+                own = f"{step['prefix']}{number}"
+                tx.get(own)
+                tx.put(own, "")
+                tx.increment(step["key"])
+
+            self.kv.transact(run)
+
+        with ThreadPoolExecutor(step["count"]) as threads:
+            return {"done": len([*threads.map(tally, range(step["count"]))]), "runs": len(runs)}
 
     def snapshot(self, step: Json) -> None:
         self.snapshots[step["in"]] = self.kv.snapshot(**bounds(step), with_watch="with_watch" in step)
@@ -385,7 +430,7 @@ class Driver:
         with self._reader(step).scan(**scanned(step), keys_only="keys_only" in step) as stream:
             records = list(islice(stream, step.get("count")))
         self.listed = miruvor.Range(**scanned(step)), miruvor.Unchanged(records)
-        return {"records": [f"{r.key.decode()}={describe_value(r)}" for r in records[:100]], "size": len(records)}
+        return listing_result(records)
 
 
 def main() -> None:
@@ -394,7 +439,7 @@ def main() -> None:
     for line in sys.stdin.buffer:
         step = json.loads(line)
         try:
-            result = getattr(driver, step["call"])(step) or {}
+            result = getattr(driver, "start" if "as" in step else step["call"])(step) or {}
         except miruvor.Error as error:
             result = error_result(error)
         print(json.dumps(result), flush=True)
