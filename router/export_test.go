@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 
+	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -14,6 +15,13 @@ func (r *Router) CountKeys(ctx context.Context, limit uint64) (n uint64, err err
 		return n < limit
 	})
 	return n, err
+}
+
+// SpreadReport returns what the router tells the dry run of a spreading about a namespace.
+func (r *Router) SpreadReport(namespace uint64) *pdpb.NamespaceUsage {
+	usage := &pdpb.NamespaceUsage{Id: namespace}
+	r.guard.AddSpreadReport(usage)
+	return usage
 }
 
 // Watches lets tests watch with a sink of their own.

@@ -18,6 +18,7 @@ import (
 	"github.com/miruvor/miruvor/router"
 	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/router/routertest/livetest"
+	spread "github.com/miruvor/miruvor/shard/write/layout"
 )
 
 // layout is a way in which an application's keys lie in the shards.
@@ -52,16 +53,18 @@ const (
 
 // X44. The format of the cases is described at the top of their file.
 func TestRedisRepliesAreTheSameInEveryLayout(t *testing.T) {
-	listed := listedDifferences(t)
+	listed := listedDifferences(t, "Redis")
 	for _, c := range readLayoutCases(t) {
-		differs := listed[c.name]
+		row := listed[c.name]
 		delete(listed, c.name)
 		t.Run(c.name, func(t *testing.T) {
 			if c.slow {
 				slowtest.Skip(t)
 			}
-			addr := serveLayouts(t)
+			h := serveLayouts(t, 4)
+			addr := h.Router.RedisAddr()
 			want := c.run(t, addr, layouts[0], oneByOne)
+			row.checkDryRun(t, h)
 			for i, s := range c.steps {
 				if strings.HasPrefix(want[i], "-") != s.fails {
 					t.Errorf("%.100q in one shard: %.200q", s.args, want[i])
@@ -72,7 +75,7 @@ func TestRedisRepliesAreTheSameInEveryLayout(t *testing.T) {
 					if i == 0 && how == oneByOne {
 						continue
 					}
-					switch difference, isListed := c.compare(want, c.run(t, addr, l, how)), slices.Contains(differs, l.name); {
+					switch difference, isListed := c.compare(want, c.run(t, addr, l, how)), slices.Contains(row.layouts, l.name); {
 					case difference != "" && !isListed:
 						t.Errorf("%s (%s), %s: %s", l.name, l.user(), how, difference)
 					case difference == "" && isListed:
@@ -103,8 +106,34 @@ func TestEveryRedisCommandHasACaseForTheLayouts(t *testing.T) {
 	})
 }
 
-// serveLayouts starts a router with an administrator for each layout, and returns its Redis address.
-func serveLayouts(t *testing.T) string {
+func TestTheDryRunLearnsOfTheCallsOfAQueue(t *testing.T) {
+	for calls, want := range map[string]spread.KeyUse{
+		"eval return 2 wait active":                 spread.Scripts,
+		"multi; sadd queues a; lpush a job; exec":   spread.Multis,
+		"lpush a job; brpop a b 1":                  spread.QueueCommands,
+		"zunionstore a 1 b":                         spread.QueueCommands,
+		"xread streams a b 0 0":                     spread.QueueCommands,
+		"eval return 2 {q}wait {q}active":           "",
+		"multi; incr a; expire a 9; exec":           "",
+		"lpush a job; lpush b job; mget a b; del a": "",
+		"lmove {q}a {q}b left left":                 "",
+	} {
+		waittest.InVirtualTime(t, func(t *testing.T) {
+			h := serveLayouts(t, 4)
+			parseLayoutCase("queue\n"+calls).run(t, h.Router.RedisAddr(), layouts[0], pipelined)
+			var got spread.KeyUse
+			for _, use := range h.Router.SpreadReport(layouts[0].namespace.Id).SpreadRangeUses {
+				got += spread.KeyUse(use.Kind)
+			}
+			if got != want {
+				t.Errorf("%s: the router reports %q", calls, got)
+			}
+		})
+	}
+}
+
+// serveLayouts starts a router with an administrator for each layout.
+func serveLayouts(t *testing.T, shards int) *livetest.Fixture {
 	secret, err := access.HashPassword("pw", 1)
 	if err != nil {
 		t.Fatal(err)
@@ -117,29 +146,52 @@ func serveLayouts(t *testing.T) string {
 			policy.Namespaces = append(policy.Namespaces, l.namespace)
 		}
 	}
-	h := &livetest.Fixture{Cluster: routertest.New(t, 3, 4)}
+	h := &livetest.Fixture{Cluster: routertest.New(t, 3, shards)}
 	h.Serve(t, router.Config{RedisAllowFlush: true, Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}})
 	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
-	return h.Router.RedisAddr()
+	return h
 }
 
-// listedDifferences returns, by the name of a case, the layouts in which the reference says that it differs.
-func listedDifferences(t *testing.T) map[string][]string {
-	page, err := os.ReadFile("../docs/reference/redis.md")
+// listedDifference is what the reference says about a case. It is zero for a case that is the same in every layout.
+type listedDifference struct {
+	layouts []string
+	// stopsSpreading says that the dry run of a spreading names the case's calls.
+	stopsSpreading bool
+}
+
+// listedDifferences returns the differences of a protocol, by the name of their case.
+func listedDifferences(t *testing.T, protocol string) map[string]listedDifference {
+	listed := map[string]listedDifference{}
+	for _, cells := range tableOfLimits(t, "| case | protocols | differs in | dry run | how |") {
+		if slices.Contains(strings.Split(cells[1], ", "), protocol) {
+			listed[cells[0]] = listedDifference{strings.Split(cells[2], ", "), cells[3] == "names it"}
+		}
+	}
+	return listed
+}
+
+// checkDryRun follows the run of a case in one shard.
+func (d listedDifference) checkDryRun(t *testing.T, h *livetest.Fixture) {
+	if got := h.Router.SpreadReport(layouts[0].namespace.Id).SpreadExcesses; (len(got) > 0) != d.stopsSpreading {
+		t.Errorf("unlike the reference, the router reports that a spreading would refuse %v", got)
+	}
+}
+
+// tableOfLimits returns the cells of the table with that heading in the reference.
+func tableOfLimits(t *testing.T, heading string) (cells [][]string) {
+	page, err := os.ReadFile("../docs/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, rows, found := strings.Cut(string(page), "\n| case | differs in | how |\n|---|---|---|\n")
+	_, rows, found := strings.Cut(string(page), "\n"+heading+"\n")
 	if !found {
-		t.Fatal("the reference has no table of the differences between layouts")
+		t.Fatalf("the reference has no table %q", heading)
 	}
 	rows, _, _ = strings.Cut(rows, "\n\n")
-	listed := map[string][]string{}
-	for row := range strings.Lines(rows) {
-		cells := strings.Split(strings.TrimPrefix(row, "| "), " | ")
-		listed[cells[0]] = strings.Split(cells[1], ", ")
+	for _, row := range strings.Split(rows, "\n")[1:] {
+		cells = append(cells, strings.Split(strings.Trim(row, "| "), " | "))
 	}
-	return listed
+	return cells
 }
 
 const layoutCasesFile = "testdata/layouts.txt"

@@ -39,7 +39,8 @@ var neighbours = map[string][]string{
 	"shard/fsm": {
 		"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog",
 	},
-	"shard/request": {"shard/write"},
+	"shard/request":      {"shard/write"},
+	"shard/write/layout": {"shard/write"},
 
 	"kvnode/lru":        {"shard/partition"},
 	"kvnode/rocks":      {"kvnode/rocks/memtable", "kvnode/rocks/wal"},

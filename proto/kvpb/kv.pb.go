@@ -3521,7 +3521,7 @@ type TxnRequest struct {
 	// fails alone, as in Redis. No other request runs in between in either case.
 	NonAtomic bool `protobuf:"varint,4,opt,name=non_atomic,json=nonAtomic,proto3" json:"non_atomic,omitempty"`
 	// Answer only the gets. The transaction may then have 16,384 keys, 65,536 comparisons and operations,
-	// and 4,096 ranges. At most 64 ranges of any transaction may span all shards. Not together with
+	// and 4,096 ranges. In a large cluster, fewer ranges may span all shards. Not together with
 	// non_atomic. An older router ignores this.
 	Quiet         bool `protobuf:"varint,5,opt,name=quiet,proto3" json:"quiet,omitempty"`
 	unknownFields protoimpl.UnknownFields

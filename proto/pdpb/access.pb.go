@@ -1831,7 +1831,7 @@ type NamespaceUsage struct {
 	SpreadProgress *metapb.SpreadProgress `protobuf:"bytes,62,opt,name=spread_progress,json=spreadProgress,proto3" json:"spread_progress,omitempty"`
 	// Some commands of a namespace of one shard that would have been refused if it were spread, in the last day.
 	SpreadExcesses []*LimitExcess `protobuf:"bytes,63,rep,name=spread_excesses,json=spreadExcesses,proto3" json:"spread_excesses,omitempty"`
-	// The calls of a namespace of one shard in the last day whose ranges would span all shards if it were spread.
+	// The calls of a namespace of one shard in the last day that would involve several shards if it were spread.
 	SpreadRangeUses []*RangeUse `protobuf:"bytes,64,rep,name=spread_range_uses,json=spreadRangeUses,proto3" json:"spread_range_uses,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -2066,7 +2066,7 @@ func (x *LimitExcess) GetLastMsAgo() uint64 {
 	return 0
 }
 
-// RangeUse sums up the calls of one kind over ranges without a whole {tag}.
+// RangeUse sums up the calls of one kind over ranges or keys without a common {tag}.
 type RangeUse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Such as "snapshots".

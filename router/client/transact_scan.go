@@ -13,7 +13,8 @@ import (
 // as the caller has read, so a scan with Limit 1 does not conflict with the tail of a queue.
 //
 // The commit is cheapest if the range lies within one {tag}, or in a namespace of one shard. It needs feature level
-// 14. A transaction may scan 4,096 separate ranges, of which 64 may span all shards. r cannot have StaleBy or Cut.
+// 14. A transaction may scan 4,096 separate ranges, or fewer if they span all shards of a large cluster. r cannot have
+// StaleBy or Cut.
 func (tx *Tx) Scan(r Range) iter.Seq2[Record, error] {
 	return func(yield func(Record, error) bool) {
 		s := &txScan{tx: tx, request: r, bounds: r.bounds(), rest: r.bounds(), yield: yield}

@@ -71,8 +71,6 @@ const (
 	MaxRangeRecords = 256 << 10
 	// MaxRanges limits the CompareCount comparisons of one command.
 	MaxRanges = 4096
-	// MaxSpanningRanges limits the ranges of one transaction that span all shards. Routers check it.
-	MaxSpanningRanges = 64
 	// MaxBound is the size of the longest bound of a CompareCount. A zero byte behind a key gives the next key.
 	MaxBound = MaxKey + 1
 	// MaxTxnRead limits the total size of the values that one branch of a transaction reads. This bounds the time

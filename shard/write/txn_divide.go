@@ -82,8 +82,9 @@ func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID, everySh
 			partOf(HashesOf(r).First, false).compare(compare)
 		default:
 			invariant.True(len(everyShard) > 0, "a range of all shards is divided among none")
+			empty := withoutRecords(r) // The shards that have none of the records share it.
 			for _, hash := range everyShard {
-				partOf(hash, false).compare(&kvpb.Compare{Range: &kvpb.RangeCondition{Start: r.Start, End: r.End, Prefix: r.Prefix}})
+				partOf(hash, false).compare(empty)
 			}
 			for _, record := range r.Records {
 				partOf(partition.Of(record.Key), false).addToLastRange(record)
@@ -118,9 +119,17 @@ func wholeOf(r *kvpb.Request) *kvpb.TxnPart {
 
 func (p *Part) compare(c *kvpb.Compare) { p.Message.Txn.Compare = append(p.Message.Txn.Compare, c) }
 
+func withoutRecords(r *kvpb.RangeCondition) *kvpb.Compare {
+	return &kvpb.Compare{Range: &kvpb.RangeCondition{Start: r.Start, End: r.End, Prefix: r.Prefix}}
+}
+
 func (p *Part) addToLastRange(record *kvpb.KeyVersion) {
 	compares := p.Message.Txn.Compare
-	r := compares[len(compares)-1].Range
+	last := len(compares) - 1
+	if len(compares[last].Range.Records) == 0 {
+		compares[last] = withoutRecords(compares[last].Range)
+	}
+	r := compares[last].Range
 	r.Records = append(r.Records, record)
 }
 

@@ -83,20 +83,13 @@ func checkRange(compare *kvpb.Compare) *kvpb.ErrorDetail {
 }
 
 func checkRanges(txn *kvpb.TxnRequest) *kvpb.ErrorDetail {
-	ranges, spanning, endBytes := 0, 0, 0
+	ranges, endBytes := 0, 0
 	for r := range Ranges(txn) {
 		ranges++
 		endBytes += len(r.Prefix) // The command has a prefix twice.
-		if HashesOf(r) == partition.Whole {
-			spanning++
-		}
 	}
-	switch {
-	case ranges == 0:
+	if ranges == 0 {
 		return nil
-	case spanning > command.MaxSpanningRanges:
-		return Refusal(redislimit.Request.Errorf(
-			"the transaction compares %d ranges that span all shards, at most %d are allowed: keep each range within one {tag}", spanning, command.MaxSpanningRanges))
 	}
 	if err := command.CheckRanges(ranges, len(txn.ElseOps)); err != nil {
 		return Refusal(err)

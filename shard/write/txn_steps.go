@@ -104,19 +104,19 @@ func stepResponse(c *command.Command, out *effect.Outcome) *kvpb.Response {
 	return r
 }
 
-// maxPreparedBytes limits the size of the results in the response to a TxnPrepare, so that the response fits into one
+// MaxPreparedBytes limits the size of the results in the response to a TxnPrepare, so that the response fits into one
 // message. The limit covers the transaction's "then" and "else" branches together.
-const maxPreparedBytes = 15 << 20
+const MaxPreparedBytes = 15 << 20
 
 // prepareMessage builds the response to a TxnPrepare. It includes the results of the "then" branch if this shard's
 // comparisons held. It always includes the results of the "else" branch, because a comparison may fail on another
 // shard.
 //
-// The two branches together must fit into maxPreparedBytes, and "then" has priority. A branch that does not fit is
+// The two branches together must fit into MaxPreparedBytes, and "then" has priority. A branch that does not fit is
 // marked as too large. If that branch is later chosen, the transaction is refused.
 func prepareMessage(out *effect.Outcome) *kvpb.TxnPrepareResponse {
-	then := limitBranch(branchMessage(out.Step.Then), maxPreparedBytes)
-	otherwise := limitBranch(branchMessage(out.Step.Otherwise), maxPreparedBytes-then.SizeVT())
+	then := limitBranch(branchMessage(out.Step.Then), MaxPreparedBytes)
+	otherwise := limitBranch(branchMessage(out.Step.Otherwise), MaxPreparedBytes-then.SizeVT())
 	return &kvpb.TxnPrepareResponse{Held: !out.Else, FailedHash: uint32(out.FailedHash), ThenBranch: then, ElseBranch: otherwise}
 }
 

@@ -72,6 +72,7 @@ const (
 )
 
 func (t *Txn) beginAttempt() phase {
+	t.widenForRanges()
 	division := t.divide()
 	t.result.Shards = len(division.Parts)
 	for _, p := range division.Parts {

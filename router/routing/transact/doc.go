@@ -10,7 +10,7 @@
 //	writes in several shards    prepare, decide, finish, forget (X2)        attempt.go
 //	only reads                  two fetches; with locks if they fail (X12)  read.go
 //	compares a range            one entry, or locks in its shards (X36)     single.go, attempt.go
-//	is wide                     the same steps, with more time (X50)        wide.go
+//	is wide, or has many ranges the same steps, with more time (X50, X36)   wide.go
 //	has lost its router         a question to its home, finish (X7, X9)     resolver.go
 //
 // config.go has the pauses, the limits, and the age at which a lock counts as abandoned.

@@ -55,6 +55,31 @@ func TestARangeOfAllShardsHoldsUntilAnyOfThemChangesIt(t *testing.T) {
 	}
 }
 
+func TestEachOfManyRangesIsComparedInEveryShard(t *testing.T) {
+	for ranges, wide := range map[int]bool{150: false, command.MaxRanges: true} {
+		w := newWorld(t)
+		prefix := func(i int) string { return fmt.Sprintf("file/%04d/", i) }
+		scanAll := func() *kvpb.TxnRequest {
+			txn := &kvpb.TxnRequest{Quiet: true, ThenOps: []*kvpb.TxnOp{add(w.a, 1)}}
+			for i := range ranges {
+				txn.Compare = append(txn.Compare, w.scanned(prefix(i)).Compare...)
+			}
+			return txn
+		}
+		w.commit(then(add(prefix(0)+"a", 1), add(prefix(0)+"b", 1), add(prefix(70)+"a", 1)))
+		txn := scanAll()
+		r := w.begin(txn, transact.Options{})
+		if id := command.TxnID(r.pending[0].Request.GetTxnPrepare().Attempt.Id); id.IsWide() != wide || !r.run().txn().Succeeded {
+			t.Errorf("%d ranges: the attempt %v ends with %v", ranges, id, r.result)
+		}
+		w.commit(then(add(prefix(ranges-1)+"new", 1)))
+		if w.commit(txn).txn().Succeeded {
+			t.Errorf("the last of %d ranges holds with a new key", ranges)
+		}
+		w.expect(w.a, "1")
+	}
+}
+
 func TestARangeWithinATagNeedsOneShard(t *testing.T) {
 	w := newWorld(t)
 	txn := w.scanned("{a}", add("{a}seat", 1))
@@ -173,10 +198,9 @@ func TestWhichRangesAClientMayCompare(t *testing.T) {
 		txn  *kvpb.TxnRequest
 		want kvpb.Reason
 	}{
-		"the most ranges":            {&kvpb.TxnRequest{Quiet: true, Compare: slices.Concat(of(64, "k"), of(4032, "{a}"))}, 0},
+		"the most ranges":            {&kvpb.TxnRequest{Quiet: true, Compare: of(4096, "k")}, 0},
 		"the most records":           {&kvpb.TxnRequest{Quiet: true, Compare: of(1, "k", many[1:]...)}, 0},
 		"too many ranges":            {&kvpb.TxnRequest{Quiet: true, Compare: of(4097, "{a}")}, tooLarge},
-		"too many of all shards":     {&kvpb.TxnRequest{Compare: of(65, "k")}, tooLarge},
 		"too many records":           {&kvpb.TxnRequest{Quiet: true, Compare: of(1, "k", many...)}, tooLarge},
 		"too many without quiet":     {&kvpb.TxnRequest{Compare: of(1, "k", many[:1024]...)}, tooLarge},
 		"an else branch":             {&kvpb.TxnRequest{Compare: of(1, "k"), ElseOps: []*kvpb.TxnOp{get("k")}}, invalid},

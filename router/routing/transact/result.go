@@ -95,7 +95,7 @@ func (t *Txn) lacksTransactions(d *kvpb.ErrorDetail) bool {
 // lacksLevel returns the refusal for the client if a shard's error shows that it cannot compare ranges or run wide parts.
 func (t *Txn) lacksLevel(d *kvpb.ErrorDetail) *kvpb.ErrorDetail {
 	switch {
-	case t.wideParts && write.LacksRanges(d) != nil:
+	case t.call.Wide && t.wideParts && write.LacksRanges(d) != nil:
 		return lacksWideParts(d.Shard)
 	case t.hasRanges:
 		return write.LacksRanges(d)

@@ -98,7 +98,7 @@ type Txn struct {
 	session *kvpb.Session // nil for a read-only transaction
 	// silent is the client's TxnRequest.quiet, which call.Request lacks (X42).
 	silent, hasRanges bool
-	// wideParts is set for a wide transaction with several hashes.
+	// wideParts is set for a wide transaction with several hashes, and for one whose ranges have many copies (X36).
 	wideParts bool
 	// beganUs is when the first attempt over shards began, by the stores' time. attemptAt is when the latest phase did.
 	beganUs   uint64

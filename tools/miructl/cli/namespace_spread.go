@@ -12,7 +12,6 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/metapb"
@@ -130,9 +129,12 @@ func showSpreadPlan(out io.Writer, p spread.Plan) {
 		plural.Of(p.Keys, "key"), humanize.IBytes(p.Bytes), p.Namespace)
 	fmt.Fprintln(out, "It is final: only a restore from a backup, with the application stopped, leads back to one shard.")
 	fmt.Fprintf(out, "\nAt the switch:%s\nAfterwards:%s\n", indentedLines(p.AtSwitch), indentedLines(p.Afterwards))
+	fmt.Fprintf(out, "Calls without a common {tag} get these limits:%s\n", indentedLines(p.Limits))
 	if len(p.RangeUses) > 0 {
-		fmt.Fprintf(out, "These calls of the last day keep working, but their ranges will span all shards:%s", indentedLines(viewEach(p.RangeUses,
-			func(u spread.RangeUse) string { return fmt.Sprintf("%s: %s", u.Kind, callsText(u.Count, u.LastMsAgo)) })))
+		fmt.Fprintf(out, "These calls of the last day keep working, but their ranges will span all shards:%s", describeUses(p.RangeUses))
+	}
+	if len(p.KeyUses) > 0 {
+		fmt.Fprintf(out, "These calls of the last day keep working, but will be slower:%s%s", describeUses(p.KeyUses), queueAdvice)
 	}
 	switch {
 	case len(p.Excesses) > 0:
@@ -140,14 +142,22 @@ func showSpreadPlan(out io.Writer, p spread.Plan) {
 	case p.KnowsExcesses:
 		fmt.Fprintln(out, "The running routers have seen no command in the last day that a limit would refuse.")
 	default:
-		fmt.Fprintf(out, "Below feature level %d, the routers do not know every command that a limit would refuse.\n", level.Ranges)
+		fmt.Fprintf(out, "Below feature level %d, a router may not know every command that a limit would refuse.\n", spread.ExcessesLevel)
 	}
 	fmt.Fprint(out, cmp.Or(describeFullKeys(p),
 		fmt.Sprintf("No grant uses full keys (%s), and the routers have seen no client do so in the last hour.\n", p.OldPrefix)))
 }
 
+const queueAdvice = `If they belong to a job queue, such as BullMQ or Sidekiq, it will handle far fewer jobs. First give its keys one hash tag,
+as BullMQ's prefix "{jobs}" does, or move it to a namespace of its own, which keeps one shard.
+`
+
+func describeUses(uses []spread.RangeUse) string {
+	return indentedLines(viewEach(uses, func(u spread.RangeUse) string { return fmt.Sprintf("%s: %s", u.Kind, callsText(u.Count, u.LastMsAgo)) }))
+}
+
 func describeExcesses(p spread.Plan) string {
-	return "These commands of the last day will be refused once the namespace is spread:" + indentedLines(viewEach(p.Excesses, func(e spread.Excess) string {
+	return "These commands of the last day exceed a limit, and can be refused once the namespace is spread:" + indentedLines(viewEach(p.Excesses, func(e spread.Excess) string {
 		return fmt.Sprintf("%s: up to %s %s, where %s are allowed; %s", strings.ToUpper(e.Command), countText(e.Largest), e.Limit, countText(e.Allowed),
 			callsText(e.Count, e.LastMsAgo))
 	}))

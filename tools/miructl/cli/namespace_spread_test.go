@@ -39,6 +39,17 @@ func TestSpreadingAsksAUserAndStopsAScriptOnlyIfSomethingBreaks(t *testing.T) {
 	}
 }
 
+func TestTheDryRunAdvisesATagOrANamespaceOnlyForAQueue(t *testing.T) {
+	uses := []spread.RangeUse{{Kind: "scripts", Count: 2}}
+	for want, plan := range map[bool]spread.Plan{true: {KeyUses: uses}, false: {RangeUses: uses}} {
+		var out strings.Builder
+		showSpreadPlan(&out, plan)
+		if got := out.String(); !strings.Contains(got, "scripts: 2 calls") || strings.Contains(got, "a namespace of its own") != want {
+			t.Errorf("it prints:\n%s", got)
+		}
+	}
+}
+
 func TestASpreadingHasItsStageWithoutReportsOfProgress(t *testing.T) {
 	n := &pdpb.Namespace{Name: "shop", Spreading: &pdpb.Spreading{Stage: access.Cleaning}}
 	if got := viewNamespace(&pdpb.NamespaceStatus{Namespace: n, Usage: &pdpb.NamespaceUsage{SpreadRuns: true}}).Spreading.String(); got != "cleaning up" {

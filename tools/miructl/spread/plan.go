@@ -7,11 +7,16 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/text/plural"
 	pdclient "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write/layout"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
@@ -34,6 +39,10 @@ type Plan struct {
 	KnowsExcesses bool     `json:"knows_excesses"`
 	// RangeUses are the calls of the last day that would involve every shard.
 	RangeUses []RangeUse `json:"range_uses"`
+	// KeyUses are those that use keys together as job queues do, and would involve several shards.
+	KeyUses []RangeUse `json:"key_uses"`
+	// Limits are those that only spread keys have.
+	Limits []string `json:"limits"`
 }
 
 // Excess is a [pdpb.LimitExcess].
@@ -56,8 +65,12 @@ type RangeUse struct {
 // MakePlan changes nothing. It fails if the namespace cannot be spread now.
 func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatus) (Plan, error) {
 	var policy *pdpb.AccessPolicy
+	var shards *pdpb.ListShardsResponse
 	err := c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
 		if policy, err = pd.GetAccess(ctx); err != nil {
+			return c.Explain(err)
+		}
+		if shards, err = pd.ListShards(ctx); err != nil {
 			return c.Explain(err)
 		}
 		return nil
@@ -79,7 +92,30 @@ func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatu
 		return Plan{}, exit.Refusal(fmt.Errorf("one namespace is spread at a time: first finish miructl namespace spread %s", policy.Namespaces[other].Name))
 	}
 	lacksRanges, err := c.LacksLevel(ctx, level.Ranges)
-	return planOf(status, policy, lacksRanges), err
+	if err != nil {
+		return Plan{}, err
+	}
+	p := planOf(status, policy, lacksRanges)
+	p.Limits = describeLimits(len(shards.Shards))
+	oldRouters, err := c.LacksLevel(ctx, ExcessesLevel)
+	p.KnowsExcesses = !oldRouters
+	return p, err
+}
+
+// ExcessesLevel proves that no router is too old to note every call that a limit would refuse.
+const ExcessesLevel = level.Ancestry
+
+func describeLimits(shards int) (lines []string) {
+	const boundBytes = 50 // of each bound, with the prefix of its namespace
+	for _, l := range layout.Limits() {
+		line := fmt.Sprintf("%s: %s %s", l.Calls, humanize.Comma(int64(l.Allowed)), l.Unit)
+		if l == layout.RangeCopies {
+			ranges := min(command.MaxRanges, layout.MostRanges(shards, 2*boundBytes))
+			line += fmt.Sprintf("; on %s, that allows %s ranges of short keys", plural.Of(shards, "shard"), humanize.Comma(int64(ranges)))
+		}
+		lines = append(lines, line)
+	}
+	return lines
 }
 
 // CheckRoom fails if the copy may not fit on the disks. It checks only before the first run, because the copy that an
@@ -108,11 +144,11 @@ func planOf(status *pdpb.NamespaceStatus, policy *pdpb.AccessPolicy, lacksRanges
 			"a short scan no longer shows one state: read from a snapshot, or compare the range in a transaction",
 			"a watch keeps the order of changes, and whole transactions, only within a {tag}",
 			"scripts, MULTI and commands with several keys are slower, unless the keys share a {tag}",
-			"such a call writes at most 7.75 MiB to one shard, which also bounds the RENAME of a collection",
+			"a snapshot or a compared range without a {tag} counts once for each shard towards a quota of requests",
 			"pipelines keep their order, which makes those over many keys slower; SCAN and KEYS ask every shard",
 		},
 		FullKeyGrants: []string{}, FullKeyClients: append([]string{}, status.Usage.GetFullKeyClients()...),
-		Excesses: []Excess{}, KnowsExcesses: !lacksRanges, RangeUses: []RangeUse{},
+		Excesses: []Excess{}, RangeUses: []RangeUse{}, KeyUses: []RangeUse{},
 	}
 	if lacksRanges {
 		p.Afterwards = append(p.Afterwards, fmt.Sprintf("until feature level %d, a call without a common {tag} takes 16,384 keys instead of 131,072, "+
@@ -136,10 +172,16 @@ func (p *Plan) addRecentCalls(usage *pdpb.NamespaceUsage) {
 		p.Excesses = append(p.Excesses, Excess{e.Command, e.Limit, e.Allowed, e.Largest, e.Count, e.LastMsAgo})
 	}
 	for _, use := range usage.GetSpreadRangeUses() {
-		p.RangeUses = append(p.RangeUses, RangeUse{use.Kind, use.Count, use.LastMsAgo})
+		uses := &p.RangeUses
+		if layout.IsKeyUse(use.Kind) {
+			uses = &p.KeyUses
+		}
+		*uses = append(*uses, RangeUse{use.Kind, use.Count, use.LastMsAgo})
 	}
 	slices.SortFunc(p.Excesses, func(a, b Excess) int { return cmp.Or(cmp.Compare(a.Command, b.Command), cmp.Compare(a.Limit, b.Limit)) })
-	slices.SortFunc(p.RangeUses, func(a, b RangeUse) int { return cmp.Compare(a.Kind, b.Kind) })
+	for _, uses := range [][]RangeUse{p.RangeUses, p.KeyUses} {
+		slices.SortFunc(uses, func(a, b RangeUse) int { return cmp.Compare(a.Kind, b.Kind) })
+	}
 }
 
 func (p *Plan) addGrants(owner string, grants []*pdpb.Grant) {

@@ -185,9 +185,7 @@ func (j *Job) run(ctx context.Context, tx *optimistic.Tx) error {
 	if err := j.body(j); err != nil {
 		return err
 	}
-	if e := tx.ExcessIfSpread(); e != nil {
-		j.Caller().NoteSpreadExcess(e.Key, j.submission.Name, e.Limit, e.Allowed, e.Size)
-	}
+	j.Caller().NoteSpreadExcess(j.submission.Name, tx.ExcessIfSpread())
 	return j.storage.reserve(j.Caller(), &j.quotaWait)
 }
 

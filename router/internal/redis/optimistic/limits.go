@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/internal/threshold"
 	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
 // These limits apply to the goroutines that serve queues (runner.go).
@@ -26,7 +27,7 @@ const MaxKeys = command.MaxTxnKeys
 // These limits bound the size of a commit (size.go).
 const (
 	// MaxCommitBytes bounds the total size of the keys, values and ops of a commit.
-	MaxCommitBytes = command.MaxBatchBytes - 256<<10
+	MaxCommitBytes = layout.MaxCommitBytes
 	// framingBytes is the maximum encoding overhead that one key adds to a commit request, for its version check and
 	// its write together.
 	framingBytes = 64
@@ -82,12 +83,10 @@ const (
 	storeOpBytes = 640
 )
 
-// These limits decide which renames would fail after a spreading (spreading.go).
+// This limit decides which renames would fail after a spreading (spreading.go).
 const (
 	// minMeasuredElements keeps the cost of measuring a collection away from most renames.
 	minMeasuredElements = 1000
-	// maxCopiedMembers is about how many members of a sorted set a commit copies within command.MaxOutput.
-	maxCopiedMembers = 60_000
 )
 
 // piecedBytes is the size of a request above which a commit is sent in pieces, if it can be.

@@ -39,7 +39,7 @@ func TestAJobKnowsWhichLimitItWouldExceedIfItsNamespaceWereSpread(t *testing.T) 
 			c.must(func(tx *Tx) error {
 				err := sends(job.requests...)(tx)
 				if excess := tx.ExcessIfSpread(); excess != nil {
-					got = excess.Limit
+					got = excess.Limit.Unit
 				}
 				return err
 			})

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/write"
+	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
 // execution describes how one EXEC will run. Usually its commands are sent as one Txn request, which needs no retries
@@ -81,6 +82,7 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 		}
 		x.Steps = append(x.Steps, x.planStep(c, in))
 	}
+	c.caller.NoteKeys(layout.Multis, x.Keys)
 	x.local = x.local || x.database.DB != c.database.DB
 	x.needJob = x.needJob || (!c.server.config.SplitMulti && x.RereadsString())
 	form := c.server.executor.FormOfExec(execute.Exec{

@@ -114,6 +114,7 @@ func (c *conn) admit(cmd *command, args [][]byte) error {
 			return err
 		}
 	}
+	c.noteQueueKeys(cmd, args)
 	if !cmd.needs.metered || !c.caller.Metered() {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
 // errLayoutChanged closes a connection without a reply, as a failover would. Libraries then connect and subscribe again.
@@ -16,6 +17,17 @@ func (c *conn) awaitSwitch() {
 		c.hold.Release()
 		c.flush()
 		c.caller.AwaitSwitch(c.clientCtx)
+	}
+}
+
+// noteQueueKeys records a command with which a job queue may use several keys together (G12).
+func (c *conn) noteQueueKeys(cmd *command, args [][]byte) {
+	switch {
+	case !c.database.Namespace.OneShard():
+	case cmd.runsScript:
+		c.caller.NoteKeys(layout.Scripts, c.database.Keys(cmd.keysOf(args)))
+	case (cmd.Group == "list" || cmd.Group == "sorted-set" || cmd.Group == "stream") && cmd.countKeys(args) > 1:
+		c.caller.NoteKeys(layout.QueueCommands, c.database.Keys(cmd.keysOf(args)))
 	}
 }
 

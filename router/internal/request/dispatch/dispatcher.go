@@ -24,6 +24,7 @@ import (
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
 // Config configures a Dispatcher. It has no defaults: router.Config holds and validates them.
@@ -233,7 +234,7 @@ func (d *Dispatcher) launch(f *flight) {
 	f.keys = int32(max(1, keys))
 	f.memory = int(f.bytes) + ops*opBytes
 	if f.txn != nil {
-		f.memory += f.txn.fanOutBytes
+		f.memory += f.txn.fanOutBytes()
 	}
 	// Authorize the request before admitting it. Authorizing may wait for a password to be hashed, and the request
 	// should not count towards the limit on requests in flight meanwhile.
@@ -247,7 +248,7 @@ func (d *Dispatcher) launch(f *flight) {
 		return
 	}
 	f.admitted = true
-	f.caller.NoteRequest(f.req)
+	f.caller.NoteRequest(f.req, d.countShards())
 	if mustWait {
 		f.beginQuotaWait()
 		return
@@ -290,6 +291,9 @@ func (d *Dispatcher) record(f *flight, r *kvpb.Response) {
 	}
 	if r.GetError() == nil && f.caller.Metered() {
 		f.caller.ChargeResponse(r.SizeVT())
+	}
+	if got := r.GetTxn(); got != nil {
+		f.caller.NoteSpreadExcess(f.name, layout.ExcessOfBranches(f.req.GetTxn(), got, d.shardOf))
 	}
 	if pick, ok := d.recorder.Pick(int(f.keys)); ok {
 		f.sample(pick, r)

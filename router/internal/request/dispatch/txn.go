@@ -4,11 +4,13 @@ import (
 	"context"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
+	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
 // transaction connects a client's request to the state machine (transact.Txn) that executes it.
@@ -30,8 +32,7 @@ type transaction struct {
 	// transaction was never counted.
 	leaveWindow func()
 	answered    bool
-	// spanning counts the ranges that go to all shards. fanOutBytes is the memory of their copies.
-	spanning, fanOutBytes int
+	fanOut      layout.FanOut
 }
 
 // StartTxn starts a Txn or an atomic batch with the given options, and passes the result to the callback. The keys
@@ -40,8 +41,8 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 	if req.GetBatchWrite() != nil && !hasOneHash(req) {
 		d.metrics.multiHashBatches.Inc()
 	}
-	x := &transaction{options: o}
-	x.countRanges(d, req.GetTxn())
+	x := &transaction{options: o, fanOut: layout.FanOutOf(req.GetTxn(), d.countShards())}
+	d.countRanges(req.GetTxn())
 	x.flight = &flight{dispatcher: d, ctx: ctx, req: req, deadline: deadline, txn: x, costlyFor: o.CostlyFor, respond: func(r *kvpb.Response) {
 		x.result.Response = r
 		respond(x.result)
@@ -49,24 +50,40 @@ func (d *Dispatcher) StartTxn(ctx context.Context, req *kvpb.Request, o transact
 	d.launch(x.flight)
 }
 
-func (x *transaction) countRanges(d *Dispatcher, txn *kvpb.TxnRequest) {
+func (d *Dispatcher) countRanges(txn *kvpb.TxnRequest) {
 	for r := range write.Ranges(txn) {
-		if write.HashesOf(r) != partition.Whole {
+		if write.HashesOf(r) == partition.Whole {
+			d.metrics.txns.rangesOfAllShards.Inc()
+		} else {
 			d.metrics.txns.rangesOfOneShard.Inc()
-			continue
-		}
-		d.metrics.txns.rangesOfAllShards.Inc()
-		x.spanning++
-		if table := d.cache.Table(); table != nil {
-			x.fanOutBytes += len(table.Routes()) * (opBytes + len(r.Prefix) + len(r.Start) + len(r.End))
 		}
 	}
+}
+
+// countShards returns zero until the router has its routes.
+func (d *Dispatcher) countShards() int {
+	if table := d.cache.Table(); table != nil {
+		return len(table.Routes())
+	}
+	return 0
+}
+
+func (d *Dispatcher) shardOf(key []byte) ident.ShardID { return d.cache.Table().Find(key).Shard }
+
+// fanOutBytes is what the copies of the ranges take of the budget for requests. They share their memory in the router,
+// so the charge mainly bounds what stores hold. It is at most half of the budget, or a small router would admit the
+// transaction only while it is idle.
+func (x *transaction) fanOutBytes() int {
+	return min(x.fanOut.Bytes, int(x.flight.dispatcher.admission.bytes.Max/2))
 }
 
 // startAtomic starts a Txn or an atomic batch. A small Txn whose keys all have one hash is sent as a single request,
 // because those keys lie in one shard even after a split.
 func (d *Dispatcher) startAtomic(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
-	switch txn := req.GetTxn(); {
+	txn := req.GetTxn()
+	switch tooLarge := layout.FanOutOf(txn, d.countShards()).Check(); {
+	case tooLarge != nil:
+		respond(kvpb.ErrorResponse(tooLarge))
 	case txn == nil, !hasOneHash(req), write.NeedsLargeTxn(txn):
 		d.StartTxn(ctx, req, transact.Options{}, deadline, func(r transact.Result) { respond(r.Response) })
 	case txn.Quiet:
@@ -156,8 +173,8 @@ func (x *transaction) finish(result *transact.Result) {
 	x.result = *result
 	f.attempts.Count = max(f.attempts.Count, result.Attempts)
 	x.releaseValues()
-	if x.spanning > 0 && result.Shards > 1 { // The call has paid for one shard.
-		f.caller.ChargeMore(x.spanning*(result.Shards-1), 0)
+	if x.fanOut.Ranges > 0 && result.Shards > 1 { // The call has paid for one shard.
+		f.caller.ChargeMore(x.fanOut.Ranges*(result.Shards-1), 0)
 	}
 	f.dispatcher.metrics.txns.record(result, f.attempts.Writes())
 	f.finish(result.Response)

@@ -18,9 +18,10 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
+	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
-// RangeUse is a kind of call over a range that costs more once the range spans all shards.
+// RangeUse is a kind of call that costs more once its namespace is spread. It may also be a [layout.KeyUse].
 type RangeUse string
 
 // The values of pdpb.RangeUse.Kind.
@@ -41,8 +42,8 @@ type spreadNotes struct {
 }
 
 type excess struct {
-	command, limit string
-	allowed        int
+	command string
+	limit   layout.Limit
 }
 
 // tallies sums up calls by kind. It forgets a kind that has not occurred for spreadRiskMemory.
@@ -98,10 +99,18 @@ func (c *Caller) note(key []byte, edit func(*spreadNotes, time.Time)) {
 	}
 }
 
-// NoteSpreadExcess records a call that a limit would refuse once its namespace is spread. The key is any full key of the
-// call, and "limit" is the unit of the two numbers, such as "bytes written".
-func (c *Caller) NoteSpreadExcess(key []byte, command, limit string, allowed, size int) {
-	c.note(key, func(n *spreadNotes, now time.Time) { n.excesses.add(excess{command, limit, allowed}, size, now) })
+// NoteSpreadExcess records a call that a limit would refuse once its namespace is spread. It ignores nil.
+func (c *Caller) NoteSpreadExcess(command string, e *layout.Excess) {
+	if e != nil {
+		c.note(e.Key, func(n *spreadNotes, now time.Time) { n.excesses.add(excess{command, e.Limit}, e.Size, now) })
+	}
+}
+
+// NoteKeys records a call that uses full keys together, if they share a shard only because their namespace has one.
+func (c *Caller) NoteKeys(use layout.KeyUse, keys [][]byte) {
+	if len(keys) > 1 && keyspace.InOneShard(keys[0]) && !layout.StayTogether(keys) {
+		c.note(keys[0], func(n *spreadNotes, now time.Time) { n.rangeUses.add(RangeUse(use), 0, now) })
+	}
 }
 
 // NoteRange records a call over a range of full keys, if they lie in one shard only because their namespace does.
@@ -117,12 +126,16 @@ func (c *Caller) NoteRange(use RangeUse, keys Span) (noted bool) {
 	return true
 }
 
-// NoteRequest records what a spreading would change for a request.
-func (c *Caller) NoteRequest(r *kvpb.Request) {
+// NoteRequest records what a spreading over that many shards would change for a request.
+func (c *Caller) NoteRequest(r *kvpb.Request, shards int) {
 	if c.listener == "redis" { // There the router chooses the prefix and the ranges.
 		return
 	}
 	c.noteFullKeys(r)
+	if e := layout.ExcessOfRanges(r.GetTxn(), shards); e != nil {
+		c.NoteSpreadExcess(request.Name(r), e)
+		return
+	}
 	for compared := range write.Ranges(r.GetTxn()) {
 		if start, end := write.Bounds(compared); c.NoteRange(RangeComparisons, Span{start, end}) {
 			return
@@ -187,7 +200,7 @@ func (g *Guard) AddSpreadReport(u *pdpb.NamespaceUsage) {
 	u.FullKeyClients = slices.Sorted(maps.Keys(n.fullKeyClients))
 	for e, calls := range n.excesses.recent(now) {
 		u.SpreadExcesses = append(u.SpreadExcesses, &pdpb.LimitExcess{
-			Command: e.command, Limit: e.limit, Allowed: uint64(e.allowed), Largest: calls.largest, Count: calls.count, LastMsAgo: calls.msAgo(now),
+			Command: e.command, Limit: e.limit.Unit, Allowed: uint64(e.limit.Allowed), Largest: calls.largest, Count: calls.count, LastMsAgo: calls.msAgo(now),
 		})
 	}
 	for use, calls := range n.rangeUses.recent(now) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
 func spreadReportOf(g *Guard) *pdpb.NamespaceUsage {
@@ -21,9 +22,10 @@ func TestARouterReportsForADayWhatASpreadingWouldRefuse(t *testing.T) {
 	g, now := guardOfShop(&pdpb.Namespace{Id: 1}), time.Now()
 	g.now = func() time.Time { return now }
 	c := g.NewCaller("redis", &net.TCPAddr{})
-	c.NoteSpreadExcess([]byte("{__ns:shop__}0:k"), "rename", "bytes", 8, 30)
-	c.NoteSpreadExcess([]byte("{__ns:shop__}1:k"), "rename", "bytes", 8, 20)
-	c.NoteSpreadExcess([]byte("in the root"), "exec", "bytes", 8, 20)
+	limit := layout.Limit{Unit: "bytes", Allowed: 8}
+	c.NoteSpreadExcess("rename", &layout.Excess{Key: []byte("{__ns:shop__}0:k"), Limit: limit, Size: 30})
+	c.NoteSpreadExcess("rename", &layout.Excess{Key: []byte("{__ns:shop__}1:k"), Limit: limit, Size: 20})
+	c.NoteSpreadExcess("exec", &layout.Excess{Key: []byte("in the root"), Limit: limit, Size: 20})
 	now = now.Add(time.Second)
 	want := &pdpb.LimitExcess{Command: "rename", Limit: "bytes", Allowed: 8, Largest: 30, Count: 2, LastMsAgo: 1000}
 	if got := spreadReportOf(g).SpreadExcesses; len(got) != 1 || !proto.Equal(got[0], want) {
@@ -41,7 +43,7 @@ func TestOnlyARangeThatWillSpanAllShardsIsReported(t *testing.T) {
 	} {
 		g := guardOfShop(&pdpb.Namespace{Id: 1})
 		txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: &kvpb.RangeCondition{Prefix: []byte(prefix)}}}}
-		g.NewCaller("grpc", &net.TCPAddr{}).NoteRequest(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}})
+		g.NewCaller("grpc", &net.TCPAddr{}).NoteRequest(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, 16)
 		if got := spreadReportOf(g).SpreadRangeUses; len(got) != want {
 			t.Errorf("prefix %q: the router reports %v", prefix, got)
 		}
