@@ -92,6 +92,8 @@ const (
 
 	// Ancestry lets a shard tell a position of its own history from one that it has lost by going back.
 	Ancestry Level = 15
+	// LimitStops lets a transaction ask to be refused as a whole if one of its operations meets a limit.
+	LimitStops Level = 15
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Ancestry

@@ -3523,7 +3523,10 @@ type TxnRequest struct {
 	// Answer only the gets. The transaction may then have 16,384 keys, 65,536 comparisons and operations,
 	// and 4,096 ranges. In a large cluster, fewer ranges may span all shards. Not together with
 	// non_atomic. An older router ignores this.
-	Quiet         bool `protobuf:"varint,5,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	Quiet bool `protobuf:"varint,5,opt,name=quiet,proto3" json:"quiet,omitempty"`
+	// Refuse the whole transaction with TOO_LARGE if one operation meets a limit, such as a get of a
+	// bitmap. Routers set it for Redis's EXEC. A shard below feature level 15 ignores it.
+	StopAtLimit   bool `protobuf:"varint,6,opt,name=stop_at_limit,json=stopAtLimit,proto3" json:"stop_at_limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3589,6 +3592,13 @@ func (x *TxnRequest) GetNonAtomic() bool {
 func (x *TxnRequest) GetQuiet() bool {
 	if x != nil {
 		return x.Quiet
+	}
+	return false
+}
+
+func (x *TxnRequest) GetStopAtLimit() bool {
+	if x != nil {
+		return x.StopAtLimit
 	}
 	return false
 }
@@ -3674,8 +3684,8 @@ type isTxnAnswer_Is interface {
 }
 
 type TxnAnswer_Error struct {
-	// Why a write was refused. For a get it is wrong_type, or BUSY if the router had no memory for
-	// the value.
+	// Why a write was refused. For a get it is wrong_type, or BUSY if there was no room for the
+	// value.
 	Error *ErrorDetail `protobuf:"bytes,1,opt,name=error,proto3,oneof"`
 }
 
@@ -13161,7 +13171,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x05TxnOp\x12-\n" +
 	"\x03get\x18\x01 \x01(\v2\x19.miruvor.kv.v1.GetRequestH\x00R\x03get\x12,\n" +
 	"\x05write\x18\x02 \x01(\v2\x14.miruvor.kv.v1.WriteH\x00R\x05writeB\x04\n" +
-	"\x02is\"\xd5\x01\n" +
+	"\x02is\"\xf9\x01\n" +
 	"\n" +
 	"TxnRequest\x120\n" +
 	"\acompare\x18\x01 \x03(\v2\x16.miruvor.kv.v1.CompareR\acompare\x12/\n" +
@@ -13169,7 +13179,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\belse_ops\x18\x03 \x03(\v2\x14.miruvor.kv.v1.TxnOpR\aelseOps\x12\x1d\n" +
 	"\n" +
 	"non_atomic\x18\x04 \x01(\bR\tnonAtomic\x12\x14\n" +
-	"\x05quiet\x18\x05 \x01(\bR\x05quiet\"\xa9\x01\n" +
+	"\x05quiet\x18\x05 \x01(\bR\x05quiet\x12\"\n" +
+	"\rstop_at_limit\x18\x06 \x01(\bR\vstopAtLimit\"\xa9\x01\n" +
 	"\tTxnAnswer\x122\n" +
 	"\x05error\x18\x01 \x01(\v2\x1a.miruvor.kv.v1.ErrorDetailH\x00R\x05error\x12.\n" +
 	"\x03get\x18\x02 \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x03get\x122\n" +

@@ -22,7 +22,7 @@ import (
 // The last four rows are present only if the command uses them.
 //
 //	kind   u8; from format 9 on, bit 7 says that it has a standby's epoch
-//	flags  u8: bits 0-2 guard, bit 3 return previous,
+//	flags  u8: bits 0-2 guard, bit 3 return previous (in a transaction, from format 16 on: stops at a limit),
 //	           from format 2 on: bits 4-5 lifetime, bit 6 session, bit 7 atomic
 //	length, key
 //	the operands of the kind (kinds.go), if any:
@@ -158,7 +158,7 @@ func (c *Command) flags() byte {
 		guard = ifAbsentOmitValue
 	}
 	flags := byte(guard) | byte(c.Expiry.Lifetime)<<lifetimeShift
-	if c.ReturnPrevious {
+	if c.ReturnPrevious || c.StopsAtLimit {
 		flags |= previousBit
 	}
 	if c.Session.Client != 0 {
@@ -274,6 +274,9 @@ func (d *Decoder) command(c *Command) {
 	hasEpoch := kind&epochBit != 0
 	kind &^= epochBit
 	*c = Command{Kind: kind, ReturnPrevious: flags&previousBit != 0, Atomic: flags&atomicBit != 0, Key: d.bytes()}
+	if c.ReturnPrevious && kind.HasBranches() && d.level() >= level.LimitStops {
+		c.ReturnPrevious, c.StopsAtLimit = false, true
+	}
 	switch kinds[kind].operands {
 	case valueOnly:
 		c.Value = d.bytes()

@@ -103,6 +103,8 @@ type Command struct {
 	Atomic         bool // a Batch or Txn applies all of its writes or none
 	ReturnPrevious bool
 	When           When
+	// StopsAtLimit makes a transaction fail as a whole if one operation meets a limit that Redis does not have (X31).
+	StopsAtLimit bool
 	// Quiet asks for a shorter outcome, with results only for reads and none for writes (X16). The flag can be set in
 	// a LargeTxn, or in one shard's part of a transaction.
 	Quiet bool

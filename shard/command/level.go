@@ -28,6 +28,9 @@ func (c *Command) Level() level.Level {
 	if c.Condition.OmitValue {
 		needed = max(needed, level.Large)
 	}
+	if c.StopsAtLimit {
+		needed = max(needed, level.LimitStops)
+	}
 	switch n := len(c.Writes); {
 	case n > MaxWideOps, n > MaxTxnOps && c.Kind != LargeTxn:
 		needed = max(needed, level.WideParts)
@@ -43,9 +46,10 @@ func (c *Command) Level() level.Level {
 	return needed
 }
 
-// DropHints clears the options that only save work, if they need a higher level than the shard has. The command then
+// DropHints clears the options that a store may ignore, if they need a higher level than the shard has. The command then
 // runs as on a store that does not know them (L12).
 func (c *Command) DropHints(at level.Level) {
+	c.StopsAtLimit = c.StopsAtLimit && at >= level.LimitStops
 	if at >= level.Large {
 		return
 	}

@@ -86,3 +86,14 @@ func TestSetBitNeedsTheSecondLevel(t *testing.T) {
 		}
 	}
 }
+
+func TestATransactionStopsAtALimitOnlyFromItsLevelOn(t *testing.T) {
+	c := Command{Kind: Txn, StopsAtLimit: true, Number: 1, Writes: []Command{{Kind: Read, Key: []byte("k"), ReturnPrevious: true}}}
+	_, got, err := decode(encode(Header{Level: c.Level()}, []Command{c}))
+	if err != nil || c.Level() != level.LimitStops || !got[0].StopsAtLimit || got[0].ReturnPrevious || !got[0].Writes[0].ReturnPrevious {
+		t.Errorf("%+v, %v", got, err)
+	}
+	if c.DropHints(level.LimitStops - 1); c.StopsAtLimit {
+		t.Error("a shard of a lower level keeps the flag")
+	}
+}

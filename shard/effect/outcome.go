@@ -178,7 +178,8 @@ const (
 	EntryBudgetExceeded
 	// AboveLevel: the entry needs a higher feature level than the shard has.
 	AboveLevel
-	// TxnTooLarge: the Txn would exceed MaxOutput, MaxTxnReturned, MaxTxnRead or MaxRangeRecords.
+	// TxnTooLarge: the Txn would exceed MaxOutput, MaxTxnReturned, MaxTxnRead or MaxRangeRecords. With
+	// Command.StopsAtLimit, any limit of one operation counts too.
 	TxnTooLarge
 	// Unsupported: the evaluator does not know the kind of the command, or of one of its conditions.
 	Unsupported

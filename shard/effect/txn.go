@@ -3,6 +3,7 @@ package effect
 import (
 	"slices"
 
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -24,7 +25,7 @@ func (e *Evaluator) txn(c *command.Command) (Outcome, error) {
 	}
 	e.Store.Savepoint()
 	workBefore := e.Work
-	out, err := e.runBranch(branch, c.Atomic, e.maxWork(c))
+	out, err := e.runBranch(c, branch)
 	if err == nil && !out.Applied { // Roll back a failed branch, so that none of its writes take effect (T3).
 		out, err = e.rollBack(branch, out, workBefore)
 	}
@@ -124,13 +125,14 @@ func (e *Evaluator) compareRanges(c *command.Command, ofKeys, ranges []command.C
 	return Outcome{Else: true, FailedHash: partition.Of(ranges[0].Key)}, nil
 }
 
-// runBranch applies operations in order. Unless the outcome is Applied, the caller must roll
+// runBranch applies operations of the transaction c in order. Unless the outcome is Applied, the caller must roll
 // them back.
-func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int64) (Outcome, error) {
-	results := make([]Outcome, len(ops))
+func (e *Evaluator) runBranch(c *command.Command, ops []command.Command) (Outcome, error) {
+	results, maxWork := make([]Outcome, len(ops)), e.maxWork(c)
 	workBefore, readBefore, returned := e.Work, e.bytesRead, 0
 	for i := range ops {
 		var err error
+		e.OpRefusal = 0
 		results[i], err = e.one(&ops[i])
 		returned += results[i].BytesReturned()
 		switch {
@@ -140,11 +142,24 @@ func (e *Evaluator) runBranch(ops []command.Command, atomic bool, maxWork int64)
 			return Outcome{Refusal: TxnTooLarge}, nil
 		case results[i].Refusal == ResultNotKept:
 			return Outcome{Refusal: ResultNotKept}, nil
-		case atomic && !results[i].Applied:
+		case c.StopsAtLimit && e.metLimit(&ops[i], &results[i]):
+			return Outcome{Refusal: TxnTooLarge}, nil
+		case c.Atomic && !results[i].Applied:
 			return Outcome{FailedOp: uint32(i), Writes: results}, nil
 		}
 	}
 	return Outcome{Applied: true, Writes: results}, nil
+}
+
+// metLimit reports whether the operation that has just run has failed for a reason that Redis does not have.
+func (e *Evaluator) metLimit(op *command.Command, out *Outcome) bool {
+	switch out.Refusal {
+	case TooLarge, NoWholeValue, BitmapTooLong, BitmapLoading:
+		return true
+	default:
+		needsValue := op.Kind == command.Read && op.ReturnPrevious
+		return e.OpRefusal.IsLimit() || (needsValue && out.Type == collection.Bitmap)
+	}
 }
 
 // rollBack undoes the writes of a transaction's branch, and repeats its reads. The repeated reads count towards the

@@ -167,7 +167,7 @@ func (e *Evaluator) batchPart(writes []command.Command, others *command.Others) 
 func (e *Evaluator) txnPart(c *command.Command, ops []command.Command, others *command.Others) (Outcome, error) {
 	e.Store.Savepoint()
 	workBefore := e.Work
-	out, err := e.runBranch(ops, c.Atomic, e.maxWork(c))
+	out, err := e.runBranch(c, ops)
 	switch {
 	case err != nil:
 		return Outcome{}, err

@@ -160,3 +160,30 @@ func TestAQuietTransactionPopsAnyAmount(t *testing.T) {
 		}
 	}
 }
+
+// C12. The read has one result for a commit, and another for a rollback.
+func TestAReadAfterAWriteCountsOnceTowardsTheStoredOutcome(t *testing.T) {
+	home, other := testKeys[0], testKeys[3]
+	old, next := string(make([]byte, 40_000)), string(make([]byte, 40_001))
+	for _, fails := range []bool{false, true} {
+		c := newCluster(t, 2)
+		c.do(c.largeTxn(false, putOp(other, old)))
+		want := next
+		if fails {
+			c.do(c.largeTxn(false, putOp(home, "no list")))
+			want = old
+		}
+		r := c.largeTxn(false, write.ToTxn(opRequest(home, push(1, 1))), putOp(other, next), getOp(other))
+		r.Session = c.session(100)
+		for _, retry := range []bool{false, true} {
+			response := c.do(r)
+			got := response.GetLargeTxn().GetTxn()
+			if len(got.GetAnswers()) != 3 || got.Applied == fails {
+				t.Fatalf("fails %v, retry %v: %.200v", fails, retry, response)
+			}
+			if read := got.Answers[2]; string(read.GetGet().GetValue()) != want && (!fails || !retry || read.GetError() == nil) {
+				t.Errorf("fails %v, retry %v: the read has %d bytes", fails, retry, len(read.GetGet().GetValue()))
+			}
+		}
+	}
+}

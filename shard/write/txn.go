@@ -195,7 +195,7 @@ func rangeCommand(r *kvpb.RangeCompare) command.Command {
 
 func txnCommand(r *kvpb.TxnRequest, ranges ...*kvpb.RangeCompare) (c command.Command, ok bool) {
 	parts := countParts(r) + len(ranges)
-	c = command.Command{Kind: command.Txn, Atomic: !r.GetNonAtomic(), Number: int64(parts - len(r.GetElseOps()))}
+	c = command.Command{Kind: command.Txn, Atomic: !r.GetNonAtomic(), StopsAtLimit: r.GetStopAtLimit(), Number: int64(parts - len(r.GetElseOps()))}
 	c.Writes = appendComparisons(make([]command.Command, 0, parts), r.GetCompare())
 	for _, compare := range ranges {
 		c.Writes = append(c.Writes, rangeCommand(compare))

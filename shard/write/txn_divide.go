@@ -3,6 +3,8 @@ package write
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/process/invariant"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -62,7 +64,7 @@ func Divide(r *kvpb.Request, shardOf func(partition.Hash) ident.ShardID, everySh
 		shard := shardOf(hash)
 		p := byShard[shard]
 		if p == nil {
-			txn := &kvpb.TxnRequest{NonAtomic: d.whole.Txn.NonAtomic}
+			txn := &kvpb.TxnRequest{NonAtomic: d.whole.Txn.NonAtomic, StopAtLimit: d.whole.Txn.StopAtLimit}
 			p = &Part{Shard: shard, Hash: hash, Message: &kvpb.TxnPart{Txn: txn, Quiet: d.whole.Quiet, Batch: d.whole.Batch}}
 			byShard[shard] = p
 			d.Parts = append(d.Parts, p)
@@ -207,6 +209,9 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 		returned = command.MaxTxnReturned + 1
 	}
 	m := &kvpb.TxnOthers{Refused: !b.Applied, HasOps: hasOps, ReturnedBytes: uint32(returned)}
+	if b.SizeVT() >= command.MaxOthersBytes {
+		omitUnchanged(b.Results)
+	}
 	if size := b.SizeVT(); d.writes && size < command.MaxOthersBytes {
 		m.Results = make([]byte, 1+size)
 		m.Results[0] = othersFormat
@@ -214,6 +219,18 @@ func (d *Division) othersMessage(succeeded bool) *kvpb.TxnOthers {
 		invariant.NoError(err, "encode the results of parts")
 	}
 	return m
+}
+
+// omitUnchanged drops the values that reads would return after a rollback. A read that follows a write would otherwise
+// count twice towards the size of the stored outcome. Only the retry of a transaction that was rolled back misses them.
+func omitUnchanged(results []*kvpb.TxnResult) {
+	for i, r := range results {
+		if len(r.GetUnchanged().GetPrevious().GetValue()) == 0 {
+			continue
+		}
+		results[i] = proto.CloneOf(r) // the response to this attempt still needs the original
+		results[i].Unchanged.Previous.OmitValue()
+	}
 }
 
 // hashesOfOps returns the smallest range that has the keys of all operations, or nil if there are none.

@@ -184,7 +184,7 @@ func (d *Division) answer(op *kvpb.TxnOp, r *kvpb.TxnResult) *kvpb.TxnAnswer {
 	case r.Refusal != 0:
 		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: refused(effect.Refusal(r.Refusal), d.Parts[0].Shard)}}
 	case w.Op.IsRead() && r.Previous.GetValueOmitted():
-		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: kvpb.Detail(kvpb.Reason_REASON_BUSY, "the router had no memory for the value")}}
+		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: kvpb.Detail(kvpb.Reason_REASON_BUSY, "there was no room for the value: read it again")}}
 	case w.Op.IsRead():
 		c, out := ReadOf(op.GetGet()), effect.Outcome{Existed: r.Existed, Version: r.Version, Expiry: r.ExpiryMs}
 		out.SetResult(c.Kind, r.Number, "")

@@ -19,7 +19,7 @@ func WithoutQuiet(r *kvpb.Request) *kvpb.Request {
 	if !txn.GetQuiet() {
 		return r
 	}
-	txn = &kvpb.TxnRequest{Compare: txn.Compare, ThenOps: txn.ThenOps, ElseOps: txn.ElseOps, NonAtomic: txn.NonAtomic}
+	txn = &kvpb.TxnRequest{Compare: txn.Compare, ThenOps: txn.ThenOps, ElseOps: txn.ElseOps, NonAtomic: txn.NonAtomic, StopAtLimit: txn.StopAtLimit}
 	return &kvpb.Request{Session: r.Session, Call: &kvpb.Request_Txn{Txn: txn}}
 }
 

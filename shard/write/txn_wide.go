@@ -48,5 +48,5 @@ func AsWidePart(part *kvpb.TxnRequest) *kvpb.TxnRequest {
 	if HasRanges(part) {
 		return part
 	}
-	return &kvpb.TxnRequest{Compare: append(slices.Clip(part.Compare), noKeys), ThenOps: part.ThenOps, NonAtomic: part.NonAtomic}
+	return &kvpb.TxnRequest{Compare: append(slices.Clip(part.Compare), noKeys), ThenOps: part.ThenOps, NonAtomic: part.NonAtomic, StopAtLimit: part.StopAtLimit}
 }

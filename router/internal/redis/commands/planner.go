@@ -62,10 +62,10 @@ type KeyRequest struct {
 	// weight_*" builds key names from the elements of k.
 	DerivesKeys bool
 	// MayExceed is true if the request may exceed a limit that only the store can check. For example, APPEND fails if
-	// the stored string would become too long.
+	// the stored string would become too long. A request that only a bitmap refuses is too common to be marked (X31).
 	MayExceed bool
-	// MayReturnMuch is true for the Txn of an EXEC whose replies together may exceed what a Txn returns.
-	MayReturnMuch bool
+	// Exec is true for the Txn of an EXEC, and Publishes if that EXEC also publishes a message.
+	Exec, Publishes bool
 	// Move says whether the write only moves existing data from another key, as RENAME does. Moved data does not
 	// count against quotas again.
 	Move guard.Move

@@ -64,7 +64,7 @@ func (j *Job) noteDenial(denial error) {
 // noteResponse keeps the job from committing if the request was refused for exceeding a size limit.
 func (j *Job) noteResponse(req *commands.KeyRequest, response *kvpb.Response) {
 	switch d := response.GetError(); {
-	case d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
+	case d.GetReason() == kvpb.Reason_REASON_TOO_LARGE, d != nil && j.tx.OpRefusal().IsLimit():
 		j.NoteLimit(commands.ErrorOf(d))
 	case d == nil && req.Ops && j.tx.OpRefusal().IsLimit():
 		reply, _ := write.ReplyOf(response) // ReplyOf fails only for an error response, which this is not.

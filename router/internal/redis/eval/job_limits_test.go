@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -35,6 +36,8 @@ type limitCase struct {
 const (
 	queuedJob = "rpush q job; set s 1"
 	popJob    = "redis.call('lpop','q') "
+	// longBitmap is too long to be read whole.
+	longBitmap = "; setbit b 600000000 1"
 )
 
 func withData(data string, change func(*resp.Config)) func(*testing.T) *redistest.Conn {
@@ -66,6 +69,20 @@ func afterRequest(r *kvpb.Request) func(*testing.T) *redistest.Conn {
 		}
 		return c
 	}
+}
+
+// withLockedKeys makes each transaction fall back to a job.
+func withLockedKeys(t *testing.T) *redistest.Conn {
+	m := resptest.NewStore()
+	c := resptest.Dial(t, m, nil)
+	resptest.Run(c, queuedJob+longBitmap)
+	m.Locked.Store(true)
+	return c
+}
+
+func firstOfBitmap() []byte {
+	piece := collection.Piece{Type: collection.Bitmap, Elements: []collection.Element{collection.Patch{At: collection.MaxBitmap}.Element()}}
+	return collection.AppendOp(nil, new(collection.LoadOp(collection.AppendPiece(nil, &piece))))
 }
 
 // onLowDisk refuses what a store would, and so accepts the pop alone.
@@ -104,6 +121,7 @@ func limitCases() []limitCase {
 	oldLevel := withData("", func(c *resp.Config) { c.Guard = resptest.GuardWithQuota(nil) })
 	readOnly := &kvpb.SetModeRequest{Mode: &kvpb.Mode{Kind: kvpb.ModeKind_MODE_KIND_READ_ONLY, Epoch: 1}}
 	load := collection.LoadOp(collection.AppendPiece(nil, &collection.Piece{Type: collection.List, Elements: []collection.Element{{[]byte("a")}}}))
+	loadList := write.OpWrite([]byte("l"), collection.AppendOp(nil, &load), 0)
 	return []limitCase{
 		{name: "twice the quota of keys", command: "zadd z 1 job", want: "5 keys", scene: atQuota(&pdpb.Quota{Keys: 5})},
 		{name: "twice the quota of storage", command: "zadd z 1 job", want: "50 stored bytes", scene: atQuota(&pdpb.Quota{StorageBytes: 50})},
@@ -111,10 +129,7 @@ func limitCases() []limitCase {
 		{name: "write above the quota", command: "set n " + longName, want: "this write alone", scene: atQuota(&pdpb.Quota{StorageBytes: 1000})},
 		{name: "low disk", command: "set n 1", want: "disk is low", scene: onLowDisk},
 		{name: "read-only mode", command: "set n 1", want: "READONLY", scene: afterRequest(&kvpb.Request{Call: &kvpb.Request_SetMode{SetMode: readOnly}})},
-		{
-			name: "key being restored", command: "lrange l 0 -1", want: "being restored",
-			scene: afterRequest(write.OpWrite([]byte("l"), collection.AppendOp(nil, &load), 0)),
-		},
+		{name: "key being restored", command: "lrange l 0 -1", want: "being restored", scene: afterRequest(loadList)},
 		{name: "flush disabled", command: "flushdb", want: "disabled", scene: withData("", func(c *resp.Config) { c.AllowFlush = false })},
 		{name: "level of SELECT", command: "select 1", want: "feature level", scene: oldLevel},
 		{name: "level of MOVE", command: "move s 1", want: "feature level", scene: oldLevel},
@@ -129,7 +144,11 @@ func limitCases() []limitCase {
 		{name: "offset", command: "setrange n 5000000 v", want: "maximum allowed size", scene: oldLevel},
 		{name: "bit offset", command: "setbit n 40000000 1", want: "bit offset", scene: oldLevel},
 		{name: "bit field", command: "bitfield n set u8 40000000 1", want: "bit offset", scene: oldLevel},
-		{name: "value of a bitmap", lua: "redis.call('get','b')", want: "read it in parts", scene: withData("; setbit b 40000000 1", nil)},
+		{name: "value of a bitmap", command: "get b", want: "in parts", scene: withData(longBitmap, nil)},
+		{name: "value of a bitmap in a queue", command: "get b", want: "in parts", scene: withLockedKeys},
+		{name: "range of a bitmap", command: "getrange b 0 -1", want: "in parts", scene: withData(longBitmap, nil)},
+		{name: "bitmap being restored", command: "setbit b 1 1", want: "being restored", scene: afterRequest(write.OpWrite([]byte("b"), firstOfBitmap(), 0))},
+		{name: "element being restored", command: "lindex l 0", want: "being restored", scene: afterRequest(loadList)},
 		{name: "member", command: "zadd z 1 n" + value, want: "use a shorter one"},
 		{name: "reply of a read", command: "lrange l 0 -1", want: "the reply would", scene: largeList},
 		{name: "reply of a pop", command: "lpop l 2", want: "the reply would", scene: largeList},
@@ -235,6 +254,8 @@ func TestALimitDiscardsMessagesToo(t *testing.T) {
 	c, subscriber := redistest.Dial(t, addr), redistest.Dial(t, addr)
 	subscriber.Do("subscribe", "c")
 	resptest.Exchange(t, c, "multi; set "+strings.Repeat("k", 5000)+" v; publish c lost; exec", "+OK +QUEUED +QUEUED -EXECABORT")
+	resptest.Exchange(t, c, "set s 1"+longBitmap+"; multi; get b; publish c lost; exec", "+OK :0 +OK +QUEUED +QUEUED -EXECABORT")
+	resptest.Exchange(t, c, "multi; getdel b; publish c lost; exec", "+OK +QUEUED +QUEUED -EXECABORT")
 	resptest.Exchange(t, c, "eval redis.call('publish','c','lost')redis.pcall('set','',1) 0; publish c end", "-ERR :1")
 	resptest.ExpectPushes(t, subscriber, "*3 message c end")
 }
@@ -261,6 +282,34 @@ func TestAStringThatGrowsAfterItsLengthWasReadCutsNoTransaction(t *testing.T) {
 			resptest.Exchange(t, c, "multi; set n "+large+"; append n v; exec; exists n", "+OK +QUEUED +QUEUED -EXECABORT :0")
 		}
 	})
+}
+
+func TestAnOrdinaryTransactionTakesOneRequest(t *testing.T) {
+	for _, l := range []level.Level{level.LimitStops - 1, level.Newest} {
+		m := resptest.NewStoreAt(l)
+		c := resptest.Dial(t, m, nil)
+		resptest.Run(c, "set a 1; set b x; rpush l x")
+		for _, commands := range []string{"get a; del a", "incr a; expire a 9", "setnx b 1; incr b; get l; getset a 2", "lpop l; getrange b 0 -1"} {
+			before := m.Count()
+			if got := resptest.Run(c, "multi; "+commands+"; exec"); got[0] != '*' || m.Count() != before+1 {
+				t.Errorf("level %d, %s: %q after %d requests", l, commands, got, m.Count()-before)
+			}
+		}
+	}
+}
+
+func TestACommitThatExceedsALimitIsNotRetriedLikeAConflict(t *testing.T) {
+	var commits atomic.Int64
+	c := resptest.Dial(t, resptest.Intercept(resptest.NewStore(), func(r *kvpb.Request) *kvpb.Response {
+		if len(r.GetTxn().GetElseOps()) == 0 {
+			return nil
+		}
+		commits.Add(1)
+		return kvpb.ErrorResponse(redislimit.Memory.Detail("planned"))
+	}), nil)
+	if got := c.Do("eval", "redis.call('incr','{t}a') redis.call('incr','{t}b')", "0"); !strings.Contains(got, "planned") || commits.Load() != 1 {
+		t.Errorf("%q after %d commits", got, commits.Load())
+	}
 }
 
 func TestOtherErrorsDiscardNothing(t *testing.T) {

@@ -23,6 +23,7 @@
 //	whether MSET is atomic, and how an EXEC runs           plan.go
 //	the strategy that follows a refusal                    strategies.go
 //	how a transaction or an op runs as a job               queue.go
+//	what follows when an EXEC meets a limit of a store     exec.go
 //	when many edits of a string run as a job               edits.go
 //	large replies, and searches of long lists              longread.go
 //	how requests share the commits of scripts              chain.go

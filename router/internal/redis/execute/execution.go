@@ -40,10 +40,11 @@ type execution struct {
 	// anyKeys is true if the request is a transaction that may span shards. Otherwise it goes straight to one shard.
 	anyKeys bool
 	// ops is true if the request changes collections, and all its keys have one partition hash.
-	ops           bool
-	mayReadMuch   bool
-	mayReturnMuch bool
-	edits         edits
+	ops         bool
+	mayReadMuch bool
+	exec        bool
+	publishes   bool
+	edits       edits
 	// needsVersions is true if the response should include the keys' versions, which WATCH needs. The command then
 	// does not start as a job unless it has to, because a job's response has no versions.
 	needsVersions bool
@@ -139,6 +140,9 @@ func (x *execution) handleResponse(r *kvpb.Response) { x.handle(transact.Result{
 // handle receives the result of the current strategy, and either finishes the command or starts the next strategy. It
 // must not block.
 func (x *execution) handle(result transact.Result) {
+	if x.exec && ReadMetLimit(result.Response) && !write.TxnWrites(x.request.GetTxn()) {
+		result.Response = readMetLimit
+	}
 	why := refusalOf(result)
 	if x.failedForMerging(why) {
 		x.finish(kvpb.ErrorResponse(kvpb.DetailOf(errCannotShare)))
@@ -177,7 +181,7 @@ func (x *execution) mayUse(next strategy) bool {
 	case direct:
 		return time.Until(x.deadline) > x.executor.config.Store.Timeout()/minTimeLeftShare
 	case onlyQueued:
-		return !x.noMoreJobs && (x.strategy == onlyQueued || x.mayReturnMuch)
+		return !x.noMoreJobs && (x.strategy == onlyQueued || x.exec)
 	case queued:
 		return !x.noMoreJobs && x.request.GetGet() == nil
 	case longRead:

@@ -91,8 +91,10 @@ type Command struct {
 	WritesOps bool
 	// MayReadMuch is true if the request only reads, and has an op that may need a long read.
 	MayReadMuch bool
-	// MayReturnMuch is true if the request is a Txn that runs as a job when its replies are too large for a store.
-	MayReturnMuch bool
+	// Exec is true if the request is the Txn of an EXEC. If it meets a limit of a store, it runs as a job (exec.go).
+	Exec bool
+	// Publishes is true if that EXEC publishes a message after its commit, which a limit must prevent like a write.
+	Publishes bool
 	// NeedsVersions is true if the response should include the versions of the keys, which WATCH needs. A job's
 	// response has no versions, so the Executor then avoids running the request as a job.
 	NeedsVersions bool
@@ -131,10 +133,10 @@ func (e *Executor) Start(c *Client, cmd Command) {
 		cmd.Respond(cmd.Known)
 	case cmd.SharedRead:
 		e.startSharedRead(c, cmd.Request)
-	case cmd.AnyKeys, cmd.WritesOps, cmd.MayReadMuch, cmd.MayReturnMuch, edits.repeated:
+	case cmd.AnyKeys, cmd.WritesOps, cmd.MayReadMuch, cmd.Exec, edits.repeated:
 		x := e.newExecution(c, cmd.Request)
 		x.anyKeys, x.mayReadMuch, x.edits = cmd.AnyKeys, cmd.MayReadMuch, edits
-		x.mayReturnMuch, x.merged = cmd.MayReturnMuch, cmd.Merged
+		x.exec, x.publishes, x.merged = cmd.Exec, cmd.Publishes, cmd.Merged
 		if !cmd.AnyKeys {
 			x.ops, x.needsVersions = cmd.WritesOps, cmd.NeedsVersions
 		}

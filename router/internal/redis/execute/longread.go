@@ -3,7 +3,6 @@ package execute
 import (
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
@@ -50,30 +49,6 @@ func (x *execution) awaitPart(r *kvpb.Request) *kvpb.Response {
 		x.client.Caller.ChargeResponse(response.SizeVT())
 	}
 	return response
-}
-
-// runEach runs a Txn in a job one operation at a time, because its replies need not fit into one message there.
-func (x *execution) runEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Response, error) {
-	unchanged, err := tx.Holds(txn.Compare)
-	result := &kvpb.TxnResponse{Succeeded: unchanged, Applied: true}
-	memory, held := x.executor.config.Budget, 0
-	defer func() { memory.Release(held) }()
-	for i := 0; unchanged && i < len(txn.ThenOps); i++ {
-		answer, err := runOp(tx, txn.ThenOps[i])
-		if err != nil {
-			return nil, err
-		}
-		size := answer.SizeVT()
-		if limit := min(memory.Largest(), collection.MaxLargeReply); held+size > limit {
-			return nil, kvpb.Error(redislimit.Reply.Detail("the transaction would return more than %d bytes: read less at once", limit))
-		}
-		if !memory.TryAcquire(size) {
-			return nil, tx.NoMemory(held + size)
-		}
-		held += size
-		result.Answers = append(result.Answers, answer)
-	}
-	return &kvpb.Response{Answer: &kvpb.Response_Txn{Txn: result}}, err
 }
 
 // locate runs an LREM or LINSERT whose search is too long for the log (C35).

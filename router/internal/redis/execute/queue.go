@@ -113,36 +113,17 @@ func (x *execution) enqueue() {
 
 func (x *execution) runIn(tx *optimistic.Tx) (*kvpb.Response, error) {
 	txn := x.request.GetTxn()
-	if x.mayReadMuch && txn != nil {
+	if (x.mayReadMuch && txn != nil) || (x.exec && x.exceedsStore) {
 		return x.runEach(tx, txn)
 	}
 	response, err := tx.Do(x.request)
-	if x.mayReturnMuch && response.GetError().GetReason() == kvpb.Reason_REASON_TOO_LARGE {
+	if x.exec && response.GetError().GetReason() == kvpb.Reason_REASON_TOO_LARGE {
 		return x.runEach(tx, txn)
 	}
 	if err == nil && x.merged && mayHaveMetLimit(tx, response) {
 		return nil, errCannotShare
 	}
 	return response, err
-}
-
-// runOp runs one operation of a Txn that has the flag NonAtomic.
-func runOp(tx *optimistic.Tx, op *kvpb.TxnOp) (*kvpb.TxnAnswer, error) {
-	if get := op.GetGet(); get != nil {
-		response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: get}})
-		if d := response.GetError(); d != nil {
-			return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Error{Error: d}}, nil
-		}
-		return &kvpb.TxnAnswer{Is: &kvpb.TxnAnswer_Get{Get: response.GetGet()}}, err
-	}
-	response, err := tx.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: &kvpb.TxnRequest{NonAtomic: true, ThenOps: []*kvpb.TxnOp{op}}}})
-	if err != nil {
-		return nil, err
-	}
-	if d := response.GetError(); d != nil {
-		return nil, kvpb.Error(d)
-	}
-	return response.GetTxn().Answers[0], nil
 }
 
 // handleJobError is called when a command has failed as a job. It passes the error to handleResponse, which may try
@@ -154,6 +135,10 @@ func (x *execution) handleJobError(err error) {
 	d := kvpb.DetailOf(err)
 	if d == nil {
 		d = kvpb.Detail(kvpb.Reason_REASON_FAULT, "%s", err.Error())
+	}
+	if errors.As(err, new(discarded)) {
+		x.finish(kvpb.ErrorResponse(d))
+		return
 	}
 	x.noMoreJobs = !errors.Is(err, errTooManyConflicts) || time.Since(x.queuedAt) > x.executor.config.RetryTime
 	x.jobRefusal = d

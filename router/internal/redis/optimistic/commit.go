@@ -1,6 +1,7 @@
 package optimistic
 
 import (
+	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/routing/transact"
@@ -168,9 +169,9 @@ func (r *Runner) send(c commit, o transact.Options) (*kvpb.Response, error) {
 func (c *commit) errorOfTxn(response *kvpb.Response) error {
 	reads := c.txn.ElseOps
 	switch d := response.GetError(); {
-	// Treat TOO_LARGE as a conflict if the Txn has ElseOps. Those reads run only after a version check has failed,
-	// and the error means that their values did not fit into the response.
-	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE:
+	// ElseOps run only after a version check has failed, so a reply that is too large is a conflict. An older store
+	// names no limit.
+	case len(reads) > 0 && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE && (d.Limit == "" || d.Limit == string(redislimit.Reply)):
 		return &conflict{hash: c.hash}
 	case d != nil:
 		return kvpb.Error(d)

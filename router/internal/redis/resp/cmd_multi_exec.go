@@ -20,8 +20,8 @@ import (
 // execution describes how one EXEC will run. Usually its commands are sent as one Txn request, which needs no retries
 // after conflicts. In two cases they run as a job instead:
 //   - A command, such as a script, cannot be part of a Txn.
-//   - A command could exceed a limit, such as the maximum value size. If it does, the whole EXEC must write nothing
-//     (X31). A Txn would still apply the other commands.
+//   - A command is known to risk a limit, such as the maximum value size. If it meets one, the whole EXEC must write
+//     nothing (X31). A Txn ensures that too, but only from level.LimitStops on.
 type execution struct {
 	eval.Transaction
 	database *commands.Database // the database in which the next queued command is planned
@@ -166,6 +166,7 @@ func errCrossSlot(keys [][]byte, maySplit bool) error {
 func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 	var txns []commands.KeyRequest
 	index := map[partition.Hash]int{}
+	publishes := slices.ContainsFunc(x.Steps, func(s eval.Step) bool { return s.Publishes })
 	txnOf := func(key []byte) int {
 		var hash partition.Hash
 		if !anyKeys {
@@ -173,8 +174,9 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 		}
 		if _, ok := index[hash]; !ok {
 			index[hash] = len(txns)
-			txns = append(txns, commands.TxnRequest(key, &kvpb.TxnRequest{Compare: x.Watched, NonAtomic: true}))
-			txns[index[hash]].AnyKeys = anyKeys
+			txn := commands.TxnRequest(key, &kvpb.TxnRequest{Compare: x.Watched, NonAtomic: true, StopAtLimit: true})
+			txn.AnyKeys, txn.Exec, txn.Publishes = anyKeys, true, publishes
+			txns = append(txns, txn)
 		}
 		return index[hash]
 	}
@@ -198,7 +200,6 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 				txn.ThenOps = append(txn.ThenOps, write.ToTxn(req.Request))
 				txns[n].Write = txns[n].Write || req.Write
 				txns[n].Ops = txns[n].Ops || req.Ops
-				txns[n].MayReturnMuch = txns[n].MayReturnMuch || !req.Write || req.HasPrevious
 			}
 		}
 	}
@@ -214,7 +215,7 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 			}
 		}
 		if d != nil && len(results) == 1 {
-			w.Refuse(commands.ErrorOf(d))
+			w.Refuse(errOfExec(d))
 			return
 		}
 		unchanged := len(x.Watched) == 0 || results[0].GetTxn().GetSucceeded()
@@ -226,7 +227,15 @@ func (x *execution) asTxns(c *conn, anyKeys bool) commandPlan {
 		}
 		x.Reply(w, unchanged)
 	}
-	return commandPlan{requests: txns, reply: r, publishes: slices.ContainsFunc(x.Steps, func(s eval.Step) bool { return s.Publishes })}
+	return commandPlan{requests: txns, reply: r, publishes: publishes}
+}
+
+// errOfExec returns the reply to an EXEC whose only Txn has failed.
+func errOfExec(d *kvpb.ErrorDetail) error {
+	if d.Reason == kvpb.Reason_REASON_TOO_LARGE && d.Kind == kvpb.Kind_KIND_REFUSED {
+		return eval.Aborted(commands.ErrorOf(d))
+	}
+	return commands.ErrorOf(d)
 }
 
 // mayHaveRun reports whether the commands of a Txn may have taken effect. It returns false only if the Txn was

@@ -242,7 +242,7 @@ func (b *batch) sendRun() bool {
 	if len(txn.ThenOps) > 0 {
 		b.flush() // send the replies of the previous batch before waiting
 		response = b.awaitTxn(txn, writes, ops)
-		if execute.RunsPerCommand(response) {
+		if execute.RunsPerCommand(response) || (!writes && execute.ReadMetLimit(response)) {
 			return false
 		}
 	}
@@ -269,7 +269,7 @@ func (b *batch) sendRun() bool {
 }
 
 func joinSlots(slots []*slot, operations int) (txn *kvpb.TxnRequest, writes, ops bool) {
-	txn = &kvpb.TxnRequest{NonAtomic: true, ThenOps: make([]*kvpb.TxnOp, 0, operations)}
+	txn = &kvpb.TxnRequest{NonAtomic: true, StopAtLimit: true, ThenOps: make([]*kvpb.TxnOp, 0, operations)}
 	for _, s := range slots {
 		switch {
 		case s.Known != nil:

@@ -81,7 +81,7 @@ func (s *slot) command(needsVersions bool) execute.Command {
 	}
 	return execute.Command{
 		Request: s.request(), AnyKeys: s.AnyKeys, SharedRead: s.reads != nil, WritesOps: s.Ops && s.Write, NeedsVersions: needsVersions,
-		MayReadMuch: s.Ops && !s.Write && (s.MayExceed || s.WholeTag), MayReturnMuch: s.MayReturnMuch, Merged: s.merged != nil,
+		MayReadMuch: s.Ops && !s.Write && (s.MayExceed || s.WholeTag), Exec: s.Exec, Publishes: s.Publishes, Merged: s.merged != nil,
 	}
 }
 
