@@ -1,7 +1,9 @@
 package commands_test
 
 import (
+	"math/rand/v2"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -36,6 +38,80 @@ func TestLongStringsMatchRedis(t *testing.T) {
 	if err := store.Data.Check(); err != nil {
 		t.Error(err)
 	}
+}
+
+// C33. The offsets lie around the sizes at which a job changes between a put, patches and chunks.
+func TestPaddedStringsMatchRedis(t *testing.T) {
+	store, names := resptest.NewStore(), []string{"{t}a", "{t}b"}
+	g := generator{names, formsOf(`set K VALUE; set K VALUE keepttl; set K VALUE pxat 9000000000001; del K; sadd K m; srem K m
+		setbit K BITS 1; setbit K BITS 0; setrange K BYTE VALUE; setrange K BYTE VALUE; append K VALUE; bitfield K incrby u32 BITS 1234567
+		strlen K; bitcount K; getrange K 0 30; getrange K -30 -1; pexpiretime K; pexpiretime K; pexpireat K 9000000000000; persist K; rename K K`,
+		map[string][]string{
+			"K":     names,
+			"VALUE": {"7", "\xff\xff\xff", strings.Repeat("v", 3000)},
+			"BITS":  {"0", "9", "36000", "100000", "600000", "33554440"},
+			"BYTE":  {"1", "20", "4500", "9000", "70000"},
+		})}
+	theirs, ours := redistest.Dial(t, redistest.Redis70(t)), resptest.Dial(t, store, resptest.InShop)
+	random := rand.New(rand.NewPCG(1, 1))
+	for range 600 {
+		call := []string{"eval", `local replies, at = {}, 1
+			while ARGV[at] do
+				local reply = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
+				replies[#replies + 1], at = type(reply) == 'table' and reply.err and 'error' or reply, at + ARGV[at] + 1
+			end
+			return replies`, "0"}
+		for range 1 + random.IntN(8) {
+			args := g.draw(random)
+			call = append(append(call, strconv.Itoa(len(args))), args...)
+		}
+		checks := [][]string{call}
+		for _, key := range names {
+			checks = append(checks, []string{"pexpiretime", key}, []string{"strlen", key}, []string{"getrange", key, "0", "80000"}, []string{"bitcount", key})
+		}
+		for _, args := range checks {
+			if got, want := ours.Do(args...), theirs.Do(args...); got != want {
+				t.Fatalf("%.20q after %.20q:\n%.200q, want\n%.200q", args, call[3:], got, want)
+			}
+		}
+	}
+	if err := store.Data.Check(); err != nil {
+		t.Error(err)
+	}
+}
+
+// C33.
+func TestAScriptCommitsItsEditsWithoutTheZeros(t *testing.T) {
+	for _, edits := range []string{
+		"call('setbit', k, 3e7, 1)", "call('setrange', k, 3e6, 'v') call('append', k, 'w')", "call('bitfield', k, 'set', 'u8', 3e7, 1)",
+		"call('setbit', k, 1, 1) call('setbit', k, 3e7, 1) call('expire', k, 99)", "call('set', k, 'v') call('setbit', k, 3e7, 1)",
+		"call('del', k) call('setbit', k, 3e7, 1)", "for i = 2000, 1, -1 do call('setbit', k, i * 15000, 1) end",
+	} {
+		for _, before := range []string{"del k", "set k short", "setrange k 50000 v", "setrange k 100000 v"} {
+			store := resptest.NewStore()
+			c := resptest.Dial(t, store, resptest.InShop)
+			resptest.Run(c, before)
+			got, sent := c.Do("eval", "local k, call = 'k', redis.call "+edits+" return call('strlen', k) > 3e6", "0"), 0
+			store.Mu.Lock()
+			for _, r := range store.Started {
+				sent += r.SizeVT()
+			}
+			store.Mu.Unlock()
+			if got != ":1\r\n" || sent > 30_000 {
+				t.Errorf("%s; %s: %q after requests of %d bytes", before, edits, got, sent)
+			}
+		}
+	}
+}
+
+func TestBelowTheLevelOfPatchesAScriptPutsThePaddedString(t *testing.T) {
+	policy := resptest.NamespacePolicy(false)
+	policy.ShardsLevel = uint32(level.Large - 1)
+	c := resptest.Dial(t, resptest.NewStoreAt(level.Large-1), func(c *resp.Config) {
+		resptest.InShop(c)
+		c.Guard.Enforce(policy)
+	})
+	resptest.Exchange(t, c, "eval return(redis.call('setbit','k',1e6,1)) 0; strlen k", ":0 :125001")
 }
 
 func TestAScriptKeepsWhatItHasWrittenToAStringThatItExtends(t *testing.T) {

@@ -157,7 +157,7 @@ func limitCases() []limitCase {
 		{name: "message", command: "publish c v" + value, want: "the message"},
 		{name: "names of commands", lua: "redis.call('command','info',string.byte(('x'):rep(300),1,300))", want: "name fewer"},
 		{name: "keys", lua: "for i=1," + strconv.Itoa(optimistic.MaxKeys) + " do redis.call('set',i,1) end", want: "keys; nothing", scene: neverWide},
-		{name: "commit", lua: "for i=1,3 do redis.call('setrange',i,4e6,'v') end", want: "bytes for one shard"},
+		{name: "commit", lua: "for i=1,3 do redis.call('set',i,('v'):rep(4e6)) end", want: "bytes for one shard"},
 
 		{name: "memory of the router", command: "mget" + strings.Repeat(" large", 5), want: "nothing was written", scene: withData(largeString, littleMemory)},
 		{name: "memory of Lua", lua: "string.rep('x',1e9)", want: "memory limit"},

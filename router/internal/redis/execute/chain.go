@@ -25,8 +25,7 @@ const (
 	// (RunChain). The responses stay in memory until the whole sequence has ended.
 	maxChainedBytes = 256 << 10
 	// maxEditedBytes is the maximum length of a string that a pipelined command, such as APPEND, may edit as a job. A
-	// job's commit carries the whole string. For a longer string, only the edit is sent to the shard, as an ordinary
-	// request.
+	// job reads the whole string. For a longer string, only the edit is sent to the shard, as an ordinary request.
 	maxEditedBytes = 4 << 10
 )
 
@@ -217,7 +216,7 @@ func (r *chainedRequests) run(ctx context.Context, tx *optimistic.Tx) error {
 
 // checkEdits returns errLeftChain if an edit in r, such as APPEND, has produced a string longer than maxEditedBytes.
 // That error makes the command run as an ordinary request instead of a job. An ordinary request sends only the edit,
-// whereas a job's commit would send the whole string.
+// whereas a job would read the whole string.
 func checkEdits(tx *optimistic.Tx, r *kvpb.Request) error {
 	for _, op := range asTxn(r).GetTxn().ThenOps {
 		if !EditsString(op) {

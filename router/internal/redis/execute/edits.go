@@ -13,7 +13,7 @@ import (
 // This file decides how to run a request that edits one string many times, with SETBIT, BITFIELD, SETRANGE or APPEND.
 //
 // A store copies the string for each edit, and refuses the request if the copies are too large in total. A job copies
-// the string only once. But a job must read and send the whole string, and clients that watch the key for changes see
+// the string only once. But a job must read the string, and clients that watch the key for changes see
 // all its edits as one change. So the request becomes a job only if the string is known to be large: either the edits
 // have large offsets, or a store has already refused the request. Of a chunked string, a store copies only one chunk.
 

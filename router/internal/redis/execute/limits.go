@@ -23,7 +23,7 @@ const (
 	maxInFlight = 256
 	// A store copies a whole string for each edit, such as a SETBIT. If one request would copy more than
 	// maxCopiedBytes in total, it should run as a job instead. The threshold is high because a job is expensive too:
-	// it reads, sends and replicates the whole string.
+	// it must read the string, and may conflict.
 	maxCopiedBytes = command.MaxOutput / 4
 	// A request with fewer than minEditsForJob string edits, such as SETRANGE, is cheap enough for a store, and needs
 	// no job. The store copies the string for each edit. But so few copies total less than maxCopiedBytes, even for

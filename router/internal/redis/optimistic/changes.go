@@ -15,13 +15,15 @@ import (
 type change struct {
 	// newValue is true if the job has replaced the key's value. Deleting the key counts as replacing its value.
 	newValue bool
+	// onlyEdited is true if the new value has come from edits of the string that the key held before the job.
+	onlyEdited bool
 	// ownsValue is true if nothing else refers to the bytes of the key's value, so that the job may edit them in
 	// place (strings.go).
 	ownsValue bool
 	// expiry is the expiry that the job has set, or nil if the job has not changed the key's expiry.
 	expiry *kvpb.Expiry
-	// ops lists the ops with which the job has changed the key's collection. Deleting or overwriting the key clears
-	// the list.
+	// ops lists the ops with which the job has changed the key's collection, or patched its string. Deleting or
+	// overwriting the key clears the list.
 	ops []sentOp
 	// opBytes is the size that the job's ops on this key take in the commit.
 	opBytes int

@@ -23,7 +23,7 @@ type sentOp struct {
 	checksum uint64
 	// work estimates how many bytes the shard will process to execute the op (C11).
 	work int
-	// patches replaces encoded for the edits of a chunked string, which grow until the job ends.
+	// patches replaces encoded for the edits of a string, which grow until the job ends.
 	patches []collection.Patch
 }
 
@@ -43,7 +43,7 @@ func (s *records) afterOp(e entry, c *effect.Change) (entry, error) {
 	}
 	sent := sentOp{encoded: collection.AppendOp(nil, &op), checksum: c.Op.Reply.Checksum(), work: c.Op.Work}
 	extendsString := c.Op.Created && op.Code.OnString() && e.exists
-	if extendsString && e.newValue {
+	if extendsString && e.hasUnsentValue() {
 		e.putByOp()
 	}
 	// Record the op for the commit. The undo log may hold an older copy of e.ops with the same backing array.
@@ -132,7 +132,8 @@ func (c *commit) maxWork() int {
 
 func errTooMuchWork(limit int64) error {
 	return kvpb.Error(redislimit.Work.Detail(
-		"the command would work on more than %d bytes of collections; nothing was written: change fewer elements at once", limit))
+		"the command would work on more than %d bytes of collections and strings, counting the zeros before an offset; nothing was written: "+
+			"change fewer elements or keys at once", limit))
 }
 
 // refusesOps reports whether a commit may have been refused because of one job's ops on collections. The round's

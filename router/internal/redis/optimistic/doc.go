@@ -33,6 +33,7 @@
 //	how a job runs, and when it is suspended        run.go
 //	how a command reads and writes the Tx           requests.go, records.go, tx.go, undo.go
 //	when a string is changed in place               strings.go
+//	when a commit has patches instead of a string   strings_chunks.go
 //	how collections are read and committed          collection_*.go
 //	how keys are fetched, and which in advance      fetch.go, readahead_*.go
 //	how the keys of a loop are found                readahead_dryrun.go

@@ -92,8 +92,8 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 		p.entries = append(p.entries, e)
 	}
 	e.written = true
-	if c.String != nil && c.Record.IsChunked() {
-		return 0, s.storePatched(e, &c)
+	if c.String != nil {
+		return 0, s.storeEdited(e, &c)
 	}
 	if c.Op == nil {
 		return 0, s.tx.store(s.changed(e, &c))
@@ -116,16 +116,18 @@ func (s *records) changed(e entry, c *effect.Change) entry {
 	if c.Deleted {
 		return entry{key: e.key, hash: e.hash, blind: e.blind, written: true, newExpiry: never, change: change{newValue: true, expiry: never}}
 	}
-	e.exists = true
-	e.value = c.Record.Value
-	e.expiryMs = c.Record.Expiry
 	if c.Kind != command.Expire {
+		e.onlyEdited = c.String != nil && e.exists && (e.onlyEdited || !e.newValue)
 		e.newValue = true
 		e.ownsValue = c.String != nil
 		e.typ = collection.String
 		e.ops, e.opBytes = nil, 0
 	}
+	e.exists = true
+	e.value = c.Record.Value
+	e.expiryMs = c.Record.Expiry
 	switch {
+	case c.String != nil && e.onlyEdited: // the put keeps the expiry
 	case c.Record.Expiry == 0:
 		e.setExpiry(never)
 	case c.Expiry.Lifetime == command.For && s.tx.ttlStartsAtCommit(e.hash):

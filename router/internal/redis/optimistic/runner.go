@@ -12,6 +12,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 	"github.com/miruvor/miruvor/router/internal/redis/scheduler"
@@ -27,6 +28,8 @@ type Config struct {
 	StartTxn func(r *kvpb.Request, o transact.Options, respond func(transact.Result))
 	// ShardOf returns the shard that currently holds a key.
 	ShardOf func(key []byte) ident.ShardID
+	// ShardsHave reports whether all shards are known to have a feature level. The default knows of none.
+	ShardsHave func(level.Level) bool
 	// Claims are the claims that this router has heard of. The default is an empty set.
 	Claims *Claims
 	// Announce delivers a claim to Claims.Accept on every reachable router, including this router, and waits for

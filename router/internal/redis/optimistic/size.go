@@ -19,8 +19,8 @@ type size struct {
 	// The field "writes" counts the writes that the commit needs beyond one per key. A changed collection needs such
 	// extra writes, because each op is a separate write.
 	writes int
-	// headBytes is the total size of the heads of changed collections. Heads take memory in the router. They add
-	// nothing to the commit, which sends the ops instead of their results.
+	// headBytes is the total size of the heads of changed collections, and of patched strings. They take memory in the
+	// router, but add nothing to the commit, which sends the ops instead of their results.
 	headBytes int
 	// acceptedKeys is the number of changed keys, summed over the jobs that have already succeeded in this attempt. A
 	// key that two jobs have changed counts twice.
@@ -41,7 +41,7 @@ func (s size) memory() int { return s.commitBytes + (s.writes+s.acceptedKeys)*op
 
 func (e *entry) size() size {
 	s := size{commitBytes: 2 * len(e.key)}
-	if e.written && e.typ != collection.String {
+	if e.written && (e.typ != collection.String || len(e.ops) > 0) {
 		s.headBytes = len(e.value)
 	}
 	switch {

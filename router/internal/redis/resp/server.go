@@ -101,7 +101,7 @@ func New(c Config) (*Server, error) {
 	s.runID = newRunID()
 	s.refusals = newRefusals(c.Log)
 	s.runner = optimistic.New(optimistic.Config{
-		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf,
+		Start: c.Store.StartInternal, StartTxn: c.Store.StartTxnInternal, ShardOf: c.ShardOf, ShardsHave: c.Guard.ShardsHave,
 		Announce: func(claim optimistic.Claim) { eval.AnnounceClaim(c.Mesh, claim) },
 		Budget:   &s.budget, CacheBytes: caches.Records, RetryTime: c.RetryTime,
 		WideAfterKeys: c.WideAfterKeys, Account: c.Memory.Jobs, Claims: c.Claims,
