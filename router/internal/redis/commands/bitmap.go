@@ -44,11 +44,14 @@ func planSetBit(p *Planner, args [][]byte) Reply {
 	if bit := string(args[3]); bit != "0" && bit != "1" {
 		return Fails(errBit)
 	}
+	op := func() collection.Op {
+		return collection.Op{Code: collection.SetBit, Ints: []int64{offset, int64(args[3][0] - '0')}}
+	}
 	if offset/8 >= MaxValueBytes {
-		return p.stringOp(args[1], collection.Op{Code: collection.SetBit, Ints: []int64{offset, int64(args[3][0] - '0')}})
+		return p.stringOp(args[1], op())
 	}
 	p.write(&write.Write{Op: shardcmd.SetBit, Key: args[1], Number: offset, Value: args[3]})
-	return replyNumber
+	return p.editAtOffset(args[1], op, replyNumber)
 }
 
 func planGetBit(p *Planner, args [][]byte) Reply {

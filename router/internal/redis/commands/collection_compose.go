@@ -33,6 +33,10 @@ type composer struct {
 	// Quotas are more lenient with a command that only moves data between keys, such as LMOVE. This field says
 	// whether the command does that. The method moveTo sets it.
 	move guard.Move
+	// sparse is true once the command has found that the string which it edits is a bitmap.
+	sparse bool
+	// written is the size of the command's writes so far.
+	written uint64
 	// enough is set by a command with a LIMIT: so many elements may already decide its result.
 	enough int64
 }
@@ -109,7 +113,7 @@ func (p *Planner) composeOver(f func(*composer) (collection.Value, error), named
 	p.Requests[first] = KeyRequest{Request: standIn.Request, Key: standIn.Key, DerivesKeys: len(named) > 1}
 	p.Requests[first].Derive = func(j Job) (*kvpb.Response, error) {
 		k.job, k.began = j, j.Tx().Computed()
-		k.used, k.move = map[string]bool{}, guard.NoMove
+		k.used, k.move, k.sparse, k.written = map[string]bool{}, guard.NoMove, false, 0
 		response, err := k.execute(f)
 		j.ChargeRequests(max(0, len(k.used)-standIns))
 		return response, err
@@ -265,7 +269,7 @@ func (k *composer) plan(add func(*Planner)) (*kvpb.Response, error) {
 
 func (k *composer) do(req *KeyRequest) (*kvpb.Response, error) {
 	j := k.job
-	req.Move = k.move
+	req.Move, req.Sparse, req.Earlier = k.move, k.sparse, k.written
 	if err := j.CheckTime(k.name, k.began); err != nil {
 		return nil, err
 	}
@@ -283,6 +287,9 @@ func (k *composer) do(req *KeyRequest) (*kvpb.Response, error) {
 		return nil, failCommand(ErrorOf(d))
 	}
 	k.used[string(req.Key)] = k.used[string(req.Key)] || req.Write
+	if req.Write {
+		k.written += uint64(req.Bytes)
+	}
 	size := response.SizeVT()
 	if err := j.Pace(size); err != nil {
 		return nil, err

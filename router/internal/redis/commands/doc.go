@@ -33,6 +33,7 @@
 //	a geo search: options; reading              geo_query.go; geo_search.go
 //	which numbers are cursors                   scan_cursor.go
 //	how the reply of an op is written           collection_reply.go, collection_pop.go
+//	how quotas judge an edit at a large offset  bitmap_quota.go
 //	the payloads of DUMP and RESTORE            package rdb
 //	what INCR, APPEND or EXPIRE do to a record  shard/effect
 //	what an op does to a collection             shard/collection

@@ -69,6 +69,9 @@ type KeyRequest struct {
 	// Move says whether the write only moves existing data from another key, as RENAME does. Moved data does not
 	// count against quotas again.
 	Move guard.Move
+	// Sparse and Earlier are those of [guard.Part].
+	Sparse  bool
+	Earlier uint64
 	// Known holds the response if the router knows it without asking a store. The request is then not sent. For
 	// example, a read of an invalid key always finds nothing.
 	Known *kvpb.Response
@@ -192,7 +195,9 @@ func (req *KeyRequest) AppendKeys(keys [][]byte) [][]byte {
 // check may block while the router measures the user's data or evicts keys. "wait" limits that delay.
 func Authorize(caller *guard.Caller, name string, requests []KeyRequest, margin bool, wait *guard.Wait) string {
 	for i := range requests {
-		if d := caller.AuthorizePart(name, requests[i].Request, guard.Part{Move: requests[i].Move, Margin: margin, Wait: wait}); d != nil {
+		req := &requests[i]
+		part := guard.Part{Move: req.Move, Sparse: req.Sparse, Earlier: req.Earlier, Margin: margin, Wait: wait}
+		if d := caller.AuthorizePart(name, req.Request, part); d != nil {
 			return RefusalText(d)
 		}
 	}

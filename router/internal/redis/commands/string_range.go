@@ -48,6 +48,9 @@ var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE,
 
 func planSetRange(p *Planner, args [][]byte) Reply {
 	offset, ok := wire.ParseInt(args[2])
+	op := func() collection.Op {
+		return collection.Op{Code: collection.SetRange, Ints: []int64{offset}, Args: args[3:]}
+	}
 	switch {
 	case !ok:
 		return Fails(ErrNotInteger)
@@ -59,10 +62,10 @@ func planSetRange(p *Planner, args [][]byte) Reply {
 	case offset > redisValueBytes-int64(len(args[3])):
 		return Fails(errStringTooBig)
 	case len(args[3]) <= MaxValueBytes && offset > MaxValueBytes-int64(len(args[3])):
-		return p.stringOp(args[1], collection.Op{Code: collection.SetRange, Ints: []int64{offset}, Args: args[3:]})
+		return p.stringOp(args[1], op())
 	}
 	p.write(&write.Write{Op: shardcmd.SetRange, Key: args[1], Number: offset, Value: args[3]})
-	return replyNewLength
+	return p.editAtOffset(args[1], op, replyNewLength)
 }
 
 func planGetRange(p *Planner, args [][]byte) Reply {

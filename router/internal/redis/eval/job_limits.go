@@ -119,7 +119,11 @@ type storageCharge struct {
 
 // add records how many keys and bytes one of the job's writes may add, if the user has a storage quota.
 func (s *storageCharge) add(caller *guard.Caller, req *commands.KeyRequest, response *kvpb.Response) {
-	if caller.LimitsStorage() {
+	switch {
+	case !caller.LimitsStorage():
+	case req.Sparse:
+		s.growth.AddSparse(req.Request)
+	default:
 		s.growth.Add(req.Request, req.Move)
 		s.growth.AddDeliveries(req.Request, response)
 	}

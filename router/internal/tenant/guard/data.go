@@ -3,6 +3,7 @@ package guard
 import (
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -93,6 +94,11 @@ type Part struct {
 	Move Move
 	// Margin lets this request's writes exceed the quotas of keys and storage, up to twice their limits.
 	Margin bool
+	// Sparse says that the request edits a bitmap, which stores no zeros before the offset.
+	Sparse bool
+	// Earlier is the size of the writes that the same command has made before. A command that writes in many steps
+	// must not take the usage beyond twice the quota of storage.
+	Earlier uint64
 	// Wait limits how long the request may wait while the router measures a quota's usage again. If it is nil, only
 	// this package's own time limits apply.
 	Wait *Wait
@@ -117,6 +123,14 @@ func (c *Caller) AtQuota() bool {
 	return false
 }
 
+// ExceedsQuotaAlone reports whether a write of this size is larger than one of the caller's quotas of storage. It does
+// not block, and is false for a nil Caller.
+func (c *Caller) ExceedsQuotaAlone(bytes int) bool {
+	return c != nil && slices.ContainsFunc(c.accounts(), func(a *account) bool { return a.data != nil && a.data.isBelow(uint64(bytes)) })
+}
+
+func (q *dataQuota) isBelow(bytes uint64) bool { return q.limit.bytes > 0 && q.limit.bytes < bytes }
+
 // accounts returns the accounts that track the quotas of the caller's user, namespace and cluster. It uses the cached
 // result of the last permission check.
 func (c *Caller) accounts() []*account {
@@ -134,6 +148,10 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 		return nil
 	}
 	drains := growth == write.AddsMetadata || k.part.Move == MoveToNewKey
+	size := uint64(len(w.Key) + len(w.Value))
+	if !k.part.Sparse {
+		size += uint64(w.Offset())
+	}
 	for _, a := range k.accounts {
 		q := a.data
 		if q == nil {
@@ -147,7 +165,8 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 		if growth != write.AddsKeys {
 			bound.keys = 0
 		}
-		if q.needsRecount(bound) {
+		inSteps := !drains && k.part.Earlier > 0
+		if q.needsRecount(bound) || (inSteps && q.needsRecount(q.leaving(k.part.Earlier+size))) {
 			if k.part.Wait == NoWait {
 				return ErrMustWait
 			}
@@ -155,19 +174,34 @@ func (k check) roomFor(w *write.Write) *kvpb.ErrorDetail {
 		}
 		keys, bytes := q.reaches(bound)
 		var cause, text string
-		switch size := uint64(len(w.Key) + w.Offset() + len(w.Value)); {
+		switch {
 		case keys:
 			cause, text = causeKeys, fmt.Sprintf("has reached %s of %d keys, and this write could add one: delete keys", reached, q.limit.keys)
 		case bytes:
 			cause, text = causeStorage, fmt.Sprintf("has reached %s of %d stored bytes, and this write could add more: delete data", reached, q.limit.bytes)
-		case !drains && q.limit.bytes > 0 && size > q.limit.bytes:
+		case !drains && q.isBelow(size):
 			cause, text = causeStorage, fmt.Sprintf("has a quota of %d stored bytes, and this write alone has %d: write less", q.limit.bytes, size)
+		case inSteps && q.passesCeiling(k.part.Earlier+size):
+			cause, text = causeStorage, fmt.Sprintf("has a quota of %d stored bytes, and this command would store more than twice that: write less", q.limit.bytes)
 		default:
 			continue
 		}
 		return k.overQuota(a, cause, describeKey(w.Key), kvpb.Detail(kvpb.Reason_REASON_QUOTA_EXCEEDED, "%s %s, or raise the quota", a.owner, text))
 	}
 	return nil
+}
+
+// leaving returns the usage at which so many further bytes reach the ceiling.
+func (q *dataQuota) leaving(bytes uint64) amount {
+	ceiling := q.ceiling().bytes
+	return amount{bytes: ceiling - min(bytes, ceiling)}
+}
+
+// passesCeiling reports whether so many further bytes would take the usage to the ceiling.
+func (q *dataQuota) passesCeiling(bytes uint64) bool {
+	left := q.leaving(bytes)
+	_, reached := q.reaches(left)
+	return reached || (q.limit.bytes > 0 && left.bytes == 0)
 }
 
 // needsRecount reports whether a write should wait for a new measurement of the quota's usage. It should if the quota

@@ -76,6 +76,13 @@ func (g *Growth) Add(r *kvpb.Request, move Move) {
 	}
 }
 
+// AddSparse is like Add for a request that edits a bitmap, which stores no zeros before the offset.
+func (g *Growth) AddSparse(r *kvpb.Request) {
+	for w := range request.GrowingWrites(r) {
+		g.bytes += uint64(w.MaxAdded())
+	}
+}
+
 // AddDeliveries counts the bytes that a read such as XREADGROUP has added to a consumer group's pending entries. Only
 // the response shows how many entries there are.
 func (g *Growth) AddDeliveries(r *kvpb.Request, response *kvpb.Response) {
