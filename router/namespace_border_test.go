@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
@@ -29,9 +30,12 @@ import (
 
 const ownKey = "{__ns:shop__}3:k"
 
+// otherLayoutKey is the only key outside shop that any client of a tenant can name. Others are plain keys, and so its own.
+const otherLayoutKey = "__ns:shop__:3:k"
+
 // foreignKeys lie in the root, in another namespace, and in namespaces whose prefixes resemble that of shop. A tenant
-// cannot name the root's database 0, because a key without a prefix is its own.
-var foreignKeys = []string{"__db:3__:k", "{__ns:wiki__}3:k", "__ns:shop__:3:k", "{__ns:shop2__}3:k"}
+// can name them with plainkeys.DerivedAgent.
+var foreignKeys = []string{"__db:3__:k", "{__ns:wiki__}3:k", otherLayoutKey, "{__ns:shop2__}3:k"}
 
 // openTenants returns a router, the token of a user with every role in shop, and that of an administrator.
 func openTenants(t *testing.T) (h *livetest.Fixture, tenant, admin string) {
@@ -135,6 +139,7 @@ func TestNoCallCrossesTheBorderOfANamespace(t *testing.T) {
 }
 
 func checkBorderCalls(t *testing.T, h *livetest.Fixture, tenant, admin string) {
+	h = h.As(t, plainkeys.DerivedAgent)
 	cut, err := h.KV.CreateCut(withToken(t, admin), &kvpb.CreateCutRequest{HoldHistory: true})
 	if err != nil {
 		t.Fatal(err)
@@ -224,7 +229,7 @@ func checkBorderRoutes(t *testing.T, h *livetest.Fixture, tenant, _ string) {
 	}
 	for route, example := range borderRoutes {
 		method, _, _ := strings.Cut(route, " ")
-		for _, key := range append([]string{ownKey}, foreignKeys...) {
+		for _, key := range []string{ownKey, otherLayoutKey} {
 			response := send(method, strings.ReplaceAll(example[0], "KEY", url.QueryEscape(key)), strings.ReplaceAll(example[1], "KEY", key))
 			response.Body.Close()
 			if (response.StatusCode == http.StatusForbidden) != (key != ownKey) {

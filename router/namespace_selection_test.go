@@ -109,9 +109,11 @@ func TestTheCredentialsOfANamespaceAloneSelectIt(t *testing.T) {
 				break
 			}
 		}
-		_, err = c.Txn(t.Context(), client.Txn{Then: []client.Op{client.PutOp([]byte("a"), nil), client.PutOp([]byte(full), nil)}})
-		if !strings.Contains(fmt.Sprint(err), "either all its keys") {
-			t.Errorf("plain and full keys in one request: %v", err)
+		for _, other := range []string{"a", "__db:a", "{__ns:wiki__}0:a"} {
+			_, err = c.Txn(t.Context(), client.Txn{Then: []client.Op{client.PutOp([]byte(other), nil), client.PutOp([]byte(full), nil)}})
+			if !strings.Contains(fmt.Sprint(err), "either all its keys") {
+				t.Errorf("%s and a full key in one request: %v", other, err)
+			}
 		}
 		if got := scannedKeys(t, h.Client(t, client.Options{Token: admin}), client.Range{}); !slices.Equal(got, []string{full}) {
 			t.Errorf("the cluster has %q", got)
@@ -119,8 +121,13 @@ func TestTheCredentialsOfANamespaceAloneSelectIt(t *testing.T) {
 	})
 }
 
-// firstPlainResponse returns the response or the error of a call of KV as text without blanks.
 func firstPlainResponse(ctx context.Context, t *testing.T, h *livetest.Fixture, name, text string) string {
+	t.Helper()
+	return firstResponse(ctx, t, h, plainkeys.Service, name, text)
+}
+
+// firstResponse returns the response or the error of a call of KV or its alias as text without blanks.
+func firstResponse(ctx context.Context, t *testing.T, h *livetest.Fixture, service, name, text string) string {
 	t.Helper()
 	newRequest, newResponse, _ := pd.Messages("/" + kvpb.KV_ServiceDesc.ServiceName + "/" + name)
 	request, response := newRequest(), newResponse()
@@ -129,7 +136,7 @@ func firstPlainResponse(ctx context.Context, t *testing.T, h *livetest.Fixture, 
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := h.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+plainkeys.Service+"/"+name)
+	stream, err := h.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, "/"+service+"/"+name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,8 +225,8 @@ func TestAUserOfANamespaceNeedsNoRoleForItsOwnKeysWhileAuthenticationIsOff(t *te
 			Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}},
 			Users: []*pdpb.User{{Name: "tenant", Namespace: "shop", Tokens: []*pdpb.Secret{secret}}},
 		})
-		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte("__db:1__:k")}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
-			t.Errorf("a key of the root: %v", err)
+		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(otherLayoutKey)}); livetest.ReasonOf(t, err) != kvpb.Reason_REASON_PERMISSION_DENIED {
+			t.Errorf("a key outside the namespace: %v", err)
 		}
 		if _, err := h.KV.Put(withToken(t, token), &kvpb.PutRequest{Key: []byte(ownKey), Value: []byte("v")}); err != nil {
 			t.Errorf("a full key: %v", err)

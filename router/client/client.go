@@ -51,7 +51,8 @@ type Options struct {
 	//
 	// Nothing is selected if Namespace, Database and PlainKeys are all unset. The client then sees the keys of all
 	// namespaces, with their prefixes. But if its user or token belongs to a namespace, a call that has no key with
-	// such a prefix uses database 0 of that namespace.
+	// that namespace's prefix uses its database 0. So name the namespace if your users choose the names of keys: they
+	// could otherwise reach another key by writing its prefix.
 	Namespace string
 	Database  int
 	// PlainKeys matters only if the fields Namespace and Database are both zero. If it is true, the client sees the

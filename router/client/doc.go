@@ -1,6 +1,6 @@
 // Package client is the Go client of Miruvor.
 //
-//	kv, err := client.Open(ctx, "localhost:7400", client.Options{})
+//	kv, err := client.Open(ctx, "localhost:7400", client.Options{Namespace: "demo"})
 //	...
 //	defer kv.Close()
 //	put, err := kv.Put(ctx, []byte("hello"), []byte("world"))

@@ -7,32 +7,49 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// HasFullKey reports whether any key or bound of a message begins with the prefix of a namespace or database. The
-// argument is a request of the service KV, a part of one, or a list of keys, writes or loads.
-func HasFullKey(message any) bool {
+// Classifier tells full keys from plain ones, for a client that has selected nothing although its credentials belong to
+// a namespace. Only such a client's keys are interpreted by their text.
+type Classifier struct {
+	// Namespace names the only namespace whose keys are full. If it is empty, every reserved prefix begins a full key.
+	Namespace string
+}
+
+// IsFull reports whether a key or a bound is a full key. The prefixes of both layouts count, so that a client with the
+// wrong one is refused, and does not silently use other keys.
+func (c Classifier) IsFull(key []byte) bool {
+	if !keyspace.Reserved(key) {
+		return false
+	}
+	_, own := keyspace.Namespace{Name: c.Namespace, Spread: !keyspace.InOneShard(key)}.Cut(key)
+	return own || c.Namespace == ""
+}
+
+// HasFullKey reports whether any key or bound of a message is a full key. The argument is a request of the service KV,
+// a part of one, or a list of keys, writes or loads.
+func (c Classifier) HasFullKey(message any) bool {
 	switch m := message.(type) {
 	case *kvpb.Request:
-		return isFull(keyOfGet(m.GetGet())) || isFull(keyOfWrite(m)) || anyFull(m.GetBatchWrite().GetWrites()) || txnHasFullKey(m.GetTxn())
+		return c.isFull(keyOfGet(m.GetGet())) || c.isFull(keyOfWrite(m)) || anyFull(c, m.GetBatchWrite().GetWrites()) || c.txnHasFullKey(m.GetTxn())
 	case *kvpb.Write:
-		return isFull(keyOfWrite(m))
+		return c.isFull(keyOfWrite(m))
 	case *kvpb.TxnOp:
-		return isFull(keyOfGet(m.GetGet())) || isFull(keyOfWrite(m.GetWrite()))
+		return c.isFull(keyOfGet(m.GetGet())) || c.isFull(keyOfWrite(m.GetWrite()))
 	case *kvpb.Compare:
-		return keyspace.Reserved(m.GetKey()) || HasFullKey(m.GetRange())
+		return c.IsFull(m.GetKey()) || c.HasFullKey(m.GetRange())
 	case *kvpb.WatchRequest:
-		return keyspace.Reserved(m.GetKey()) || hasFullBound(m)
+		return c.IsFull(m.GetKey()) || c.hasFullBound(m)
 	case ranged:
-		return hasFullBound(m)
+		return c.hasFullBound(m)
 	case interface{ GetKey() []byte }:
-		return keyspace.Reserved(m.GetKey())
+		return c.IsFull(m.GetKey())
 	case interface{ GetKeys() [][]byte }:
-		return HasFullKey(m.GetKeys())
+		return slices.ContainsFunc(m.GetKeys(), c.IsFull)
 	case [][]byte:
-		return slices.ContainsFunc(m, keyspace.Reserved)
+		return slices.ContainsFunc(m, c.IsFull)
 	case []*kvpb.Write:
-		return anyFull(m)
+		return anyFull(c, m)
 	case []*kvpb.LoadRequest:
-		return anyFull(m)
+		return anyFull(c, m)
 	}
 	return true // so the keys of an unknown message are not translated, and the rights refuse those that are plain
 }
@@ -44,16 +61,16 @@ type ranged interface {
 	GetEnd() []byte
 }
 
-func hasFullBound(r ranged) bool {
-	return keyspace.Reserved(r.GetPrefix()) || keyspace.Reserved(r.GetStart()) || keyspace.Reserved(r.GetEnd())
+func (c Classifier) hasFullBound(r ranged) bool {
+	return c.IsFull(r.GetPrefix()) || c.IsFull(r.GetStart()) || c.IsFull(r.GetEnd())
 }
 
-func txnHasFullKey(t *kvpb.TxnRequest) bool {
-	return anyFull(t.GetCompare()) || anyFull(t.GetThenOps()) || anyFull(t.GetElseOps())
+func (c Classifier) txnHasFullKey(t *kvpb.TxnRequest) bool {
+	return anyFull(c, t.GetCompare()) || anyFull(c, t.GetThenOps()) || anyFull(c, t.GetElseOps())
 }
 
-func anyFull[M any](messages []M) bool {
-	return slices.ContainsFunc(messages, func(m M) bool { return HasFullKey(m) })
+func anyFull[M any](c Classifier, messages []M) bool {
+	return slices.ContainsFunc(messages, func(m M) bool { return c.HasFullKey(m) })
 }
 
-func isFull(key *[]byte) bool { return key != nil && keyspace.Reserved(*key) }
+func (c Classifier) isFull(key *[]byte) bool { return key != nil && c.IsFull(*key) }

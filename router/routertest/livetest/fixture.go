@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -71,6 +72,20 @@ func (h *Fixture) Serve(t testing.TB, c router.Config) {
 			t.Errorf("the router ended with %v", err)
 		}
 	})
+}
+
+// As returns the same fixture with a connection that presents a user agent.
+func (h *Fixture) As(t testing.TB, agent string) *Fixture {
+	t.Helper()
+	options := append(callstream.DialOptions(insecure.NewCredentials()), dial.Func(nettest.Dial).Option(), grpc.WithUserAgent(agent))
+	conn, err := grpc.NewClient("passthrough:///"+h.Router.Addr(), options...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = conn.Close() })
+	other := *h
+	other.Conn, other.KV = conn, kvpb.NewKVClient(conn)
+	return &other
 }
 
 // Within returns a context that ends after d, or with the test.

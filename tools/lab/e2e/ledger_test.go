@@ -51,7 +51,8 @@ func (p programs) followLedger(t *testing.T, namespace string) {
 			admin.expect(t, strings.Replace(command, "ledger", namespace+" --timeout=30s", 1), 0, "")
 		case strings.HasPrefix(command, "export "):
 			token, _ := p.run(t, command+"; printenv MIRUVOR_TOKEN")
-			p = p.with("MIRUVOR_TOKEN="+strings.TrimSpace(token), "MIRUVOR_PROFILE="+p.admin.dir+"/reader")
+			p = p.with("MIRUVOR_NAMESPACE="+strings.Fields(namespace)[0], "MIRUVOR_TOKEN="+strings.TrimSpace(token),
+				"MIRUVOR_PROFILE="+p.admin.dir+"/reader")
 		case strings.HasSuffix(command, " &"):
 			follower, followed = p.background(t, strings.TrimSuffix(command, " &")), []string{strings.TrimSpace(step.output)}
 			follower.prints(followed...)

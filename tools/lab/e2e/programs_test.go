@@ -56,6 +56,7 @@ func TestSDKPackagesInstallFromGit(t *testing.T) {
 	installLibraries(t, "../../..", "scripts/sdk", "install", dir, "git")
 	c := startCluster(t, 1, 2, fewReplicas)
 	p := programs{admin: console{cluster: c}, shell: shell{dir: dir, env: []string{"PATH=/usr/bin:" + os.Getenv("PATH"), "MIRUVOR_ENDPOINTS=" + c.router.addr}}}
+	c.ctl("namespace", "create", "demo")
 	p.ctl(t, "kv txn put bank/account/ann 100 put bank/account/bob 0")
 	for _, language := range []string{"python", "node"} {
 		one := p.in(exampleLanguages[language])
@@ -125,9 +126,10 @@ func (p programs) expect(t *testing.T, line string, code int, text string) strin
 }
 
 // ctl runs a line of miructl as the administrator, and returns its output.
+// ctl runs a command of miructl kv in the programs' namespace.
 func (p programs) ctl(t *testing.T, line string) string {
 	t.Helper()
-	return (&cluster{t: t, router: p.admin.router}).ctl(strings.Fields(line)...)
+	return (&cluster{t: t, router: p.admin.router}).ctl(strings.Fields(line + " --namespace demo")...)
 }
 
 // expectKeys compares the records of a prefix, given as keys and values without that prefix.
@@ -190,7 +192,7 @@ func (p programs) expiredHolder(t *testing.T) {
 		t.Errorf("version %d follows version %d", second, first)
 	}
 	endFirst()
-	if got := miructl(t, "", p.admin.router.addr, "kv", "get", "lock/"+name, "-o", "json"); !strings.Contains(got.out, fmt.Sprint(second)) {
+	if got := miructl(t, "", p.admin.router.addr, "kv", "get", "lock/"+name, "--namespace", "demo", "-o", "json"); !strings.Contains(got.out, fmt.Sprint(second)) {
 		t.Errorf("the lock of version %d is gone: %+v", second, got)
 	}
 	endSecond()

@@ -10,14 +10,15 @@ import (
 	"github.com/miruvor/miruvor/router/client"
 )
 
-// Open connects to the routers in $MIRUVOR_ENDPOINTS, with a password or a token. Without
-// $MIRUVOR_USER and $MIRUVOR_TLS_CA it uses no TLS, which suits the playground.
+// Open connects to $MIRUVOR_NAMESPACE at the routers in $MIRUVOR_ENDPOINTS, with a password or a token.
+// Without $MIRUVOR_USER and $MIRUVOR_TLS_CA it uses no TLS. The defaults suit the playground.
 func Open(ctx context.Context) (*client.Client, error) {
 	options := client.Options{
-		User:     os.Getenv("MIRUVOR_USER"),
-		Password: os.Getenv("MIRUVOR_PASSWORD"),
-		Token:    os.Getenv("MIRUVOR_TOKEN"),
-		Log:      slog.Default(),
+		Namespace: cmp.Or(os.Getenv("MIRUVOR_NAMESPACE"), "demo"),
+		User:      os.Getenv("MIRUVOR_USER"),
+		Password:  os.Getenv("MIRUVOR_PASSWORD"),
+		Token:     os.Getenv("MIRUVOR_TOKEN"),
+		Log:       slog.Default(),
 	}
 	if ca := os.Getenv("MIRUVOR_TLS_CA"); ca != "" || options.User != "" {
 		tls, err := client.TLSFiles(ca, "", "")

@@ -36,7 +36,7 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
-	if !plainkeys.HasFullKey(b.writes) {
+	if guard.From(ctx).SelectsOwn(b.writes) {
 		ctx = guard.SelectOwn(ctx, b.reads)
 	}
 	caller := guard.From(ctx)

@@ -43,8 +43,8 @@ type Caller struct {
 	fullKeyAt atomic.Int64 // the Unix time at which noteFullKeys last recorded the caller
 	// derivesKeys says that the client has presented plainkeys.DerivedAgent.
 	derivesKeys bool
-	// own is the same client with database 0 of its namespace selected. SelectOwn creates it.
-	own atomic.Pointer[Caller]
+	// own is set by SelectOwn at the first request with plain keys.
+	own atomic.Pointer[ownSelection]
 
 	mu          sync.Mutex // held while the caller's cached permissions (view) are recomputed
 	credentials *access.Credentials

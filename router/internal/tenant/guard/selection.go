@@ -3,7 +3,6 @@ package guard
 import (
 	"context"
 
-	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
@@ -41,26 +40,55 @@ func (c *Caller) Select(namespace, database, confirmed []string) {
 	c.view.Store(nil)
 }
 
+// ownSelection is a client with database 0 of the namespace of its credentials selected.
+type ownSelection struct {
+	caller *Caller
+	// classifier recognizes the requests to which the selection does not apply.
+	classifier plainkeys.Classifier
+}
+
 // SelectOwn returns the context for one gRPC or HTTP request, given a message that has all its keys. If the credentials
-// belong to a namespace, the client has selected nothing, and none of the keys is a full key, the context's caller has
-// selected database 0 of that namespace. Without a selection the rights would refuse each of these keys.
+// belong to a namespace, the client has selected nothing, and no key has that namespace's prefix, the context's caller
+// has selected database 0 of the namespace. Without a selection the rights would refuse each of these keys.
 //
 // The choice is made for each request, because a client with full keys may send a stray plain one on the same stream.
 func SelectOwn(ctx context.Context, message any) context.Context {
-	c := From(ctx)
+	if own := From(ctx).ownFor(message); own != nil {
+		return With(ctx, own)
+	}
+	return ctx
+}
+
+// SelectsOwn reports whether [SelectOwn] selects a database for a message.
+func (c *Caller) SelectsOwn(message any) bool { return c.ownFor(message) != nil }
+
+func (c *Caller) ownFor(message any) *Caller {
 	if c.selection != nil || !c.maySelect() {
-		return ctx
+		return nil
 	}
 	// A stream keeps the selection once it has used it. So it is refused if its user leaves the namespace, and does not
 	// continue in the root.
-	own, v := c.own.Load(), c.current()
-	if (own == nil && (v.user == nil || v.namespace == nil || v.err != nil)) || plainkeys.HasFullKey(message) {
-		return ctx
+	if own := c.own.Load(); own != nil {
+		if own.classifier.HasFullKey(message) {
+			return nil
+		}
+		return own.caller
 	}
-	if own == nil {
-		c.own.CompareAndSwap(nil, c.withOwnSelected(v))
+	v := c.current()
+	if v.user == nil || v.namespace == nil || v.err != nil || c.classifier(v).HasFullKey(message) {
+		return nil
 	}
-	return With(ctx, c.own.Load())
+	c.own.CompareAndSwap(nil, &ownSelection{c.withOwnSelected(v), c.classifier(v)})
+	return c.own.Load().caller
+}
+
+// classifier needs a view with a namespace. A tool that derives its keys means each prefix that it sends, so an import
+// into another namespace is refused, and does not end as oddly named keys in this one.
+func (c *Caller) classifier(v *view) plainkeys.Classifier {
+	if c.derivesKeys {
+		return plainkeys.Classifier{}
+	}
+	return plainkeys.Classifier{Namespace: v.namespace.Name}
 }
 
 func (c *Caller) withOwnSelected(v *view) *Caller {
@@ -150,9 +178,9 @@ func (s *selection) keysIn(namespace *pdpb.Namespace, policy *access.Policy) *pl
 // keys in one request (see SelectOwn). The result is true if all of these hold:
 //   - The client's user belongs to a namespace.
 //   - The client has selected no namespace.
-//   - The key has no namespace or database prefix.
+//   - The key is not a full key.
 func (k check) forgotSelection(key []byte) bool {
-	if k.namespace == nil || k.keys != nil || keyspace.Reserved(key) {
+	if k.namespace == nil || k.keys != nil || k.caller.classifier(k.view).IsFull(key) {
 		return false
 	}
 	return k.caller.maySelect()
@@ -163,7 +191,7 @@ func (c *Caller) maySelect() bool { return c.listener == "grpc" || c.listener ==
 func (k check) refuseWithoutSelection(target string) *kvpb.ErrorDetail {
 	name := k.namespace.Name
 	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED,
-		"these credentials belong to namespace %s, and the request names %s outside it: begin either all its keys with %s, or none",
+		"these credentials belong to namespace %s, and the request names %s outside it: begin either all its keys with %s or none, or name the namespace",
 		name, target, access.NamespaceOf(k.namespace).Database(0).Prefix())
 	return k.caller.refuse(k.view, causeRights, k.action, target, d)
 }
