@@ -13,6 +13,7 @@ import (
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // actionRequest is the body of a request to change the cluster. Unless the field Confirm is set, the console only
@@ -52,7 +53,7 @@ func (c *Console) act(run func(context.Context, actionRequest) (plan, error)) fu
 			// Record the action in the router's audit log, with the client's address. The placement driver audits it
 			// too, but with authentication off, its entry might show only the router's address.
 			target, _ := json.Marshal(req) // cannot fail for these field types
-			call.caller.AuditAction(call.action, string(target), err)
+			call.caller.Audit(call.action, &guard.Effect{Target: string(target), Err: err, Always: true})
 		}
 		if err != nil {
 			return driverError(err, req.Confirm)

@@ -242,7 +242,7 @@ func (c *fakeCluster) ListClients(ctx context.Context, req *loadpb.ListClientsRe
 
 func (c *fakeCluster) KillClients(ctx context.Context, req *loadpb.KillClientsRequest) (*loadpb.KillClientsResponse, error) {
 	c.note(ctx, "KillClients", req)
-	guard.From(ctx).AuditAction("KillClients", "", nil)
+	guard.From(ctx).Audit("KillClients", &guard.Effect{Always: true})
 	return &loadpb.KillClientsResponse{Coverage: &loadpb.Coverage{Missing: c.missing}}, nil
 }
 

@@ -94,7 +94,7 @@ func (c *Console) login(call *call) *kvpb.ErrorDetail {
 	if d := call.caller.Login(call.action, credentials); d != nil {
 		return d
 	}
-	call.caller.AuditAction(call.action, "", nil)
+	call.caller.Audit(call.action, &guard.Effect{Always: true})
 	c.sessions.end(call.session)
 	return call.reply(map[string]string{"token": c.sessions.begin(call.caller.Name(), credentials.Header())})
 }

@@ -111,7 +111,7 @@ func (p *adminProxy) forward(ctx context.Context, method string, receive func(an
 	if caller := guard.From(ctx); changes && !caller.Standing().Identified && !isNode(ctx) {
 		// The placement driver audits this action, but with authentication off it may log only the router's address.
 		// Write the action to the router's audit log too, to record the client's address.
-		caller.AuditAction(actionOf(path.Base(method)), "the cluster", err)
+		caller.Audit(actionOf(path.Base(method)), &guard.Effect{Target: "the cluster", Err: err, Always: true})
 	}
 	if status.Code(err) == codes.Unauthenticated && isNode(ctx) && !p.kv.config.TLS.RequireRole {
 		return nil, status.Error(codes.Unimplemented, "the credentials are wrong, or this router has no node certificate and so cannot vouch for one")

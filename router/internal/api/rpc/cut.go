@@ -76,11 +76,10 @@ func newCuts(registry prometheus.Registerer) cuts {
 
 // CreateCut takes a snapshot of all shards at one moment. It pauses the writes of all users, so it needs admin
 // permission on all keys (B6).
-func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *kvpb.CreateCutResponse, err error) {
+func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (*kvpb.CreateCutResponse, error) {
 	if d := s.admitCutCall(ctx, "create_cut", r.SizeVT()); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	defer func() { guard.From(ctx).Audit("create_cut", guard.Span{}.String(), err) }()
 	select {
 	case s.cuts.making <- struct{}{}:
 		defer func() { <-s.cuts.making }()
@@ -202,11 +201,10 @@ func (s *service) awaitSteps(steps []*cut.Step) {
 }
 
 // ReleaseCut tells the stores to drop a cut. It succeeds even if the cut is already gone, or some stores are down.
-func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (_ *kvpb.ReleaseCutResponse, err error) {
+func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (*kvpb.ReleaseCutResponse, error) {
 	if d := s.admitCutCall(ctx, "release_cut", r.SizeVT()); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	defer func() { guard.From(ctx).Audit("release_cut", guard.Span{}.String(), err) }()
 	c, d := s.parseCut(r.Token)
 	if d != nil {
 		return nil, kvpb.Error(d)

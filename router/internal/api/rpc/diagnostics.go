@@ -74,11 +74,7 @@ func (d *diagnostics) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (
 		}
 		read = d.fetch
 	}
-	resp, err := read(ctx, req)
-	if req.Page.IsProfile() {
-		guard.From(ctx).AuditAction("get_page", req.Path()+" of "+cmp.Or(req.Process, "this router"), err)
-	}
-	return resp, err
+	return read(ctx, req)
 }
 
 func (d *diagnostics) authorize(ctx context.Context, page diagpb.Page) error {

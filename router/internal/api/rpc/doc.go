@@ -8,6 +8,7 @@
 //	the memory of open calls; of waiting requests   gate.go; queues.go
 //	the memory of unread responses                  responses.go, responses_unary.go
 //	namespaces and databases of clients             selection.go, internal/keyspace/plainkeys
+//	which calls are audited                         audit.go
 //	unary calls; Stream                             kv.go; stream.go
 //	BatchGet, also of one moment                    batchget.go
 //	Scan and DeleteRange                            scan.go, package scan

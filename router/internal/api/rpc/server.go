@@ -32,7 +32,7 @@ type Server struct {
 	listener net.Listener
 	server   *grpc.Server
 	// services is the registrar for adding gRPC services to the server. It wraps each service to limit the number of
-	// open calls and the memory of their messages (see newGate).
+	// open calls and the memory of their messages (see newGate), and to audit them.
 	services grpc.ServiceRegistrar
 	health   *health.Server
 	kv       *service
@@ -64,7 +64,7 @@ func Listen(addr string, c Config) (*Server, error) {
 	)
 	options = append(options, s.tracingOptions()...)
 	f := &Server{server: grpc.NewServer(options...), health: health.NewServer(), kv: s}
-	f.services = gate.Registrar(f.server)
+	f.services = auditingRegistrar{gate.Registrar(f.server)}
 	kvpb.RegisterKVServer(f.services, s)
 	registerPlainKV(f.services, s)
 	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes, guard: c.Guard})

@@ -22,14 +22,10 @@ import (
 )
 
 // SetGate sends a gate to the shards of its prefix (G3). The call is not atomic, and may be repeated.
-func (s *service) SetGate(ctx context.Context, r *kvpb.SetGateRequest) (_ *kvpb.SetGateResponse, err error) {
+func (s *service) SetGate(ctx context.Context, r *kvpb.SetGateRequest) (*kvpb.SetGateResponse, error) {
 	caller := guard.From(ctx)
 	if d := cmp.Or(s.calls.CheckServing(), refuseSelection(ctx, "set_gate"), caller.AuthorizeAdmin("set_gate"), write.CheckSetGate(r)); d != nil {
 		return nil, kvpb.Error(d)
-	}
-	// Each round of a copy sets a loading gate, which would flood the audit log.
-	if g := r.Gate; g.Epoch != 0 && g.Kind != kvpb.GateKind_GATE_KIND_LOADING {
-		defer func() { caller.Audit("set_gate", g.Kind.String()+" "+string(g.Prefix), err) }()
 	}
 	s.config.Guard.NoteSpreadJob(r.Gate.NamespaceId, r.Progress)
 	r.Progress = nil
@@ -73,13 +69,7 @@ func (s *service) deleteGated(r *kvpb.DeleteRangeRequest, stream grpc.ServerStre
 	if d := cmp.Or(refuseSelection(ctx, "delete_range"), caller.AuthorizeAdmin("delete_range")); d != nil {
 		return kvpb.Error(d)
 	}
-	keys := guard.Span{Start: r.Start, End: r.End}
-	if len(r.Prefix) > 0 {
-		keys = guard.Span{Start: r.Prefix, End: kvpb.PrefixEnd(r.Prefix)}
-	}
-	err := s.config.Scanner.DeleteRange(guard.ForWriter(ctx, r.GateEpoch), r, stream.Send)
-	caller.Audit("delete_range", keys.String(), err)
-	return err
+	return s.config.Scanner.DeleteRange(guard.ForWriter(ctx, r.GateEpoch), r, stream.Send)
 }
 
 // answerAfterRecall serves a request of a stream that needs [service.recall].

@@ -17,15 +17,10 @@ import (
 )
 
 // SetMode sends a cluster mode, such as standby, to all shards (B12). The call is not atomic, and may be repeated.
-func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.SetModeResponse, err error) {
+func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (*kvpb.SetModeResponse, error) {
 	caller := guard.From(ctx)
 	if d := cmp.Or(s.calls.CheckServing(), caller.AuthorizeAdmin("set_mode"), write.CheckSetMode(r)); d != nil {
 		return nil, kvpb.Error(d)
-	}
-	// Do not audit calls that set the standby mode. The process that feeds a standby cluster repeats them often, and
-	// would flood the audit log.
-	if r.Mode != nil && r.Mode.Kind != kvpb.ModeKind_MODE_KIND_STANDBY {
-		defer func() { caller.Audit("set_mode", r.Mode.Kind.String(), err) }()
 	}
 	r.WantsLossSigns = true
 	for deadline := s.calls.Deadline(ctx); ; {

@@ -5,10 +5,11 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// Activity is what one run of a job has done, for INFO and MONITOR. A job may run several times after conflicts, but
-// must be counted only once. So each run collects its activity here, and only the last run's activity is reported.
+// Activity is what one run of a job has done, for INFO, MONITOR and the audit log. A job may run several times after
+// conflicts, but must be counted only once. So each run collects its activity here, and only the last one is reported.
 type Activity struct {
 	// Calls counts the Redis commands that the job's scripts have called. It has one entry per command name.
 	Calls []CallCounts
@@ -29,6 +30,34 @@ type Activity struct {
 	// SkippedLines counts the commands that MONITOR will not show, for lack of memory. Once one line does not fit,
 	// all later lines are skipped too.
 	SkippedLines int
+
+	// effects wait for the commit, and then go to the audit log.
+	effects []effect
+}
+
+type effect struct{ action, target string }
+
+// effectBytes is the memory of an effect without its target, with room for the growth of the slice.
+const effectBytes = 64
+
+// NoteEffect keeps an effect of the current run for the audit log. So a job that runs again records it once, and one that
+// commits nothing not at all.
+func (j *Job) NoteEffect(action, target string) error {
+	if j.tx.Dry() {
+		return nil
+	}
+	j.activity.effects = append(j.activity.effects, effect{action, target})
+	return j.Hold(effectBytes + len(target))
+}
+
+// audit records the effects of a job that has ended. They count as failed if the outcome of its commit is unknown.
+func (j *Job) audit() {
+	if j.discarded() {
+		return
+	}
+	for _, e := range j.activity.effects {
+		j.Caller().Audit(e.action, &guard.Effect{Target: e.target, Err: j.err})
+	}
 }
 
 // CallCounts counts how often one run of a job has called one Redis command. The counts are added to INFO
@@ -92,7 +121,7 @@ func (a *Activity) reset(buffers *budget.Budget) {
 	if a.lineBytes > 0 {
 		buffers.Release(a.lineBytes)
 	}
-	a.Calls, a.Lines = a.Calls[:0], nil
+	a.Calls, a.Lines, a.effects = a.Calls[:0], nil, nil
 	a.lineBytes, a.SkippedLines = 0, 0
 	a.Lookups = commands.Lookups{}
 	a.Refusal, a.RefusedCall = nil, nil

@@ -37,7 +37,7 @@ var jobDone = &kvpb.Response{}
 //
 //   - A run has no effect outside its transaction, and first drops the results of the previous run.
 //   - Whatever must happen exactly once waits for step 4: writing the reply, charging the rate quotas, publishing a
-//     script's messages, and reporting to INFO and MONITOR.
+//     script's messages, and reporting to INFO, MONITOR and the audit log.
 //   - A goroutine of the runner owns the job during step 3. The connection's goroutine owns it before and after that,
 //     so the job needs no lock.
 type Job struct {
@@ -207,6 +207,7 @@ func (j *Job) reply(w *wire.Writer, committed commands.Reply) {
 	defer j.release()
 	j.activity.Refusal = j.limits.refusal
 	j.session.conn.Report(&j.activity, j.discarded())
+	j.audit()
 	if caller := j.Caller(); caller.Metered() {
 		caller.ChargeMore(j.extraRequests, j.trafficBytes)
 	}

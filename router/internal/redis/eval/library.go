@@ -140,6 +140,28 @@ func (c *Catalog) without(names ...string) *Catalog {
 	return rest
 }
 
+// describeChange names the libraries that the next catalog has gained or replaced, and those that it has lost.
+func (c *Catalog) describeChange(next *Catalog) (text string) {
+	var stored, removed []string
+	for _, l := range next.libraries {
+		if !slices.Contains(c.libraries, l) {
+			stored = append(stored, l.Name)
+		}
+	}
+	for _, l := range c.libraries {
+		if !next.has(l.Name) {
+			removed = append(removed, l.Name)
+		}
+	}
+	if len(stored) > 0 {
+		text += "; stored " + strings.Join(stored, ", ")
+	}
+	if len(removed) > 0 {
+		text += "; removed " + strings.Join(removed, ", ")
+	}
+	return text
+}
+
 // find returns a function or the error reply.
 func (c *Catalog) find(name []byte) (*Script, error) {
 	if s := c.functions[wire.Lower(name)]; s != nil {

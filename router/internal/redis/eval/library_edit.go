@@ -24,8 +24,9 @@ import (
 type LibraryEdit struct {
 	database *commands.Database
 	key      []byte
-	// job and catalog are those of the current step.
+	// job, action and catalog are those of the current step.
 	job     *Job
+	action  string
 	catalog *Catalog
 }
 
@@ -44,19 +45,20 @@ func (e *LibraryEdit) Keys() [][]byte {
 
 // QueryStep returns the step of a command such as FUNCTION LIST. Its reply is encoded in the given version of RESP.
 func (e *LibraryEdit) QueryStep(query LibraryQuery, args [][]byte, proto int) Step {
-	return e.ChangeStep(func(e *LibraryEdit, w *wire.Writer, args [][]byte) error {
+	return e.ChangeStep("", func(e *LibraryEdit, w *wire.Writer, args [][]byte) error {
 		query(e.job.session, e.catalog, w, args)
 		return nil
 	}, args, proto)
 }
 
-// ChangeStep returns the step of a command such as FUNCTION LOAD.
-func (e *LibraryEdit) ChangeStep(change LibraryChange, args [][]byte, proto int) Step {
+// ChangeStep returns the step of a command such as FUNCTION LOAD. The audit log records its change as the given action.
+func (e *LibraryEdit) ChangeStep(action string, change LibraryChange, args [][]byte, proto int) Step {
 	var output []byte
 	run := func(j *Job) error {
 		if err := e.read(j); err != nil {
 			return err
 		}
+		e.action = action
 		w := wire.Writer{Proto: proto}
 		err := change(e, &w, args)
 		if r, ok := errors.AsType[refusal](err); ok {
@@ -212,8 +214,9 @@ func (e *LibraryEdit) store(next *Catalog, do func(*kvpb.Request) (*kvpb.Respons
 	case response.GetError() != nil:
 		return fmt.Errorf("store the libraries: %w", kvpb.Error(response.GetError()))
 	}
+	target := guard.DescribeLibraries(e.database.Namespace) + e.catalog.describeChange(next)
 	e.catalog = next
-	return nil
+	return e.job.NoteEffect(e.action, target)
 }
 
 // ParseFunctionCall parses an FCALL or FCALL_RO. It returns the call, which needs Call.Bind, or the error reply.

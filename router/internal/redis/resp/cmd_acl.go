@@ -27,9 +27,12 @@ func aclCommand() command {
 		if flags == admin {
 			c.Categories = "admin dangerous"
 			c.Complexity = "O(N) where N is the number of users"
+			c.unaudited = changesNothing
 		}
 		return c
 	}
+	setUser, delUser := sub("setuser", -3, admin, "Create or change a user", runACLSetUser), sub("deluser", -3, admin, "Remove users", runACLDelUser)
+	setUser.unaudited, delUser.unaudited = auditedByDriver, auditedByDriver
 	return command{
 		Row: commands.Row{Name: "acl", Arity: -2, Group: "server", Since: "6.0.0", Complexity: "Depends on subcommand.", Summary: "Commands about users"},
 		subs: []command{
@@ -38,8 +41,7 @@ func aclCommand() command {
 			sub("users", 2, admin, "List the names of all users", listUsers((*access.User).Name)),
 			sub("list", 2, admin, "List all users with their rules", listUsers(aclLine)),
 			sub("getuser", 3, admin, "Get the rules of a user", runACLGetUser),
-			sub("setuser", -3, admin, "Create or change a user", runACLSetUser),
-			sub("deluser", -3, admin, "Remove users", runACLDelUser),
+			setUser, delUser,
 			sub("save", 2, admin, "Do nothing: changes are stored at once", func(_ *conn, w *wire.Writer, _ [][]byte) { w.OK() }),
 			sub("help", 2, "loading stale", "List the subcommands", help("ACL",
 				"DELUSER <user> [<user> ...]", "Remove users.", "GENPASS [<bits>]", "Generate a password.",

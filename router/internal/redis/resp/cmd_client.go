@@ -83,15 +83,16 @@ func clientCommand() command {
 	}
 	noEvict := sub("no-evict", 3, admin, "7.0.0", "Accepted; clients are never evicted", runOnOff)
 	noEvict.anyUser = true // any user may run it, because it has no effect
+	noEvict.unaudited = changesNothing
 	list := sub("list", -2, admin, "2.4.0", "List all connections to this router", runClientList)
-	list.ownOnly = true
+	list.ownOnly, list.unaudited = true, changesNothing
 	list.Tips = "nondeterministic_output"
 	list.Complexity = "O(N) where N is the number of connections"
 	kill := sub("kill", -3, admin, "2.4.0", "Close connections to this router", nil)
-	kill.alone = runClientKill
+	kill.administers = runClientKill
 	kill.Complexity = list.Complexity
 	unblock := sub("unblock", -3, admin, "5.0.0", "End the blocking command of a connection to this router", nil)
-	unblock.alone = runClientUnblock
+	unblock.administers = runClientUnblock
 	info := sub("info", 2, plain, "6.2.0", "Describe this connection", runClientInfo)
 	info.Tips = "nondeterministic_output"
 	replies := sub("reply", 3, plain, "3.2.0", "Turn replies on or off", nil)

@@ -14,6 +14,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // killFilter holds the options of CLIENT KILL. As in Redis, an option that is repeated replaces its earlier value. An
@@ -27,7 +28,7 @@ type killFilter struct {
 	skipSelf              bool
 }
 
-func runClientKill(c *conn, w *wire.Writer, args [][]byte) {
+func runClientKill(c *conn, w *wire.Writer, args [][]byte) *guard.Effect {
 	oldForm := len(args) == 3
 	f, errText := killFilter{addr: filterArg(args[2])}, ""
 	if !oldForm {
@@ -35,9 +36,9 @@ func runClientKill(c *conn, w *wire.Writer, args [][]byte) {
 	}
 	if errText != "" {
 		w.Fail(errText)
-		return
+		return nil
 	}
-	killed, refusal := c.killClients(&f)
+	killed, effect, refusal := c.killClients(&f)
 	switch {
 	case refusal != nil:
 		w.Fail("NOPERM " + refusal.Message)
@@ -48,15 +49,15 @@ func runClientKill(c *conn, w *wire.Writer, args [][]byte) {
 	default:
 		w.OK()
 	}
+	return effect
 }
 
 // killClients closes all connections that match the filter. If the command is refused, it closes none.
-func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail) {
-	const action = "client|kill"
+func (c *conn) killClients(f *killFilter) (killed int, _ *guard.Effect, refusal *kvpb.ErrorDetail) {
 	others := slices.DeleteFunc(f.candidates(c.server), func(other *conn) bool { return other == c || !f.matches(other) })
 	if len(others) > 0 {
-		if d := c.caller.AuthorizeKill(action, c.server.config.OpenKill); d != nil {
-			return 0, d
+		if d := c.caller.AuthorizeKill("client|kill", c.server.config.OpenKill); d != nil {
+			return 0, nil, d
 		}
 	}
 	for _, other := range others {
@@ -67,15 +68,8 @@ func (c *conn) killClients(f *killFilter) (killed int, refusal *kvpb.ErrorDetail
 		c.quit = true // close this connection after the reply
 		killed++
 	}
-	target := fmt.Sprintf("%s: %s", f.describe(), plural.Of(killed, "connection"))
-	if len(others) > 0 {
-		c.caller.AuditAlways(action, target)
-	} else {
-		// The command has closed no other connection, so it needed no permission. Use Audit, which logs nothing while
-		// authentication is off. With AuditAlways, anonymous clients could fill the audit log.
-		c.caller.Audit(action, target, nil)
-	}
-	return killed, nil
+	// A command that closes no other connection has needed no permission, so anonymous clients could fill the log with it.
+	return killed, &guard.Effect{Target: fmt.Sprintf("%s: %s", f.describe(), plural.Of(killed, "connection")), Always: len(others) > 0}, nil
 }
 
 // filterArg copies an address or user name from the arguments of CLIENT KILL. It copies at most maxNameBytes, which

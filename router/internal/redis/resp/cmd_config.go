@@ -29,10 +29,10 @@ func configCommand() command {
 	}
 	get := sub("get", -3, "admin noscript loading stale", "admin dangerous", "2.0.0", "Get settings by pattern", runConfigGet)
 	// Let every user run CONFIG GET. Client libraries send it when they start, and its reply holds no secret.
-	get.anyUser = true
+	get.anyUser, get.unaudited = true, changesNothing
 	set := sub("set", -4, "admin noscript loading stale", "admin dangerous", "2.0.0", "Set "+eventsSetting+" on all routers", nil)
 	set.Tips = "request_policy:all_nodes response_policy:all_succeeded"
-	set.alone = runConfigSet
+	set.administers = runConfigSet
 	set.anyUser = true // Skip the general check for admin rights. CONFIG SET checks permissions itself.
 	return command{
 		Row: commands.Row{Name: "config", Arity: -2, Group: "server", Since: "2.0.0", Complexity: "Depends on subcommand.", Summary: "Commands about settings"},
@@ -96,17 +96,19 @@ func runConfigGet(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-func runConfigSet(c *conn, w *wire.Writer, args [][]byte) {
+func runConfigSet(c *conn, w *wire.Writer, args [][]byte) *guard.Effect {
 	classes, errText := c.server.parseConfigSet(args[2:])
-	err := commands.Plain(errText)
-	if err == nil {
-		err = c.setEvents(classes)
+	if errText != "" {
+		w.Refuse(commands.Plain(errText))
+		return nil
 	}
+	effect, err := c.setEvents(classes)
 	if err != nil {
 		w.Refuse(err)
-		return
+	} else {
+		w.OK()
 	}
-	w.OK()
+	return effect
 }
 
 func (s *Server) parseConfigSet(pairs [][]byte) (classes eventClasses, errText string) {
@@ -135,31 +137,35 @@ func errConfigSet(name []byte, why string) string {
 	return "ERR CONFIG SET failed (possibly related to argument '" + commands.Shown(name, 128) + "') - " + why
 }
 
-// setEvents changes notify-keyspace-events, and returns the error reply or nil.
+// setEvents changes notify-keyspace-events, and returns its effect and the error reply.
 //
 // Client libraries set this option whenever they start, even if their user lacks the permission. Such a user still
 // gets OK if all the requested event classes are already enabled. The setting then stays unchanged.
-func (c *conn) setEvents(classes eventClasses) error {
+func (c *conn) setEvents(classes eventClasses) (*guard.Effect, error) {
 	s := c.server
 	s.syncEventsOf(c.namespace.Name)
 	if classes != 0 && classes&^s.eventClassesOf(c.namespace.Name) == 0 && !c.caller.NarrowsKeyspaceEvents() {
-		return nil
+		return nil, nil
 	}
 	if d := c.caller.AuthorizeKeyspaceEvents("config|set"); d != nil {
-		return commands.Denial(d)
+		return nil, commands.Denial(d)
 	}
 	if s.config.Guard.StoresKeyspaceEvents() {
-		return commands.Plain(s.eventStore.set(c, classes))
+		effect, errText := s.eventStore.set(c, classes)
+		return effect, commands.Plain(errText)
 	}
 	if classes.enabled() {
 		feed := s.follower.acquire(c.namespace.Namespace.Namespace)
 		defer s.follower.release(feed)
 		if unsupported(s.follower.await(c.clientCtx, feed)) {
-			return errNeedsWatchLevel(eventsSetting)
+			return nil, errNeedsWatchLevel(eventsSetting)
 		}
 	}
 	s.events.set(classes)
 	s.syncEvents()
-	c.caller.AuditAlways("config|set", fmt.Sprintf("%s %q", eventsSetting, classes))
-	return nil
+	return effectOfSetting(classes, nil), nil
+}
+
+func effectOfSetting(classes eventClasses, err error) *guard.Effect {
+	return &guard.Effect{Target: fmt.Sprintf("%s %q", eventsSetting, classes), Err: err, Always: true}
 }

@@ -45,6 +45,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		w.Fail(errText)
 		return
 	}
+	l.effect = &guard.Effect{Target: prefixSpan(what.prefix).String()}
 	if l.job != nil {
 		if err := l.deleteInJob(spans); err != nil {
 			w.Refuse(commands.ReplyError(err))
@@ -54,6 +55,7 @@ func (l *listing) flush(w *wire.Writer, args [][]byte, what flushed) {
 		return
 	}
 	if err := l.deleteSpans(what.prefix, spans); err != nil {
+		l.effect.Err = err
 		// If the connection guarantees the order of its commands, set inDoubt, which keeps all further commands from
 		// running. A request of the failed deletion may still reach a shard, and would delete what those commands
 		// write.
@@ -91,9 +93,8 @@ func prefixSpan(prefix []byte) guard.Span {
 }
 
 // deleteSpans deletes the keys in the spans, which all have the prefix.
-func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) (err error) {
+func (l *listing) deleteSpans(prefix []byte, spans []guard.Span) error {
 	c := l.conn
-	defer func() { c.caller.Audit("delete_range", prefixSpan(prefix).String(), err) }()
 	if c.tracker != nil {
 		c.tracker.Flush()
 	}

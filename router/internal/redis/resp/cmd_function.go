@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
@@ -20,7 +21,7 @@ func functionCommand() command {
 		return command{
 			Row:              commands.Row{Name: name, Arity: arity, Flags: flags, Categories: "write ", Tips: everywhere, Summary: summary},
 			changesLibraries: run,
-			control:          func(c *conn, q wire.Command) { c.changeLibraries(run, q) },
+			control:          runLibraryChange,
 		}
 	}
 	query := func(name string, arity int, flags, tips, summary string, run eval.LibraryQuery) command {
@@ -45,7 +46,7 @@ func functionCommand() command {
 				Summary: "Stop the slow functions of this router",
 			},
 			// Only administrators may run FUNCTION KILL, because it affects the calls of other users.
-			alone: runFunctionKill, adminOnly: true,
+			administers: runFunctionKill, adminOnly: true,
 		},
 		{
 			Row: commands.Row{Name: "help", Arity: 2, Flags: "loading stale", Summary: "List the subcommands"},
@@ -69,11 +70,12 @@ func functionCommand() command {
 	}, subs: subs}
 }
 
-// changeLibraries runs the command between batches, because the next FCALL looks its function up when it is parsed.
-func (c *conn) changeLibraries(change eval.LibraryChange, q wire.Command) {
+// runLibraryChange runs the command between batches, because the next FCALL looks its function up when it is parsed.
+func runLibraryChange(c *conn, q wire.Command) {
+	cmd := c.last.Load()
 	c.executeBatch()
 	edit := eval.EditLibraries(c.database)
-	c.addPlan(c.planJob(c.jobs.CommandJob(edit.Keys(), edit.ChangeStep(change, q.Args, c.writer.Proto))), q.Bytes)
+	c.addPlan(c.planJob(c.jobs.CommandJob(edit.Keys(), edit.ChangeStep(cmd.audit, cmd.changesLibraries, q.Args, c.writer.Proto))), q.Bytes)
 	c.executeBatch()
 }
 
@@ -118,7 +120,7 @@ func (x *execution) planFunctionStep(c *conn, in invocation) eval.Step {
 	}
 	switch {
 	case in.cmd.changesLibraries != nil:
-		return x.libraries.ChangeStep(in.cmd.changesLibraries, in.args, c.writer.Proto)
+		return x.libraries.ChangeStep(in.cmd.audit, in.cmd.changesLibraries, in.args, c.writer.Proto)
 	case in.cmd.readsLibraries != nil:
 		return x.libraries.QueryStep(in.cmd.readsLibraries, in.args, c.writer.Proto)
 	}
@@ -135,13 +137,13 @@ func (x *execution) planFunctionStep(c *conn, in invocation) eval.Step {
 	return eval.ScriptStep(call)
 }
 
-func runFunctionKill(c *conn, w *wire.Writer, _ [][]byte) {
+func runFunctionKill(c *conn, w *wire.Writer, _ [][]byte) *guard.Effect {
 	if !c.server.evaluator.KillSlowFunctions() {
 		w.Fail(errNotBusy)
-		return
+		return nil
 	}
-	c.caller.Audit("function|kill", "", nil)
 	w.OK()
+	return &guard.Effect{}
 }
 
 func (s *Server) readInternal(r *kvpb.Request) *kvpb.Response {

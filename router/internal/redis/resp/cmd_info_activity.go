@@ -131,12 +131,15 @@ func latencyCommand() command {
 	latest := sub("latest", 2, "nondeterministic_output request_policy:all_nodes response_policy:special",
 		"Get the latest and the longest slow command's time", runLatencyLatest)
 	latest.anyUser = true // Let every user run LATENCY LATEST. Metrics exporters send it, and its reply holds no secret.
+	latest.unaudited = changesNothing
+	reset := sub("reset", -2, "request_policy:all_nodes response_policy:all_succeeded", "Forget the slow commands", nil)
+	reset.administers = runLatencyReset
 	usage := sub("help", 2, "", "List the subcommands", help("LATENCY",
 		"LATEST", "Get when the latest slow command ended, its time and the longest time, in milliseconds.", "RESET [<event> ...]", "Forget them."))
 	usage.Flags, usage.Categories = "loading stale", ""
 	return command{
 		Row:  commands.Row{Name: "latency", Arity: -2, Group: "server", Since: "2.8.13", Complexity: "Depends on subcommand.", Summary: "Commands about latency"},
-		subs: []command{latest, sub("reset", -2, "request_policy:all_nodes response_policy:all_succeeded", "Forget the slow commands", runLatencyReset), usage},
+		subs: []command{latest, reset, usage},
 	}
 }
 
@@ -162,12 +165,11 @@ func runLatencyLatest(c *conn, w *wire.Writer, _ [][]byte) {
 	w.Int(all.longest.Milliseconds())
 }
 
-func runLatencyReset(c *conn, w *wire.Writer, args [][]byte) {
+func runLatencyReset(c *conn, w *wire.Writer, args [][]byte) *guard.Effect {
 	if len(args) > 2 && !slices.ContainsFunc(args[2:], func(event []byte) bool { return string(event) == latencyEvent }) {
 		w.Int(0)
-		return
+		return nil
 	}
-	c.caller.Audit("latency|reset", "", nil)
 	found := false
 	for _, a := range c.visibleActivities() {
 		a.mu.Lock()
@@ -176,4 +178,5 @@ func runLatencyReset(c *conn, w *wire.Writer, args [][]byte) {
 		a.mu.Unlock()
 	}
 	w.Truth(found)
+	return &guard.Effect{}
 }

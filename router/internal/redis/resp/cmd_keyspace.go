@@ -50,7 +50,7 @@ func keyspaceCommands() []command {
 				Tips: "request_policy:all_shards response_policy:all_succeeded", Group: "server", Since: "1.0.0",
 				Complexity: "O(N) where N is the number of keys", Summary: "Delete the keys of all databases",
 			},
-			lists: runFlushAll,
+			lists: runFlushAll, audit: "delete_range",
 		},
 		{
 			Row: commands.Row{
@@ -58,7 +58,7 @@ func keyspaceCommands() []command {
 				Tips: "request_policy:all_shards response_policy:all_succeeded", Group: "server", Since: "1.0.0",
 				Complexity: "O(N) where N is the number of keys", Summary: "Delete the keys of this database",
 			},
-			lists: runFlushDB,
+			lists: runFlushDB, audit: "delete_range",
 		},
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // monitor is the state of a connection that runs MONITOR. It sees the commands of its namespace on this router.
@@ -53,21 +54,21 @@ func monitorCommand() command {
 			Group: "server", Since: "1.0.0", Summary: "Follow the commands that this router receives",
 		},
 		// Any user may run MONITOR, but sees only the commands on keys and channels that the user may read.
-		alone: runMonitor, notInMulti: true, anyUser: true,
+		administers: runMonitor, notInMulti: true, anyUser: true,
 	}
 }
 
-func runMonitor(c *conn, w *wire.Writer, _ [][]byte) {
+func runMonitor(c *conn, w *wire.Writer, _ [][]byte) (effect *guard.Effect) {
 	if c.monitor == nil {
 		m := &monitor{activity: c.meter.activity, namespace: c.namespace.ID, buffers: &c.server.buffers, ready: make(chan struct{}, 1)}
 		if !m.start() {
 			w.Refuse(redislimit.Other.Errorf("ERR %d connections run MONITOR here, the maximum: end one", maxMonitors))
-			return
+			return nil
 		}
-		c.monitor = m
-		c.caller.Audit("monitor", "", nil)
+		c.monitor, effect = m, &guard.Effect{}
 	}
 	w.OK()
+	return effect
 }
 
 func (m *monitor) start() bool {

@@ -144,7 +144,9 @@ func (in invocation) run(c *conn, w *wire.Writer) {
 	case in.cmd.local != nil:
 		in.cmd.local(c, w, in.args)
 	case in.cmd.lists != nil:
-		in.cmd.lists(&listing{conn: c, database: c.database, name: in.cmd.Name}, w, in.args)
+		l := &listing{conn: c, database: c.database, name: in.cmd.Name}
+		in.cmd.lists(l, w, in.args)
+		c.caller.Audit(in.cmd.audit, l.effect)
 	default:
 		in.cmd.alone(c, w, in.args)
 	}

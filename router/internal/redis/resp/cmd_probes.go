@@ -33,8 +33,8 @@ func moduleCommand() command {
 				Name: "module|list", Arity: 2, Flags: "admin noscript", Categories: "admin dangerous", Tips: "nondeterministic_output_order",
 				Group: "server", Since: "4.0.0", Complexity: "O(1)", Summary: "Get an empty list",
 			},
-			anyUser: true,
-			local:   func(_ *conn, w *wire.Writer, _ [][]byte) { w.Array(0) },
+			anyUser: true, unaudited: changesNothing,
+			local: func(_ *conn, w *wire.Writer, _ [][]byte) { w.Array(0) },
 		},
 		{
 			Row: commands.Row{

@@ -4,6 +4,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // This file has the commands about scripts. Package eval runs and caches the scripts.
@@ -90,7 +91,7 @@ func scriptCommand() command {
 				Summary: "Remove all stored scripts",
 			},
 			// Only administrators may run SCRIPT FLUSH, because it affects the scripts of other users.
-			alone: runScriptFlush, adminOnly: true,
+			administers: runScriptFlush, adminOnly: true,
 		},
 		{
 			Row: commands.Row{
@@ -98,7 +99,7 @@ func scriptCommand() command {
 				Summary: "Stop the slow scripts of this router",
 			},
 			// Only administrators may run SCRIPT KILL, because it affects the scripts of other users.
-			alone: runScriptKill, adminOnly: true,
+			administers: runScriptKill, adminOnly: true,
 		},
 		{
 			Row: commands.Row{Name: "help", Arity: 2, Flags: "loading stale", Summary: "List the subcommands"},
@@ -137,22 +138,22 @@ func runScriptExists(c *conn, w *wire.Writer, args [][]byte) {
 	}
 }
 
-func runScriptFlush(c *conn, w *wire.Writer, args [][]byte) {
+func runScriptFlush(c *conn, w *wire.Writer, args [][]byte) *guard.Effect {
 	if len(args) > 3 || (len(args) == 3 && wire.Lower(args[2]) != "async" && wire.Lower(args[2]) != "sync") {
 		w.Fail("ERR SCRIPT FLUSH only support SYNC|ASYNC option")
-		return
+		return nil
 	}
 	c.server.evaluator.Flush()
-	c.caller.Audit("script|flush", "", nil)
 	w.OK()
+	return &guard.Effect{}
 }
 
-func runScriptKill(c *conn, w *wire.Writer, _ [][]byte) {
+func runScriptKill(c *conn, w *wire.Writer, _ [][]byte) *guard.Effect {
 	killed := c.server.evaluator.KillSlow()
 	if !killed {
 		w.Fail(errNotBusy)
-		return
+		return nil
 	}
-	c.caller.Audit("script|kill", "", nil)
 	w.OK()
+	return &guard.Effect{}
 }

@@ -26,7 +26,7 @@ func databaseCommands() []command {
 				Group: "server", Since: "4.0.0", Complexity: "O(1)", Summary: "Fail: databases cannot be swapped",
 			},
 			local: func(_ *conn, w *wire.Writer, _ [][]byte) { w.Fail(errSwapDB) },
-			fails: true,
+			fails: true, unaudited: changesNothing,
 		},
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // slowLog holds the entries of SLOWLOG: the latest commands that waited long for their shards. It stores no values
@@ -47,7 +48,7 @@ func slowLogCommand() command {
 				Name: "slowlog|" + name, Arity: arity, Flags: "admin loading stale", Categories: "admin dangerous",
 				Tips: "request_policy:all_nodes " + tips, Group: "server", Since: "2.2.12", Complexity: "O(1)", Summary: summary,
 			},
-			local: run, ownOnly: name != "reset",
+			local: run, ownOnly: true, unaudited: changesNothing,
 		}
 	}
 	usage := sub("help", 2, "", "List the subcommands", help("SLOWLOG",
@@ -55,6 +56,7 @@ func slowLogCommand() command {
 	usage.Flags = "loading stale"
 	usage.Categories = ""
 	usage.Tips = ""
+	reset := command{Row: sub("reset", 2, "response_policy:all_succeeded", "Remove all entries", nil).Row, administers: runSlowLogReset}
 	return command{
 		Row: commands.Row{
 			Name: "slowlog", Arity: -2, Group: "server", Since: "2.2.12", Complexity: "Depends on subcommand.", Summary: "Commands about slow commands",
@@ -62,7 +64,7 @@ func slowLogCommand() command {
 		subs: []command{
 			sub("get", -2, "nondeterministic_output", "Get this router's slow commands", runSlowLogGet),
 			sub("len", 2, "response_policy:agg_sum nondeterministic_output", "Count the entries", runSlowLogLen),
-			sub("reset", 2, "response_policy:all_succeeded", "Remove all entries", runSlowLogReset),
+			reset,
 			usage,
 		},
 	}
@@ -128,11 +130,11 @@ func runSlowLogGet(c *conn, w *wire.Writer, args [][]byte) {
 
 func runSlowLogLen(c *conn, w *wire.Writer, _ [][]byte) { w.Int(int64(len(c.slowEntries()))) }
 
-func runSlowLogReset(c *conn, w *wire.Writer, _ [][]byte) {
-	c.caller.Audit("slowlog|reset", "", nil)
+func runSlowLogReset(c *conn, w *wire.Writer, _ [][]byte) *guard.Effect {
 	l := &c.server.slow
 	l.mu.Lock()
 	l.firstID = l.nextID
 	l.mu.Unlock()
 	w.OK()
+	return &guard.Effect{}
 }

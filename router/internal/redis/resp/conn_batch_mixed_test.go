@@ -28,7 +28,7 @@ var waitingCommands = map[string]string{
 	"it changes or ends the session":      "auth hello quit reset client|reply",
 	"it is ordered with pushes":           "monitor subscribe psubscribe ssubscribe unsubscribe punsubscribe sunsubscribe client|tracking client|trackinginfo",
 	"later calls use and fill that cache": "script|exists script|flush script|load",
-	"it administers the server": `client|kill client|unblock config|set script|kill function|kill
+	"it administers the server": `client|kill client|unblock config|set latency|reset script|kill function|kill
 		acl|deluser acl|genpass acl|getuser acl|help acl|list acl|save acl|setuser acl|users acl|whoami`,
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 const errUnblocked = "UNBLOCKED client unblocked via CLIENT UNBLOCK"
@@ -137,7 +138,7 @@ func (c *conn) pushWhileBlocked() (stop func(onStall func()) (stalled bool)) {
 	}
 }
 
-func runClientUnblock(c *conn, w *wire.Writer, args [][]byte) {
+func runClientUnblock(c *conn, w *wire.Writer, args [][]byte) *guard.Effect {
 	errText := ""
 	switch reason := wire.Lower(args[len(args)-1]); {
 	case len(args) != 4, reason == "timeout":
@@ -145,19 +146,20 @@ func runClientUnblock(c *conn, w *wire.Writer, args [][]byte) {
 		errText = errUnblocked
 	default:
 		w.Fail("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")
-		return
+		return nil
 	}
 	id, ok := wire.ParseInt(args[2])
 	if !ok {
 		w.Fail(commands.ErrNotInteger)
-		return
+		return nil
 	}
 	other := c.server.find(id)
 	unblocked := other != nil && other.unblock(errText)
-	if unblocked {
-		c.caller.Audit("client|unblock", "id "+itoa(id), nil)
-	}
 	w.Truth(unblocked)
+	if !unblocked {
+		return nil
+	}
+	return &guard.Effect{Target: "id " + itoa(id)}
 }
 
 // unblock ends the connection's blocking command for CLIENT UNBLOCK, and reports whether it has done so. It first

@@ -124,6 +124,9 @@ func (jc jobConn) List(j *eval.Job, db *commands.Database, w *wire.Writer, in ev
 	if l.err == nil {
 		jc.row(in.Command).lists(l, w, in.Args)
 	}
+	if l.err == nil && l.effect != nil {
+		l.err = j.NoteEffect(jc.row(in.Command).audit, l.effect.Target)
+	}
 	return l.refusal, l.err
 }
 

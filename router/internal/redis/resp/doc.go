@@ -24,6 +24,7 @@
 //	how many SCAN cursors are kept              router/config.go
 //	the largest key or value                    shard/command/limits.go
 //	the rights that a command needs             its row (see command); conn_auth.go checks them
+//	what the audit log records of a command     its row (audit, administers)
 //	an error text                               errors.go, commands/errors.go
 //	what the parser accepts                     wire/reader.go
 //	how a reply is encoded                      wire/writer.go

@@ -69,9 +69,9 @@ type eventStore struct {
 	fullAt map[uint64]time.Time
 }
 
-// set stores notify-keyspace-events for a connection's namespace, and returns the error reply or "". The caller has
-// checked the user's rights.
-func (e *eventStore) set(c *conn, classes eventClasses) string {
+// set stores notify-keyspace-events for a connection's namespace, and returns its effect and the error reply or "".
+// The caller has checked the user's rights.
+func (e *eventStore) set(c *conn, classes eventClasses) (_ *guard.Effect, errText string) {
 	config, n := &c.server.config, c.namespace.Namespace
 	isStored := func() bool {
 		text, stored := config.Guard.Policy().KeyspaceEvents(n.Name)
@@ -81,31 +81,30 @@ func (e *eventStore) set(c *conn, classes eventClasses) string {
 	// If the value is unchanged, do not contact the placement driver. Applications set the same value each time they
 	// start.
 	if isStored() {
-		return ""
+		return nil, ""
 	}
 	select {
 	case e.turn <- struct{}{}:
 		defer func() { <-e.turn }()
 	case <-time.After(config.CommandTimeout):
-		return "TRYAGAIN other changes of " + eventsSetting + " wait for the placement driver: check miructl cluster health"
+		return nil, "TRYAGAIN other changes of " + eventsSetting + " wait for the placement driver: check miructl cluster health"
 	}
 	if isStored() {
-		return ""
+		return nil, ""
 	}
 	if !e.admit(n.ID, time.Now()) {
-		return fmt.Sprintf("TRYAGAIN %s changes too often: wait %v", eventsSetting, settingInterval)
+		return nil, fmt.Sprintf("TRYAGAIN %s changes too often: wait %v", eventsSetting, settingInterval)
 	}
 	// Edit the access policy under the router's own identity, because the user may lack the right to do so at the
 	// placement driver.
 	err := config.EditAccess(c.ctx, tlsconfig.NodeName, c.net.RemoteAddr().String(), storeEvents(n, classes.String()))
-	c.caller.AuditAction("config|set", fmt.Sprintf("%s %q", eventsSetting, classes), err)
 	switch {
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		return "UNKNOWN " + eventsSetting + " may have been changed: " + err.Error()
+		errText = "UNKNOWN " + eventsSetting + " may have been changed: " + err.Error()
 	case err != nil:
-		return errConfigSet([]byte(eventsSetting), status.Convert(err).Message())
+		errText = errConfigSet([]byte(eventsSetting), status.Convert(err).Message())
 	}
-	return ""
+	return effectOfSetting(classes, err), errText
 }
 
 // admit reports whether a namespace's rate limit allows another change, and counts the change if so.

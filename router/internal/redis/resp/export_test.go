@@ -57,6 +57,18 @@ func CommandNames() (names []string) {
 	return names
 }
 
+// AuditColumns returns, for each administrative command, its action in the audit log and its reason for having none. A
+// command is administrative if it needs that role, or writes without naming keys.
+func AuditColumns() map[string][2]string {
+	columns := map[string][2]string{}
+	for _, cmd := range newTable().rows {
+		if cmd.HasFlag("admin") || cmd.adminOnly || (cmd.HasFlag("write") && cmd.Keys == commands.NoKeys) || cmd.audit != "" {
+			columns[cmd.Name] = [2]string{cmd.audit, cmd.unaudited}
+		}
+	}
+	return columns
+}
+
 // Tracked describes the tracking table.
 func (s *Server) Tracked() tracking.Stats { return s.tracking.Stats() }
 

@@ -25,6 +25,8 @@ type listing struct {
 	// holds the error, and the job's run is aborted.
 	err     error
 	refusal string // the error reply if a FLUSHDB or FLUSHALL is not allowed
+	// effect is what the command has done, for the audit log.
+	effect *guard.Effect
 }
 
 // keyRange is a range of a database's keys. Its bounds do not include the database's prefix.

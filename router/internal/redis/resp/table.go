@@ -1,12 +1,14 @@
 package resp
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // command is one row of the command table. The router uses this table both to run commands and to answer COMMAND.
@@ -35,16 +37,24 @@ type command struct {
 	// mayWrite is derived too. It is set if the command can change the size of its namespace.
 	mayWrite bool
 
+	// audit is the action under which the audit log records the command's effects. It defaults to the name for a command
+	// that sets "administers" or "changesLibraries". An administrative command without it says why in "unaudited", which
+	// a test enforces.
+	audit, unaudited string
+
 	// A command that has no Plan function sets one of these functions instead:
 	//   - "local" runs when it is the command's turn to reply.
 	//   - "alone" runs after all earlier commands have been answered, and before any later command starts.
 	//   - "control" runs as soon as the command is parsed, and must queue the reply itself.
 	//   - "configure" changes a connection setting that affects later commands, even those in the same EXEC. It
 	//     returns the error reply or "".
-	local     func(c *conn, w *wire.Writer, args [][]byte)
-	alone     func(c *conn, w *wire.Writer, args [][]byte)
-	control   func(c *conn, q wire.Command)
-	configure func(c *conn, args [][]byte) string
+	//   - "administers" acts on the server or on other clients, and returns its effect for the audit log, or nil. It runs
+	//     as "alone" does, or as "local" if scripts may call it.
+	local       func(c *conn, w *wire.Writer, args [][]byte)
+	alone       func(c *conn, w *wire.Writer, args [][]byte)
+	control     func(c *conn, q wire.Command)
+	configure   func(c *conn, args [][]byte) string
+	administers func(c *conn, w *wire.Writer, args [][]byte) *guard.Effect
 	// lists implements a command that works on a whole database, such as SCAN or FLUSHDB. The same function runs
 	// inside MULTI and scripts.
 	lists func(l *listing, w *wire.Writer, args [][]byte)
@@ -105,11 +115,34 @@ func newTable() table {
 
 func (t *table) addRows(cmd *command) {
 	cmd.index = len(t.rows)
+	cmd.deriveAudit()
 	cmd.mayWrite = cmd.HasFlag("write") || cmd.runsScript
 	cmd.inJob = eval.Command{Row: &cmd.Row, Index: cmd.index, Kind: cmd.kindInScript()}
 	t.rows = append(t.rows, cmd)
 	for i := range cmd.subs {
 		t.addRows(&cmd.subs[i])
+	}
+}
+
+// The reasons for command.unaudited.
+const (
+	changesNothing  = "it changes nothing"
+	auditedByDriver = "the placement driver audits the change"
+)
+
+func (c *command) deriveAudit() {
+	if c.administers != nil || c.changesLibraries != nil {
+		c.audit = cmp.Or(c.audit, c.Name)
+	}
+	run := func(conn *conn, w *wire.Writer, args [][]byte) {
+		conn.caller.Audit(c.audit, c.administers(conn, w, args))
+	}
+	switch {
+	case c.administers == nil:
+	case c.HasFlag("noscript"):
+		c.alone = run
+	default:
+		c.local = run
 	}
 }
 

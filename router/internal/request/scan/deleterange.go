@@ -17,7 +17,7 @@ import (
 
 // DeleteRange deletes keys shard by shard, in steps. It reports its progress with a token, with which
 // any router can resume.
-func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) (err error) {
+func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
 	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
 		return kvpb.Error(d)
 	}
@@ -27,7 +27,6 @@ func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, r
 	if d := caller.AuthorizeSpan("delete_range", access.Admin, keys); d != nil {
 		return kvpb.Error(d)
 	}
-	defer func() { caller.Audit("delete_range", keys.String(), err) }()
 	if r.Session.GetSequence() > math.MaxUint32 {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "the sequence of the deletion's session is %d: count its calls from 1", r.Session.Sequence)
 	}

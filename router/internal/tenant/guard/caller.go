@@ -276,27 +276,6 @@ func (c *Caller) AuditRefusal(action, cause string) {
 	c.refuse(c.current(), causeRights, action, "", kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "%s", cause))
 }
 
-// Audit records an administrative action of a user. The argument err is the action's error, or nil.
-func (c *Caller) Audit(action, target string, err error) {
-	if v := c.current(); v.login.User != "" {
-		c.record(v, actionEvent(action, target, err))
-	}
-}
-
-func actionEvent(action, target string, err error) access.Event {
-	if err != nil {
-		return access.Event{Action: action, Target: target, Outcome: access.Failed, Cause: err.Error()}
-	}
-	return access.Event{Action: action, Target: target, Outcome: access.Done}
-}
-
-func (c *Caller) record(v *view, e access.Event) {
-	e.User, e.TokenName = v.login.User, v.login.TokenName
-	e.Listener = c.listener
-	e.Remote = c.remote.String()
-	c.guard.audit.Record(e)
-}
-
 type callerKey struct{}
 
 // With returns a context for the requests of a caller.

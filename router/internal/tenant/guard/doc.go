@@ -46,7 +46,7 @@
 //	which keys a client is told of                  readable.go
 //	who may see which load and users                load.go
 //	a metric                                        guard.go
-//	which events are audited                        caller.go (refuse, Audit)
+//	which events are audited                        caller.go (refuse); audit.go names the tables
 //	an audit line, their rate; roles and grants     internal/security/access
 //
 // The package must not import the gRPC, Redis or HTTP listeners.

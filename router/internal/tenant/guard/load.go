@@ -137,13 +137,6 @@ func (c *Caller) AuthorizeKill(action string, allowedIfOpen bool) *kvpb.ErrorDet
 	return c.refuse(k.view, causeRights, action, "the cluster", d)
 }
 
-// AuditAlways records an action that affects other clients. Unlike Audit, it does so even if authentication is off.
-func (c *Caller) AuditAlways(action, target string) {
-	if c.guard != nil {
-		c.record(c.current(), access.Event{Action: action, Target: target, Outcome: access.Done})
-	}
-}
-
 // QuotaUsage is the state of a quota at this router. A maximum of zero means no limit.
 type QuotaUsage struct {
 	MaxRequestsPerSecond, MaxBytesPerSecond, MaxKeys, MaxStorageBytes uint64

@@ -43,11 +43,6 @@ func (c *Caller) AuthorizeMonitor(action string) *kvpb.ErrorDetail {
 	return c.refuse(v, causeRights, action, "the cluster", d)
 }
 
-// AuditAction writes an action to the audit log. Unlike Audit, it does so even if authentication is off.
-func (c *Caller) AuditAction(action, target string, err error) {
-	c.record(c.current(), actionEvent(action, target, err))
-}
-
 // ReadGrants lists the caller's read permissions in database 0. Each grant names a key or a key prefix. If the caller
 // may read every key, the results are nil and true. Nothing is written to the audit log.
 func (c *Caller) ReadGrants() (grants []*pdpb.Grant, all bool) {

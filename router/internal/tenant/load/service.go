@@ -166,7 +166,7 @@ func (s *Service) KillClients(ctx context.Context, r *loadpb.KillClientsRequest)
 	for _, other := range others {
 		all.Killed += other.Killed
 	}
-	caller.AuditAlways(action, fmt.Sprintf("%s: %s", f.describe(), plural.Of(all.Killed, "connection")))
+	caller.Audit(action, &guard.Effect{Target: fmt.Sprintf("%s: %s", f.describe(), plural.Of(all.Killed, "connection")), Always: true})
 	return all, nil
 }
 
