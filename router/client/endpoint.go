@@ -47,8 +47,8 @@ func newEndpoint(ctx context.Context, addr string, o Options, tokens *tokens, se
 	}
 	options := append(callstream.DialOptions(o.Credentials), authorization, dial.FromContext(ctx).Option(), grpc.WithDefaultServiceConfig(shuffleAddresses))
 	options = append(options, selection.dialOptions()...)
-	if plainkeys.HasDerivedKeys(ctx) {
-		options = append(options, grpc.WithUserAgent(plainkeys.DerivedAgent))
+	if agent := plainkeys.AgentOf(ctx); agent != "" {
+		options = append(options, grpc.WithUserAgent(agent))
 	}
 	newConn := func() (*hedge.Conn, error) { return hedge.New("dns:///"+addr, options...) }
 	conn, err := newConn()

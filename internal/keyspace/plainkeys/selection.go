@@ -9,6 +9,7 @@
 //	how a client selects; its metadata      selection.go
 //	keys of requests, responses, changes    keys.go
 //	whether a request has full keys         fullkeys.go
+//	what miructl says about its keys        agent.go
 //	scans and range deletions               ranges.go
 //	which selection a caller may make       router/internal/tenant/guard/selection.go
 //

@@ -159,7 +159,7 @@ func (c *Cluster) OpenKV(ctx context.Context, routers ...string) (*client.Client
 		options.Log = slog.New(slog.NewTextHandler(c.Warnings, nil))
 	}
 	if !c.KeysFromUser {
-		ctx = plainkeys.WithDerivedKeys(ctx)
+		ctx = plainkeys.WithAgent(ctx, plainkeys.DerivedAgent)
 	}
 	kv, err := client.Open(dial.NewContext(ctx, c.Dial), strings.Join(routers, ","), options)
 	if errors.Is(err, client.ErrRefused) && !errors.Is(err, client.ErrTemporary) {

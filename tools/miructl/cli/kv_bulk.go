@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -39,6 +40,7 @@ early names the line to resume from.`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			o.Timeout = e.Timeout
+			cmd.SetContext(plainkeys.WithAgent(cmd.Context(), plainkeys.LoadAgent))
 			return e.bulk(cmd, args[0], text, func(ctx context.Context, kv *client.Client, file *kvtext.Reader, p *bulk.Progress) (bulkView, error) {
 				return bulkView{}, bulk.Load(ctx, kv, file, o, p)
 			})

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/keyspace/functionkey"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/router/client"
@@ -19,6 +20,7 @@ import (
 type rangeDeletion struct {
 	prefix, start, end string
 	all, dryRun, yes   bool
+	fullKeys           bool
 
 	keys atomic.Int64 // the number of keys removed so far, or counted in a dry run
 }
@@ -46,6 +48,7 @@ the right admin on them. It is not atomic: if it ends early, run it again.`,
 					return err
 				}
 			}
+			d.fullKeys = e.Selection == nil
 			run, verb := d.remove, "removed"
 			if d.dryRun {
 				run, verb = d.count, "would remove"
@@ -126,11 +129,14 @@ func (d *rangeDeletion) remove(ctx context.Context, kv *client.Client) (err erro
 }
 
 func (d *rangeDeletion) count(ctx context.Context, kv *client.Client) error {
-	for _, err := range kv.Scan(ctx, client.Range{Prefix: []byte(d.prefix), Start: []byte(d.start), End: []byte(d.end), KeysOnly: true}) {
+	for record, err := range kv.Scan(ctx, client.Range{Prefix: []byte(d.prefix), Start: []byte(d.start), End: []byte(d.end), KeysOnly: true}) {
 		if err != nil {
 			return err
 		}
-		d.keys.Add(1)
+		// The deletion spares the libraries. A plain key may have the same text, but only full keys reach them.
+		if !d.fullKeys || !functionkey.Is(record.Key) {
+			d.keys.Add(1)
+		}
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func audited[R any](effectOf func(R) *guard.Effect) auditRule {
 
 var (
 	onlyReads  = auditRule{exemption: "it only reads"}
-	writesKeys = auditRule{exemption: "it writes single keys"}
+	writesKeys = auditRule{exemption: "it writes single keys, of which guard.Caller.AuditRestore records those that hold libraries"}
 )
 
 // auditRules has a row for each call of the services KV, Load and Diagnostics, which a test enforces. The calls for the

@@ -39,6 +39,11 @@ type library struct {
 	scripts []*Script
 }
 
+// damagedRecord is the error reply if the key of the libraries holds something else.
+type damagedRecord struct{ error }
+
+func (d damagedRecord) Unwrap() error { return d.error }
+
 // loader compiles libraries on behalf of a user.
 type loader struct {
 	engine *script.Engine
@@ -69,7 +74,8 @@ func (l loader) open(key []byte, record *kvpb.Response, earlier *Catalog) (*Cata
 	}
 	sources, err := rdb.DecodeLibraries(got.GetValue(), maxLibraries, command.MaxValue)
 	if err != nil || collection.Type(got.GetType()).Visible() != collection.String {
-		return nil, script.Error(fmt.Sprintf("ERR the key %q is reserved for libraries, but holds something else: delete it with miructl", key))
+		text := fmt.Sprintf("ERR the key %q is reserved for libraries, but holds something else: delete it with FUNCTION FLUSH", key)
+		return nil, damagedRecord{script.Error(text)}
 	}
 	for _, source := range sources {
 		next := earlier.withSource(source)

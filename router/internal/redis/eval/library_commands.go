@@ -202,7 +202,7 @@ func FlushLibraries(e *LibraryEdit, w *wire.Writer, args [][]byte) error {
 		return errSubcommandSyntax(args)
 	case len(args) == 3 && wire.Lower(args[2]) != "sync" && wire.Lower(args[2]) != "async":
 		return refuse("ERR FUNCTION FLUSH only supports SYNC|ASYNC option")
-	case len(e.catalog.libraries) == 0:
+	case len(e.catalog.libraries) == 0 && !e.damaged:
 		return okUnless(w, nil)
 	}
 	return okUnless(w, e.shrinkTo(&Catalog{}))

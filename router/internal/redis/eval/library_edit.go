@@ -28,6 +28,8 @@ type LibraryEdit struct {
 	job     *Job
 	action  string
 	catalog *Catalog
+	// damaged is set for a FUNCTION FLUSH that has found a [damagedRecord].
+	damaged bool
 }
 
 // EditLibraries returns the LibraryEdit of a database's namespace, for the steps of one job.
@@ -55,12 +57,15 @@ func (e *LibraryEdit) QueryStep(query LibraryQuery, args [][]byte, proto int) St
 func (e *LibraryEdit) ChangeStep(action string, change LibraryChange, args [][]byte, proto int) Step {
 	var output []byte
 	run := func(j *Job) error {
-		if err := e.read(j); err != nil {
+		err := e.read(j)
+		e.action, e.damaged = action, errors.As(err, new(damagedRecord)) && wire.Lower(args[1]) == "flush"
+		if e.damaged {
+			e.catalog = &Catalog{}
+		} else if err != nil {
 			return err
 		}
-		e.action = action
 		w := wire.Writer{Proto: proto}
-		err := change(e, &w, args)
+		err = change(e, &w, args)
 		if r, ok := errors.AsType[refusal](err); ok {
 			if redislimit.Of(r.error) != "" {
 				j.NoteLimit(r.error)

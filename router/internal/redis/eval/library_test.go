@@ -168,7 +168,9 @@ func TestAnImportedLibraryThatDoesNotLoadSparesTheOthers(t *testing.T) {
 	replies(t, c, "the library 'bad' does not load", "fcall", "bad", "0")
 	resptest.Exchange(t, c, "fcall good 0; function delete bad; fcall good 0", ":1 +OK :1")
 	put([]byte("other data"))
-	replies(t, c, "holds something else", "function", "flush")
+	replies(t, c, "holds something else", "function", "load", libraryOf("good", "return 2"))
+	replies(t, c, "holds something else", "fcall", "good", "0")
+	resptest.Exchange(t, c, "function flush; function list", "+OK *0")
 }
 
 func TestOnlyFunctionKillStopsAFunction(t *testing.T) {

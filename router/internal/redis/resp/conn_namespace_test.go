@@ -157,6 +157,40 @@ func TestDatabase0OfTheRootHidesTheOtherKeyspaces(t *testing.T) {
 	}
 }
 
+// Only database 0 of the root adds no prefix, so only there can a client spell the key of any libraries.
+func TestNoCommandOnKeysChangesLibraries(t *testing.T) {
+	const libraries = "__db:__functions__"
+	store := resptest.NewStore()
+	_, addr := resptest.Serve(t, store, func(c *resp.Config) { c.Guard, c.AllowFlush = resptest.GuardWithNamespaces(), true })
+	c := redistest.Dial(t, addr)
+	c.Do("function", "load", library("f", ""))
+	version := func() uint64 {
+		return store.Data.Do(&kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: []byte(libraries)}}}).GetGet().GetVersion()
+	}
+	before, forms := version(), [][]string{{"flushdb"}, {"flushall"}, {"sort", "list", "store", libraries}}
+	for _, row := range resp.RowsWithKeys() {
+		for i, arg := range row.Args {
+			if arg == "KEY" && row.Writes {
+				args := strings.Fields(strings.ReplaceAll(strings.Join(row.Args, " "), "KEY", "list"))
+				args[i] = libraries
+				forms = append(forms, append(strings.Split(row.Name, "|"), args...))
+			}
+		}
+	}
+	for _, args := range forms {
+		resptest.Run(c, "del list; rpush list 1 2 3; multi")
+		c.Do(args...)
+		c.Do("exec")
+		c.Do(append([]string{"eval", "return redis.pcall(unpack(ARGV))", "0"}, args...)...)
+		if !strings.HasPrefix(args[0], "b") || strings.HasPrefix(args[0], "bit") { // the others would block
+			c.Do(args...)
+		}
+		if after := version(); after != before || after == 0 {
+			t.Fatalf("%q has changed the libraries", args)
+		}
+	}
+}
+
 func TestUntilThePrefixesAreReservedDatabase0HasEveryKey(t *testing.T) {
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{})

@@ -162,6 +162,7 @@ func New(c Config) *Dispatcher {
 // Start sends a request to the shards of its keys. The request must have passed request.Check, and ctx must carry a
 // guard.Caller. The callback is called exactly once, possibly before Start returns, and must not block.
 func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	respond = guard.From(ctx).AuditRestore(req, respond)
 	switch batch := req.GetBatchWrite(); {
 	case batch.GetAtomic(), req.GetTxn() != nil:
 		d.startAtomic(ctx, req, deadline, respond)

@@ -1,9 +1,11 @@
 package scan
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"math"
+	"slices"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -16,7 +18,7 @@ import (
 )
 
 // DeleteRange deletes keys shard by shard, in steps. It reports its progress with a token, with which
-// any router can resume.
+// any router can resume. It leaves the libraries of functions, as FLUSHALL does.
 func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
 	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
 		return kvpb.Error(d)
@@ -43,7 +45,7 @@ func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, r
 	if len(r.Prefix) == 0 && checkpoint == nil && r.Session == nil {
 		hashes = partition.OfKeys(start, end)
 	}
-	sweep := &deletion{scanner: s, ctx: ctx, report: report, request: r, end: end, progress: parts.NewDeletion(hashes, start)}
+	sweep := &deletion{scanner: s, ctx: ctx, report: report, request: r, end: end, spared: caller.SparedLibraries(keys), progress: parts.NewDeletion(hashes, start)}
 	if checkpoint != nil {
 		sweep.progress.Resume(*checkpoint)
 	}
@@ -57,6 +59,7 @@ type deletion struct {
 	report   func(*kvpb.DeleteRangeResponse) error // sends the progress to the client
 	request  *kvpb.DeleteRangeRequest
 	end      []byte
+	spared   [][]byte // sorted keys within the range that stay
 	progress *parts.Deletion
 	steps    uint64
 }
@@ -114,9 +117,13 @@ func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 		part.RouterWrite = s.calls.Dispatcher.BeginWrite()
 		defer part.RouterWrite.End()
 	}
+	var spared []byte
 	for {
 		route, from := x.progress.Next(s.calls.Routes.Table())
 		page := &kvpb.DeletePageRequest{Start: from, End: x.end, Limit: deleteStep}
+		if spared = x.nextSpared(route, from, spared); spared != nil {
+			page.End = spared
+		}
 		part.Pin = parts.PinOf(route)
 		part.Request = &kvpb.Request{Session: session, Call: &kvpb.Request_DeletePage{DeletePage: page}}
 		s.calls.Dispatcher.StartPinned(ctx, part)
@@ -124,9 +131,25 @@ func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 		case part.Doubt = <-moves:
 		case response := <-responses:
 			response, err := calls.Unwrap(response)
-			return route, response.GetDeletePage(), err
+			deleted := response.GetDeletePage()
+			if err == nil && spared != nil && len(deleted.Next) == 0 {
+				deleted.Next = slices.Concat(spared, []byte{0})
+			}
+			return route, deleted, err
 		case <-ctx.Done():
 			return nil, nil, ctx.Err()
 		}
 	}
+}
+
+// nextSpared returns the key before which a step in a shard must stop, or nil. A step that is resent after a split may get
+// the response to its earlier request. So it goes no further than that did, even if the key is now in another shard.
+func (x *deletion) nextSpared(route *routes.Route, from, earlier []byte) []byte {
+	first, _ := slices.BinarySearchFunc(x.spared, from, bytes.Compare)
+	for _, key := range x.spared[first:] {
+		if route.Range.Contains(partition.Of(key)) || bytes.Equal(key, earlier) {
+			return key
+		}
+	}
+	return nil
 }

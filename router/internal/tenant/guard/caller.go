@@ -36,13 +36,16 @@ type Caller struct {
 	// that time. ClaimConnection needs to act again only if a login or a new policy has replaced the view.
 	claimed atomic.Pointer[view]
 
-	defaultNamespace string // the namespace for a caller that has none of its own
-	writerEpoch      uint64 // the epoch that was passed to ForWriter
+	defaultNamespace string  // the namespace for a caller that has none of its own
+	writerEpoch      uint64  // the epoch that was passed to ForWriter
+	writesFor        *Caller // the client for which ForWriter was called
 
 	selection *selection   // the namespace and database that were passed to Select; may be nil
 	fullKeyAt atomic.Int64 // the Unix time at which noteFullKeys last recorded the caller
 	// derivesKeys says that the client has presented plainkeys.DerivedAgent.
 	derivesKeys bool
+	// restores says that the client has presented an agent that may write libraries.
+	restores bool
 	// own is set by SelectOwn at the first request with plain keys.
 	own atomic.Pointer[ownSelection]
 
@@ -290,7 +293,7 @@ func Trusted(ctx context.Context) context.Context { return With(ctx, fixed(nil))
 // use no quota, because the originals were checked. Shards accept them only with the writer's current epoch.
 func ForWriter(ctx context.Context, epoch uint64) context.Context {
 	c := fixed(nil)
-	c.writerEpoch = epoch
+	c.writerEpoch, c.writesFor = epoch, From(ctx)
 	return With(ctx, c)
 }
 

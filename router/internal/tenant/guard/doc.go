@@ -17,6 +17,7 @@
 //	the rights that a kind of request needs         rights.go (rightsByKind)
 //	which writes also need the right to read        rights.go (reveals)
 //	rights for scans; for channels                  span.go; rights.go
+//	who may write the record of the libraries       libraries.go
 //	the repeated check of a watch                   watch.go
 //	login, logout; credentials or certificate       caller.go
 //	a caller's namespace; whether there are any     namespace.go

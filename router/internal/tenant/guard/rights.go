@@ -25,6 +25,9 @@ func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
 func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	k.part = part
+	if d := k.libraries(r); d != nil {
+		return d
+	}
 	if k.err == nil && k.user == nil && len(k.accounts) == 0 {
 		return k.refuseRestoring()
 	}

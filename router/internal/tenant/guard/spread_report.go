@@ -145,7 +145,10 @@ func (c *Caller) NoteRequest(r *kvpb.Request, shards int) {
 
 // PresentAgent records the user agent of a gRPC call. It must precede the call's first request.
 func (c *Caller) PresentAgent(header []string) {
-	c.derivesKeys = len(header) > 0 && strings.HasPrefix(header[0], plainkeys.DerivedAgent)
+	if len(header) > 0 {
+		c.derivesKeys = strings.HasPrefix(header[0], plainkeys.DerivedAgent)
+		c.restores = c.derivesKeys || strings.HasPrefix(header[0], plainkeys.LoadAgent)
+	}
 }
 
 // noteFullKeys records a client whose request would fail once its namespace is spread. It looks only at the first key,
