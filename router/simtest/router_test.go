@@ -19,14 +19,17 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/request/scan"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routertest"
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // router is one process of a router, wired as package router does it, but without sockets.
@@ -60,9 +63,13 @@ func startRouter(w *world) *router {
 	relaypb.RegisterRelayServer(r.peers, relay{r.mesh, w})
 	users := guard.Open()
 	users.Enforce(&pdpb.AccessPolicy{}) // it reserves no prefixes, so one call can use keys in and outside a namespace
+	scanner := scan.New(scan.Config{
+		Calls:    &calls.Runner{Dispatcher: r.dispatcher, Routes: cache, DefaultTimeout: w.timeout},
+		Gathered: calls.NewGatherLimiter(1<<30, nil), WindowBytes: 1 << 20,
+	})
 	var err error
 	r.redis, err = resp.New(resp.Config{
-		Store: store{dispatcher: r.dispatcher, timeout: w.timeout}, Mesh: r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
+		Store: store{dispatcher: r.dispatcher, scanner: scanner, timeout: w.timeout}, Mesh: r.mesh, RunTime: w.timeout / 2, RetryTime: w.timeout / 2,
 		Pipelines: w.pipelines(), Guard: users, Claims: claims, WideAfterKeys: w.wideAfterKeys(),
 		ShardOf: func(key []byte) ident.ShardID { return cache.Table().Find(key).Shard },
 	})
@@ -166,12 +173,15 @@ func (*pipes) Addr() net.Addr { return &net.TCPAddr{} }
 type store struct {
 	resp.Store
 	dispatcher *dispatch.Dispatcher
+	scanner    *scan.Scanner
 	timeout    time.Duration
 }
 
 var internalCtx = guard.Trusted(context.Background())
 
 func (store) Ready() bool { return true }
+
+func (store) Status() resp.Status { return resp.Status{Shards: firstShards} }
 
 func (s store) Timeout() time.Duration { return s.timeout }
 
@@ -184,6 +194,10 @@ func (s store) StartUntil(ctx context.Context, r *kvpb.Request, deadline time.Ti
 }
 
 func (s store) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
+	if page := r.GetScanPage(); page != nil && partition.OfKeys(page.Start, page.End) == partition.Whole {
+		go func() { respond(s.scanner.Page(internalCtx, page, s.until(o))) }()
+		return
+	}
 	s.dispatcher.StartInternal(internalCtx, r, o, s.until(o), respond)
 }
 

@@ -22,6 +22,7 @@ func planOp(code collection.Code) planFunc {
 // The method "op" plans a command that consists of a single op on one key. The returned Reply sends the op's result
 // to the client unchanged. A caller that must convert the result ignores this Reply, and uses onOp instead.
 func (p *Planner) op(key []byte, op collection.Op) Reply {
+	op.Seed = uint64(p.Seed)
 	req, err := opRequest(p.Database, key, &op)
 	if err != nil {
 		p.Refusal, p.OverLimit = err, isLimit(err)
@@ -40,7 +41,9 @@ func opRequest(db *Database, key []byte, op *collection.Op) (req KeyRequest, err
 	if err := op.Validate(); err != nil {
 		return req, err
 	}
-	op.Seed = uint64(rand.Uint32())
+	if op.Seed == 0 {
+		op.Seed = uint64(rand.Uint32())
+	}
 	full, encoded := db.Key(key), collection.AppendOp(nil, op)
 	req = KeyRequest{Key: full, Ops: true, Write: op.Code.Writes(), Level: level.Collections, Bytes: len(full) + len(encoded)}
 	if req.Write {

@@ -26,6 +26,8 @@ type Planner struct {
 	NeedsJob bool
 	// Alone is true if the command is part of no transaction or job, so its op may be [collection.Code.OutsideLog].
 	Alone bool
+	// Seed decides the random choices of a command such as SPOP. Zero leaves them to chance.
+	Seed uint32
 }
 
 // Reset drops the planned requests, so that an idle connection does not keep the keys and values of its last command

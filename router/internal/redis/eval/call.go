@@ -145,7 +145,7 @@ func (c *Call) run(j *Job) (err error) {
 	c.afterCommit, c.selected = nil, c.database
 	j.script = c.script
 	c.output, err = c.session.evaluator.engine.Run(j.ctx, c.script.Script, script.Request{
-		Keys: c.keys, Args: c.args, Proto: c.proto,
+		Keys: c.keys, Args: c.args, Proto: c.proto, Seed: j.tx.Seed(),
 		Pacer: j.tx, Wide: j.tx.Extended, Large: j.tx.Large, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(), Quiet: j.tx.Dry(),
 		Allowed: func(args [][]byte) (allowed, known bool) { return c.allowed(j, args) },
 		Call: func(args [][]byte, proto int) ([]byte, error) {

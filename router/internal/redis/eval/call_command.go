@@ -98,6 +98,10 @@ func (c *Call) permit(j *Job, in Invocation) error {
 // nothing and returns the error reply.
 func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (rejection, err error) {
 	w := &scratch.writer
+	if in.Command.Name == "time" {
+		j.replyTime(w)
+		return nil, nil
+	}
 	switch in.Command.Kind {
 	case Planned:
 		return c.executePlanned(j, scratch, in)
@@ -115,9 +119,17 @@ func (c *Call) execute(j *Job, scratch *callScratch, in Invocation) (rejection, 
 	return nil, nil
 }
 
+// replyTime runs TIME for a script.
+func (j *Job) replyTime(w *wire.Writer) {
+	now := j.tx.NowMicros()
+	w.Array(2)
+	w.Text(strconv.FormatInt(now/1e6, 10))
+	w.Text(strconv.FormatInt(now%1e6, 10))
+}
+
 // executePlanned runs a data command in the job's transaction.
 func (c *Call) executePlanned(j *Job, scratch *callScratch, in Invocation) (rejection, err error) {
-	step := scratch.plan(j.Caller(), c.selected, in)
+	step := scratch.plan(j.Caller(), c.selected, in, j.tx.Seed())
 	if errText := j.permit(in.Command.Name, step.Requests); errText != "" {
 		return script.Error(errText), nil
 	}
@@ -236,9 +248,9 @@ var callScratches = sync.Pool{New: func() any { return &callScratch{} }}
 
 // plan plans a command like PlanStep, but reuses the memory of the callScratch. The returned step is valid until the
 // next call of this method.
-func (s *callScratch) plan(caller *guard.Caller, db *commands.Database, in Invocation) *Step {
+func (s *callScratch) plan(caller *guard.Caller, db *commands.Database, in Invocation, seed uint64) *Step {
 	s.reset()
-	s.planner.Caller, s.planner.Database = caller, db
+	s.planner.Caller, s.planner.Database, s.planner.Seed = caller, db, uint32(seed)
 	planned := PlanStep(&s.planner, in)
 	s.step.Requests, s.step.Reply = planned.Requests, planned.Reply
 	s.step.OverLimit = planned.OverLimit

@@ -114,6 +114,7 @@ func (s *Session) CommandJob(keys [][]byte, step Step) (*Job, commands.Reply) {
 func (s *Session) newJob(keys [][]byte, steps []Step, body func(*Job) error, committed commands.Reply) (*Job, commands.Reply) {
 	j := &Job{session: s, user: s.caller.Name(), keys: keys, body: body}
 	j.classify(steps)
+	j.submission.Rights = j
 	j.submission.Writes = slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil && step.script.script.usuallyWrites() })
 	if slices.ContainsFunc(steps, func(step Step) bool { return step.script != nil }) {
 		j.submission.DryRunner = j

@@ -52,7 +52,7 @@ func (c *Call) dryCommand(j *Job, scratch *callScratch, args [][]byte) error {
 		}
 		w.OK()
 	case cmd.Name == "time":
-		c.session.conn.Run(w, Invocation{cmd, args})
+		j.replyTime(w)
 	default:
 		w.Int(0)
 	}
@@ -60,7 +60,7 @@ func (c *Call) dryCommand(j *Job, scratch *callScratch, args [][]byte) error {
 }
 
 func (c *Call) dryPlanned(j *Job, scratch *callScratch, in Invocation) error {
-	w, step := &scratch.writer, scratch.plan(nil, c.selected, in)
+	w, step := &scratch.writer, scratch.plan(nil, c.selected, in, j.tx.Seed())
 	size, err := j.execute(step)
 	if errors.Is(err, optimistic.ErrNotRead) {
 		w.Buf = append(w.Buf, j.tx.Guesses().For(in.Args)...)

@@ -137,8 +137,8 @@ func TestDryRunsFindManyKeysOfAnyKind(t *testing.T) {
 			"while redis.call('exists', p..n + 1) == 1 do n = n + 1 end", ":300", 25,
 		},
 		{
-			"a chain, which no guess shortens", "for i = 0, 299 do redis.call('set', p..i, i + 1) end",
-			"while redis.call('get', p..n) do n = redis.call('get', p..n) + 0 end", ":300", 310,
+			"a chain, which only pages shorten", "for i = 0, 299 do redis.call('set', p..i, i + 1) end",
+			"while redis.call('get', p..n) do n = redis.call('get', p..n) + 0 end", ":300", 45,
 		},
 	} {
 		waittest.InVirtualTime(t, func(t *testing.T) {
@@ -243,11 +243,11 @@ type impatient struct{ resp.Store }
 func (impatient) Timeout() time.Duration { return 10 * time.Second }
 
 func TestWaitingForStoresIsNoRunningTime(t *testing.T) {
-	// KEYS rules dry runs out, so each GET waits.
+	// KEYS rules dry runs out, so each of the first 30 GETs waits.
 	const slow = "redis.call('keys', 'none') for i = 1, %d do redis.call('get', p..i) end return 1"
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		c := dialDistant(t, 200*time.Millisecond, func(c *resp.Config) { c.Store, c.RunTime = impatient{c.Store}, time.Second })
-		for keys, want := range map[int]string{20: ":1", 100: "-TRYAGAIN"} {
+		c := dialDistant(t, 400*time.Millisecond, func(c *resp.Config) { c.Store, c.RunTime = impatient{c.Store}, time.Second })
+		for keys, want := range map[int]string{10: ":1", 30: "-TRYAGAIN"} {
 			if got, _ := c.eval(fmt.Sprintf(slow, keys), "k"); !strings.HasPrefix(got, want) {
 				t.Errorf("%d keys: %s", keys, got)
 			}

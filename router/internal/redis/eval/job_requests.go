@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -27,6 +28,11 @@ func (j *Job) Context() context.Context { return j.ctx }
 
 // Caller returns the user on whose behalf the job runs.
 func (j *Job) Caller() *guard.Caller { return j.session.caller }
+
+// RangeAround implements optimistic.Rights.
+func (j *Job) RangeAround(key []byte) keyspace.Range {
+	return keyspace.Range(j.Caller().SpanAround(key))
+}
 
 // ChargeRequests counts n more requests towards the user's quota.
 func (j *Job) ChargeRequests(n int) { j.extraRequests += n }

@@ -136,6 +136,9 @@ func (tx *Tx) fetchShardTime(e *entry) error {
 	if tx.dry.on {
 		return nil
 	}
+	if tx.pages.covers(e.key) {
+		return tx.pages.learnTime(tx, e.key)
+	}
 	var response *kvpb.Response
 	tx.Blocked(func() { response = tx.runner.call(lookup{key: e.key}.request(tx), tx.options()) })
 	tx.job.chargeRead(response)

@@ -36,7 +36,8 @@
 //	when a commit has patches instead of a string   strings_chunks.go
 //	how collections are read and committed          collection_*.go
 //	how keys are fetched, and which in advance      fetch.go, readahead_*.go
-//	how the keys of a loop are found                readahead_dryrun.go
+//	how the keys of a loop are found                readahead_dryrun.go, readahead_pages.go
+//	the random numbers and times of a job's runs    readahead_chance.go
 //	what a commit holds, and how it is sent         changes.go, commit.go
 //	when reads are validated before the commit      validate.go
 //	from which moment a TTL counts                  clock.go

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -52,8 +53,7 @@ type fetched struct {
 
 // prefetch reads the declared keys of all jobs concurrently, so that most jobs never wait for a read while they run.
 //
-// The benefit was measured with one BullMQ worker and no namespace (medians of seven pairs of runs). Without the
-// prefetch, each BullMQ task takes 14 % more CPU, and 24 round trips instead of 12.
+// A script that increments its eight keys takes 2 round trips, and without the prefetch 9. It reads the same bytes.
 func (tx *Tx) prefetch(jobs []*Job) {
 	var f fetch
 	for _, j := range jobs {
@@ -80,7 +80,7 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 		tx.dry.listKeys(tx, keys)
 		return nil
 	}
-	if tx.pages.replacePrefetch(tx, keys) {
+	if tx.pages.serveCommand(tx, keys) {
 		return nil
 	}
 	f := &fetch{}
@@ -92,6 +92,7 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 		tx.example.NoteMiss(l.key, l.op)
 	}
 	first := f.unsent[0].key
+	tx.pages.allowance.NoteMiss()
 	if err := tx.dry.readMany(tx, f); err != nil {
 		return err
 	}
@@ -103,7 +104,7 @@ func (tx *Tx) Prefetch(keys [][]byte) error {
 
 // lacks reports whether a key is valid, and neither a read nor a page has its record.
 func (tx *Tx) lacks(key []byte) bool {
-	return tx.reads[string(key)].GetResponse == nil && !tx.pages.loaded.Covers(key) && command.CheckKey(key) == nil
+	return tx.reads[string(key)].GetResponse == nil && !tx.pages.covers(key) && command.CheckKey(key) == nil
 }
 
 // addMissing adds a read to f for each key that the attempt has not used or requested yet. It skips invalid keys, and
@@ -131,6 +132,9 @@ func (tx *Tx) fetchOne(l lookup, hash partition.Hash) error {
 		return tx.dry.guess()
 	}
 	tx.example.NoteMiss(l.key, l.op)
+	if l.isRecord() {
+		tx.pages.allowance.NoteMiss()
+	}
 	if tx.failed[hash] == nil {
 		if err := tx.await(&fetch{unsent: []lookup{l}, needed: true}, true); err != nil {
 			return err
@@ -260,6 +264,7 @@ func (tx *Tx) addFetched(result fetched) error {
 	if got := result.response.GetFetchNodes(); got != nil {
 		return tx.addNodes(result.key, got)
 	}
+	tx.pages.level = max(tx.pages.level, level.Of(result.response.GetGet().GetLevel()))
 	tx.runner.clockCheck.compare(result.response.GetGet().GetNowMs(), time.Now())
 	if tx.usesCacheFor(result.key) {
 		tx.runner.cache.Verify(result.key, result.response.GetGet())

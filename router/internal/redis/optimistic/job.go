@@ -64,6 +64,8 @@ type Job struct {
 	Call Call
 	// DryRunner, if set, lets the round find the job's undeclared keys by dry runs (X45).
 	DryRunner DryRunner
+	// Rights, if set, confines the job's range scans to the keys that its user may access.
+	Rights Rights
 	// Enter, if set, is called before the job first uses a partition hash that it has not declared. It returns an
 	// error to forbid the use of that hash. It must not block. If Enter is set, all of Job.Keys must have the same
 	// hash.

@@ -46,7 +46,7 @@ var (
 	largeTx = limit{MaxKeys, command.MaxTxnOps}
 )
 
-// These limits apply to jobs with many keys. Beyond pagesAfterKeys keys, a job reads by range scans
+// These limits apply to jobs with many keys. Such a job reads by range scans
 // (readahead_pages.go). Beyond MaxKeys keys, the job is called wide, and its commit checks key ranges for changes
 // instead of single keys (wide.go).
 const (
@@ -55,16 +55,15 @@ const (
 	MaxWideKeys = 128 << 10
 	// WideTimes multiplies the timeout of a wide job. The factor gives a job enough time to use MaxWideKeys keys.
 	WideTimes = 6
-	// pagesAfterKeys is how many keys a job uses before it starts to read whole key ranges (pages), which saves round
-	// trips. The value is high enough that ordinary scripts never reach it. It is low enough that the single reads
-	// until then take only a small part of the job's timeout.
-	pagesAfterKeys = 256
 	// The results of a job's range scans (pages) may take 1/pagesShare of the memory that Config.Budget allows. A job
 	// with more than MaxKeys keys is exempt from this limit.
 	pagesShare = 8
 	// maxTagPages ends the scans within a {tag}. Keys that end in their tag would get a page each. All records that a
 	// job may scan fit into far fewer full pages.
 	maxTagPages = 2048
+	// maxTagPrefixes lets a job that is not wide scan all shards instead, once its keys have shown so many different
+	// beginnings before their tag.
+	maxTagPrefixes = 8
 )
 
 // These limits apply to [large] jobs.
@@ -238,7 +237,8 @@ const (
 const (
 	// dryRunAfterMisses is above the misses of one call of BullMQ's usual scripts, which a prediction serves better.
 	dryRunAfterMisses = 16
-	// After a series that has saved few misses, the real run waits for patienceFactor times as many.
+	// After a series that has saved few misses, the real run waits for patienceFactor times as many. That saves no
+	// round trips, but makes the restarts of a misled job grow with the logarithm of its misses, and not with their number.
 	patienceFactor = 4
 	// A real run is aborted only if it has computed for less than 1/repeatShare of the remaining time.
 	repeatShare = 8
@@ -246,10 +246,12 @@ const (
 	dryRunShare = 3
 	// The reads for a dry run are given up after no response for 1/silenceShare of the remaining time.
 	silenceShare = 10
+	// maxIdlePaces lets a dry run compute for about 10 ms between two listed reads. A slower loop gains little from dry runs.
+	maxIdlePaces = 100
+	// maxKeptTimes bounds the memory of a [chance]. It allows for one time for each read of a series.
+	maxKeptTimes = maxSeriesReads
 	// readsPerCertainAccess bounds the reads that wrong guesses can waste. Two dry runs reach maxSeriesReads.
 	readsPerCertainAccess = 64
-	// accessesPerRead allows for several commands for each key that a dry run may list.
-	accessesPerRead = 16
 	// maxSeriesReads bounds the reads that one series lists.
 	maxSeriesReads = 2 * MaxKeys
 	// maxListedNodeBytes bounds the nodes that one listed read returns. The record of a large string has that size too.

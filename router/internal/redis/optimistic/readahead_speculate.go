@@ -17,8 +17,8 @@ import (
 // The shard verifies these assumptions before a job's result or error is reported (validate.go). If one was wrong,
 // the next attempt reads every key from the shard.
 //
-// Without speculative reads, BullMQ takes 37 % more CPU with concurrency 1, and 17 % more with concurrency 64. The
-// figures are medians of five pairs of benchmark runs in a one-shard namespace.
+// 500 calls in turn that each add a task to a queue in one shard take 509 round trips and read under 1 KB. Without
+// speculative reads they take 2,000 and read 271 KB.
 
 // usesCacheFor reports whether the round uses the router's cache for this key. If so, it may read the key
 // speculatively, and it updates the cached record after its commit.

@@ -258,7 +258,7 @@ func TestALonePutLeavesItsRecordInTheCache(t *testing.T) {
 
 func TestAJobPaysForItsSpeculativeReads(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		const keys = pagesAfterKeys
+		const keys = 150 // too few for pages
 		c := newCluster(t)
 		b, done := c.startBilled("", func(tx *Tx) (err error) {
 			for n := range keys {

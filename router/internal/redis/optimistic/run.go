@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/miruvor/miruvor/router/internal/redis/readahead"
 )
 
 // suspended is the error that aborts a job which is waiting for a slow read. It is used only if the router is close
@@ -19,10 +21,11 @@ func (suspended) Error() string { return "the job waits for a slow read" }
 // "suspended". This method then waits for the read, and restarts the job. It does so only once, because a job that
 // reads different keys each time might otherwise never finish.
 //
-// A job also restarts after [dryRuns], and if it has lacked memory that their unused data takes.
+// A job also restarts after [dryRuns], and if it has lacked memory that data which was read ahead takes.
 func (tx *Tx) run(j *Job) error {
 	tx.rerun = false
 	tx.example.Reset()
+	tx.chance, tx.pages.allowance = chance{}, readahead.Allowance{}
 	tx.dry.beginJob(tx, j)
 	usedBytes := tx.readBytes + tx.nodes.bytes - tx.dry.unusedBytes
 	for {
@@ -39,8 +42,9 @@ func (tx *Tx) run(j *Job) error {
 		case errors.Is(err, errManyMisses):
 			tx.rollBack()
 			tx.dry.runSeries(tx, j)
-		case len(tx.dry.unused) > 0 && (errors.Is(err, errNoMemory) || errors.As(err, new(neverFits))):
+		case (len(tx.dry.unused) > 0 || tx.pages.ofAll.Len() > 0) && (errors.Is(err, errNoMemory) || errors.As(err, new(neverFits))):
 			tx.rollBack()
+			tx.pages.dropOfAll()
 			tx.dry.giveUp(tx)
 		default:
 			return err
@@ -81,7 +85,12 @@ func (r *Runner) runPaced(ctx context.Context, tx *Tx, j *Job) (err error) {
 // Pace shares the CPU between jobs. A job must call it after about every 0.1 ms of computing (X27). Pace may block
 // while other jobs run, but returns early if the given channel is closed or the run's context ends. If it returns an
 // error, the run must end with that error.
-func (tx *Tx) Pace(stop <-chan struct{}) error { return tx.pacer.Pace(stop) }
+func (tx *Tx) Pace(stop <-chan struct{}) error {
+	if err := tx.dry.countPace(); err != nil {
+		return err
+	}
+	return tx.pacer.Pace(stop)
+}
 
 // Computed returns how long the current run has computed. That leaves out its waits for shards, memory and the CPU.
 func (tx *Tx) Computed() time.Duration { return tx.pacer.Computed() }

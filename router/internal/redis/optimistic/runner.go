@@ -30,6 +30,8 @@ type Config struct {
 	ShardOf func(key []byte) ident.ShardID
 	// ShardsHave reports whether all shards are known to have a feature level. The default knows of none.
 	ShardsHave func(level.Level) bool
+	// Shards returns the number of shards in the cluster. The default counts one.
+	Shards func() int
 	// Claims are the claims that this router has heard of. The default is an empty set.
 	Claims *Claims
 	// Announce delivers a claim to Claims.Accept on every reachable router, including this router, and waits for
@@ -109,6 +111,9 @@ type Runner struct {
 // New returns a Runner. It needs no closing, because its goroutines end soon after the last job.
 func New(c Config) *Runner {
 	c.WideAfterKeys = cmp.Or(c.WideAfterKeys, MaxKeys)
+	if c.Shards == nil {
+		c.Shards = func() int { return 1 }
+	}
 	return &Runner{
 		config:    c,
 		scheduler: scheduler.New(runtime.GOMAXPROCS(0)).Join(c.Account),

@@ -79,6 +79,8 @@ type Tx struct {
 	// pages holds the key ranges that this attempt has read by scans.
 	pages pageReader
 	dry   dryRuns
+	// chance holds the random seed and the times of the current job's runs.
+	chance chance
 	// The field "predicted" lists the scripts for which this attempt has already guessed which keys to prefetch. It
 	// keeps Tx.predict from handling the same script twice.
 	predicted []any
@@ -246,7 +248,8 @@ func (tx *Tx) reserve(n int) error {
 }
 
 func (tx *Tx) bytes() int {
-	return len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead + tx.readBytes + tx.memory() + tx.nodes.bytes + tx.pages.bytes
+	return len(tx.reads)*readOverhead + len(tx.entries)*entryOverhead + tx.readBytes + tx.memory() + tx.nodes.bytes +
+		tx.pages.bytes + tx.pages.ofAllBytes + tx.chance.bytes()
 }
 
 // lookUp checks that the current job may use a key, and returns the key's state in the Tx without reading from a

@@ -22,6 +22,7 @@ func (tx *Tx) begin(j *Job) {
 	tx.readFailed = false
 	tx.ttlFromRead = false
 	tx.validated = 0
+	tx.chance.rewind()
 	clear(tx.undo)
 	clear(tx.nodes.undo)
 	clear(tx.nodes.sweeps)

@@ -59,7 +59,7 @@ func TestAJobDrainsMoreKeysThanACommitCouldCompare(t *testing.T) {
 		const jobs = 5000
 		c, deleted := withJobs(t, jobs, MaxKeys), 0
 		requests := c.must(drains(shuffled(jobs), &deleted))
-		if left := c.data.Scan(&kvpb.ScanRequest{}); deleted != jobs || len(left) > 0 || requests > pagesAfterKeys+20 {
+		if left := c.data.Scan(&kvpb.ScanRequest{}); deleted != jobs || len(left) > 0 || requests > 100 {
 			t.Errorf("%d keys were deleted with %d requests, and %d are left", deleted, requests, len(left))
 		}
 		synctest.Wait()

@@ -8,12 +8,14 @@
 //	declared keys      the keys in KEYS, before the round runs     everywhere            -
 //	prediction         keys that contain the IDs of waiting calls  everywhere            Example
 //	speculative read   a cached record, in place of a read         keys with a {tag}     Cache
-//	pages              the neighbours of a job's many keys         keys with a {tag}     Pages
-//	dry run            the keys of a loop, all at once             everywhere            Guesses
+//	dry run            the keys of a loop, however far apart       everywhere            Guesses
+//	pages              the neighbours of a key, without a guess    everywhere            Pages, Allowance
 //	sweep              many nodes of a collection, for a loop      everywhere            Sweep
 //
-// The gain of each mechanism is stated beside its code. The figures compare the CPU time of the router and the stores
-// with and without that mechanism. They come from pairs of runs on two virtual cores of an Intel Xeon.
+// Each mechanism must pay while all the others are on. Its gain stands beside its code, as the round trips of a
+// workload and the bytes of its reads, with and without that mechanism. They were counted in virtual time, against one
+// state machine that stands for 16 shards and answers after a fixed delay. The workloads over keys are those of
+// eval/job_pages_test.go, unless the comment describes another.
 //
 // This package holds the heuristics and data structures that need no transaction. It sends no request and must not
 // import package optimistic, which does the reading.
@@ -31,5 +33,6 @@
 //	how IDs are found in a text             predict_ids.go
 //	which replies a dry run gets            guess.go
 //	the size and the ranges of pages        pages.go
+//	when a job may read pages               allowance.go
 //	which nodes are read for a loop         sweep.go
 package readahead

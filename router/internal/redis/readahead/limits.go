@@ -51,21 +51,21 @@ const (
 	maxIDsInText = 4
 )
 
-// These limits apply to reading keys by range scans. A page is the result of one scan (pages.go).
+// These limits apply to reading keys by range scans. A page is the result of one scan (pages.go, allowance.go).
 const (
-	// RecordsPerKey is how many records a job may prefetch with range scans, for each key that it has used. Scanning
-	// this many records costs about as much as one round trip. So useless scans at most double the cost of the job's
-	// reads. A smaller scan is not worth sending.
-	//
-	// The limit does not apply to a job with very many keys. Such a job needs the scans, because its commit checks
-	// scanned ranges for conflicts instead of single keys.
-	RecordsPerKey = 32
+	// recordsPerMiss is how many small records a scan reads for about the CPU time of one lone read. With it, a job
+	// reads its first pages after 32 misses, which the scripts of common libraries reach only in their loops.
+	recordsPerMiss = 64
+	// recordsPerRead is the cost of a read that is sent with many others, and of asking one more shard in a scan.
+	recordsPerRead = 8
 	// maxPageRecords and maxPageBytes bound the result of one range scan, so that a store reads it in about a
 	// millisecond.
 	maxPageRecords, maxPageBytes = 1024, 512 << 10
 	// listedKeysPerPage is how many of the keys that a dry run has listed share one scan. The scan may so read four
 	// records for each key, which costs less than a read of that key.
 	listedKeysPerPage = maxPageRecords / 4
+	// minListedKeysPerPage is the least number of listed keys that are worth a scan.
+	minListedKeysPerPage = 32
 	// pageOverhead is the memory that the result of one range scan takes in addition to its records.
 	pageOverhead = 256
 	// pageRecordOverhead is the memory that each record in a scan's result takes in addition to its data.

@@ -23,7 +23,8 @@ import (
 //  2. Use returns the record of the key.
 //  3. If the job has too many keys to check individually, Comparisons or Conditions returns range checks for its commit.
 //
-// Without pages, draining 1,000 BullMQ jobs in one shard takes three times the CPU (medians of five pairs of runs).
+// A loop over 2,000 spread keys after a SCAN takes 26 round trips and 108 KB, and without pages 2,004 and 102 KB. At
+// worst pages save little: a misled loop over every 200th of 200,000 keys takes 849 and 2.4 MB, against 1,002 and 56 KB.
 //
 // Invariants:
 //
@@ -86,17 +87,6 @@ func precedes(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key,
 // most half of the remainder, because two scans are sent at a time, one in each direction.
 func (p *Pages) MaxLimit() int { return min(maxPageRecords, (command.MaxRangeRecords-p.records)/2) }
 
-// LimitAfter returns how many records a job's next scan may read, or zero if a scan is not worthwhile. The job has an
-// allowance of RecordsPerKey records for each key that it has used. Scans are sent in pairs, so each scan gets half
-// of the unused allowance. The result is at most MaxLimit.
-func (p *Pages) LimitAfter(usedKeys int) int {
-	limit := min(p.MaxLimit(), (RecordsPerKey*usedKeys-p.records)/2)
-	if limit < RecordsPerKey {
-		return 0
-	}
-	return limit
-}
-
 // Requests returns one or two scan requests for the neighbours of a key. The first scan reads forwards from the key,
 // and the second reads backwards. A scan stays within the given range, and stops before any range that was already
 // scanned.
@@ -124,6 +114,9 @@ func (p *Pages) Requests(within keyspace.Range, key []byte, limit int) []*kvpb.S
 
 // RequestsFor returns scans that cover many keys at once. The keys must be distinct, have a {tag}, and lie outside all
 // earlier scans. RequestsFor sorts them. A scan ends early if its keys lie among many others.
+//
+// A sum of 10,000 keys in one shard takes 21 round trips, 598 requests and 346 KB. Without these scans it takes 29,
+// 10,001 and 506 KB.
 func (p *Pages) RequestsFor(keys [][]byte) (scans []*kvpb.ScanPageRequest) {
 	slices.SortFunc(keys, bytes.Compare)
 	allowance := (command.MaxRangeRecords - p.records) / 2
@@ -137,7 +130,7 @@ func (p *Pages) RequestsFor(keys [][]byte) (scans []*kvpb.ScanPageRequest) {
 			scan.End = append(slices.Clip(keys[n-1]), 0)
 		}
 		keys = keys[n:]
-		if limit := n * maxPageRecords / listedKeysPerPage; n >= RecordsPerKey && limit <= allowance {
+		if limit := n * maxPageRecords / listedKeysPerPage; n >= minListedKeysPerPage && limit <= allowance {
 			scan.Limit = uint32(limit)
 			allowance -= limit
 			scans = append(scans, scan)

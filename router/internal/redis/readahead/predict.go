@@ -23,9 +23,8 @@ import (
 //  2. It looks for those IDs in the names of the keys, fields and members that the recorded call had to read.
 //  3. It substitutes each queued call's IDs into those names, and the round reads them all in one round trip.
 //
-// Any key that Predict overlooks is read when the call needs it. Without this prefetching, a BullMQ benchmark takes
-// 34 % more CPU. The figure is from the medians of five pairs of runs, in the root namespace with a concurrency of
-// 64.
+// Any key that Predict overlooks is read when the call needs it. Eight batches of 64 calls that each add a task to a
+// spread queue take 61 round trips and 29 KB, and without the prediction 560 and 28 KB.
 type Example struct {
 	misses  []miss
 	sources []idSource

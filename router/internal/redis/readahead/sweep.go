@@ -16,7 +16,11 @@ import (
 //   - Otherwise the job reads the whole collection, a few chunks at each further miss. It starts only when its misses
 //     have already cost as much as a full read. So a needless full read at most doubles the job's cost.
 //
-// Without this prefetching, 10,000 HGETs in a hash of 100,000 short fields take three times as long.
+// These are the round trips and bytes with and without the remedy:
+//
+//	500 HGETs of arguments, in a hash of 100,000 fields    12, 0.6 MB     500, 0.9 MB
+//	10,000 other HGETs, in a hash of 100,000 short fields  359, 4.9 MB    5,340, 8.3 MB
+//	2,000 GETBITs, in a string of 4 MB                     227, 5.7 MB    491, 4.0 MB
 type Sweep struct {
 	// misses counts how often the job had to wait for a part of the collection to be read from its shard.
 	misses uint64

@@ -105,6 +105,7 @@ func New(c Config) (*Server, error) {
 		Announce: func(claim optimistic.Claim) { eval.AnnounceClaim(c.Mesh, claim) },
 		Budget:   &s.budget, CacheBytes: caches.Records, RetryTime: c.RetryTime,
 		WideAfterKeys: c.WideAfterKeys, Account: c.Memory.Jobs, Claims: c.Claims,
+		Shards: func() int { return c.Store.Status().Shards },
 	})
 	s.executor = execute.New(execute.Config{
 		Store: c.Store, Runner: s.runner, Budget: &s.budget, Sample: s.sampleInJob, RetryTime: c.RetryTime,

@@ -66,6 +66,8 @@ type Request struct {
 	OnLimit func(refusal error)
 	// Pacer shares the CPU between this run and other runs. It may be nil.
 	Pacer Pacer
+	// Seed decides the numbers of math.random, until the script calls math.randomseed.
+	Seed uint64
 	// Quiet discards what the script writes with redis.log.
 	Quiet bool
 	// Owner is the user who runs the script, or "" if the cluster has no users.
@@ -123,7 +125,7 @@ func NewEngine(cfg Config) *Engine {
 func (e *Engine) Run(ctx context.Context, script *Script, req Request, dst []byte) ([]byte, error) {
 	s := e.states.Get().(*state)
 	s.run = run{
-		ctx: ctx, done: ctx.Done(), script: script, req: req, reply: dst, proto: 2,
+		ctx: ctx, done: ctx.Done(), script: script, req: req, reply: dst, proto: 2, seed: req.Seed,
 		json: defaultJSONOptions, memory: memory{measureAt: min(freeRunBytes, e.cfg.MaxBytes)},
 	}
 	e.begin(s)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"math/bits"
-	"math/rand/v2"
 
 	lua "github.com/yuin/gopher-lua"
 )
@@ -26,7 +25,7 @@ func mathLibrary() *lua.LTable {
 		"max":        extreme(func(a, b float64) bool { return a > b }),
 		"min":        extreme(func(a, b float64) bool { return a < b }),
 		"random":     mathRandom,
-		"randomseed": func(c call) int { c.seed, c.seeded = uint64(uint32(c.integer(1)))<<16|0x330e, true; return 0 },
+		"randomseed": func(c call) int { c.seed = uint64(uint32(c.integer(1)))<<16 | 0x330e; return 0 },
 	}
 	for name, f := range map[string]func(float64) float64{
 		"abs": math.Abs, "ceil": math.Ceil, "floor": math.Floor, "sqrt": math.Sqrt, "exp": math.Exp, "log": math.Log, "log10": log10,
@@ -69,10 +68,6 @@ func extreme(beats func(a, b float64) bool) func(call) int {
 
 // mathRandom is POSIX lrand48, so that a seed gives the same numbers as in Redis.
 func mathRandom(c call) int {
-	if !c.seeded {
-		c.seed = rand.Uint64()
-		c.seeded = true
-	}
 	c.seed = (c.seed*0x5deece66d + 11) % (1 << 48)
 	r := float64(c.seed>>17%math.MaxInt32) / math.MaxInt32
 	low, top := 1, c.GetTop()

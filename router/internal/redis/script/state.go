@@ -66,10 +66,9 @@ type run struct {
 	// computedBefore is Pacer.Computed at the start of the script, which may be one of several in an EXEC.
 	computedBefore time.Duration
 
-	proto  int // the RESP version that redis.setresp has set
-	json   jsonOptions
-	seed   uint64 // the state of math.random
-	seeded bool
+	proto int // the RESP version that redis.setresp has set
+	json  jsonOptions
+	seed  uint64 // the state of math.random
 
 	// steps counts the script's work since it last called Pacer.Pace. The next call is due when the count reaches
 	// stepsPerPace.

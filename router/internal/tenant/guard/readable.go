@@ -39,6 +39,21 @@ func (c *Caller) ReadableSpans() (Spans, error) {
 	}
 }
 
+// SpanAround returns the widest span around a key in which the caller may read every key, or else write every key. It
+// holds at least that key.
+func (c *Caller) SpanAround(key []byte) Span {
+	spans, err := c.ReadableSpans()
+	if u := c.current().user; err == nil && u != nil && !spans.Contains(key) {
+		spans = spansOf(u, access.Write)
+	}
+	for i := range spans {
+		if spans[i : i+1].Contains(key) {
+			return spans[i]
+		}
+	}
+	return Span{key, append(slices.Clip(key), 0)}
+}
+
 // Covers reports whether s contains every key of the other set.
 func (s Spans) Covers(other Spans) bool {
 	return !slices.ContainsFunc(other, func(span Span) bool { return !span.coveredBy(s) })
