@@ -23,7 +23,7 @@ var surroundings = []struct{ name, before, after string }{
 func TestATransactionIsDiscardedIfABitmapRefusesAnyOfItsCommands(t *testing.T) {
 	const reset = "del @mark; setbit @long 600000000 1" // too long to be read whole
 	namesLimit := regexp.MustCompile(`(?m)^-.*(bytes|MiB)`)
-	addr, commands := serveLayouts(t), commandsOnABitmap(t)
+	addr, commands := serveLayouts(t, 4).Router.RedisAddr(), commandsOnABitmap(t)
 	var refused []string
 	for i, l := range layouts {
 		c := redistest.Dial(t, addr)

@@ -205,6 +205,7 @@ func (b *bank) transfer(accounts []string) *bankCall {
 func (b *bank) changeNotes(notes []string) *bankCall {
 	c := b.newCall(transaction)
 	c.txn.NonAtomic = b.odds(0.5)
+	c.txn.StopAtLimit = c.txn.NonAtomic // as in an EXEC
 	c.txn.ThenOps = append(c.txn.ThenOps, c.noteOp(b, notes[0]))
 	for _, key := range notes[1:] {
 		switch b.rng.IntN(4) {
