@@ -934,6 +934,7 @@ class TxnRequest(google.protobuf.message.Message):
     ELSE_OPS_FIELD_NUMBER: builtins.int
     NON_ATOMIC_FIELD_NUMBER: builtins.int
     QUIET_FIELD_NUMBER: builtins.int
+    STOP_AT_LIMIT_FIELD_NUMBER: builtins.int
     @property
     def compare(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___Compare]: ...
     @property
@@ -942,6 +943,7 @@ class TxnRequest(google.protobuf.message.Message):
     def else_ops(self) -> google.protobuf.internal.containers.RepeatedCompositeFieldContainer[global___TxnOp]: ...
     non_atomic: builtins.bool
     quiet: builtins.bool
+    stop_at_limit: builtins.bool
     def __init__(self,
         *,
         compare: typing.Optional[typing.Iterable[global___Compare]] = ...,
@@ -949,8 +951,9 @@ class TxnRequest(google.protobuf.message.Message):
         else_ops: typing.Optional[typing.Iterable[global___TxnOp]] = ...,
         non_atomic: builtins.bool = ...,
         quiet: builtins.bool = ...,
+        stop_at_limit: builtins.bool = ...,
         ) -> None: ...
-    def ClearField(self, field_name: typing_extensions.Literal["compare",b"compare","else_ops",b"else_ops","non_atomic",b"non_atomic","quiet",b"quiet","then_ops",b"then_ops"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["compare",b"compare","else_ops",b"else_ops","non_atomic",b"non_atomic","quiet",b"quiet","stop_at_limit",b"stop_at_limit","then_ops",b"then_ops"]) -> None: ...
 global___TxnRequest = TxnRequest
 
 class TxnAnswer(google.protobuf.message.Message):
