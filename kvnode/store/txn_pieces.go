@@ -15,7 +15,7 @@ func (s *Store) checkPiece(h *replicaHandle, p *kvpb.TxnPiece) *kvpb.ErrorDetail
 	}
 	if limit := uint64(piecedMemoryFactor * s.config.MaxInFlightBytes); p.MemoryBytes > limit {
 		return h.ifLeading(refusal.AtLimit(redislimit.Memory, h.shard,
-			"the commit needs %d bytes of memory, and store %v has %d for one; nothing was written: write less at once, or raise the stores' --memory",
+			"the commit needs %d bytes of memory, and store %v has %d for one; nothing was written: change fewer or shorter values, or raise the stores' --memory",
 			p.MemoryBytes, s.config.Store, limit))
 	}
 	for _, ms := range p.ExpiriesMs {
