@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -241,6 +242,26 @@ func TestAHomeWithoutALeaderBlocksOnlyTheLockedKeysAndShowsNoLock(t *testing.T) 
 		b.Lead(b.ShardOf(b.from), 2)
 		if got := b.Get(t, b.to); got != "1" {
 			t.Errorf("read %q", got)
+		}
+	})
+}
+
+func TestAWriterAtALockLearnsWhichShardHasNoLeader(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		b := openBank(t, router.Config{})
+		b.abandon(t, request.TxnFinish)
+		home := b.ShardOf(b.from)
+		b.Lead(home, 0)
+		// A real store keeps a write waiting at the lock, so the deadline usually passes during an attempt.
+		silentFrom := time.Now().Add(3 * time.Second)
+		b.Play(func(_ ident.StoreID, r *kvpb.Request, _ func() *kvpb.Response) (*kvpb.Response, bool) {
+			return nil, r.GetPut() != nil && time.Now().After(silentFrom)
+		})
+		for _, timeout := range []time.Duration{2 * time.Second, 5 * time.Second} {
+			_, err := b.KV.Put(livetest.Within(t, timeout), &kvpb.PutRequest{Key: []byte(b.to)})
+			if want := fmt.Sprintf("cannot end while shard %d has no leader", home); !strings.Contains(fmt.Sprint(err), want) {
+				t.Errorf("within %v: %v", timeout, err)
+			}
 		}
 	})
 }

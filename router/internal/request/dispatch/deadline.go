@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/retry"
+	"github.com/miruvor/miruvor/shard/partition"
 )
 
 // deadlineError describes why the request ran out of time, based on its last failed attempt.
@@ -31,6 +32,29 @@ func (f *flight) deadlineError() *kvpb.ErrorDetail {
 			f.attempts.Route.Shard, waited, f.describeOutage())
 		d.Store = 0
 		return d
+	}
+}
+
+// unansweredError describes a deadline that has passed during an attempt. A store keeps a request waiting at a lock, so
+// the earlier refusal is then the real cause.
+func (f *flight) unansweredError() *kvpb.ErrorDetail {
+	a, reason := &f.attempts, kvpb.Reason_REASON_DEADLINE
+	if a.Writes() {
+		reason = kvpb.Reason_REASON_DEADLINE_PASSED
+	}
+	d := f.detail(reason, "store %d had not answered for shard %d when the deadline passed", a.Store, a.Route.Shard)
+	if f.metLock && a.LastErr.GetReason() == kvpb.Reason_REASON_BUSY {
+		d.Message += "; its last answer was: " + a.LastErr.Message
+	}
+	return d
+}
+
+// explainLock rewrites the refusal for a lock that cannot be resolved, because the transaction's home has no leader (X7).
+func (f *flight) explainLock(d *kvpb.ErrorDetail) {
+	home := f.dispatcher.cache.Table().FindHash(partition.Hash(d.Lock.GetAttempt().GetHome()))
+	if home.Leaderless {
+		d.Message = fmt.Sprintf("a transaction has locked the key, or a range around it, and cannot end while shard %d has no leader: "+
+			"see miructl cluster health", home.Shard)
 	}
 }
 

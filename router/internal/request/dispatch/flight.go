@@ -264,6 +264,9 @@ func (f *flight) handleResponse(r *kvpb.Response) {
 
 func (f *flight) handleError(d *kvpb.ErrorDetail) {
 	f.metLock = f.metLock || d.Lock != nil || d.Gate != nil
+	if d.Lock != nil {
+		f.explainLock(d)
+	}
 	if g := d.Gate; g != nil {
 		d.Gate = nil
 		if refusal := f.meetGate(g); refusal != nil {
@@ -317,11 +320,7 @@ func (f *flight) handleLost(cause error) {
 	}
 	a := &f.attempts
 	if errors.Is(cause, callstream.ErrDeadline) {
-		reason := kvpb.Reason_REASON_DEADLINE
-		if a.Writes() {
-			reason = kvpb.Reason_REASON_DEADLINE_PASSED
-		}
-		f.fail(f.detail(reason, "store %d had not answered for shard %d when the deadline passed", a.Store, a.Route.Shard))
+		f.fail(f.unansweredError())
 		return
 	}
 	why := f.detail(kvpb.Reason_REASON_CONNECTION_LOST, "the connection to store %d broke before it answered for shard %d: %v", a.Store, a.Route.Shard, cause)
