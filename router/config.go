@@ -187,7 +187,7 @@ type Config struct {
 	// MaxScans bounds the scans in flight. Default 64. A further scan is answered BUSY.
 	MaxScans int
 	// ScanSendTimeout is how long a scan waits for its gRPC client to read the next message. After that time the scan
-	// fails. Default 30 s.
+	// fails, unless it reads a snapshot, a cut or the state of a watch. Default 30 s.
 	ScanSendTimeout time.Duration
 	// ScanWindowBytes is the size of each scan's buffer, which is divided among the shards. If a record is too large
 	// for its shard's part, the scan fetches it anyway. So a scan can exceed this size by one record per shard.

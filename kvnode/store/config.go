@@ -188,8 +188,8 @@ type Config struct {
 	//   - CutPause limits that pause. Default 250 ms.
 	//   - PinLifetime limits how long a shard's snapshot is kept while unused. Default 2 min.
 	CutWait, CutPause, PinLifetime time.Duration
-	// A client's snapshot ends after SnapshotLifetime, by default 5 min, or after SnapshotIdle without a read or a renewal.
-	// That is 35 s by default: the 30 s that clients may rely on, and the 5 s between the routers' renewals (B33).
+	// A client's snapshot ends after SnapshotLifetime, by default 1 h, or after SnapshotIdle without a read or a renewal.
+	// That is 35 s by default: the 30 s that clients may rely on, and 5 s for the intervals between renewals (B33).
 	SnapshotIdle, SnapshotLifetime time.Duration
 	// Stalled reports whether the engine holds writes back. A nil function counts as false.
 	Stalled func() bool
@@ -250,7 +250,7 @@ func (c Config) withDefaults() Config {
 	c.CutPause = cmp.Or(c.CutPause, 250*time.Millisecond)
 	c.PinLifetime = cmp.Or(c.PinLifetime, 2*time.Minute)
 	c.SnapshotIdle = cmp.Or(c.SnapshotIdle, 35*time.Second)
-	c.SnapshotLifetime = cmp.Or(c.SnapshotLifetime, 5*time.Minute)
+	c.SnapshotLifetime = cmp.Or(c.SnapshotLifetime, time.Hour)
 	if c.Stalled == nil {
 		c.Stalled = func() bool { return false }
 	}

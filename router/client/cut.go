@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -12,8 +13,8 @@ import (
 )
 
 // ErrCutLost means that a [Cut], a consistent snapshot, no longer exists. The cut may have been released or have
-// expired. A store also drops its part of a cut when it restarts or runs short of disk space. Create another cut and
-// read it from the start.
+// expired. A store also drops its part of a cut when it restarts or runs short of disk space, and the part counts
+// as lost once the store has been unreachable for a minute. Create another cut and read it from the start.
 var ErrCutLost = errors.New("the cut is lost")
 
 // Cut is a consistent snapshot of all keys. It includes every write that was acknowledged before CreateCut was
@@ -53,6 +54,20 @@ func (c *Client) createCut(ctx context.Context, request *kvpb.CreateCutRequest) 
 	}
 	pause := time.Duration(made.PauseMs) * time.Millisecond
 	return Cut{Token: made.Token, Time: time.UnixMilli(int64(made.TimeMs)), Pause: pause, Positions: made.Positions, Gates: made.Gates}, nil
+}
+
+// scanCut reads a simplified range from r.Cut.
+func (c *Client) scanCut(ctx context.Context, r Range) iter.Seq2[Record, error] {
+	open := func(ctx context.Context, router kvpb.KVClient, request *kvpb.ScanRequest) (kvpb.KV_ScanClient, error) {
+		return router.ScanCut(ctx, &kvpb.ScanCutRequest{Token: r.Cut, Scan: request})
+	}
+	// A cut has no get. The first record of the range needs a page from each of its shards.
+	first := r
+	first.Limit, first.KeysOnly, first.WithPieces, first.WithTypes = 1, true, false, true
+	renew := func(ctx context.Context, _ []byte) {
+		c.scan(ctx, first, open)(func(Record, error) bool { return false })
+	}
+	return renewing(ctx, c.scan(ctx, r, open), renewCutEvery, renew)
 }
 
 // ReleaseCut frees a snapshot that [Client.CreateCut] has taken. It needs the admin permission on all keys, and

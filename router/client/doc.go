@@ -48,7 +48,7 @@ package client
 //	BatchWrite; Txn; Transact and its retries       batch.go; txn.go; transact.go
 //	Tx; its scans; what its commit compares         transact_tx.go; transact_scan.go; transact_view.go
 //	the increments of a Tx                          transact_increment.go
-//	snapshots; the bounds of a Range                snapshot.go; keyrange.go
+//	snapshots; renewing them; a Range's bounds      snapshot.go; snapshot_renew.go; keyrange.go
 //	Scan; DeleteRange; when either has stalled      scan.go; deleterange.go; watchdog.go
 //	Watch; whole commits; its connections           watch.go; watch_commits.go; watch_stream.go
 //	how many large writes are in flight             largewrites.go

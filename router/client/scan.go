@@ -48,10 +48,10 @@ type Range struct {
 // If a router fails, the scan resumes on another. An error ends the iteration. ctx bounds the whole scan; without a
 // deadline, the scan runs as long as it makes progress.
 func (c *Client) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
+	if r.Cut != nil {
+		return c.scanCut(ctx, r.simplified())
+	}
 	return c.scan(ctx, r.simplified(), func(ctx context.Context, router kvpb.KVClient, request *kvpb.ScanRequest) (kvpb.KV_ScanClient, error) {
-		if r.Cut != nil {
-			return router.ScanCut(ctx, &kvpb.ScanCutRequest{Token: r.Cut, Scan: request})
-		}
 		return router.Scan(ctx, request)
 	})
 }

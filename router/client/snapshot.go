@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"errors"
 	"iter"
 	"slices"
 	"sync/atomic"
@@ -10,15 +11,15 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
-// ErrSnapshotLost means that a [Snapshot] has ended, or that a store has dropped it, for example in a restart. Take
-// another one, and read it from the start. It is the same error as [ErrCutLost].
+// ErrSnapshotLost means that a [Snapshot] has ended, or that one of its stores has restarted or has been unreachable for
+// 2 s. Take another one, and read it from the start. It is the same error as [ErrCutLost].
 var ErrSnapshotLost = ErrCutLost
 
 // Snapshot is the state of a range at one moment. It has every write that was acknowledged before it was taken, and
 // never only a part of a transaction. Its reads do not conflict with writers. It is safe for concurrent use.
 //
-// A snapshot ends with [Snapshot.Close], after 30 s without a read, and after 5 minutes at the latest. Its reads then
-// fail with [ErrSnapshotLost].
+// A snapshot ends with [Snapshot.Close], after 30 s without a read, and after an hour at the latest. Its reads then
+// fail with [ErrSnapshotLost]. Each record that the application takes from a scan counts as a read.
 type Snapshot struct {
 	client *Client
 	token  []byte
@@ -153,10 +154,12 @@ func (s *Snapshot) Scan(ctx context.Context, r Range) iter.Seq2[Record, error] {
 		case r.Cut != nil:
 			yield(Record{}, invalid("a snapshot has its own state: leave out Cut"))
 		default:
-			s.client.scan(ctx, r.between(b), open)(yield)
+			renewing(ctx, s.client.scan(ctx, r.between(b), open), renewSnapshotEvery, s.renew)(yield)
 		}
 	}
 }
+
+func (s *Snapshot) renew(ctx context.Context, key []byte) { _, _, _ = s.Get(ctx, key, OmitValue()) }
 
 // Count returns the number of records that [Snapshot.Scan] yields. It reads every key, but no values.
 func (s *Snapshot) Count(ctx context.Context, r Range) (uint64, error) { return count(ctx, r, s.Scan) }
@@ -164,18 +167,22 @@ func (s *Snapshot) Count(ctx context.Context, r Range) (uint64, error) { return 
 // Token identifies the snapshot in [Source.Cut], to read a collection from it. It grants no permissions.
 func (s *Snapshot) Token() []byte { return bytes.Clone(s.token) }
 
-// Close ends the snapshot, and frees the disk space that it holds. Further calls do nothing. After an error the
-// snapshot ends by itself.
+// Close ends the snapshot, and frees the disk space that it holds. Further calls do nothing. It waits for a second
+// at most. If that is too short, or after an error, the snapshot ends by itself.
 func (s *Snapshot) Close() error {
 	if s.closed.Swap(true) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), s.client.options.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), upkeepTimeout)
 	defer cancel()
-	return s.client.callUnary(ctx, "release_snapshot", resumable, func(ctx context.Context, router kvpb.KVClient) error {
+	err := s.client.callUnary(ctx, "release_snapshot", resumable, func(ctx context.Context, router kvpb.KVClient) error {
 		_, err := router.ReleaseSnapshot(ctx, &kvpb.ReleaseSnapshotRequest{Token: s.token})
 		return err
 	})
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil
+	}
+	return err
 }
 
 func closedSnapshot() error {

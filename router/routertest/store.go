@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -25,6 +26,7 @@ type Store struct {
 	t        testing.TB
 	cluster  *Cluster
 	labels   map[string]string // guarded by Cluster.mu
+	silent   atomic.Bool
 	mu       sync.Mutex
 	server   *grpc.Server // nil while the store is dead
 	hops     *hop.Server
@@ -60,7 +62,36 @@ func (s *Store) Start() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.server, s.hops, s.listener = server, hops, listener
-	go func() { _ = server.Serve(listener) }()
+	go func() { _ = server.Serve(silenceableListener{listener, &s.silent}) }()
+}
+
+// Silence drops all that the store sends, also its heartbeats, while its connections stay open. To a router, this is a
+// frozen process or a silent network.
+func (s *Store) Silence(on bool) { s.silent.Store(on) }
+
+type silenceableListener struct {
+	net.Listener
+	silent *atomic.Bool
+}
+
+func (l silenceableListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return silenceableConn{conn, l.silent}, nil
+}
+
+type silenceableConn struct {
+	net.Conn
+	silent *atomic.Bool
+}
+
+func (c silenceableConn) Write(p []byte) (int, error) {
+	if c.silent.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
 }
 
 // Kill stops the store and cuts all its connections. A second call does nothing.

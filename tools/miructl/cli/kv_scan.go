@@ -36,7 +36,7 @@ strings and then fails, unless --strings-only is given. --keys-only and -o json
 list the keys of every type.
 
 A scan shows the writes that happen while it runs, and so perhaps only a part
-of a transaction. --consistent reads a snapshot instead, which lasts 5 minutes,
+of a transaction. --consistent reads a snapshot instead, which lasts an hour,
 or until the output has not been read for 30 seconds.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -97,9 +97,14 @@ const (
 	// renewPinsEvery is how often the router tells stores to keep the pins that a client is reading. A pin is a
 	// snapshot of one shard. A store drops a pin after four such intervals without a read or a renewal (B5).
 	renewPinsEvery = 30 * time.Second
-	// renewSnapshotsEvery is the same for a client's snapshot. A store keeps that for 30 s longer (B33).
-	renewSnapshotsEvery = 5 * time.Second
+	// renewSnapshotsEvery is the same for a client's snapshot. A store keeps that for 35 s: the 30 s that applications
+	// may rely on, this interval, and the 2 s between a client's renewals (B33).
+	renewSnapshotsEvery = 3 * time.Second
 )
+
+// longSendTimeout replaces Config.ScanSendTimeout for a scan that cannot resume later: that of a cut, of a snapshot, or of
+// a watch's state. The buffers hold thousands of records, so a client that reads steadily can accept no message for minutes.
+const longSendTimeout = 5 * time.Minute
 
 // maxRenewedCuts bounds the cuts that [renewals] remembers. Beyond it, they are renewed more often.
 const maxRenewedCuts = 1 << 14

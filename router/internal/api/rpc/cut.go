@@ -5,6 +5,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -33,28 +34,6 @@ type cuts struct {
 	snapshots        *prometheus.CounterVec
 	snapshotRenewals *renewals
 	rests            *sharedRests
-}
-
-// The type "renewals" ensures that reads renew a cut once in each period. Each shard drops its part when that part goes
-// unused for a while. So a read from one shard must renew the cut on all the others.
-type renewals struct {
-	period time.Duration
-
-	mu      sync.Mutex
-	since   time.Time
-	renewed map[uint64]bool
-}
-
-// begin reports whether the caller must now renew a cut, so that it does not expire.
-func (r *renewals) begin(cut uint64, now time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if now.Sub(r.since) >= r.period || len(r.renewed) == maxRenewedCuts {
-		r.since, r.renewed = now, map[uint64]bool{}
-	}
-	due := !r.renewed[cut]
-	r.renewed[cut] = true
-	return due
 }
 
 func newCuts(registry prometheus.Registerer) cuts {
@@ -190,14 +169,22 @@ func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 }
 
 // awaitSteps sends the given steps, and waits for the responses. Each step asks one shard to renew or release its part
-// of a cut. Failures are ignored. At worst that part expires, and the next read of it reports an error.
-func (s *service) awaitSteps(steps []*cut.Step) {
+// of a cut. It reports whether a part is lost. Other failures are ignored: at worst that part expires, and the next read
+// of it reports an error.
+func (s *service) awaitSteps(steps []*cut.Step) (isLost bool) {
 	var open sync.WaitGroup
+	var lost atomic.Bool
 	open.Add(len(steps))
 	for _, step := range steps {
-		s.startStep(step, func(*kvpb.Response) { open.Done() })
+		s.startStep(step, func(r *kvpb.Response) {
+			if r.GetError().GetReason() == kvpb.Reason_REASON_CUT_LOST {
+				lost.Store(true)
+			}
+			open.Done()
+		})
 	}
 	open.Wait()
+	return lost.Load()
 }
 
 // ReleaseCut tells the stores to drop a cut. It succeeds even if the cut is already gone, or some stores are down.
@@ -237,51 +224,13 @@ func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreaming
 	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, call.SizeVT())); d != nil {
 		return kvpb.Error(d)
 	}
-	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error {
+	c, d := s.parseCut(call.Token)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	return s.streamPinnedScan(stream, c, func(send func(*kvpb.ScanResponse) error) error {
 		return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
-			return s.scanCut(ctx, call.Token, r, send)
+			return s.config.Scanner.Admit(ctx, r, func() error { return s.config.Scanner.SendCut(ctx, c, r, send) })
 		})
 	})
-}
-
-func (s *service) scanCut(ctx context.Context, token []byte, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
-	return s.config.Scanner.Admit(ctx, r, func() error {
-		c, d := s.parseCut(token)
-		if d != nil {
-			return kvpb.Error(d)
-		}
-		done := make(chan struct{})
-		defer close(done)
-		go s.renewPins(c, done)
-		return s.config.Scanner.SendCut(ctx, c, r, send)
-	})
-}
-
-// renewPins periodically tells the stores to keep a cut. Each shard's part of the cut is called a pin. Without
-// renewals, a pin could expire before a slow scan reads it. renewPins returns when the given channel is closed.
-func (s *service) renewPins(c *cut.Cut, done <-chan struct{}) {
-	due := time.NewTicker(renewPinsEvery)
-	defer due.Stop()
-	for {
-		select {
-		case <-due.C:
-			s.awaitSteps(c.Renewals(time.Now().Add(s.calls.DefaultTimeout)))
-		case <-done:
-			return
-		}
-	}
-}
-
-// renewIfDue extends the lifetime of a cut on all shards, unless that was done recently. Without renewals, a long read
-// of one shard would let the cut expire on the other shards.
-func (s *service) renewIfDue(c *cut.Cut) {
-	renewals := s.cuts.renewals
-	if c.Snapshot != nil {
-		renewals = s.cuts.snapshotRenewals
-	}
-	if now := time.Now(); renewals.begin(c.ID, now) {
-		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {
-			s.startStep(step, func(*kvpb.Response) {})
-		}
-	}
 }

@@ -16,6 +16,7 @@
 //	Dump and Load                                   collection_dump.go, collection_load.go
 //	cuts for backups                                cut.go, package cut
 //	snapshots for clients                           snapshot.go, package cut
+//	when either is renewed                          cut_renew.go
 //	calls for the placement driver; Discover        admin.go; discovery.go
 //
 // Goroutines belong to gRPC. The package must not import another listener.

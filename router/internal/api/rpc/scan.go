@@ -15,12 +15,13 @@ import (
 
 // Scan sends the records of all shards in key order.
 func (s *service) Scan(r *kvpb.ScanRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
-	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error { return s.Records(stream.Context(), r, send) })
+	return s.streamScan(stream, nil, func(send func(*kvpb.ScanResponse) error) error { return s.Records(stream.Context(), r, send) })
 }
 
 // streamScan runs a scan, and sends its messages to a gRPC stream. A send blocks forever if the client stops reading.
-// A separate goroutine therefore does the sending, so that streamScan can give up after ScanSendTimeout.
-func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.ScanResponse) error) error) error {
+// A separate goroutine therefore does the sending, so that streamScan can give up after ScanSendTimeout. At each
+// such timeout, mayWait can grant another. It is nil for a scan of the live keys, which loses nothing by resuming.
+func (s *service) streamScan(stream grpc.ServerStream, mayWait func(waited time.Duration) bool, run func(send func(*kvpb.ScanResponse) error) error) error {
 	messages, taken := make(chan *kvpb.ScanResponse), make(chan error, 1)
 	defer close(messages)
 	go func() {
@@ -30,12 +31,15 @@ func (s *service) streamScan(stream grpc.ServerStream, run func(send func(*kvpb.
 	}()
 	return run(func(m *kvpb.ScanResponse) error {
 		messages <- m
-		select {
-		case err := <-taken:
-			return err
-		case <-time.After(s.config.ScanSendTimeout):
-			return kvpb.Errorf(kvpb.Reason_REASON_BUSY,
-				"scan canceled because the client read no records for %v: resume after the last record", s.config.ScanSendTimeout)
+		for waited := s.config.ScanSendTimeout; ; waited += s.config.ScanSendTimeout {
+			select {
+			case err := <-taken:
+				return err
+			case <-time.After(s.config.ScanSendTimeout):
+			}
+			if mayWait == nil || !mayWait(waited) {
+				return kvpb.Errorf(kvpb.Reason_REASON_BUSY, "scan canceled because the client read no records for %v: resume after the last record", waited)
+			}
 		}
 	})
 }

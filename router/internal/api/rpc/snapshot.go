@@ -166,19 +166,16 @@ func (s *service) ScanSnapshot(call *kvpb.ScanSnapshotRequest, stream grpc.Serve
 	if unbounded {
 		r.Start, r.End = keys.PlainRange(c.Snapshot.Bounds())
 	}
-	return s.streamScan(stream, func(send func(*kvpb.ScanResponse) error) error {
+	return s.streamPinnedScan(stream, c, func(send func(*kvpb.ScanResponse) error) error {
 		return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
-			s.renewIfDue(c)
-			return s.config.Scanner.SendSnapshot(ctx, c, r, func(m *kvpb.ScanResponse) error {
-				s.renewIfDue(c) // a slow client may take long for the pages that are read already
-				return send(m)
-			})
+			s.renewIfDue(c) // a scan without records is a read too
+			return s.config.Scanner.SendSnapshot(ctx, c, r, send)
 		})
 	})
 }
 
-// ReleaseSnapshot succeeds even if the snapshot has ended, or some stores are down. No quota refuses it, because it
-// frees an allowance.
+// ReleaseSnapshot succeeds even if the snapshot has ended, and does not wait for stores that are down. No quota
+// refuses it, because it frees an allowance.
 func (s *service) ReleaseSnapshot(ctx context.Context, r *kvpb.ReleaseSnapshotRequest) (*kvpb.ReleaseSnapshotResponse, error) {
 	c, d := s.parseSnapshot(ctx, "release_snapshot", r.Token)
 	if d != nil {

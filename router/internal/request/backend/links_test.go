@@ -1,8 +1,10 @@
 package backend_test
 
 import (
+	"errors"
 	"net"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
@@ -60,8 +62,16 @@ func TestAStoreIsReachedThroughAnotherWhileItsLinkIsBroken(t *testing.T) {
 	direct.Start()
 	waittest.Until(t, "the relay is closed", func() bool { return len(p.BrokenLinks()) == 0 && relay.Relayed() == 0 })
 
-	leader.Kill()
 	direct.Kill()
+	awaitVia(3)
+	if err := p.Send(1, direct.Addr, put(c, "k", to)); err != nil || (<-to).Fate != callstream.Answered {
+		t.Fatalf("a call through the second relay has failed: %v", err)
+	}
+	reached := time.Now()
+	leader.Kill()
 	awaitVia(0)
-	waittest.Until(t, "the store counts as unreachable", func() bool { return p.Err(1) != nil })
+	waittest.Until(t, "the store counts as unreachable since the relay failed", func() bool {
+		down, ok := errors.AsType[*callstream.DownError](p.Err(1))
+		return ok && down.Since.After(reached)
+	})
 }

@@ -85,11 +85,16 @@ func (s *store) flush() {
 }
 
 // err returns nil if the store can be reached, directly or through another store. Otherwise it returns the error of
-// the direct connection.
+// the direct connection, dated from the failure of the relay if that has worked.
 func (s *store) err() error {
 	err := s.directErr()
 	if s.fallback(err) != nil {
 		return nil
+	}
+	if direct, r := asDown(err), s.relay.Load(); direct != nil && r != nil {
+		if relayed := asDown(r.stream.Err()); relayed != nil && r.via.Load() != 0 {
+			return &callstream.DownError{Since: relayed.Since, Cause: direct.Cause}
+		}
 	}
 	return err
 }

@@ -35,6 +35,7 @@
 //	which gets share one request to a store        sharedfetch.go
 //	any limit or time that has no flag             limits.go
 //	the error message at the deadline              deadline.go
+//	when a snapshot's store counts as lost         cut.go
 //	when the router answers BUSY                   admission.go
 //	writes that wait for a quota or for eviction   quota.go
 //	writes that wait for the claim of a script     claims.go

@@ -305,7 +305,10 @@ func (f *flight) handleUnsent(cause error) {
 	case errors.Is(cause, callstream.ErrBusy):
 		f.retryUnsent(f.detail(kvpb.Reason_REASON_BUSY, "too many requests are in flight to store %d", f.attempts.Store))
 	default:
-		f.retryUnsent(f.detail(kvpb.Reason_REASON_NO_QUORUM, "store %d is unreachable: %v", f.attempts.Store, cause))
+		why := f.detail(kvpb.Reason_REASON_NO_QUORUM, "store %d is unreachable: %v", f.attempts.Store, cause)
+		if !f.handleMissingStore(why) {
+			f.retryUnsent(why)
+		}
 	}
 }
 

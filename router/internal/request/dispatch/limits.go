@@ -164,6 +164,15 @@ const (
 	timeoutsEndAfter = 15 * time.Second
 )
 
+// A request for a pin fails with CUT_LOST once the pin's store has been unreachable for so long (cut.go).
+const (
+	// snapshotOutage outlasts an election, after which the shard can take a new snapshot. It also leaves time to notice
+	// a silent link, which takes a second, and to reach the store through another one.
+	snapshotOutage = 2 * time.Second
+	// cutOutage is longer, because a backup that loses its cut must copy everything again.
+	cutOutage = time.Minute
+)
+
 // Rate and burst of the slow log, in lines.
 const (
 	slowPerSecond = 5

@@ -48,8 +48,10 @@ export const maxWarnings = 256;
 
 export const claimTtlMs = 10_000;
 export const minValidityMs = 100;
-// Bounds the removal of a key when the caller has given up, and the release of a snapshot.
+// Bounds the removal of a key when the caller has given up, and the renewal and release of a snapshot.
 export const cleanupTimeoutMs = 1000;
+// How often a scan renews its snapshot, as long as the application takes records.
+export const renewSnapshotEveryMs = 2000;
 
 /** Returns a random pause that doubles from 2 ms to 100 ms, or from the duration of an attempt to 8 times that. */
 export function backoffMs(attempt: number, durationMs = 0): number {

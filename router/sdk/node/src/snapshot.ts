@@ -37,8 +37,9 @@ export async function takeSnapshot(cluster: Cluster, options: SnapshotOptions): 
 /**
  * The records of a range at one moment, with no part of a transaction. Reads outside the range are refused.
  *
- * It lasts until close, for 30 s without a read, and for 5 minutes at most. Later reads throw a RefusedError with
- * CUT_LOST, as they do after a restart of its store. They never show newer data.
+ * It lasts until close, for 30 s without a read, and for an hour at most. Each record that is taken from a scan
+ * counts as a read. Later reads throw a RefusedError with CUT_LOST, as they do once its store has restarted or has been
+ * unreachable for 2 s. They never show newer data.
  */
 export class Snapshot {
   readonly #cluster: Cluster;
@@ -67,7 +68,16 @@ export class Snapshot {
   /** Yields records in key order. Without a prefix, a missing start or end is that of the snapshot. */
   async *scan(options: Omit<ScanOptions, "staleMs"> = {}): AsyncGenerator<KeyValue, void> {
     checkOptions("snapshot.scan", options);
-    for await (const page of this.#pages(options)) yield* page;
+    let renewed = performance.now();
+    for await (const page of this.#pages(options)) {
+      for (const record of page) {
+        if (performance.now() - renewed >= limits.renewSnapshotEveryMs) {
+          await this.#renew(record.key);
+          renewed = performance.now();
+        }
+        yield record;
+      }
+    }
   }
 
   /** Counts the records that scan would yield. */
@@ -137,6 +147,19 @@ export class Snapshot {
       }
     }
     return records;
+  }
+
+  /**
+   * Makes a small read. After a failure the buffered records are still valid, and a real read reports a loss.
+   *
+   * The scan waits for it, because a loop that only computes between records lets no timer or socket run.
+   */
+  async #renew(key: Uint8Array): Promise<void> {
+    if (this.#closed) return;
+    const request = create(pb.GetSnapshotRequestSchema, { token: this.#token(), keys: [key], omitValues: true });
+    const encoded = toBinary(pb.GetSnapshotRequestSchema, request);
+    const deadline = this.#cluster.deadline(limits.cleanupTimeoutMs);
+    await calls.unary(this.#cluster, "get_snapshot", "GetSnapshot", encoded, deadline).catch(own);
   }
 
   #pages(options: ScanOptions): AsyncGenerator<KeyValue[], void> {

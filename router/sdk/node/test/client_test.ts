@@ -5,13 +5,14 @@ import { randomUUID } from "node:crypto";
 import { promises as dns } from "node:dns";
 import { EventEmitter, once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
-import { type TestContext, test } from "node:test";
+import { mock, type TestContext, test } from "node:test";
 import { inspect } from "node:util";
 import { create, fromBinary, type MessageInitShape, toBinary } from "@bufbuild/protobuf";
 import * as grpc from "@grpc/grpc-js";
 import { context, trace } from "@opentelemetry/api";
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 import { Contender } from "../src/claim.js";
+import { Cluster } from "../src/cluster.js";
 import { Connection } from "../src/connection.js";
 import {
   type Client,
@@ -278,6 +279,28 @@ onACluster("a snapshot reads more than fits a response, and ends with its block"
     );
   }
   await assert.rejects(taken.count(), { reason: "CUT_LOST" });
+});
+
+onACluster("a snapshot is renewed only while records are taken", async (kv, tag) => {
+  const keys = upTo(7).map((i) => `{${tag}}${i}`);
+  await kv.batchWrite(keys.map((key) => ({ op: "put", key, value: "v" })));
+  await using snapshot = await kv.snapshot({ prefix: `{${tag}}` });
+  let now = Math.ceil(performance.now());
+  const clock = mock.method(performance, "now", () => now);
+  const streams = mock.method(Cluster.prototype, "stream");
+  try {
+    for await (const _ of snapshot.scan()) now += 1000;
+    const renewals = streams.mock.calls
+      .filter((call) => call.arguments[1] === "GetSnapshot")
+      .map((call) => fromBinary(pb.GetSnapshotRequestSchema, call.arguments[2]));
+    assert.deepEqual(
+      renewals.map((r) => [r.keys.map((key) => Buffer.from(key).toString()), r.omitValues]),
+      [2, 4, 6].map((i) => [[keys[i]], true]),
+    );
+  } finally {
+    clock.mock.restore();
+    streams.mock.restore();
+  }
 });
 
 onACluster("a signal ends the wait for a lock, and a lost claim aborts its own", async (kv, key) => {

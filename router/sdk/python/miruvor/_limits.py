@@ -52,8 +52,10 @@ TOKEN_READ_TIMEOUT = 10.0
 
 CLAIM_TTL = 10.0
 MIN_VALIDITY = 0.1
-# Bounds the removal of a key when the caller has given up, and the release of a snapshot.
+# Bounds the removal of a key when the caller has given up, and the renewal and release of a snapshot.
 CLEANUP_TIMEOUT = 1.0
+# How often a scan renews its snapshot, as long as the application takes records.
+RENEW_SNAPSHOT_EVERY = 2.0
 
 
 def backoff(attempt: int, duration: float = 0) -> float:

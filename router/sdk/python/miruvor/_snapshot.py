@@ -12,7 +12,7 @@ from ._errors import Error, FaultError, RefusedError, from_detail
 from ._ops import Bytes, Duration, to_bytes, to_keys
 from ._ranges import Range, bounds_of, encode_range
 from ._results import Record, decode_get
-from ._stream import AsyncStream
+from ._stream import AsyncStream, Upkeep
 from ._watch import CommitWatch, Event, EventBatch, Watch
 
 
@@ -26,8 +26,9 @@ async def create(cluster: Cluster, keys: Range, with_watch: bool, deadline: floa
 class AsyncSnapshot:
     """The records of a range at one moment, with no part of a transaction. Reads outside the range are refused.
 
-    It lasts until close or the end of its block, for 30 s without a read, and for 5 minutes at most. Later reads
-    raise a RefusedError with CUT_LOST, as they do after a restart of its store. They never show newer data.
+    It lasts until close or the end of its block, for 30 s without a read, and for an hour at most. Each record
+    that is taken from a scan counts as a read. Later reads raise a RefusedError with CUT_LOST, as they do once its
+    store has restarted or has been unreachable for 2 s. They never show newer data.
     """
 
     def __init__(self, cluster: Cluster, keys: Range, created: pb.CreateSnapshotResponse) -> None:
@@ -57,7 +58,7 @@ class AsyncSnapshot:
     ) -> AsyncStream[Record]:
         """Yields records in key order. Without a prefix, a missing start or end is that of the snapshot."""
         keys = Range(prefix, start=start, end=end, after=after, limit=limit, reverse=reverse)
-        return AsyncStream(self._pages(keys, keys_only))
+        return AsyncStream(self._pages(keys, keys_only), upkeep=Upkeep(_limits.RENEW_SNAPSHOT_EVERY, self._renew))
 
     async def count(
         self, prefix: Bytes = b"", *, start: Bytes = b"", end: Bytes = b"", after: Bytes = b"", limit: int | None = None
@@ -128,6 +129,13 @@ class AsyncSnapshot:
                 else:
                     raise from_detail(answer.error)
         return [records[key] for key in keys]
+
+    async def _renew(self, record: Record) -> None:
+        """Makes a small read. After a failure the buffered records are still valid, and a real read reports a loss."""
+        with suppress(Error):
+            request = pb.GetSnapshotRequest(token=self._token(), keys=[record.key], omit_values=True)
+            deadline = self._cluster.deadline(_limits.CLEANUP_TIMEOUT)
+            await _calls.unary(self._cluster, "get_snapshot", "GetSnapshot", request, deadline)
 
     async def _pages(self, keys: Range, keys_only: bool) -> AsyncGenerator[list[Record], None]:
         if not keys.prefix:

@@ -7,13 +7,34 @@ These read in a task of their own, which outlasts such a wait.
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Callable, Generator
-from typing import Any, Self, TypeVar
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+from typing import Any, Generic, Self, TypeVar
 
 from . import _background, _process
 from ._ops import Duration, to_seconds
 
 T = TypeVar("T")
+
+
+class Upkeep(Generic[T]):
+    """Work that is due at intervals while the application takes items. It gets the next item.
+
+    The application waits for it. A task in the background would never run beside a loop that blocks between items.
+    """
+
+    def __init__(self, interval: float, work: Callable[[T], Awaitable[None]]) -> None:
+        self._interval = interval
+        self._work = work
+        self._due = time.monotonic() + interval
+
+    def is_due(self) -> bool:
+        return time.monotonic() >= self._due
+
+    async def run(self, item: T) -> None:
+        try:
+            await self._work(item)
+        finally:  # otherwise waits that are cancelled early would never get the item
+            self._due = time.monotonic() + self._interval
 
 
 class AsyncStream(AsyncGenerator[T, None]):
@@ -22,7 +43,13 @@ class AsyncStream(AsyncGenerator[T, None]):
     As a context manager it ends its call with the block.
     """
 
-    def __init__(self, batches: AsyncGenerator[list[T], None], on_item: Callable[[T], None] | None = None) -> None:
+    def __init__(
+        self,
+        batches: AsyncGenerator[list[T], None],
+        on_item: Callable[[T], None] | None = None,
+        upkeep: Upkeep[T] | None = None,
+    ) -> None:
+        self._upkeep = upkeep
         self._on_item = on_item  # sees each item as the application takes it, on the application's thread
         self._batches: AsyncGenerator[list[T], None] | None = batches  # None after the end
         self._items: deque[T] = deque()
@@ -30,7 +57,7 @@ class AsyncStream(AsyncGenerator[T, None]):
 
     async def next(self, timeout: Duration | None = None) -> T:
         """Returns the next item. It raises TimeoutError after the timeout, and StopAsyncIteration at the end."""
-        if not self._items and not await self._fill(timeout):
+        if not self._is_ready() and not await self._fill(timeout):
             raise StopAsyncIteration
         return self._deliver(self._items.popleft())
 
@@ -69,12 +96,18 @@ class AsyncStream(AsyncGenerator[T, None]):
             self._on_item(item)
         return item
 
+    def _is_ready(self) -> bool:
+        """Reports whether the next item can be taken without _fill. Any thread may call it."""
+        return len(self._items) > 0 and (self._upkeep is None or not self._upkeep.is_due())
+
     async def _fill(self, timeout: Duration | None) -> bool:
         """Waits for items, and returns False at the end."""
         _process.check_fork()
         deadline = None if timeout is None else time.monotonic() + to_seconds("timeout", timeout)
-        while not self._items and self._batches is not None:
-            if self._read is None:
+        while not self._is_ready() and self._batches is not None:
+            if self._items and self._upkeep is not None:
+                await self._upkeep.run(self._items[0])
+            elif self._read is None:
                 self._read = asyncio.create_task(_next_batch(self._batches))
                 self._read.add_done_callback(_mark_retrieved)
             elif not self._read.done():
@@ -118,7 +151,7 @@ class Stream(Generator[T, None, None]):
     def next(self, timeout: Duration | None = None) -> T:
         """Returns the next item. It raises TimeoutError after the timeout, and StopIteration at the end."""
         items = self._stream._items
-        while not self._cancelled and (len(items) > 0 or _background.run(self._stream._fill(timeout))):
+        while not self._cancelled and (self._stream._is_ready() or _background.run(self._stream._fill(timeout))):
             try:
                 item = items.popleft()
             except IndexError:

@@ -23,7 +23,7 @@ from unittest.mock import Mock, patch
 import grpc
 
 import miruvor
-from miruvor import _background, _calls, _ops, kv_pb2 as pb
+from miruvor import _background, _calls, _ops, _stream, kv_pb2 as pb
 from miruvor._connection import Call
 
 
@@ -161,6 +161,31 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
         self.assertEqual([r and len(r.value) for r in records], [4 << 20] * 5 + [None] * 1095)
         with self.assertRaisesRegex(miruvor.RefusedError, "CUT_LOST"):
             await snapshot.count()
+
+    async def test_a_snapshot_is_renewed_only_while_records_are_taken(self) -> None:
+        keys = [f"{{{self.key}}}{i}".encode() for i in range(7)]
+        await self.kv.batch_write(miruvor.Put(key, "v") for key in keys)
+        clock = Mock()
+
+        def spend_a_second() -> None:
+            clock.monotonic.return_value += 1
+
+        async def read() -> None:
+            async with await self.kv.snapshot(f"{{{self.key}}}") as snapshot:
+                async for _ in snapshot.scan():
+                    spend_a_second()
+
+        def read_blocking() -> None:
+            with miruvor.Client(**settings()) as kv, kv.snapshot(f"{{{self.key}}}") as snapshot:
+                for _ in snapshot.scan():
+                    spend_a_second()
+
+        for reading in (read(), asyncio.to_thread(read_blocking)):
+            clock.monotonic.return_value = 0
+            with patch.object(_stream, "time", clock), patch.object(_calls, "unary", wraps=_calls.unary) as unary:
+                await reading
+            renewals = [call.args[3] for call in unary.call_args_list if call.args[2] == "GetSnapshot"]
+            self.assertEqual([(r.keys, r.omit_values) for r in renewals], [([key], True) for key in keys[2::2]])
 
     async def test_a_claim_is_not_renewed_after_its_client_is_closed(self) -> None:
         claim = await self.kv.lock(self.key, ttl=4)
