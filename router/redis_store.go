@@ -46,12 +46,12 @@ var internalCtx = guard.Trusted(context.Background())
 // running scripts can commit. A ScanPage gets the records of all shards that its range can have.
 func (s redisStore) StartInternal(r *kvpb.Request, o transact.Options, respond func(*kvpb.Response)) {
 	if page := r.GetScanPage(); page != nil && partition.OfKeys(page.Start, page.End) == partition.Whole {
-		go func() { respond(s.scanner.Page(internalCtx, page, s.until(o))) }()
+		go func() { respond(s.scanner.Page(transact.WithFreeze(internalCtx, o.FreezeID), page, s.until(o))) }()
 		return
 	}
-	// Validate the request. Skip that for FetchNodes, ScanPage and LargeTxn, because request.CheckOwn accepts only
-	// the request types of the public API.
-	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil {
+	// Validate the request. Skip that for FetchNodes, ScanPage, LargeTxn and SetFreeze, because request.CheckOwn accepts
+	// only the request types of the public API.
+	if r.GetFetchNodes() == nil && r.GetScanPage() == nil && r.GetLargeTxn() == nil && r.GetSetFreeze() == nil {
 		if d := request.CheckOwn(r); d != nil {
 			respond(kvpb.ErrorResponse(d))
 			return

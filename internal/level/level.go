@@ -94,6 +94,8 @@ const (
 	Ancestry Level = 15
 	// LimitStops lets a transaction ask to be refused as a whole if one of its operations meets a limit.
 	LimitStops Level = 15
+	// Freezes lets a job stop expiry and eviction in its namespace until it has committed.
+	Freezes Level = 15
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Ancestry

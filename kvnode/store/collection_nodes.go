@@ -153,8 +153,8 @@ func (k *keyReader) setHead(value []byte, ok bool, at readTime) (err error) {
 	if k.record, err = keys.ParseRecord(value); err != nil {
 		return err
 	}
-	if at.undecided(&k.record) {
-		return errUndecided
+	if err := at.check(k.key, &k.record); err != nil {
+		return err
 	}
 	k.exists, k.hash = !k.record.Expired(at.shard), partition.Of(k.key)
 	return nil

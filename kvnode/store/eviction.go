@@ -173,6 +173,9 @@ func (s *evictionStep) choose(m *fsm.Machine) error {
 	if s.sweep == nil || !m.IsCounted() || s.response.Exhausted || (need == (lru.Amount{}) && !ask.Target.Scan) {
 		return nil
 	}
+	if m.State().Freezes.Of(ask.Prefix).ID != 0 { // The shard would refuse the evictions (X59).
+		return nil
+	}
 	s.victims, err = s.sweep.Choose(s.table, func(from, to []byte, visit func(lru.Row) bool) error {
 		return m.VisitCache(ask.Prefix, from, to, func(k *fsm.CachedKey) bool {
 			return visit(lru.Row{

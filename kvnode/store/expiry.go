@@ -10,12 +10,52 @@ import (
 	"github.com/miruvor/miruvor/shard/fsm"
 	"github.com/miruvor/miruvor/shard/keys"
 	"github.com/miruvor/miruvor/shard/request"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // readTime holds the two times by which a read decides whether a key has expired (R34). "shard" is the shard's
 // replicated time: the timestamp of the last log entry applied before the read. "leader" is the leader's clock when
 // the read was allowed to proceed.
-type readTime struct{ shard, leader uint64 }
+type readTime struct {
+	shard, leader uint64
+	// freezes is nil unless the shard had some at that time. freezeID is the read's own (X59).
+	freezes  *command.Freezes
+	freezeID uint64
+	// isFrozen says that both times are those of that freeze.
+	isFrozen bool
+}
+
+// check returns an error unless the read can tell now whether a record has expired.
+func (at readTime) check(key []byte, r *keys.Record) error {
+	switch {
+	case at.isOverdue(key, r):
+		return kvpb.Error(write.FrozenError(0))
+	case at.undecided(r):
+		return errUndecided
+	}
+	return nil
+}
+
+// isOverdue reports whether the freeze of another request holds back the expiry of the record or of one of its fields.
+func (at readTime) isOverdue(key []byte, r *keys.Record) bool {
+	if at.freezes == nil {
+		return false
+	}
+	f := at.freezes.Of(key)
+	return f.ID != 0 && f.ID != at.freezeID && r.ExpiresBetween(f.SinceMs, max(at.shard, at.leader))
+}
+
+// of returns the times for one request, which are those of its own freeze if it has one.
+func (at readTime) of(call *kvpb.Request) readTime {
+	at.freezeID = call.FreezeId
+	if at.freezes == nil || at.freezeID == 0 {
+		return at
+	}
+	if ms := write.FrozenTime(call, *at.freezes); ms != 0 {
+		at.shard, at.leader, at.isFrozen = ms, ms, true
+	}
+	return at
+}
 
 // undecided reports whether a record has expired by the leader's clock, but not yet by the timestamp of the last
 // applied log entry. A read must then wait until an entry with the leader's time commits. Otherwise the record could
@@ -31,16 +71,36 @@ func (at readTime) undecided(r *keys.Record) bool {
 // the log again. If the clock has stepped back meanwhile, the log would never get there, so the lower time counts.
 func (h *replicaHandle) readTime(before readTime) readTime {
 	shard, now := h.time.Load(), h.raft.Now()
-	if before.leader != 0 {
-		return readTime{shard: shard, leader: min(before.leader, max(shard, now))}
+	if before.leader != 0 && !before.isFrozen { // A frozen time lasts only as long as its freeze.
+		return h.withFreezes(shard, min(before.leader, max(shard, now)))
 	}
-	return readTime{shard: shard, leader: max(shard, now)}
+	return h.withFreezes(shard, max(shard, now))
+}
+
+// withFreezes must follow the load of the shard's time. Freezes are published before that time, so a read cannot have
+// a time within a freeze and miss the freeze.
+func (h *replicaHandle) withFreezes(shard, leader uint64) readTime {
+	return readTime{shard: shard, leader: leader, freezes: h.freezes.Load()}
+}
+
+func (h *replicaHandle) appliedFreezes() command.Freezes {
+	if freezes := h.freezes.Load(); freezes != nil {
+		return *freezes
+	}
+	return ""
 }
 
 // publishApplied makes the applied position and time visible to other goroutines.
 func (h *replicaHandle) publishApplied(s fsm.State, nextDue uint64) {
 	if s.Gates != h.appliedGates() {
 		h.gates.Store(new(s.Gates))
+	}
+	switch {
+	case s.Freezes == h.appliedFreezes():
+	case s.Freezes == "":
+		h.freezes.Store(nil)
+	default:
+		h.freezes.Store(new(s.Freezes))
 	}
 	h.appliedIndex.Store(s.Applied.Index)
 	h.time.Store(s.Time)
@@ -64,7 +124,7 @@ var expiryPending = &kvpb.Response{}
 // removes no fields, but returns them with their expiry times.
 func (r *Request) noteExpiry(key []byte, record *keys.Record, at readTime) {
 	r.sawExpired = r.sawExpired || record.Expired(at.shard)
-	if !record.HasExpiredFields(at.leader) || r.pin != nil {
+	if !record.HasExpiredFields(at.leader) || r.pin != nil || at.isOverdue(key, record) {
 		return
 	}
 	if r.reaps == nil {

@@ -76,11 +76,12 @@ type replicaHandle struct {
 	version      atomic.Uint64 // the version of the newest write
 	nextDue      atomic.Uint64 // no record expires before this time
 	level        risingLevel
-	reset        atomic.Pointer[fsm.TimeReset] // nil if the time was never reset
-	timeline     atomic.Pointer[fsm.Timeline]  // nil until an entry is applied
-	recoveries   atomic.Uint64                 // as in fsm.Ancestry, once an entry is applied
-	gates        atomic.Pointer[command.Gates] // nil if there has never been one
-	end          atomic.Pointer[shardEnd]      // nil until the shard has ended in a split
+	reset        atomic.Pointer[fsm.TimeReset]   // nil if the time was never reset
+	timeline     atomic.Pointer[fsm.Timeline]    // nil until an entry is applied
+	recoveries   atomic.Uint64                   // as in fsm.Ancestry, once an entry is applied
+	gates        atomic.Pointer[command.Gates]   // nil if there has never been one
+	freezes      atomic.Pointer[command.Freezes] // nil while there is none
+	end          atomic.Pointer[shardEnd]        // nil until the shard has ended in a split
 	// inFlight counts the bytes of unanswered requests.
 	inFlight atomic.Int64
 	// reportedBytes is the size of the replica's data as of the last report to the placement driver. The worker uses

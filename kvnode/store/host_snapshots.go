@@ -13,8 +13,11 @@ import (
 
 func (rh *replicaHost) Term() uint64 { return rh.replica.raft.Term() }
 
-// CheckGates refuses what a scan of the range would be refused (G2).
+// CheckGates refuses what a scan of the range would be refused (G2). It also makes a snapshot wait for a freeze (X59).
 func (rh *replicaHost) CheckGates(start, end []byte) *kvpb.ErrorDetail {
+	if rh.replica.appliedFreezes().Overlap(start, end, 0) {
+		return write.FrozenError(rh.replica.shard)
+	}
 	for g := range rh.replica.appliedGates().All() {
 		if g.RefusesReads() && g.Contains(start, end) {
 			return write.GateError(g, rh.replica.shard)

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -161,11 +162,9 @@ func (b *pageBuilder) add(key, value []byte, at readTime) error {
 	page.Last = append(page.Last[:0], keys.UserKey(key)...)
 	record, err := keys.ParseRecord(value)
 	b.request.noteExpiry(page.Last, &record, at)
-	switch {
+	switch err := cmp.Or(err, at.check(page.Last, &record)); {
 	case err != nil:
 		return err
-	case at.undecided(&record):
-		return errUndecided
 	case record.Expired(at.shard):
 		return nil
 	case record.IsCollection() && !ask.KeysOnly && !ask.WithTypes:

@@ -152,7 +152,7 @@ func (l *LocalRead) admit() bool {
 func (l *LocalRead) confirm() bool {
 	r := &l.request
 	r.read.Term, r.read.View = l.leader.term, &l.leader.view
-	r.at = r.replica.readTime(readTime{})
+	r.at = r.replica.readTime(readTime{}).of(r.Call)
 	if r.txnRead != nil {
 		*r.txnRead = txnRead{version: r.replica.version.Load(), locks: l.leader.locks}
 	}

@@ -187,9 +187,9 @@ func (r *Request) get(value []byte, ok bool) *kvpb.Response {
 func (r *Request) answerGet(record *keys.Record, chunks collection.Nodes, response *kvpb.GetResponse) error {
 	ask := cmp.Or(r.Call.GetGet(), r.Call.GetPinGet().GetGet())
 	r.noteExpiry(ask.Key, record, r.at)
-	switch {
-	case r.at.undecided(record):
-		return errUndecided
+	switch err := r.at.check(ask.Key, record); {
+	case err != nil:
+		return err
 	case record.Expired(r.at.shard):
 		return nil
 	case record.IsCollection() && !ask.OmitValue && !ask.WithTypes && !ask.WithHead:

@@ -89,6 +89,10 @@ var largestRequests = map[request.Kind][]form{
 		x.pass(2 * time.Second)
 		return func(int) *kvpb.Request { return closeCall(false) }
 	}},
+	request.SetFreeze: {func(x *replyRig) func(int) *kvpb.Request {
+		x.raiseToFreezes()
+		return func(int) *kvpb.Request { return freezeCall(ownFreeze, "a", beginFreeze) }
+	}},
 	request.Counters: {func(x *replyRig) func(int) *kvpb.Request {
 		x.raiseToCounters()
 		return func(int) *kvpb.Request {

@@ -142,7 +142,7 @@ func (ws *workerScans) admitShards(r *Request) {
 		case h == nil, h.suspended(), ws.worker.logs.stuck, h.row.Generation != one.generation, h.row.Version != one.version:
 		case ws.isFresh(h, ask.GetStale()):
 			at := h.time.Load()
-			one.retainView(ask, readTime{shard: at, leader: at})
+			one.retainView(ask, h.withFreezes(at, at))
 			ws.worker.refreshFollowers(h, ask.Stale)
 		case h.raft.Leads():
 			one.needsRound = true
@@ -187,7 +187,7 @@ func (ws *workerScans) confirmShards(r *Request) {
 	for one := range r.merged.shardsOf(ws.worker) {
 		if h := one.replica; one.needsRound && h.confirmation.holds && h.raft.Upholds(&h.confirmation.ReadPoint) {
 			one.term = h.confirmation.Term
-			one.retainView(ask, h.confirmation.at)
+			one.retainView(ask, h.confirmation.at.of(r.Call))
 		}
 	}
 	r.workerDone()

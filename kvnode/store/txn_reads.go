@@ -204,10 +204,8 @@ func (f *fetcher) read(first int, userKeys [][]byte) {
 func (f *fetcher) add(i int, key []byte, record *keys.Record, chunks collection.Nodes) (err error) {
 	f.stamps[i] = record.Version
 	f.request.noteExpiry(key, record, f.request.at)
-	switch at := f.request.at; {
-	case at.undecided(record):
-		return errUndecided
-	case !record.Expired(at.shard):
+	err = f.request.at.check(key, record)
+	if err == nil && !record.Expired(f.request.at.shard) {
 		err = f.request.fill(record, chunks, &f.records[i], &kvpb.GetRequest{OmitValue: f.omitValues || record.Len() > f.room})
 		f.room -= len(f.records[i].Value)
 	}

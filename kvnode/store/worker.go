@@ -411,7 +411,7 @@ func (w *worker) confirm(q *shard.Read) {
 		r.page.Confirmed()
 		return
 	}
-	r.at = h.readTime(r.at)
+	r.at = h.readTime(r.at).of(r.Call)
 	if r.txnRead != nil {
 		*r.txnRead = txnRead{version: h.version.Load(), locks: h.locks}
 	}

@@ -486,6 +486,60 @@ func (CutStep) EnumDescriptor() ([]byte, []int) {
 	return file_kvpb_kv_proto_rawDescGZIP(), []int{6}
 }
 
+type FreezeStep int32
+
+const (
+	FreezeStep_FREEZE_STEP_UNSPECIFIED FreezeStep = 0
+	// It has no effect while the namespace has another freeze.
+	FreezeStep_FREEZE_STEP_BEGIN FreezeStep = 1
+	// A freeze ends 3 s after its beginning or its last renewal, and after 60 s in any case.
+	FreezeStep_FREEZE_STEP_RENEW FreezeStep = 2
+	FreezeStep_FREEZE_STEP_END   FreezeStep = 3
+)
+
+// Enum value maps for FreezeStep.
+var (
+	FreezeStep_name = map[int32]string{
+		0: "FREEZE_STEP_UNSPECIFIED",
+		1: "FREEZE_STEP_BEGIN",
+		2: "FREEZE_STEP_RENEW",
+		3: "FREEZE_STEP_END",
+	}
+	FreezeStep_value = map[string]int32{
+		"FREEZE_STEP_UNSPECIFIED": 0,
+		"FREEZE_STEP_BEGIN":       1,
+		"FREEZE_STEP_RENEW":       2,
+		"FREEZE_STEP_END":         3,
+	}
+)
+
+func (x FreezeStep) Enum() *FreezeStep {
+	p := new(FreezeStep)
+	*p = x
+	return p
+}
+
+func (x FreezeStep) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (FreezeStep) Descriptor() protoreflect.EnumDescriptor {
+	return file_kvpb_kv_proto_enumTypes[7].Descriptor()
+}
+
+func (FreezeStep) Type() protoreflect.EnumType {
+	return &file_kvpb_kv_proto_enumTypes[7]
+}
+
+func (x FreezeStep) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use FreezeStep.Descriptor instead.
+func (FreezeStep) EnumDescriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{7}
+}
+
 // Kind says what a failed request may have done.
 type Kind int32
 
@@ -526,11 +580,11 @@ func (x Kind) String() string {
 }
 
 func (Kind) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[7].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[8].Descriptor()
 }
 
 func (Kind) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[7]
+	return &file_kvpb_kv_proto_enumTypes[8]
 }
 
 func (x Kind) Number() protoreflect.EnumNumber {
@@ -539,7 +593,7 @@ func (x Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Kind.Descriptor instead.
 func (Kind) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{7}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{8}
 }
 
 type Reason int32
@@ -676,11 +730,11 @@ func (x Reason) String() string {
 }
 
 func (Reason) Descriptor() protoreflect.EnumDescriptor {
-	return file_kvpb_kv_proto_enumTypes[8].Descriptor()
+	return file_kvpb_kv_proto_enumTypes[9].Descriptor()
 }
 
 func (Reason) Type() protoreflect.EnumType {
-	return &file_kvpb_kv_proto_enumTypes[8]
+	return &file_kvpb_kv_proto_enumTypes[9]
 }
 
 func (x Reason) Number() protoreflect.EnumNumber {
@@ -689,7 +743,7 @@ func (x Reason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Reason.Descriptor instead.
 func (Reason) EnumDescriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{8}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{9}
 }
 
 // Condition guards a write. One that does not hold is an answer, not an error.
@@ -10798,6 +10852,105 @@ func (x *EvictRequest) GetPolicyRevision() uint64 {
 	return 0
 }
 
+// SetFreezeRequest stops or resumes expiry and eviction for one namespace in one shard, at feature level 15.
+// Request.freeze_id names the freeze.
+type SetFreezeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Any key of the namespace in the shard.
+	Key           []byte     `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	Step          FreezeStep `protobuf:"varint,2,opt,name=step,proto3,enum=miruvor.kv.v1.FreezeStep" json:"step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetFreezeRequest) Reset() {
+	*x = SetFreezeRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[133]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetFreezeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetFreezeRequest) ProtoMessage() {}
+
+func (x *SetFreezeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[133]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetFreezeRequest.ProtoReflect.Descriptor instead.
+func (*SetFreezeRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
+}
+
+func (x *SetFreezeRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *SetFreezeRequest) GetStep() FreezeStep {
+	if x != nil {
+		return x.Step
+	}
+	return FreezeStep_FREEZE_STEP_UNSPECIFIED
+}
+
+type SetFreezeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	InForce       bool                   `protobuf:"varint,1,opt,name=in_force,json=inForce,proto3" json:"in_force,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetFreezeResponse) Reset() {
+	*x = SetFreezeResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[134]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetFreezeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetFreezeResponse) ProtoMessage() {}
+
+func (x *SetFreezeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[134]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetFreezeResponse.ProtoReflect.Descriptor instead.
+func (*SetFreezeResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
+}
+
+func (x *SetFreezeResponse) GetInForce() bool {
+	if x != nil {
+		return x.InForce
+	}
+	return false
+}
+
 // EvictTarget is the most that a namespace should have in one shard. Zero means none of it.
 type EvictTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -10813,7 +10966,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10825,7 +10978,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10838,7 +10991,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -10886,7 +11039,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10898,7 +11051,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10911,7 +11064,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -10964,7 +11117,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10976,7 +11129,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10989,7 +11142,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -11074,7 +11227,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11086,7 +11239,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11099,7 +11252,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -11141,7 +11294,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11153,7 +11306,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11166,7 +11319,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -11227,6 +11380,7 @@ type Request struct {
 	//	*Request_SetMode
 	//	*Request_SetGate
 	//	*Request_Evict
+	//	*Request_SetFreeze
 	Call isRequest_Call `protobuf_oneof:"call"`
 	// For writes. A router adds its own session if there is none.
 	Session *Session `protobuf:"bytes,9,opt,name=session,proto3" json:"session,omitempty"`
@@ -11237,14 +11391,16 @@ type Request struct {
 	// it as the metadata "traceparent". An invalid one is ignored.
 	Traceparent string `protobuf:"bytes,60,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	// From a router to a store: the writer's epoch, of the standby mode or of a gate. Routers ignore that of a client.
-	StandbyEpoch  uint64 `protobuf:"varint,61,opt,name=standby_epoch,json=standbyEpoch,proto3" json:"standby_epoch,omitempty"`
+	StandbyEpoch uint64 `protobuf:"varint,61,opt,name=standby_epoch,json=standbyEpoch,proto3" json:"standby_epoch,omitempty"`
+	// From a router to a store: the freeze that the request sets or belongs to. Routers ignore that of a client.
+	FreezeId      uint64 `protobuf:"fixed64,62,opt,name=freeze_id,json=freezeId,proto3" json:"freeze_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11256,7 +11412,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11269,7 +11425,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Request) GetId() uint64 {
@@ -11579,6 +11735,15 @@ func (x *Request) GetEvict() *EvictRequest {
 	return nil
 }
 
+func (x *Request) GetSetFreeze() *SetFreezeRequest {
+	if x != nil {
+		if x, ok := x.Call.(*Request_SetFreeze); ok {
+			return x.SetFreeze
+		}
+	}
+	return nil
+}
+
 func (x *Request) GetSession() *Session {
 	if x != nil {
 		return x.Session
@@ -11603,6 +11768,13 @@ func (x *Request) GetTraceparent() string {
 func (x *Request) GetStandbyEpoch() uint64 {
 	if x != nil {
 		return x.StandbyEpoch
+	}
+	return 0
+}
+
+func (x *Request) GetFreezeId() uint64 {
+	if x != nil {
+		return x.FreezeId
 	}
 	return 0
 }
@@ -11735,6 +11907,10 @@ type Request_Evict struct {
 	Evict *EvictRequest `protobuf:"bytes,45,opt,name=evict,proto3,oneof"`
 }
 
+type Request_SetFreeze struct {
+	SetFreeze *SetFreezeRequest `protobuf:"bytes,46,opt,name=set_freeze,json=setFreeze,proto3,oneof"`
+}
+
 func (*Request_Get) isRequest_Call() {}
 
 func (*Request_Put) isRequest_Call() {}
@@ -11797,6 +11973,8 @@ func (*Request_SetGate) isRequest_Call() {}
 
 func (*Request_Evict) isRequest_Call() {}
 
+func (*Request_SetFreeze) isRequest_Call() {}
+
 type Response struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Zero answers no request: with SHUTTING_DOWN it announces that the process is stopping.
@@ -11844,6 +12022,7 @@ type Response struct {
 	//	*Response_SetMode
 	//	*Response_SetGate
 	//	*Response_Evict
+	//	*Response_SetFreeze
 	//	*Response_PolicyNotice
 	Answer        isResponse_Answer `protobuf_oneof:"answer"`
 	unknownFields protoimpl.UnknownFields
@@ -11852,7 +12031,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11864,7 +12043,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11877,7 +12056,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Response) GetId() uint64 {
@@ -12203,6 +12382,15 @@ func (x *Response) GetEvict() *EvictResponse {
 	return nil
 }
 
+func (x *Response) GetSetFreeze() *SetFreezeResponse {
+	if x != nil {
+		if x, ok := x.Answer.(*Response_SetFreeze); ok {
+			return x.SetFreeze
+		}
+	}
+	return nil
+}
+
 func (x *Response) GetPolicyNotice() *PolicyNotice {
 	if x != nil {
 		if x, ok := x.Answer.(*Response_PolicyNotice); ok {
@@ -12344,6 +12532,10 @@ type Response_Evict struct {
 	Evict *EvictResponse `protobuf:"bytes,45,opt,name=evict,proto3,oneof"`
 }
 
+type Response_SetFreeze struct {
+	SetFreeze *SetFreezeResponse `protobuf:"bytes,46,opt,name=set_freeze,json=setFreeze,proto3,oneof"`
+}
+
 type Response_PolicyNotice struct {
 	PolicyNotice *PolicyNotice `protobuf:"bytes,60,opt,name=policy_notice,json=policyNotice,proto3,oneof"`
 }
@@ -12412,6 +12604,8 @@ func (*Response_SetGate) isResponse_Answer() {}
 
 func (*Response_Evict) isResponse_Answer() {}
 
+func (*Response_SetFreeze) isResponse_Answer() {}
+
 func (*Response_PolicyNotice) isResponse_Answer() {}
 
 // PolicyNotice goes from a store to every router for some seconds after the access policy changes or a stream opens.
@@ -12425,7 +12619,7 @@ type PolicyNotice struct {
 
 func (x *PolicyNotice) Reset() {
 	*x = PolicyNotice{}
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12437,7 +12631,7 @@ func (x *PolicyNotice) String() string {
 func (*PolicyNotice) ProtoMessage() {}
 
 func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12450,7 +12644,7 @@ func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyNotice.ProtoReflect.Descriptor instead.
 func (*PolicyNotice) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *PolicyNotice) GetRevision() uint64 {
@@ -12469,7 +12663,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12481,7 +12675,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12494,7 +12688,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -12513,7 +12707,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12525,7 +12719,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12538,7 +12732,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -12562,7 +12756,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12574,7 +12768,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12587,7 +12781,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -12654,7 +12848,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12666,7 +12860,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12679,7 +12873,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -12804,7 +12998,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12816,7 +13010,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12829,7 +13023,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -12850,7 +13044,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12862,7 +13056,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12875,7 +13069,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -12905,7 +13099,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12917,7 +13111,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12930,7 +13124,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -13733,7 +13927,12 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\bis_cache\x18\x02 \x01(\bR\aisCache\x12#\n" +
 	"\ronly_expiring\x18\x03 \x01(\bR\fonlyExpiring\x122\n" +
 	"\x06target\x18\x04 \x01(\v2\x1a.miruvor.kv.v1.EvictTargetR\x06target\x12'\n" +
-	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"k\n" +
+	"\x0fpolicy_revision\x18\x05 \x01(\x04R\x0epolicyRevision\"S\n" +
+	"\x10SetFreezeRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12-\n" +
+	"\x04step\x18\x02 \x01(\x0e2\x19.miruvor.kv.v1.FreezeStepR\x04step\".\n" +
+	"\x11SetFreezeResponse\x12\x19\n" +
+	"\bin_force\x18\x01 \x01(\bR\ainForce\"k\n" +
 	"\vEvictTarget\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12\x1e\n" +
@@ -13761,7 +13960,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\rfirst_sent_ms\x18\x04 \x01(\x04R\vfirstSentMs\"L\n" +
 	"\x06Target\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12,\n" +
-	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xe4\x10\n" +
+	"\x05epoch\x18\x02 \x01(\v2\x16.miruvor.meta.v1.EpochR\x05epoch\"\xc3\x11\n" +
 	"\aRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
 	"\x06target\x18\x02 \x01(\v2\x15.miruvor.kv.v1.TargetR\x06target\x12\x1d\n" +
@@ -13805,12 +14004,15 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\apin_get\x18* \x01(\v2\x1c.miruvor.kv.v1.PinGetRequestH\x00R\x06pinGet\x12:\n" +
 	"\bset_mode\x18+ \x01(\v2\x1d.miruvor.kv.v1.SetModeRequestH\x00R\asetMode\x12:\n" +
 	"\bset_gate\x18, \x01(\v2\x1d.miruvor.kv.v1.SetGateRequestH\x00R\asetGate\x123\n" +
-	"\x05evict\x18- \x01(\v2\x1b.miruvor.kv.v1.EvictRequestH\x00R\x05evict\x120\n" +
+	"\x05evict\x18- \x01(\v2\x1b.miruvor.kv.v1.EvictRequestH\x00R\x05evict\x12@\n" +
+	"\n" +
+	"set_freeze\x18. \x01(\v2\x1f.miruvor.kv.v1.SetFreezeRequestH\x00R\tsetFreeze\x120\n" +
 	"\asession\x18\t \x01(\v2\x16.miruvor.kv.v1.SessionR\asession\x12#\n" +
 	"\rlongest_value\x18\x10 \x01(\rR\flongestValue\x12 \n" +
 	"\vtraceparent\x18< \x01(\tR\vtraceparent\x12#\n" +
-	"\rstandby_epoch\x18= \x01(\x04R\fstandbyEpochB\x06\n" +
-	"\x04call\"\xcc\x10\n" +
+	"\rstandby_epoch\x18= \x01(\x04R\fstandbyEpoch\x12\x1b\n" +
+	"\tfreeze_id\x18> \x01(\x06R\bfreezeIdB\x06\n" +
+	"\x04call\"\x8f\x11\n" +
 	"\bResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x17\n" +
 	"\atook_us\x18\x03 \x01(\rR\x06tookUs\x12\x12\n" +
@@ -13855,7 +14057,9 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\apin_get\x18* \x01(\v2\x1a.miruvor.kv.v1.GetResponseH\x00R\x06pinGet\x120\n" +
 	"\bset_mode\x18+ \x01(\v2\x13.miruvor.kv.v1.ModeH\x00R\asetMode\x12;\n" +
 	"\bset_gate\x18, \x01(\v2\x1e.miruvor.kv.v1.SetGateResponseH\x00R\asetGate\x124\n" +
-	"\x05evict\x18- \x01(\v2\x1c.miruvor.kv.v1.EvictResponseH\x00R\x05evict\x12B\n" +
+	"\x05evict\x18- \x01(\v2\x1c.miruvor.kv.v1.EvictResponseH\x00R\x05evict\x12A\n" +
+	"\n" +
+	"set_freeze\x18. \x01(\v2 .miruvor.kv.v1.SetFreezeResponseH\x00R\tsetFreeze\x12B\n" +
 	"\rpolicy_notice\x18< \x01(\v2\x1b.miruvor.kv.v1.PolicyNoticeH\x00R\fpolicyNoticeB\b\n" +
 	"\x06answer\"*\n" +
 	"\fPolicyNotice\x12\x1a\n" +
@@ -13962,7 +14166,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x15CUT_STEP_SNAPSHOT_PIN\x10\b\x12\x1d\n" +
 	"\x19CUT_STEP_SNAPSHOT_CONFIRM\x10\t\x12\x1a\n" +
 	"\x16CUT_STEP_SNAPSHOT_TAKE\x10\n" +
-	"*P\n" +
+	"*l\n" +
+	"\n" +
+	"FreezeStep\x12\x1b\n" +
+	"\x17FREEZE_STEP_UNSPECIFIED\x10\x00\x12\x15\n" +
+	"\x11FREEZE_STEP_BEGIN\x10\x01\x12\x15\n" +
+	"\x11FREEZE_STEP_RENEW\x10\x02\x12\x13\n" +
+	"\x0fFREEZE_STEP_END\x10\x03*P\n" +
 	"\x04Kind\x12\x14\n" +
 	"\x10KIND_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fKIND_REFUSED\x10\x01\x12\x10\n" +
@@ -14050,8 +14260,8 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 	return file_kvpb_kv_proto_rawDescData
 }
 
-var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 9)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 148)
+var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
@@ -14060,475 +14270,481 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(ModeKind)(0),                   // 4: miruvor.kv.v1.ModeKind
 	(GateKind)(0),                   // 5: miruvor.kv.v1.GateKind
 	(CutStep)(0),                    // 6: miruvor.kv.v1.CutStep
-	(Kind)(0),                       // 7: miruvor.kv.v1.Kind
-	(Reason)(0),                     // 8: miruvor.kv.v1.Reason
-	(*Condition)(nil),               // 9: miruvor.kv.v1.Condition
-	(*Expiry)(nil),                  // 10: miruvor.kv.v1.Expiry
-	(*Stale)(nil),                   // 11: miruvor.kv.v1.Stale
-	(*Record)(nil),                  // 12: miruvor.kv.v1.Record
-	(*GetRequest)(nil),              // 13: miruvor.kv.v1.GetRequest
-	(*GetResponse)(nil),             // 14: miruvor.kv.v1.GetResponse
-	(*PutRequest)(nil),              // 15: miruvor.kv.v1.PutRequest
-	(*PutResponse)(nil),             // 16: miruvor.kv.v1.PutResponse
-	(*DeleteRequest)(nil),           // 17: miruvor.kv.v1.DeleteRequest
-	(*DeleteResponse)(nil),          // 18: miruvor.kv.v1.DeleteResponse
-	(*IncrementRequest)(nil),        // 19: miruvor.kv.v1.IncrementRequest
-	(*IncrementResponse)(nil),       // 20: miruvor.kv.v1.IncrementResponse
-	(*IncrementFloatRequest)(nil),   // 21: miruvor.kv.v1.IncrementFloatRequest
-	(*IncrementFloatResponse)(nil),  // 22: miruvor.kv.v1.IncrementFloatResponse
-	(*AppendRequest)(nil),           // 23: miruvor.kv.v1.AppendRequest
-	(*AppendResponse)(nil),          // 24: miruvor.kv.v1.AppendResponse
-	(*SetRangeRequest)(nil),         // 25: miruvor.kv.v1.SetRangeRequest
-	(*SetRangeResponse)(nil),        // 26: miruvor.kv.v1.SetRangeResponse
-	(*ExpireRequest)(nil),           // 27: miruvor.kv.v1.ExpireRequest
-	(*ExpireResponse)(nil),          // 28: miruvor.kv.v1.ExpireResponse
-	(*BatchGetRequest)(nil),         // 29: miruvor.kv.v1.BatchGetRequest
-	(*BatchGetResponse)(nil),        // 30: miruvor.kv.v1.BatchGetResponse
-	(*BatchGetAnswer)(nil),          // 31: miruvor.kv.v1.BatchGetAnswer
-	(*GenericWrite)(nil),            // 32: miruvor.kv.v1.GenericWrite
-	(*GenericResult)(nil),           // 33: miruvor.kv.v1.GenericResult
-	(*Write)(nil),                   // 34: miruvor.kv.v1.Write
-	(*WriteAnswer)(nil),             // 35: miruvor.kv.v1.WriteAnswer
-	(*BatchWriteRequest)(nil),       // 36: miruvor.kv.v1.BatchWriteRequest
-	(*BatchWriteResponse)(nil),      // 37: miruvor.kv.v1.BatchWriteResponse
-	(*Compare)(nil),                 // 38: miruvor.kv.v1.Compare
-	(*RangeCondition)(nil),          // 39: miruvor.kv.v1.RangeCondition
-	(*KeyVersion)(nil),              // 40: miruvor.kv.v1.KeyVersion
-	(*TxnOp)(nil),                   // 41: miruvor.kv.v1.TxnOp
-	(*TxnRequest)(nil),              // 42: miruvor.kv.v1.TxnRequest
-	(*TxnAnswer)(nil),               // 43: miruvor.kv.v1.TxnAnswer
-	(*TxnResponse)(nil),             // 44: miruvor.kv.v1.TxnResponse
-	(*LargeTxnRequest)(nil),         // 45: miruvor.kv.v1.LargeTxnRequest
-	(*TxnPiece)(nil),                // 46: miruvor.kv.v1.TxnPiece
-	(*RangeCompare)(nil),            // 47: miruvor.kv.v1.RangeCompare
-	(*LargeTxnResponse)(nil),        // 48: miruvor.kv.v1.LargeTxnResponse
-	(*TxnAttempt)(nil),              // 49: miruvor.kv.v1.TxnAttempt
-	(*TxnPart)(nil),                 // 50: miruvor.kv.v1.TxnPart
-	(*TxnResult)(nil),               // 51: miruvor.kv.v1.TxnResult
-	(*TxnBranch)(nil),               // 52: miruvor.kv.v1.TxnBranch
-	(*TxnPrepareRequest)(nil),       // 53: miruvor.kv.v1.TxnPrepareRequest
-	(*TxnPrepareResponse)(nil),      // 54: miruvor.kv.v1.TxnPrepareResponse
-	(*TxnOthers)(nil),               // 55: miruvor.kv.v1.TxnOthers
-	(*TxnDecideRequest)(nil),        // 56: miruvor.kv.v1.TxnDecideRequest
-	(*TxnAbortRequest)(nil),         // 57: miruvor.kv.v1.TxnAbortRequest
-	(*TxnDecision)(nil),             // 58: miruvor.kv.v1.TxnDecision
-	(*TxnOutcome)(nil),              // 59: miruvor.kv.v1.TxnOutcome
-	(*TxnFinishRequest)(nil),        // 60: miruvor.kv.v1.TxnFinishRequest
-	(*TxnFinishResponse)(nil),       // 61: miruvor.kv.v1.TxnFinishResponse
-	(*TxnForgetRequest)(nil),        // 62: miruvor.kv.v1.TxnForgetRequest
-	(*TxnForgetResponse)(nil),       // 63: miruvor.kv.v1.TxnForgetResponse
-	(*TxnLock)(nil),                 // 64: miruvor.kv.v1.TxnLock
-	(*FetchRequest)(nil),            // 65: miruvor.kv.v1.FetchRequest
-	(*FetchResponse)(nil),           // 66: miruvor.kv.v1.FetchResponse
-	(*CountersRequest)(nil),         // 67: miruvor.kv.v1.CountersRequest
-	(*Removals)(nil),                // 68: miruvor.kv.v1.Removals
-	(*CountersResponse)(nil),        // 69: miruvor.kv.v1.CountersResponse
-	(*OpenTxnsRequest)(nil),         // 70: miruvor.kv.v1.OpenTxnsRequest
-	(*OpenTxnsResponse)(nil),        // 71: miruvor.kv.v1.OpenTxnsResponse
-	(*OpenTxn)(nil),                 // 72: miruvor.kv.v1.OpenTxn
-	(*Piece)(nil),                   // 73: miruvor.kv.v1.Piece
-	(*Element)(nil),                 // 74: miruvor.kv.v1.Element
-	(*DumpRequest)(nil),             // 75: miruvor.kv.v1.DumpRequest
-	(*DumpResponse)(nil),            // 76: miruvor.kv.v1.DumpResponse
-	(*LoadRequest)(nil),             // 77: miruvor.kv.v1.LoadRequest
-	(*LoadResponse)(nil),            // 78: miruvor.kv.v1.LoadResponse
-	(*BatchLoadRequest)(nil),        // 79: miruvor.kv.v1.BatchLoadRequest
-	(*BatchLoadResponse)(nil),       // 80: miruvor.kv.v1.BatchLoadResponse
-	(*BatchLoadAnswer)(nil),         // 81: miruvor.kv.v1.BatchLoadAnswer
-	(*FetchNodesRequest)(nil),       // 82: miruvor.kv.v1.FetchNodesRequest
-	(*FetchNodesResponse)(nil),      // 83: miruvor.kv.v1.FetchNodesResponse
-	(*CollectionNode)(nil),          // 84: miruvor.kv.v1.CollectionNode
-	(*WaitRequest)(nil),             // 85: miruvor.kv.v1.WaitRequest
-	(*WaitResponse)(nil),            // 86: miruvor.kv.v1.WaitResponse
-	(*ScanRequest)(nil),             // 87: miruvor.kv.v1.ScanRequest
-	(*ScanResponse)(nil),            // 88: miruvor.kv.v1.ScanResponse
-	(*DeleteRangeRequest)(nil),      // 89: miruvor.kv.v1.DeleteRangeRequest
-	(*DeleteRangeResponse)(nil),     // 90: miruvor.kv.v1.DeleteRangeResponse
-	(*ScanPageRequest)(nil),         // 91: miruvor.kv.v1.ScanPageRequest
-	(*Targets)(nil),                 // 92: miruvor.kv.v1.Targets
-	(*ScanPageResponse)(nil),        // 93: miruvor.kv.v1.ScanPageResponse
-	(*DeletePageRequest)(nil),       // 94: miruvor.kv.v1.DeletePageRequest
-	(*DeletePageResponse)(nil),      // 95: miruvor.kv.v1.DeletePageResponse
-	(*WatchRequest)(nil),            // 96: miruvor.kv.v1.WatchRequest
-	(*WatchResponse)(nil),           // 97: miruvor.kv.v1.WatchResponse
-	(*WatchesRequest)(nil),          // 98: miruvor.kv.v1.WatchesRequest
-	(*WatchControl)(nil),            // 99: miruvor.kv.v1.WatchControl
-	(*WatchesResponse)(nil),         // 100: miruvor.kv.v1.WatchesResponse
-	(*WatchMessage)(nil),            // 101: miruvor.kv.v1.WatchMessage
-	(*Change)(nil),                  // 102: miruvor.kv.v1.Change
-	(*FeedPosition)(nil),            // 103: miruvor.kv.v1.FeedPosition
-	(*FeedPageRequest)(nil),         // 104: miruvor.kv.v1.FeedPageRequest
-	(*FeedFilter)(nil),              // 105: miruvor.kv.v1.FeedFilter
-	(*KeptValue)(nil),               // 106: miruvor.kv.v1.KeptValue
-	(*FeedPageResponse)(nil),        // 107: miruvor.kv.v1.FeedPageResponse
-	(*CreateSnapshotRequest)(nil),   // 108: miruvor.kv.v1.CreateSnapshotRequest
-	(*CreateSnapshotResponse)(nil),  // 109: miruvor.kv.v1.CreateSnapshotResponse
-	(*GetSnapshotRequest)(nil),      // 110: miruvor.kv.v1.GetSnapshotRequest
-	(*ScanSnapshotRequest)(nil),     // 111: miruvor.kv.v1.ScanSnapshotRequest
-	(*ReleaseSnapshotRequest)(nil),  // 112: miruvor.kv.v1.ReleaseSnapshotRequest
-	(*ReleaseSnapshotResponse)(nil), // 113: miruvor.kv.v1.ReleaseSnapshotResponse
-	(*CreateCutRequest)(nil),        // 114: miruvor.kv.v1.CreateCutRequest
-	(*CreateCutResponse)(nil),       // 115: miruvor.kv.v1.CreateCutResponse
-	(*CutPosition)(nil),             // 116: miruvor.kv.v1.CutPosition
-	(*CutChangesRequest)(nil),       // 117: miruvor.kv.v1.CutChangesRequest
-	(*CutChangesResponse)(nil),      // 118: miruvor.kv.v1.CutChangesResponse
-	(*CollectionEdit)(nil),          // 119: miruvor.kv.v1.CollectionEdit
-	(*ScanCutRequest)(nil),          // 120: miruvor.kv.v1.ScanCutRequest
-	(*ReleaseCutRequest)(nil),       // 121: miruvor.kv.v1.ReleaseCutRequest
-	(*ReleaseCutResponse)(nil),      // 122: miruvor.kv.v1.ReleaseCutResponse
-	(*Mode)(nil),                    // 123: miruvor.kv.v1.Mode
-	(*LossSigns)(nil),               // 124: miruvor.kv.v1.LossSigns
-	(*SetModeRequest)(nil),          // 125: miruvor.kv.v1.SetModeRequest
-	(*SetModeResponse)(nil),         // 126: miruvor.kv.v1.SetModeResponse
-	(*Gate)(nil),                    // 127: miruvor.kv.v1.Gate
-	(*SetGateRequest)(nil),          // 128: miruvor.kv.v1.SetGateRequest
-	(*SetGateResponse)(nil),         // 129: miruvor.kv.v1.SetGateResponse
-	(*StandbyWriteRequest)(nil),     // 130: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),      // 131: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),     // 132: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),    // 133: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),                // 134: miruvor.kv.v1.CutToken
-	(*SnapshotRange)(nil),           // 135: miruvor.kv.v1.SnapshotRange
-	(*CutPin)(nil),                  // 136: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),          // 137: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),         // 138: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),          // 139: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),           // 140: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),            // 141: miruvor.kv.v1.EvictRequest
-	(*EvictTarget)(nil),             // 142: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),                // 143: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),           // 144: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                 // 145: miruvor.kv.v1.Session
-	(*Target)(nil),                  // 146: miruvor.kv.v1.Target
-	(*Request)(nil),                 // 147: miruvor.kv.v1.Request
-	(*Response)(nil),                // 148: miruvor.kv.v1.Response
-	(*PolicyNotice)(nil),            // 149: miruvor.kv.v1.PolicyNotice
-	(*Requests)(nil),                // 150: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 151: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 152: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 153: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 154: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 155: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 156: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 157: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 158: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 159: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 160: miruvor.meta.v1.Peer
+	(FreezeStep)(0),                 // 7: miruvor.kv.v1.FreezeStep
+	(Kind)(0),                       // 8: miruvor.kv.v1.Kind
+	(Reason)(0),                     // 9: miruvor.kv.v1.Reason
+	(*Condition)(nil),               // 10: miruvor.kv.v1.Condition
+	(*Expiry)(nil),                  // 11: miruvor.kv.v1.Expiry
+	(*Stale)(nil),                   // 12: miruvor.kv.v1.Stale
+	(*Record)(nil),                  // 13: miruvor.kv.v1.Record
+	(*GetRequest)(nil),              // 14: miruvor.kv.v1.GetRequest
+	(*GetResponse)(nil),             // 15: miruvor.kv.v1.GetResponse
+	(*PutRequest)(nil),              // 16: miruvor.kv.v1.PutRequest
+	(*PutResponse)(nil),             // 17: miruvor.kv.v1.PutResponse
+	(*DeleteRequest)(nil),           // 18: miruvor.kv.v1.DeleteRequest
+	(*DeleteResponse)(nil),          // 19: miruvor.kv.v1.DeleteResponse
+	(*IncrementRequest)(nil),        // 20: miruvor.kv.v1.IncrementRequest
+	(*IncrementResponse)(nil),       // 21: miruvor.kv.v1.IncrementResponse
+	(*IncrementFloatRequest)(nil),   // 22: miruvor.kv.v1.IncrementFloatRequest
+	(*IncrementFloatResponse)(nil),  // 23: miruvor.kv.v1.IncrementFloatResponse
+	(*AppendRequest)(nil),           // 24: miruvor.kv.v1.AppendRequest
+	(*AppendResponse)(nil),          // 25: miruvor.kv.v1.AppendResponse
+	(*SetRangeRequest)(nil),         // 26: miruvor.kv.v1.SetRangeRequest
+	(*SetRangeResponse)(nil),        // 27: miruvor.kv.v1.SetRangeResponse
+	(*ExpireRequest)(nil),           // 28: miruvor.kv.v1.ExpireRequest
+	(*ExpireResponse)(nil),          // 29: miruvor.kv.v1.ExpireResponse
+	(*BatchGetRequest)(nil),         // 30: miruvor.kv.v1.BatchGetRequest
+	(*BatchGetResponse)(nil),        // 31: miruvor.kv.v1.BatchGetResponse
+	(*BatchGetAnswer)(nil),          // 32: miruvor.kv.v1.BatchGetAnswer
+	(*GenericWrite)(nil),            // 33: miruvor.kv.v1.GenericWrite
+	(*GenericResult)(nil),           // 34: miruvor.kv.v1.GenericResult
+	(*Write)(nil),                   // 35: miruvor.kv.v1.Write
+	(*WriteAnswer)(nil),             // 36: miruvor.kv.v1.WriteAnswer
+	(*BatchWriteRequest)(nil),       // 37: miruvor.kv.v1.BatchWriteRequest
+	(*BatchWriteResponse)(nil),      // 38: miruvor.kv.v1.BatchWriteResponse
+	(*Compare)(nil),                 // 39: miruvor.kv.v1.Compare
+	(*RangeCondition)(nil),          // 40: miruvor.kv.v1.RangeCondition
+	(*KeyVersion)(nil),              // 41: miruvor.kv.v1.KeyVersion
+	(*TxnOp)(nil),                   // 42: miruvor.kv.v1.TxnOp
+	(*TxnRequest)(nil),              // 43: miruvor.kv.v1.TxnRequest
+	(*TxnAnswer)(nil),               // 44: miruvor.kv.v1.TxnAnswer
+	(*TxnResponse)(nil),             // 45: miruvor.kv.v1.TxnResponse
+	(*LargeTxnRequest)(nil),         // 46: miruvor.kv.v1.LargeTxnRequest
+	(*TxnPiece)(nil),                // 47: miruvor.kv.v1.TxnPiece
+	(*RangeCompare)(nil),            // 48: miruvor.kv.v1.RangeCompare
+	(*LargeTxnResponse)(nil),        // 49: miruvor.kv.v1.LargeTxnResponse
+	(*TxnAttempt)(nil),              // 50: miruvor.kv.v1.TxnAttempt
+	(*TxnPart)(nil),                 // 51: miruvor.kv.v1.TxnPart
+	(*TxnResult)(nil),               // 52: miruvor.kv.v1.TxnResult
+	(*TxnBranch)(nil),               // 53: miruvor.kv.v1.TxnBranch
+	(*TxnPrepareRequest)(nil),       // 54: miruvor.kv.v1.TxnPrepareRequest
+	(*TxnPrepareResponse)(nil),      // 55: miruvor.kv.v1.TxnPrepareResponse
+	(*TxnOthers)(nil),               // 56: miruvor.kv.v1.TxnOthers
+	(*TxnDecideRequest)(nil),        // 57: miruvor.kv.v1.TxnDecideRequest
+	(*TxnAbortRequest)(nil),         // 58: miruvor.kv.v1.TxnAbortRequest
+	(*TxnDecision)(nil),             // 59: miruvor.kv.v1.TxnDecision
+	(*TxnOutcome)(nil),              // 60: miruvor.kv.v1.TxnOutcome
+	(*TxnFinishRequest)(nil),        // 61: miruvor.kv.v1.TxnFinishRequest
+	(*TxnFinishResponse)(nil),       // 62: miruvor.kv.v1.TxnFinishResponse
+	(*TxnForgetRequest)(nil),        // 63: miruvor.kv.v1.TxnForgetRequest
+	(*TxnForgetResponse)(nil),       // 64: miruvor.kv.v1.TxnForgetResponse
+	(*TxnLock)(nil),                 // 65: miruvor.kv.v1.TxnLock
+	(*FetchRequest)(nil),            // 66: miruvor.kv.v1.FetchRequest
+	(*FetchResponse)(nil),           // 67: miruvor.kv.v1.FetchResponse
+	(*CountersRequest)(nil),         // 68: miruvor.kv.v1.CountersRequest
+	(*Removals)(nil),                // 69: miruvor.kv.v1.Removals
+	(*CountersResponse)(nil),        // 70: miruvor.kv.v1.CountersResponse
+	(*OpenTxnsRequest)(nil),         // 71: miruvor.kv.v1.OpenTxnsRequest
+	(*OpenTxnsResponse)(nil),        // 72: miruvor.kv.v1.OpenTxnsResponse
+	(*OpenTxn)(nil),                 // 73: miruvor.kv.v1.OpenTxn
+	(*Piece)(nil),                   // 74: miruvor.kv.v1.Piece
+	(*Element)(nil),                 // 75: miruvor.kv.v1.Element
+	(*DumpRequest)(nil),             // 76: miruvor.kv.v1.DumpRequest
+	(*DumpResponse)(nil),            // 77: miruvor.kv.v1.DumpResponse
+	(*LoadRequest)(nil),             // 78: miruvor.kv.v1.LoadRequest
+	(*LoadResponse)(nil),            // 79: miruvor.kv.v1.LoadResponse
+	(*BatchLoadRequest)(nil),        // 80: miruvor.kv.v1.BatchLoadRequest
+	(*BatchLoadResponse)(nil),       // 81: miruvor.kv.v1.BatchLoadResponse
+	(*BatchLoadAnswer)(nil),         // 82: miruvor.kv.v1.BatchLoadAnswer
+	(*FetchNodesRequest)(nil),       // 83: miruvor.kv.v1.FetchNodesRequest
+	(*FetchNodesResponse)(nil),      // 84: miruvor.kv.v1.FetchNodesResponse
+	(*CollectionNode)(nil),          // 85: miruvor.kv.v1.CollectionNode
+	(*WaitRequest)(nil),             // 86: miruvor.kv.v1.WaitRequest
+	(*WaitResponse)(nil),            // 87: miruvor.kv.v1.WaitResponse
+	(*ScanRequest)(nil),             // 88: miruvor.kv.v1.ScanRequest
+	(*ScanResponse)(nil),            // 89: miruvor.kv.v1.ScanResponse
+	(*DeleteRangeRequest)(nil),      // 90: miruvor.kv.v1.DeleteRangeRequest
+	(*DeleteRangeResponse)(nil),     // 91: miruvor.kv.v1.DeleteRangeResponse
+	(*ScanPageRequest)(nil),         // 92: miruvor.kv.v1.ScanPageRequest
+	(*Targets)(nil),                 // 93: miruvor.kv.v1.Targets
+	(*ScanPageResponse)(nil),        // 94: miruvor.kv.v1.ScanPageResponse
+	(*DeletePageRequest)(nil),       // 95: miruvor.kv.v1.DeletePageRequest
+	(*DeletePageResponse)(nil),      // 96: miruvor.kv.v1.DeletePageResponse
+	(*WatchRequest)(nil),            // 97: miruvor.kv.v1.WatchRequest
+	(*WatchResponse)(nil),           // 98: miruvor.kv.v1.WatchResponse
+	(*WatchesRequest)(nil),          // 99: miruvor.kv.v1.WatchesRequest
+	(*WatchControl)(nil),            // 100: miruvor.kv.v1.WatchControl
+	(*WatchesResponse)(nil),         // 101: miruvor.kv.v1.WatchesResponse
+	(*WatchMessage)(nil),            // 102: miruvor.kv.v1.WatchMessage
+	(*Change)(nil),                  // 103: miruvor.kv.v1.Change
+	(*FeedPosition)(nil),            // 104: miruvor.kv.v1.FeedPosition
+	(*FeedPageRequest)(nil),         // 105: miruvor.kv.v1.FeedPageRequest
+	(*FeedFilter)(nil),              // 106: miruvor.kv.v1.FeedFilter
+	(*KeptValue)(nil),               // 107: miruvor.kv.v1.KeptValue
+	(*FeedPageResponse)(nil),        // 108: miruvor.kv.v1.FeedPageResponse
+	(*CreateSnapshotRequest)(nil),   // 109: miruvor.kv.v1.CreateSnapshotRequest
+	(*CreateSnapshotResponse)(nil),  // 110: miruvor.kv.v1.CreateSnapshotResponse
+	(*GetSnapshotRequest)(nil),      // 111: miruvor.kv.v1.GetSnapshotRequest
+	(*ScanSnapshotRequest)(nil),     // 112: miruvor.kv.v1.ScanSnapshotRequest
+	(*ReleaseSnapshotRequest)(nil),  // 113: miruvor.kv.v1.ReleaseSnapshotRequest
+	(*ReleaseSnapshotResponse)(nil), // 114: miruvor.kv.v1.ReleaseSnapshotResponse
+	(*CreateCutRequest)(nil),        // 115: miruvor.kv.v1.CreateCutRequest
+	(*CreateCutResponse)(nil),       // 116: miruvor.kv.v1.CreateCutResponse
+	(*CutPosition)(nil),             // 117: miruvor.kv.v1.CutPosition
+	(*CutChangesRequest)(nil),       // 118: miruvor.kv.v1.CutChangesRequest
+	(*CutChangesResponse)(nil),      // 119: miruvor.kv.v1.CutChangesResponse
+	(*CollectionEdit)(nil),          // 120: miruvor.kv.v1.CollectionEdit
+	(*ScanCutRequest)(nil),          // 121: miruvor.kv.v1.ScanCutRequest
+	(*ReleaseCutRequest)(nil),       // 122: miruvor.kv.v1.ReleaseCutRequest
+	(*ReleaseCutResponse)(nil),      // 123: miruvor.kv.v1.ReleaseCutResponse
+	(*Mode)(nil),                    // 124: miruvor.kv.v1.Mode
+	(*LossSigns)(nil),               // 125: miruvor.kv.v1.LossSigns
+	(*SetModeRequest)(nil),          // 126: miruvor.kv.v1.SetModeRequest
+	(*SetModeResponse)(nil),         // 127: miruvor.kv.v1.SetModeResponse
+	(*Gate)(nil),                    // 128: miruvor.kv.v1.Gate
+	(*SetGateRequest)(nil),          // 129: miruvor.kv.v1.SetGateRequest
+	(*SetGateResponse)(nil),         // 130: miruvor.kv.v1.SetGateResponse
+	(*StandbyWriteRequest)(nil),     // 131: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 132: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 133: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 134: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 135: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 136: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 137: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 138: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 139: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 140: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 141: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 142: miruvor.kv.v1.EvictRequest
+	(*SetFreezeRequest)(nil),        // 143: miruvor.kv.v1.SetFreezeRequest
+	(*SetFreezeResponse)(nil),       // 144: miruvor.kv.v1.SetFreezeResponse
+	(*EvictTarget)(nil),             // 145: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 146: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 147: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 148: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 149: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 150: miruvor.kv.v1.Request
+	(*Response)(nil),                // 151: miruvor.kv.v1.Response
+	(*PolicyNotice)(nil),            // 152: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 153: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 154: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 155: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 156: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 157: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 158: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 159: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 160: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 161: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 162: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 163: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
-	119, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
-	11,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	120, // 1: miruvor.kv.v1.Record.edit:type_name -> miruvor.kv.v1.CollectionEdit
+	12,  // 2: miruvor.kv.v1.GetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	0,   // 3: miruvor.kv.v1.GetResponse.type:type_name -> miruvor.kv.v1.ValueType
-	9,   // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	12,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
-	9,   // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
-	10,  // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	10,  // 4: miruvor.kv.v1.PutRequest.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 5: miruvor.kv.v1.PutRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	13,  // 6: miruvor.kv.v1.PutResponse.previous:type_name -> miruvor.kv.v1.Record
+	10,  // 7: miruvor.kv.v1.DeleteRequest.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 8: miruvor.kv.v1.DeleteResponse.previous:type_name -> miruvor.kv.v1.Record
+	10,  // 9: miruvor.kv.v1.IncrementRequest.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 10: miruvor.kv.v1.IncrementResponse.previous:type_name -> miruvor.kv.v1.Record
+	10,  // 11: miruvor.kv.v1.IncrementFloatRequest.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 12: miruvor.kv.v1.IncrementFloatResponse.previous:type_name -> miruvor.kv.v1.Record
+	10,  // 13: miruvor.kv.v1.AppendRequest.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 14: miruvor.kv.v1.AppendResponse.previous:type_name -> miruvor.kv.v1.Record
+	10,  // 15: miruvor.kv.v1.SetRangeRequest.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 16: miruvor.kv.v1.SetRangeResponse.previous:type_name -> miruvor.kv.v1.Record
+	11,  // 17: miruvor.kv.v1.ExpireRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	1,   // 18: miruvor.kv.v1.ExpireRequest.when:type_name -> miruvor.kv.v1.ExpireWhen
-	9,   // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
-	12,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
-	11,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
-	31,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
-	14,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	153, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	9,   // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
-	10,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
-	12,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
-	15,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
-	17,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	19,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	21,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
-	25,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	27,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	32,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	153, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	16,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
-	18,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	20,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	22,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
-	26,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	28,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	33,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
-	34,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
-	35,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
-	9,   // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
-	39,  // 48: miruvor.kv.v1.Compare.range:type_name -> miruvor.kv.v1.RangeCondition
-	40,  // 49: miruvor.kv.v1.RangeCondition.records:type_name -> miruvor.kv.v1.KeyVersion
-	13,  // 50: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
-	34,  // 51: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
-	38,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
-	41,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
-	41,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	153, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
-	35,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
-	43,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	153, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
-	42,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
-	47,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
-	46,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
-	44,  // 63: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
-	42,  // 64: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
-	12,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
-	51,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
-	51,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	157, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
-	49,  // 69: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 70: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	52,  // 71: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
-	52,  // 72: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
-	49,  // 73: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	50,  // 74: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
-	55,  // 75: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
-	55,  // 76: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
-	49,  // 77: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	145, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
-	59,  // 79: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
-	64,  // 80: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
-	52,  // 81: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
-	49,  // 82: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	49,  // 83: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
-	49,  // 84: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	14,  // 85: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
-	92,  // 86: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
-	68,  // 87: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
-	72,  // 88: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
-	49,  // 89: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	10,  // 19: miruvor.kv.v1.ExpireRequest.condition:type_name -> miruvor.kv.v1.Condition
+	13,  // 20: miruvor.kv.v1.ExpireResponse.previous:type_name -> miruvor.kv.v1.Record
+	12,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
+	32,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
+	15,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
+	156, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	10,  // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
+	11,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
+	13,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
+	16,  // 28: miruvor.kv.v1.Write.put:type_name -> miruvor.kv.v1.PutRequest
+	18,  // 29: miruvor.kv.v1.Write.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	20,  // 30: miruvor.kv.v1.Write.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	22,  // 31: miruvor.kv.v1.Write.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 32: miruvor.kv.v1.Write.append:type_name -> miruvor.kv.v1.AppendRequest
+	26,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	28,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	33,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
+	156, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	17,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
+	19,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	21,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	23,  // 40: miruvor.kv.v1.WriteAnswer.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 41: miruvor.kv.v1.WriteAnswer.append:type_name -> miruvor.kv.v1.AppendResponse
+	27,  // 42: miruvor.kv.v1.WriteAnswer.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	29,  // 43: miruvor.kv.v1.WriteAnswer.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	34,  // 44: miruvor.kv.v1.WriteAnswer.generic:type_name -> miruvor.kv.v1.GenericResult
+	35,  // 45: miruvor.kv.v1.BatchWriteRequest.writes:type_name -> miruvor.kv.v1.Write
+	36,  // 46: miruvor.kv.v1.BatchWriteResponse.answers:type_name -> miruvor.kv.v1.WriteAnswer
+	10,  // 47: miruvor.kv.v1.Compare.condition:type_name -> miruvor.kv.v1.Condition
+	40,  // 48: miruvor.kv.v1.Compare.range:type_name -> miruvor.kv.v1.RangeCondition
+	41,  // 49: miruvor.kv.v1.RangeCondition.records:type_name -> miruvor.kv.v1.KeyVersion
+	14,  // 50: miruvor.kv.v1.TxnOp.get:type_name -> miruvor.kv.v1.GetRequest
+	35,  // 51: miruvor.kv.v1.TxnOp.write:type_name -> miruvor.kv.v1.Write
+	39,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
+	42,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
+	42,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
+	156, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
+	36,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
+	44,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
+	156, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	43,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
+	48,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
+	47,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
+	45,  // 63: miruvor.kv.v1.LargeTxnResponse.txn:type_name -> miruvor.kv.v1.TxnResponse
+	43,  // 64: miruvor.kv.v1.TxnPart.txn:type_name -> miruvor.kv.v1.TxnRequest
+	13,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
+	52,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
+	52,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
+	160, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	50,  // 69: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	51,  // 70: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	53,  // 71: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
+	53,  // 72: miruvor.kv.v1.TxnPrepareResponse.else_branch:type_name -> miruvor.kv.v1.TxnBranch
+	50,  // 73: miruvor.kv.v1.TxnDecideRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	51,  // 74: miruvor.kv.v1.TxnDecideRequest.part:type_name -> miruvor.kv.v1.TxnPart
+	56,  // 75: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
+	56,  // 76: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
+	50,  // 77: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	148, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	60,  // 79: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
+	65,  // 80: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
+	53,  // 81: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
+	50,  // 82: miruvor.kv.v1.TxnFinishRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 83: miruvor.kv.v1.TxnForgetRequest.attempts:type_name -> miruvor.kv.v1.TxnAttempt
+	50,  // 84: miruvor.kv.v1.TxnLock.attempt:type_name -> miruvor.kv.v1.TxnAttempt
+	15,  // 85: miruvor.kv.v1.FetchResponse.records:type_name -> miruvor.kv.v1.GetResponse
+	93,  // 86: miruvor.kv.v1.CountersRequest.others:type_name -> miruvor.kv.v1.Targets
+	69,  // 87: miruvor.kv.v1.CountersResponse.removals:type_name -> miruvor.kv.v1.Removals
+	73,  // 88: miruvor.kv.v1.OpenTxnsResponse.txns:type_name -> miruvor.kv.v1.OpenTxn
+	50,  // 89: miruvor.kv.v1.OpenTxn.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	0,   // 90: miruvor.kv.v1.Piece.type:type_name -> miruvor.kv.v1.ValueType
-	74,  // 91: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
-	11,  // 92: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
-	73,  // 93: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
-	73,  // 94: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
-	10,  // 95: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	9,   // 96: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
-	77,  // 97: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
-	81,  // 98: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
-	78,  // 99: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	153, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 101: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
-	84,  // 102: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
-	11,  // 103: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
-	12,  // 104: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	145, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
-	11,  // 106: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
-	92,  // 107: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
-	12,  // 108: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
-	119, // 109: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	103, // 110: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	102, // 111: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
-	99,  // 112: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
-	96,  // 113: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
-	101, // 114: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
-	97,  // 115: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	153, // 116: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	75,  // 91: miruvor.kv.v1.Piece.elements:type_name -> miruvor.kv.v1.Element
+	12,  // 92: miruvor.kv.v1.DumpRequest.stale:type_name -> miruvor.kv.v1.Stale
+	74,  // 93: miruvor.kv.v1.DumpResponse.piece:type_name -> miruvor.kv.v1.Piece
+	74,  // 94: miruvor.kv.v1.LoadRequest.piece:type_name -> miruvor.kv.v1.Piece
+	11,  // 95: miruvor.kv.v1.LoadRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	10,  // 96: miruvor.kv.v1.LoadRequest.condition:type_name -> miruvor.kv.v1.Condition
+	78,  // 97: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
+	82,  // 98: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
+	79,  // 99: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
+	156, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 101: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
+	85,  // 102: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
+	12,  // 103: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
+	13,  // 104: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
+	148, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	12,  // 106: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
+	93,  // 107: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
+	13,  // 108: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
+	120, // 109: miruvor.kv.v1.ScanPageResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	104, // 110: miruvor.kv.v1.ScanPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	103, // 111: miruvor.kv.v1.WatchResponse.changes:type_name -> miruvor.kv.v1.Change
+	100, // 112: miruvor.kv.v1.WatchesRequest.controls:type_name -> miruvor.kv.v1.WatchControl
+	97,  // 113: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
+	102, // 114: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
+	98,  // 115: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
+	156, // 116: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 117: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 118: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 119: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
-	103, // 120: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	157, // 121: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
-	106, // 122: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
-	105, // 123: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
-	103, // 124: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	87,  // 125: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
-	116, // 126: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
-	127, // 127: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	157, // 128: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
-	103, // 129: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
-	116, // 130: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
-	12,  // 131: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
-	119, // 132: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
-	103, // 133: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
-	87,  // 134: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	104, // 120: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
+	160, // 121: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	107, // 122: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
+	106, // 123: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
+	104, // 124: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 125: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
+	117, // 126: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
+	128, // 127: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
+	160, // 128: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	104, // 129: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
+	117, // 130: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
+	13,  // 131: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
+	120, // 132: miruvor.kv.v1.CutChangesResponse.edits:type_name -> miruvor.kv.v1.CollectionEdit
+	104, // 133: miruvor.kv.v1.CutChangesResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
+	88,  // 134: miruvor.kv.v1.ScanCutRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
 	4,   // 135: miruvor.kv.v1.Mode.kind:type_name -> miruvor.kv.v1.ModeKind
-	124, // 136: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
-	123, // 137: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
-	123, // 138: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
-	124, // 139: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	125, // 136: miruvor.kv.v1.Mode.loss_signs:type_name -> miruvor.kv.v1.LossSigns
+	124, // 137: miruvor.kv.v1.SetModeRequest.mode:type_name -> miruvor.kv.v1.Mode
+	124, // 138: miruvor.kv.v1.SetModeResponse.modes:type_name -> miruvor.kv.v1.Mode
+	125, // 139: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
 	5,   // 140: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
-	127, // 141: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	158, // 142: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
-	127, // 143: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
-	36,  // 144: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	77,  // 145: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
-	79,  // 146: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	131, // 147: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
-	10,  // 148: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
-	37,  // 149: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	78,  // 150: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
-	80,  // 151: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	132, // 152: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	136, // 153: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	135, // 154: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	157, // 155: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	128, // 141: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
+	161, // 142: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	128, // 143: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
+	37,  // 144: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	78,  // 145: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
+	80,  // 146: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
+	132, // 147: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	11,  // 148: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
+	38,  // 149: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	79,  // 150: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
+	81,  // 151: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
+	133, // 152: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	137, // 153: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	136, // 154: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	160, // 155: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
 	6,   // 156: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	135, // 157: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	103, // 158: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
-	127, // 159: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
-	91,  // 160: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
-	116, // 161: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
-	13,  // 162: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	142, // 163: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
-	143, // 164: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	159, // 165: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	146, // 166: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
-	13,  // 167: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
-	15,  // 168: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
-	17,  // 169: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
-	19,  // 170: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
-	91,  // 171: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
-	21,  // 172: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 173: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
-	25,  // 174: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
-	27,  // 175: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
-	36,  // 176: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
-	94,  // 177: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
-	32,  // 178: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
-	42,  // 179: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
-	104, // 180: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
-	45,  // 181: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
-	53,  // 182: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
-	56,  // 183: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
-	60,  // 184: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
-	57,  // 185: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
-	62,  // 186: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
-	65,  // 187: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
-	70,  // 188: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
-	82,  // 189: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
-	85,  // 190: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
-	67,  // 191: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	137, // 192: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	139, // 193: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	140, // 194: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
-	125, // 195: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
-	128, // 196: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	141, // 197: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	145, // 198: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	153, // 199: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
-	14,  // 200: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
-	16,  // 201: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
-	18,  // 202: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
-	20,  // 203: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
-	93,  // 204: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	22,  // 205: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 206: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
-	26,  // 207: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
-	28,  // 208: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
-	37,  // 209: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
-	95,  // 210: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
-	33,  // 211: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
-	44,  // 212: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
-	107, // 213: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
-	48,  // 214: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
-	54,  // 215: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
-	58,  // 216: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
-	61,  // 217: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
-	58,  // 218: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
-	63,  // 219: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
-	66,  // 220: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
-	71,  // 221: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
-	83,  // 222: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
-	86,  // 223: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
-	69,  // 224: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	138, // 225: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
-	93,  // 226: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
-	14,  // 227: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
-	123, // 228: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
-	129, // 229: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	144, // 230: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	149, // 231: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	147, // 232: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	148, // 233: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
-	7,   // 234: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
-	8,   // 235: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	152, // 236: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	159, // 237: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	156, // 238: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
-	64,  // 239: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
-	127, // 240: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	155, // 241: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	153, // 242: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	157, // 243: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	159, // 244: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	160, // 245: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
-	13,  // 246: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
-	15,  // 247: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
-	17,  // 248: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
-	19,  // 249: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
-	21,  // 250: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
-	23,  // 251: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
-	25,  // 252: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
-	27,  // 253: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
-	29,  // 254: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
-	36,  // 255: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
-	42,  // 256: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
-	87,  // 257: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
-	89,  // 258: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
-	96,  // 259: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
-	98,  // 260: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
-	108, // 261: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
-	110, // 262: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
-	111, // 263: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
-	112, // 264: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
-	114, // 265: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
-	120, // 266: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
-	117, // 267: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
-	121, // 268: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
-	75,  // 269: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
-	77,  // 270: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
-	79,  // 271: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
-	125, // 272: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	130, // 273: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
-	128, // 274: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	150, // 275: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	150, // 276: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	14,  // 277: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	16,  // 278: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	18,  // 279: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	20,  // 280: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	22,  // 281: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	24,  // 282: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	26,  // 283: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	28,  // 284: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	30,  // 285: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	37,  // 286: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	44,  // 287: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	88,  // 288: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	90,  // 289: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	97,  // 290: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	100, // 291: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	109, // 292: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	30,  // 293: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	88,  // 294: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	113, // 295: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	115, // 296: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	88,  // 297: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	118, // 298: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	122, // 299: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	76,  // 300: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	78,  // 301: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	80,  // 302: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	126, // 303: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	133, // 304: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	129, // 305: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	151, // 306: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	151, // 307: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	277, // [277:308] is the sub-list for method output_type
-	246, // [246:277] is the sub-list for method input_type
-	246, // [246:246] is the sub-list for extension type_name
-	246, // [246:246] is the sub-list for extension extendee
-	0,   // [0:246] is the sub-list for field type_name
+	136, // 157: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	104, // 158: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
+	128, // 159: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
+	92,  // 160: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
+	117, // 161: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
+	14,  // 162: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
+	145, // 163: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	7,   // 164: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
+	146, // 165: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	162, // 166: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	149, // 167: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	14,  // 168: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
+	16,  // 169: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
+	18,  // 170: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
+	20,  // 171: miruvor.kv.v1.Request.increment:type_name -> miruvor.kv.v1.IncrementRequest
+	92,  // 172: miruvor.kv.v1.Request.scan_page:type_name -> miruvor.kv.v1.ScanPageRequest
+	22,  // 173: miruvor.kv.v1.Request.increment_float:type_name -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 174: miruvor.kv.v1.Request.append:type_name -> miruvor.kv.v1.AppendRequest
+	26,  // 175: miruvor.kv.v1.Request.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
+	28,  // 176: miruvor.kv.v1.Request.expire:type_name -> miruvor.kv.v1.ExpireRequest
+	37,  // 177: miruvor.kv.v1.Request.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
+	95,  // 178: miruvor.kv.v1.Request.delete_page:type_name -> miruvor.kv.v1.DeletePageRequest
+	33,  // 179: miruvor.kv.v1.Request.generic:type_name -> miruvor.kv.v1.GenericWrite
+	43,  // 180: miruvor.kv.v1.Request.txn:type_name -> miruvor.kv.v1.TxnRequest
+	105, // 181: miruvor.kv.v1.Request.feed_page:type_name -> miruvor.kv.v1.FeedPageRequest
+	46,  // 182: miruvor.kv.v1.Request.large_txn:type_name -> miruvor.kv.v1.LargeTxnRequest
+	54,  // 183: miruvor.kv.v1.Request.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareRequest
+	57,  // 184: miruvor.kv.v1.Request.txn_decide:type_name -> miruvor.kv.v1.TxnDecideRequest
+	61,  // 185: miruvor.kv.v1.Request.txn_finish:type_name -> miruvor.kv.v1.TxnFinishRequest
+	58,  // 186: miruvor.kv.v1.Request.txn_abort:type_name -> miruvor.kv.v1.TxnAbortRequest
+	63,  // 187: miruvor.kv.v1.Request.txn_forget:type_name -> miruvor.kv.v1.TxnForgetRequest
+	66,  // 188: miruvor.kv.v1.Request.fetch:type_name -> miruvor.kv.v1.FetchRequest
+	71,  // 189: miruvor.kv.v1.Request.open_txns:type_name -> miruvor.kv.v1.OpenTxnsRequest
+	83,  // 190: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
+	86,  // 191: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
+	68,  // 192: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
+	138, // 193: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	140, // 194: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	141, // 195: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	126, // 196: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
+	129, // 197: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
+	142, // 198: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	143, // 199: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
+	148, // 200: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	156, // 201: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	15,  // 202: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
+	17,  // 203: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
+	19,  // 204: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
+	21,  // 205: miruvor.kv.v1.Response.increment:type_name -> miruvor.kv.v1.IncrementResponse
+	94,  // 206: miruvor.kv.v1.Response.scan_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	23,  // 207: miruvor.kv.v1.Response.increment_float:type_name -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 208: miruvor.kv.v1.Response.append:type_name -> miruvor.kv.v1.AppendResponse
+	27,  // 209: miruvor.kv.v1.Response.set_range:type_name -> miruvor.kv.v1.SetRangeResponse
+	29,  // 210: miruvor.kv.v1.Response.expire:type_name -> miruvor.kv.v1.ExpireResponse
+	38,  // 211: miruvor.kv.v1.Response.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
+	96,  // 212: miruvor.kv.v1.Response.delete_page:type_name -> miruvor.kv.v1.DeletePageResponse
+	34,  // 213: miruvor.kv.v1.Response.generic:type_name -> miruvor.kv.v1.GenericResult
+	45,  // 214: miruvor.kv.v1.Response.txn:type_name -> miruvor.kv.v1.TxnResponse
+	108, // 215: miruvor.kv.v1.Response.feed_page:type_name -> miruvor.kv.v1.FeedPageResponse
+	49,  // 216: miruvor.kv.v1.Response.large_txn:type_name -> miruvor.kv.v1.LargeTxnResponse
+	55,  // 217: miruvor.kv.v1.Response.txn_prepare:type_name -> miruvor.kv.v1.TxnPrepareResponse
+	59,  // 218: miruvor.kv.v1.Response.txn_decide:type_name -> miruvor.kv.v1.TxnDecision
+	62,  // 219: miruvor.kv.v1.Response.txn_finish:type_name -> miruvor.kv.v1.TxnFinishResponse
+	59,  // 220: miruvor.kv.v1.Response.txn_abort:type_name -> miruvor.kv.v1.TxnDecision
+	64,  // 221: miruvor.kv.v1.Response.txn_forget:type_name -> miruvor.kv.v1.TxnForgetResponse
+	67,  // 222: miruvor.kv.v1.Response.fetch:type_name -> miruvor.kv.v1.FetchResponse
+	72,  // 223: miruvor.kv.v1.Response.open_txns:type_name -> miruvor.kv.v1.OpenTxnsResponse
+	84,  // 224: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
+	87,  // 225: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
+	70,  // 226: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
+	139, // 227: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	94,  // 228: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
+	15,  // 229: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
+	124, // 230: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
+	130, // 231: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
+	147, // 232: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	144, // 233: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
+	152, // 234: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	150, // 235: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	151, // 236: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	8,   // 237: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
+	9,   // 238: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
+	155, // 239: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	162, // 240: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	159, // 241: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	65,  // 242: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
+	128, // 243: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
+	158, // 244: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	156, // 245: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	160, // 246: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	162, // 247: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	163, // 248: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	14,  // 249: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
+	16,  // 250: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
+	18,  // 251: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
+	20,  // 252: miruvor.kv.v1.KV.Increment:input_type -> miruvor.kv.v1.IncrementRequest
+	22,  // 253: miruvor.kv.v1.KV.IncrementFloat:input_type -> miruvor.kv.v1.IncrementFloatRequest
+	24,  // 254: miruvor.kv.v1.KV.Append:input_type -> miruvor.kv.v1.AppendRequest
+	26,  // 255: miruvor.kv.v1.KV.SetRange:input_type -> miruvor.kv.v1.SetRangeRequest
+	28,  // 256: miruvor.kv.v1.KV.Expire:input_type -> miruvor.kv.v1.ExpireRequest
+	30,  // 257: miruvor.kv.v1.KV.BatchGet:input_type -> miruvor.kv.v1.BatchGetRequest
+	37,  // 258: miruvor.kv.v1.KV.BatchWrite:input_type -> miruvor.kv.v1.BatchWriteRequest
+	43,  // 259: miruvor.kv.v1.KV.Txn:input_type -> miruvor.kv.v1.TxnRequest
+	88,  // 260: miruvor.kv.v1.KV.Scan:input_type -> miruvor.kv.v1.ScanRequest
+	90,  // 261: miruvor.kv.v1.KV.DeleteRange:input_type -> miruvor.kv.v1.DeleteRangeRequest
+	97,  // 262: miruvor.kv.v1.KV.Watch:input_type -> miruvor.kv.v1.WatchRequest
+	99,  // 263: miruvor.kv.v1.KV.Watches:input_type -> miruvor.kv.v1.WatchesRequest
+	109, // 264: miruvor.kv.v1.KV.CreateSnapshot:input_type -> miruvor.kv.v1.CreateSnapshotRequest
+	111, // 265: miruvor.kv.v1.KV.GetSnapshot:input_type -> miruvor.kv.v1.GetSnapshotRequest
+	112, // 266: miruvor.kv.v1.KV.ScanSnapshot:input_type -> miruvor.kv.v1.ScanSnapshotRequest
+	113, // 267: miruvor.kv.v1.KV.ReleaseSnapshot:input_type -> miruvor.kv.v1.ReleaseSnapshotRequest
+	115, // 268: miruvor.kv.v1.KV.CreateCut:input_type -> miruvor.kv.v1.CreateCutRequest
+	121, // 269: miruvor.kv.v1.KV.ScanCut:input_type -> miruvor.kv.v1.ScanCutRequest
+	118, // 270: miruvor.kv.v1.KV.CutChanges:input_type -> miruvor.kv.v1.CutChangesRequest
+	122, // 271: miruvor.kv.v1.KV.ReleaseCut:input_type -> miruvor.kv.v1.ReleaseCutRequest
+	76,  // 272: miruvor.kv.v1.KV.Dump:input_type -> miruvor.kv.v1.DumpRequest
+	78,  // 273: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
+	80,  // 274: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
+	126, // 275: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
+	131, // 276: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	129, // 277: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
+	153, // 278: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	153, // 279: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	15,  // 280: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	17,  // 281: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	19,  // 282: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	21,  // 283: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	23,  // 284: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 285: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	27,  // 286: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	29,  // 287: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	31,  // 288: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	38,  // 289: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	45,  // 290: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	89,  // 291: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	91,  // 292: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	98,  // 293: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	101, // 294: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	110, // 295: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	31,  // 296: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	89,  // 297: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	114, // 298: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	116, // 299: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	89,  // 300: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	119, // 301: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	123, // 302: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	77,  // 303: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	79,  // 304: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	81,  // 305: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	127, // 306: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	134, // 307: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	130, // 308: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	154, // 309: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	154, // 310: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	280, // [280:311] is the sub-list for method output_type
+	249, // [249:280] is the sub-list for method input_type
+	249, // [249:249] is the sub-list for extension type_name
+	249, // [249:249] is the sub-list for extension extendee
+	0,   // [0:249] is the sub-list for field type_name
 }
 
 func init() { file_kvpb_kv_proto_init() }
@@ -14598,7 +14814,7 @@ func file_kvpb_kv_proto_init() {
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[138].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[140].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -14630,8 +14846,9 @@ func file_kvpb_kv_proto_init() {
 		(*Request_SetMode)(nil),
 		(*Request_SetGate)(nil),
 		(*Request_Evict)(nil),
+		(*Request_SetFreeze)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[139].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[141].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -14664,6 +14881,7 @@ func file_kvpb_kv_proto_init() {
 		(*Response_SetMode)(nil),
 		(*Response_SetGate)(nil),
 		(*Response_Evict)(nil),
+		(*Response_SetFreeze)(nil),
 		(*Response_PolicyNotice)(nil),
 	}
 	type x struct{}
@@ -14671,8 +14889,8 @@ func file_kvpb_kv_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
-			NumEnums:      9,
-			NumMessages:   148,
+			NumEnums:      10,
+			NumMessages:   150,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

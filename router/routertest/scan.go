@@ -16,6 +16,13 @@ import (
 func (c *Cluster) mergedPage(store ident.StoreID, target *shard, r *kvpb.Request) *kvpb.Response {
 	ask := r.GetScanPage()
 	shards, leftOut := c.servable(store, target, ask.Others, ask.Stale != nil)
+	shards = slices.DeleteFunc(shards, func(s *shard) bool { // Only the page of a single shard heeds a freeze.
+		if !s.data.Frozen() {
+			return false
+		}
+		leftOut = append(leftOut, uint64(s.id))
+		return true
+	})
 	page := &kvpb.ScanPageResponse{Merged: true, LeftOut: leftOut}
 	var records []*kvpb.Record
 	for _, s := range shards {

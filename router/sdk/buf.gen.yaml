@@ -69,6 +69,8 @@ inputs:
       - miruvor.kv.v1.CountersResponse
       - miruvor.kv.v1.EvictRequest
       - miruvor.kv.v1.EvictResponse
+      - miruvor.kv.v1.SetFreezeRequest
+      - miruvor.kv.v1.SetFreezeResponse
       - miruvor.kv.v1.PolicyNotice
       - miruvor.kv.v1.CutStepRequest
       - miruvor.kv.v1.CutStepResponse

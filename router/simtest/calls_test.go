@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Each call writes only its own token, so a value shows which calls have written it.
@@ -75,15 +76,16 @@ type call struct {
 	// after holds the earlier calls of its pipeline that must take effect first.
 	after []*call
 
-	called, returned int64 // see world.order
-	outcome          outcome
-	failure          string
+	called, returned     int64 // see world.order
+	calledAt, returnedAt time.Time
+	outcome              outcome
+	failure              string
 }
 
 func (c *call) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s [%d, %d] %s", c.token, c.called, c.returned, c.name)
-	for _, a := range c.accesses {
+	for _, a := range c.accesses[max(0, len(c.accesses)-12):] {
 		fmt.Fprintf(&b, " %s(%s)=%s", a.command()[0], a.key, a.result[max(0, len(a.result)-24):])
 	}
 	fmt.Fprintf(&b, ": %s %s", c.outcome, c.failure)

@@ -19,6 +19,9 @@ type history struct {
 	calls []*call
 	// writers has the tokens that each key has taken, in order.
 	writers map[string][]string
+	leases  *leases
+	// expiryOf has a call for the expiry of each lease that was read.
+	expiryOf map[string]*call
 }
 
 // precedence maps a call to those that must follow it, each with the reason.
@@ -109,6 +112,12 @@ func (h *history) addReads(order precedence, c *call, byToken map[string]*call) 
 		if a.token != "" {
 			if want := lengthOf(a.key, tokens[:slices.Index(tokens, a.token)+1]); kindOf(a.key) != register && a.result != want {
 				return fmt.Errorf("the length of %s was %s after %v", a.key, want, c)
+			}
+			continue
+		}
+		if kindOf(a.key) == lease {
+			if err := h.addLeaseRead(order, c, a); err != nil {
+				return err
 			}
 			continue
 		}

@@ -31,6 +31,9 @@ func newClient(w *world, number int) *client {
 // run makes its calls alone or in short pipelines. In every third seed they are for a namespace of one shard.
 func (c *client) run() (calls []*call) {
 	defer c.disconnect()
+	if c.world.leases != nil {
+		return c.runOnLeases()
+	}
 	for quota := callsPerClient; len(calls) < quota; {
 		first, length, draw := len(calls), max(1, c.random.IntN(8)-3), newCall
 		if c.random.IntN(12) == 0 {
@@ -80,7 +83,7 @@ func (c *client) send(pipeline ...*call) {
 	}
 	var out strings.Builder
 	for _, next := range pipeline {
-		next.called, next.outcome = w.order.Add(1), unknown
+		next.called, next.calledAt, next.outcome = w.order.Add(1), time.Now(), unknown
 		for _, command := range next.commands {
 			out.WriteString(redistest.Encode(command...))
 		}
@@ -105,7 +108,7 @@ func (c *client) receive(to *call) error {
 			return err
 		}
 	}
-	to.returned = c.world.order.Add(1)
+	to.returned, to.returnedAt = c.world.order.Add(1), time.Now()
 	results, failure := to.results(replies)
 	to.failure = failure
 	switch {

@@ -130,6 +130,7 @@ func (w *world) answer(store ident.StoreID, r *kvpb.Request) *kvpb.Response {
 	if len(r.GetLargeTxn().GetRanges()) > 0 && response.GetError() == nil {
 		w.count(fmt.Sprint("ranges held: ", response.GetLargeTxn().Txn.Succeeded))
 	}
+	w.countFreeze(r, response)
 	switch {
 	case response.GetError() != nil:
 	case w.isBroken(r):

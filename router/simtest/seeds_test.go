@@ -49,7 +49,7 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 	for seed := *from; seed-*from < *seeds && !t.Failed(); seed++ {
 		f := scenarios[seed%uint64(len(scenarios))]
 		t.Run(fmt.Sprint(seed, "-", f.name), func(t *testing.T) {
-			waittest.InVirtualTime(t, func(t *testing.T) { runSeed(t, seed, f, total) })
+			waittest.InVirtualTime(t, func(t *testing.T) { checkSeed(t, newWorld(t, seed, f), total) })
 		})
 	}
 	t.Log(total)
@@ -74,23 +74,23 @@ func TestCommandsAreStrictlySerializableAndTakeEffectOnce(t *testing.T) {
 // counts says how often each event has happened.
 type counts map[string]int
 
-func runSeed(t *testing.T, seed uint64, f faults, total counts) {
-	w := newWorld(t, seed, f)
+func checkSeed(t *testing.T, w *world, total counts) *history {
 	h := w.run()
 	err := h.check()
 	if err != nil || *seeds == 1 {
 		t.Log("\n", h)
 	}
 	if err != nil {
-		t.Fatalf("safety violation: %v\nrepeat: go test ./router/simtest -from %d -seeds 1 -count 20", err, seed)
+		t.Fatalf("safety violation: %v\nrepeat: go test ./router/simtest -from %d -seeds 1 -count 20", err, w.seed)
 	}
 	for event, n := range w.counts {
 		total[event] += n
 	}
 	for _, c := range h.calls {
 		total[h.fate(c)]++
-		if c.outcome == unknown && f == scenarios[0] {
+		if c.outcome == unknown && w.faults == scenarios[0] {
 			t.Errorf("without a fault: %v", c)
 		}
 	}
+	return h
 }

@@ -33,6 +33,8 @@ type world struct {
 	cluster *routertest.Cluster
 	// timeout is the routers' time for a command.
 	timeout time.Duration
+	// leases is nil unless the calls are about expiring keys.
+	leases *leases
 	// calm ends the faults.
 	calm atomic.Bool
 	// order numbers the calls and replies. Several may share one virtual time.
@@ -112,7 +114,7 @@ func (w *world) run() *history {
 	}
 	w.calm.Store(true)
 	w.awaitQuiet()
-	h := &history{calls: slices.Concat(calls...), writers: w.writers()}
+	h := &history{calls: slices.Concat(calls...), writers: w.writers(), leases: w.leases, expiryOf: map[string]*call{}}
 	for i := range w.routers {
 		w.router(i).kill()
 	}

@@ -19,9 +19,10 @@ import (
 //	count commands
 //
 // Each command is encoded as below. "guard" is the kind of its Condition, and "lifetime" is the kind of its Expiry.
-// The last four rows are present only if the command uses them.
+// The last five rows are present only if the command uses them.
 //
-//	kind   u8; from format 9 on, bit 7 says that it has a standby's epoch
+//	kind   u8; from format 9 on, bit 7 says that it has a standby's epoch;
+//	       from format 16 on, bit 6 says that it has a freeze
 //	flags  u8: bits 0-2 guard, bit 3 return previous (in a transaction, from format 16 on: stops at a limit),
 //	           from format 2 on: bits 4-5 lifetime, bit 6 session, bit 7 atomic
 //	length, key
@@ -36,6 +37,7 @@ import (
 //	For, Until: ms
 //	session: client (u64), sequence, answered below, first sent
 //	the standby's epoch
+//	the ID of the freeze (u64), and in a step Step.FrozenMs
 //
 // Format 1 supports only Put, Delete, Increment and RaiseFence.
 const (
@@ -45,7 +47,8 @@ const (
 	firstFlagsFormat = 3
 	boundaryBit      = 0b0000_0001
 
-	epochBit = 0b1000_0000 // set in the kind byte if Command.WriterEpoch is not zero
+	epochBit  = 0b1000_0000 // set in the kind byte if Command.WriterEpoch is not zero
+	freezeBit = 0b0100_0000 // likewise for Command.FreezeID
 
 	guardBits     = 0b0000_0111
 	previousBit   = 0b0000_1000
@@ -98,6 +101,9 @@ func (c *Command) AppendTo(b []byte) []byte {
 	if c.WriterEpoch != 0 {
 		kind |= epochBit
 	}
+	if c.FreezeID != 0 {
+		kind |= freezeBit
+	}
 	b = append(b, kind, c.flags())
 	b = appendBytes(b, c.Key)
 	switch kinds[c.Kind].operands {
@@ -149,6 +155,9 @@ func (c *Command) AppendTo(b []byte) []byte {
 	if c.WriterEpoch != 0 {
 		b = binary.AppendUvarint(b, c.WriterEpoch)
 	}
+	if c.FreezeID != 0 {
+		b = c.appendFreeze(b)
+	}
 	return b
 }
 
@@ -175,6 +184,9 @@ func (c *Command) Size() int {
 	size := commandHeadMax + len(c.Key) + len(c.Value) + len(c.Condition.Value)
 	if c.WriterEpoch != 0 {
 		size += binary.MaxVarintLen64
+	}
+	if c.FreezeID != 0 {
+		size += 8 + binary.MaxVarintLen64
 	}
 	if c.Step != nil {
 		size += c.Step.size()
@@ -271,8 +283,8 @@ func (d *Decoder) command(c *Command) {
 		d.fail("kind %d with flags %#x in format 1", kind, flags)
 		return
 	}
-	hasEpoch := kind&epochBit != 0
-	kind &^= epochBit
+	hasEpoch, hasFreeze := kind&epochBit != 0, kind&freezeBit != 0
+	kind &^= epochBit | freezeBit
 	*c = Command{Kind: kind, ReturnPrevious: flags&previousBit != 0, Atomic: flags&atomicBit != 0, Key: d.bytes()}
 	if c.ReturnPrevious && kind.HasBranches() && d.level() >= level.LimitStops {
 		c.ReturnPrevious, c.StopsAtLimit = false, true
@@ -324,6 +336,9 @@ func (d *Decoder) command(c *Command) {
 			d.fail("a standby's epoch of 0")
 		}
 	}
+	if hasFreeze {
+		d.freeze(c)
+	}
 }
 
 // writes decodes the commands of a Batch or Txn. It rejects a nested batch or transaction before decoding it, which
@@ -336,7 +351,7 @@ func (d *Decoder) writes(c *Command) {
 	}
 	c.Writes = d.Buffers.newWrites(int(n))
 	for i := range c.Writes {
-		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches() || d.rest[0]&epochBit != 0) {
+		if len(d.rest) > 0 && (Kind(d.rest[0]) == Batch || Kind(d.rest[0]).HasBranches() || d.rest[0]&(epochBit|freezeBit) != 0) {
 			d.fail("a batch in a batch")
 		}
 		if d.err != nil {

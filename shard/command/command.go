@@ -125,7 +125,9 @@ type Command struct {
 	// clients. The shard accepts the write only while its mode or the key's gate has this epoch, so a delayed write
 	// cannot overwrite newer data (B13, G1). [RecallEpoch] is the epoch of no writer.
 	WriterEpoch uint64
-	Writes      []Command
+	// FreezeID names the [Freeze] of the job that the command belongs to, or is zero.
+	FreezeID uint64
+	Writes   []Command
 	// Step holds the operands of a step of a transaction over shards. It is nil for all other kinds of commands.
 	Step *Step
 }

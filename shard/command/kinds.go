@@ -132,6 +132,9 @@ const (
 	FeedKeepValues
 	// FeedTrimValues deletes the kept values whose numbers are below Command.Number (F25). It has no key.
 	FeedTrimValues
+	// SetFreeze takes the [FreezeStep] in Command.Number for the namespace of Command.Key. Command.FreezeID names the
+	// freeze (X59).
+	SetFreeze
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -186,6 +189,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	CompareCount:   {level: level.Ranges, operands: numberAndValue},
 	FeedKeepValues: {level: level.WholeCommits, operands: signedNumber},
 	FeedTrimValues: {level: level.WholeCommits, operands: signedNumber},
+	SetFreeze:      {level: level.Freezes, operands: signedNumber},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.

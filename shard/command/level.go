@@ -22,6 +22,9 @@ func (c *Command) Level() level.Level {
 	if c.WriterEpoch != 0 {
 		needed = level.Modes
 	}
+	if c.FreezeID != 0 {
+		needed = level.Freezes
+	}
 	if s := c.Step; s != nil && (s.ThenOthers.HasOps || s.ElseOthers.HasOps) {
 		needed = max(needed, level.Collections)
 	}
@@ -50,6 +53,9 @@ func (c *Command) Level() level.Level {
 // runs as on a store that does not know them (L12).
 func (c *Command) DropHints(at level.Level) {
 	c.StopsAtLimit = c.StopsAtLimit && at >= level.LimitStops
+	if at < level.Freezes && c.Kind != SetFreeze {
+		c.FreezeID = 0
+	}
 	if at >= level.Large {
 		return
 	}

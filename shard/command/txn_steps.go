@@ -60,6 +60,10 @@ type Step struct {
 	Participants           []partition.Hash
 	ThenOthers, ElseOthers Others
 
+	// FrozenMs is the time at which a part runs if it was prepared under its own [Freeze]. The shard sets it when it
+	// stores the part, because the freeze may end before the part does.
+	FrozenMs uint64
+
 	// Forget is the argument of a TxnForget command. It lists transaction attempts that have finished in all their
 	// shards. The command deletes the records of their commits.
 	Forget []Attempt

@@ -222,4 +222,6 @@ const (
 	BitmapTooLong
 	// BitmapLoading: an edit has met a bitmap that lacks its last piece (C22).
 	BitmapLoading
+	// Frozen: the command has met the freeze of another one (X59).
+	Frozen
 )

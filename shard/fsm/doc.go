@@ -23,6 +23,7 @@
 //	the index of expiries; keys reaped per entry  expiry.go (MaxReap)
 //	what a reset of the time changes              time_reset.go; of expiries, time_redate.go
 //	when keys count as expired early              time_jumps.go
+//	what a job's freeze holds back                expiry_freeze.go
 //	when expired keys are reaped                  kvnode/store/upkeep/expiry.go
 //	the history of changes; its pages             feed.go, feed_format.go; feed_page.go, feed_recent.go
 //	the values that are kept for whole commits    feed_values.go

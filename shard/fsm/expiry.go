@@ -158,7 +158,7 @@ func (m *Machine) Due(now uint64, commands int) (Expired, error) {
 	keyBytes := 0
 	err := m.visitDue(now, func(expiry uint64, key []byte, version uint64) bool {
 		found.More = len(reaps) == commands*MaxReap || keyBytes >= maxReapedKeyBytes
-		if !found.More && !m.skipsLocked(key, expiry) {
+		if !found.More && !m.skipsFrozen(key, expiry) && !m.skipsLocked(key, expiry) {
 			found.OldestMs = cmp.Or(found.OldestMs, expiry)
 			reaps = append(reaps, Reap(key, version))
 			keyBytes += len(key)

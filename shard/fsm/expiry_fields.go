@@ -65,7 +65,7 @@ func (m *Machine) reapFieldsOf(c *command.Command) (done bool, err error) {
 		if err != nil {
 			return false, err
 		}
-		if r != nil && r.HasExpiredFields(m.state.Time) {
+		if r != nil && r.HasExpiredFields(records{m}.Now()) {
 			reaps = append(reaps, Reap(part.Key, r.Version))
 		}
 	}

@@ -186,3 +186,6 @@ var uploadIdleMs = threshold.Size{Normal: 30_000, Tiny: 300}
 // maxDeletedBytes ends a step of a job's range deletion. The step reads each string that it removes, and the shard's other
 // writes wait for that. All replicas must use the same value.
 const maxDeletedBytes = 1 << 20
+
+// maxFreezes bounds the frozen namespaces of a shard, because each command looks through them. It decides outcomes.
+const maxFreezes = 64

@@ -60,6 +60,7 @@ type Machine struct {
 	pauses   pauses
 	cached   cacheUser
 	expiry   expiries
+	frozen   freezeClock
 	counters counters
 	sessions sessions
 	feed     feed
@@ -303,6 +304,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 	if err == nil {
 		m.noteEntryTime(h.Time)
 		m.state.Time = max(m.state.Time, h.Time)
+		m.thawLapsed()
 		m.state.LastLeader = LastLeader{Term: e.Term, Leader: h.Proposer}
 	}
 	m.evaluator.WantsEdits = m.feed.IsHeld(m.state.Time)
@@ -337,6 +339,7 @@ func (m *Machine) applyEntry(e *raftpb.Entry, run *Run, proposals []*Proposal) e
 		m.notePastExpiries(&c)
 		mark := m.beginCost(&c, run.Stopwatch)
 		outcome, err := m.applyOnce(&c, e.Index)
+		m.frozen = freezeClock{}
 		if err != nil {
 			return err
 		}
@@ -369,6 +372,9 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
+	if refused, err := m.meetFreezes(c); refused {
+		return effect.Outcome{Refusal: effect.Frozen}, err
+	}
 	m.pauses.atRecords = c.Kind == command.LargeTxn && len(c.Writes) > command.MaxBatch
 	switch c.Kind {
 	case command.Tick:
@@ -380,6 +386,8 @@ func (m *Machine) apply(c *command.Command) (out effect.Outcome, err error) {
 		out, err = m.setMode(c)
 	case command.SetGate:
 		out = m.setGate(c)
+	case command.SetFreeze:
+		out = m.setFreeze(c)
 	case command.ResetTime:
 		out.Applied, err = m.resetTime(uint64(c.Number))
 	case command.EndRedating:

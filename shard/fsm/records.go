@@ -27,6 +27,9 @@ func (s records) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	if err := s.m.pauses.beforeRecord(); err != nil {
 		return nil, false, err
 	}
+	if s.m.frozen.followsKeys {
+		s.m.frozen.nowMs = s.m.state.Freezes.Of(key).SinceMs
+	}
 	r, err = s.m.read(key)
 	if err != nil || r == nil {
 		return nil, false, err
@@ -80,11 +83,14 @@ func (s records) AllowsBlindWrites(key []byte) bool {
 	return s.m.expiry.indexed == 0 && !s.m.trees.hadNodes && !counted
 }
 
-func (s records) Write(c effect.Change) (uint64, error) { return s.writeAt(&c, s.Now()) }
+func (s records) Write(c effect.Change) (uint64, error) {
+	return s.writeAt(&c, s.Now(), s.m.state.Time)
+}
 
-func (s records) writeAt(c *effect.Change, nowMs uint64) (uint64, error) {
+// writeAt writes at the time nowMs, which is earlier than the shard's time shardMs under a freeze.
+func (s records) writeAt(c *effect.Change, nowMs, shardMs uint64) (uint64, error) {
 	s.m.noteRemovedExpiry(c, nowMs)
-	s.m.dateExpiry(c, nowMs)
+	s.m.dateExpiry(c, nowMs, shardMs)
 	if s.m.observer != nil {
 		s.m.observer.Observe(s.m.state.Sequence+1, s.Version()+1, *c)
 	}
@@ -106,7 +112,7 @@ func (s records) writeAt(c *effect.Change, nowMs uint64) (uint64, error) {
 
 func (s records) Version() uint64 { return s.m.state.Version() }
 
-func (s records) Now() uint64 { return s.m.state.Time }
+func (s records) Now() uint64 { return cmp.Or(s.m.frozen.nowMs, s.m.state.Time) }
 
 func (s records) Level() level.Level { return s.m.state.Level }
 

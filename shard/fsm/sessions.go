@@ -428,5 +428,6 @@ func (s *sessions) read(key, value []byte) error {
 
 // isRetried reports whether a refused command will come again with the same sequence, and must then be able to run.
 func isRetried(why effect.Refusal) bool {
-	return why == effect.EntryBudgetExceeded || why == effect.Locked || why == effect.TxnsFull || why == effect.Gated || why == effect.NotRecalled
+	return why == effect.EntryBudgetExceeded || why == effect.Locked || why == effect.TxnsFull || why == effect.Gated || why == effect.NotRecalled ||
+		why == effect.Frozen
 }

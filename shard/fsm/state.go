@@ -25,7 +25,9 @@ const (
 	//   - 4: Mode. This format is written if the time has never been reset.
 	//   - 5: the fields of LastReset (each u64), which come before Mode. This format is written if there has never been a gate.
 	//   - 6: GateEpoch and the length of Gates (each u64), and Gates, which also come before Mode.
-	StateFormat = 6
+	//
+	// Format 7 is written only while there is a freeze. It has the length of Freezes (uvarint), Freezes, and then the state in an earlier format.
+	StateFormat = 7
 	// confFormat is the first byte of an encoded Configuration. These uvarints follow: Index, Fence.Term,
 	// Fence.Number, len(Departed), and each replica ID in Departed. The raftpb.ConfState comes last.
 	confFormat  = 1
@@ -55,6 +57,8 @@ type State struct {
 	Gates     command.Gates
 	// GateEpoch is the highest epoch that any gate has had, also one that is gone (G3).
 	GateEpoch uint64
+	// Freezes has those in force at Time. The children of a split inherit none.
+	Freezes command.Freezes
 }
 
 // LastLeader names the leader that proposed the most recently applied entry, and that leader's term. The ID comes
@@ -68,8 +72,13 @@ type LastLeader struct {
 }
 
 func (s State) encode() []byte {
+	if freezes := s.Freezes; freezes != "" {
+		s.Freezes = ""
+		b := binary.AppendUvarint([]byte{StateFormat}, uint64(len(freezes)))
+		return append(append(b, freezes...), s.encode()...)
+	}
 	b := make([]byte, 0, stateBytes)
-	b = append(b, StateFormat)
+	b = append(b, 6)
 	b = binary.LittleEndian.AppendUint32(b, s.Generation)
 	for _, v := range []uint64{s.Applied.Index, s.Applied.Term, s.Sequence, s.Time, s.LastLeader.Term, uint64(s.LastLeader.Leader)} {
 		b = binary.LittleEndian.AppendUint64(b, v)
@@ -103,6 +112,9 @@ func (s State) encode() []byte {
 func parseState(b []byte) (State, error) {
 	if err := keys.CheckFormat(b, StateFormat); err != nil {
 		return State{}, fmt.Errorf("state: %w", err)
+	}
+	if b[0] == StateFormat {
+		return parseFrozenState(b)
 	}
 	want := [...]int{1: stateBytes1, 2: stateBytes2, 3: stateBytes, 4: stateBytes, 5: stateBytes5, 6: stateBytes6}[b[0]]
 	if len(b) < want || (len(b) > want && b[0] < 4) {
@@ -142,6 +154,17 @@ func parseState(b []byte) (State, error) {
 		}
 	}
 	return s, level.Check("this store", level.Newest, s.Level)
+}
+
+func parseFrozenState(b []byte) (State, error) {
+	r := parser{rest: b[1:]}
+	freezes, err := command.ParseFreezes(r.bytes())
+	if err != nil || r.short || freezes == "" || len(r.rest) == 0 || r.rest[0] == StateFormat {
+		return State{}, errors.New("state: the freezes are malformed")
+	}
+	s, err := parseState(r.rest)
+	s.Freezes = freezes
+	return s, err
 }
 
 func (s *State) parseGates(b []byte) (err error) {

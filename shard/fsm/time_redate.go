@@ -30,7 +30,7 @@ func (r Redating) Left() uint64 { return r.expiring - min(r.expiring, r.Changed)
 
 // dateExpiry stores with a write how long its TTL is, and redates an expiry that the write carries over. nowMs is the
 // time by which the write runs, so the key stays alive for the rest of its transaction.
-func (m *Machine) dateExpiry(c *effect.Change, nowMs uint64) {
+func (m *Machine) dateExpiry(c *effect.Change, nowMs, shardMs uint64) {
 	if m.state.Level < level.TimeJumps {
 		m.state.LastReset.redate(c, nowMs)
 		return
@@ -47,10 +47,10 @@ func (m *Machine) dateExpiry(c *effect.Change, nowMs uint64) {
 	default:
 		r.TTL = 0
 	}
-	if r.StartMs() > nowMs {
-		r.Expiry = nowMs + r.TTL
+	if r.StartMs() > shardMs {
+		r.Expiry = shardMs + r.TTL
 	}
-	if r.TTL != 0 && old != nil && old.StartMs() > nowMs {
+	if r.TTL != 0 && old != nil && old.StartMs() > shardMs {
 		m.editTimeline().Redating.Changed++
 	}
 }

@@ -48,6 +48,7 @@ func (m *Machine) resetTime(toMs uint64) (applied bool, err error) {
 		m.resetTimeline(toMs)
 	}
 	m.state.Time = toMs
+	m.thawLapsed()
 	m.state.LastReset = TimeReset{FromMs: fromMs, ToMs: toMs, Version: m.state.Version()}
 	m.sessions.restartAt(toMs)
 	if f := &m.feed; f.HeldUntilMs > toMs {

@@ -63,6 +63,7 @@ func (m *Machine) parsePart(data []byte) (*Part, error) {
 // "data" is the encoding of c that is stored in the engine. The result keeps no reference to c.
 func (m *Machine) newPart(c *command.Command, data []byte, preparedMs uint64, l level.Level) (*Part, error) {
 	p := &Part{Attempt: c.Step.Attempt, PreparedMs: preparedMs, Hash: partition.Of(c.Writes[0].Key), data: data, level: l}
+	p.nowMs = cmp.Or(c.Step.FrozenMs, preparedMs)
 	if len(c.Counts()) > 0 {
 		p.Hash, p.spans = c.Step.Hash, c.Spans()
 	}

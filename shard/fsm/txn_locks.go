@@ -83,7 +83,7 @@ func (m *Machine) findLocks(p *Part, c *command.Command) error {
 		if err != nil {
 			return err
 		}
-		if r != nil && !r.Expired(p.PreparedMs) {
+		if r != nil && !r.Expired(p.nowMs) {
 			// Block readers from the first expiry on, whether of the key or of a field in a Redis hash. Reading a
 			// hash triggers the removal of its expired fields, and a locked key must not change.
 			l.expiry = r.Due()

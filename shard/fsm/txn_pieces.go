@@ -47,7 +47,7 @@ func (m *Machine) applyPiece(c *command.Command) (effect.Outcome, error) {
 		m.dropUpload(u)
 		return effect.Outcome{Refusal: effect.TxnTooLarge}, nil
 	case p.Last:
-		out, err := m.runUpload(u, p.Data)
+		out, err := m.runUpload(u, p.Data, c.FreezeID)
 		if !isRetried(out.Refusal) {
 			m.dropUpload(u)
 		}
@@ -60,7 +60,7 @@ func (m *Machine) applyPiece(c *command.Command) (effect.Outcome, error) {
 	return effect.Outcome{Applied: true}, nil
 }
 
-func (m *Machine) runUpload(u upload, last []byte) (effect.Outcome, error) {
+func (m *Machine) runUpload(u upload, last []byte, freezeID uint64) (effect.Outcome, error) {
 	if p := m.pauses.pauser; p != nil {
 		if err := p.AwaitJoin(); err != nil {
 			return effect.Outcome{}, err
@@ -79,6 +79,7 @@ func (m *Machine) runUpload(u upload, last []byte) (effect.Outcome, error) {
 	if malformed != nil || txn.Level() > m.state.Level {
 		return effect.Outcome{Refusal: effect.Unsupported}, nil
 	}
+	txn.FreezeID = freezeID
 	m.evaluator.Large = true
 	defer func() { m.evaluator.Large = false }()
 	return m.apply(&txn)
@@ -125,9 +126,9 @@ func (m *Machine) dropLapsedUploads() {
 	}
 }
 
-// nextLapse returns when an idle shard needs an entry to drop an upload, or NoneDue.
+// nextLapse returns when an idle shard needs an entry to drop an upload or a freeze, or NoneDue.
 func (m *Machine) nextLapse() uint64 {
-	next := uint64(NoneDue)
+	next := m.nextThaw()
 	for _, u := range m.uploads {
 		next = min(next, u.lapsesMs())
 	}

@@ -119,6 +119,10 @@ func (m *Machine) prepare(c *command.Command, index uint64) (effect.Outcome, err
 	if l := m.conflict(c); l != nil {
 		return m.refuseLocked(l), nil
 	}
+	if refused, err := m.meetFreezes(c); refused {
+		return effect.Outcome{Refusal: effect.Frozen}, err
+	}
+	c.Step.FrozenMs = m.frozen.nowMs
 	if done, err := m.reapFieldsOf(c); !done {
 		return effect.Outcome{Refusal: effect.EntryBudgetExceeded}, err
 	}
@@ -172,6 +176,9 @@ func (m *Machine) decide(c *command.Command, index uint64) (effect.Outcome, erro
 	if l := m.conflict(c); l != nil {
 		decided.Lock = l.blocker().Lock()
 		return m.abortUnlessCommitted(c, decided), nil
+	}
+	if refused, err := m.meetFreezes(c); refused {
+		return effect.Outcome{Refusal: effect.Frozen}, err
 	}
 	result, err := m.runAtHome(c)
 	if err != nil {
@@ -280,7 +287,7 @@ func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Com
 	if err != nil {
 		return effect.Outcome{}, fmt.Errorf("transaction %v: %w", p.ID, err)
 	}
-	e := effect.Evaluator{Store: recordsAt{records: records{m}, nowMs: p.PreparedMs, level: p.level}, WalkRanges: m.evaluator.WalkRanges}
+	e := effect.Evaluator{Store: recordsAt{records: records{m}, part: p}, WalkRanges: m.evaluator.WalkRanges}
 	out, err := run(&e, &c)
 	m.evaluator.Work += e.Work
 	m.evaluator.Copied += e.Copied
@@ -291,19 +298,20 @@ func (m *Machine) evaluatePart(p *Part, run func(*effect.Evaluator, *command.Com
 // recordsAt is the machine's effect.Store, but with the time and feature level at which a transaction was prepared.
 type recordsAt struct {
 	records
-	nowMs uint64
-	level level.Level
+	part *Part
 }
 
 func (s recordsAt) Get(key []byte) (r *keys.Record, expired bool, err error) {
 	r, _, err = s.records.Get(key)
-	return r, r != nil && r.Expired(s.nowMs), err
+	return r, r != nil && r.Expired(s.Now()), err
 }
 
-func (s recordsAt) Write(c effect.Change) (uint64, error) { return s.writeAt(&c, s.nowMs) }
+func (s recordsAt) Write(c effect.Change) (uint64, error) {
+	return s.writeAt(&c, s.Now(), s.part.PreparedMs)
+}
 
-func (s recordsAt) Now() uint64        { return s.nowMs }
-func (s recordsAt) Level() level.Level { return s.level }
+func (s recordsAt) Now() uint64        { return s.part.nowMs }
+func (s recordsAt) Level() level.Level { return s.part.level }
 
 // forget applies a TxnForget, which deletes the stored commit decisions of completed transactions (X8).
 func (m *Machine) forget(attempts []command.Attempt) effect.Outcome {

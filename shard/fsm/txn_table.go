@@ -64,6 +64,7 @@ type Part struct {
 	// Only the goroutine that applies the shard's entries may use the following fields.
 	persisted, finished bool
 	level               level.Level // the shard's feature level when the transaction was prepared
+	nowMs               uint64      // the time at which it runs: PreparedMs, or that of its freeze
 }
 
 // lock is the lock that a prepared transaction holds on one key.

@@ -39,6 +39,9 @@ func (s State) InGeneration(generation uint32) State {
 	for g := s.Generation; g < generation && s.VersionBase != 0; g++ {
 		s.VersionBase = max(s.VersionBase+minGenerationGap, versionAt(s.Time)-s.Sequence)
 	}
+	if generation != s.Generation {
+		s.Freezes = "" // The entry that ended one may be lost.
+	}
 	s.Generation, s.LastLeader = generation, LastLeader{}
 	return s
 }

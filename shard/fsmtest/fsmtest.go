@@ -33,6 +33,8 @@ type Shard struct {
 	changes map[string]int // for each user key, how often it was written to the engine
 	// longReplies has the replies of long reads, by ID.
 	longReplies []collection.Reply
+	// freezeID is that of the current request.
+	freezeID uint64
 }
 
 // New returns an empty shard at the newest feature level.
@@ -58,6 +60,7 @@ func newShard(id ident.ShardID, state fsm.State) *Shard {
 // consistent snapshots. It does not check which shard or epoch the request is addressed to. A write with a session
 // takes effect only once, even if it is retried. A request for a locked key is refused without waiting.
 func (s *Shard) Do(r *kvpb.Request, nowMs uint64) *kvpb.Response {
+	s.freezeID = r.FreezeId
 	if fetch := r.GetFetch(); fetch != nil {
 		return s.fetch(fetch, nowMs)
 	}
@@ -117,7 +120,7 @@ func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 		return s.readOutsideLog(r, nowMs)
 	}
 	txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{{Is: &kvpb.TxnOp_Get{Get: r}}}}
-	response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, nowMs)
+	response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}, FreezeId: s.freezeID}, nowMs)
 	if response.GetError() != nil {
 		return response
 	}
@@ -125,6 +128,9 @@ func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 	if got := response.GetGet(); got != nil && r.WithHead {
 		state := s.machine.State()
 		got.Level, got.NowMs = uint32(state.Level), state.Time
+		if f := state.Freezes.Of(r.Key); f.ID != 0 && f.ID == s.freezeID {
+			got.NowMs = f.SinceMs
+		}
 	}
 	return response
 }

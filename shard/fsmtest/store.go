@@ -74,8 +74,8 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	if d := s.check(r); d != nil {
 		return kvpb.ErrorResponse(d)
 	}
-	if page := r.GetScanPage(); page != nil {
-		return s.scanPage(page)
+	if r.GetScanPage() != nil {
+		return s.scanPage(r)
 	}
 	if page := r.GetFeedPage(); page != nil {
 		return s.feedPage(page, r.GetTarget().GetEpoch().GetGeneration())
@@ -94,10 +94,17 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	return response
 }
 
-func (s *Store) scanPage(r *kvpb.ScanPageRequest) *kvpb.Response {
-	page := &kvpb.ScanPageResponse{}
+func (s *Store) scanPage(call *kvpb.Request) *kvpb.Response {
+	r, page := call.GetScanPage(), &kvpb.ScanPageResponse{}
+	if s.shard.machine.State().Freezes != "" {
+		s.shard.Apply(command.Command{Kind: command.Tick}, s.nowMs()) // The freeze may have lapsed.
+	}
+	freezes := s.shard.machine.State().Freezes
+	if freezes.Overlap(r.Start, r.End, call.FreezeId) { // A real store refuses only a page with an overdue record.
+		return kvpb.ErrorResponse(write.FrozenError(s.shard.id))
+	}
 	size := 0
-	for record := range s.records(r) {
+	for record := range s.records(r, write.FrozenTime(call, freezes)) {
 		if (r.Limit > 0 && len(page.Records) == int(r.Limit)) || (r.MaxBytes > 0 && size >= int(r.MaxBytes)) {
 			page.More = true
 			break
@@ -118,7 +125,7 @@ func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var found []*kvpb.Record
-	for record := range s.records(&kvpb.ScanPageRequest{Start: r.Start, End: r.End, Reverse: r.Reverse, KeysOnly: r.KeysOnly}) {
+	for record := range s.records(&kvpb.ScanPageRequest{Start: r.Start, End: r.End, Reverse: r.Reverse, KeysOnly: r.KeysOnly}, 0) {
 		if r.Limit > 0 && uint64(len(found)) == r.Limit {
 			break
 		}
@@ -133,11 +140,12 @@ func (s *Store) Scan(r *kvpb.ScanRequest) []*kvpb.Record {
 func (s *Store) Range(r *kvpb.ScanPageRequest) []*kvpb.Record {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Collect(s.records(r))
+	return slices.Collect(s.records(r, 0))
 }
 
-// records yields the unexpired records in the key range of a request. The caller holds s.mu.
-func (s *Store) records(r *kvpb.ScanPageRequest) iter.Seq[*kvpb.Record] {
+// records yields the unexpired records in the key range of a request, at the time frozenMs unless that is zero.
+// The caller holds s.mu.
+func (s *Store) records(r *kvpb.ScanPageRequest, frozenMs uint64) iter.Seq[*kvpb.Record] {
 	return func(yield func(*kvpb.Record) bool) {
 		it, err := s.shard.view.Iterate(keys.DataBounds(r.Start, r.End))
 		invariant.NoError(err, "open an iterator")
@@ -146,7 +154,7 @@ func (s *Store) records(r *kvpb.ScanPageRequest) iter.Seq[*kvpb.Record] {
 		if r.Reverse {
 			first, next = it.Last, it.Prev
 		}
-		now := max(s.nowMs(), s.shard.machine.State().Time) // a shard's time never goes back
+		now := cmp.Or(frozenMs, max(s.nowMs(), s.shard.machine.State().Time)) // a shard's time never goes back
 		for ok := first(); ok; ok = next() {
 			stored, err := keys.ParseRecord(it.Value())
 			invariant.NoError(err, "parse a record")
@@ -192,6 +200,13 @@ func (s *Store) mustDo(r *kvpb.Request) *kvpb.Response {
 	response := s.Do(r)
 	invariant.True(response.GetError() == nil, "fsmtest: %v", response.GetError())
 	return response
+}
+
+// Frozen reports whether the shard had a freeze at its last entry.
+func (s *Store) Frozen() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.shard.machine.State().Freezes != ""
 }
 
 // Len is the number of keys.

@@ -43,6 +43,15 @@ func (r *Record) IsHead() bool { return r != nil && r.Type != collection.String 
 // Expired reports whether the record has expired at the given shard time.
 func (r *Record) Expired(now uint64) bool { return r.Expiry != 0 && r.Expiry <= now }
 
+// ExpiresBetween reports whether the record, or the first field of its hash, expires after fromMs and by toMs. The
+// record may be nil.
+func (r *Record) ExpiresBetween(fromMs, toMs uint64) bool {
+	if r == nil || r.Expired(fromMs) {
+		return false
+	}
+	return r.Expired(toMs) || (r.HasExpiredFields(toMs) && !r.HasExpiredFields(fromMs))
+}
+
 // StartMs returns the shard's time at which the TTL was set, or zero if that is unknown.
 func (r *Record) StartMs() uint64 {
 	if r.TTL == 0 {

@@ -49,6 +49,7 @@ var calls = map[string]Call{
 	"cut_step":    {"backup_cut", Internal},
 	"evict":       {"evict", Internal},
 	"set_gate":    {"set_gate", Internal},
+	"set_freeze":  {"freeze", Internal},
 	"set_mode":    {"set_mode", Internal},
 	"counters":    {"count_keys", Internal},
 	"open_txns":   {"list_transactions", Internal},

@@ -140,3 +140,5 @@ func countersMatch(r *kvpb.Request, got *kvpb.Response) bool {
 	counters := got.GetCounters()
 	return !counters.GetComplete() || len(counters.GetCounters()) == len(r.GetCounters().GetNamespaces())
 }
+
+func freezeKey(r *kvpb.Request) []byte { return r.GetSetFreeze().GetKey() }

@@ -81,6 +81,8 @@ const (
 	// Evict removes keys from a namespace that is used as a cache, and reports the namespace's size. It acts on one
 	// shard (R58).
 	Evict
+	// SetFreeze stops or resumes expiry and eviction for one namespace in one shard (X59).
+	SetFreeze
 
 	// NumKinds is the length of a table with one row for each Kind.
 	NumKinds
@@ -120,6 +122,8 @@ func KindOf(r *kvpb.Request) Kind {
 		return Wait
 	case *kvpb.Request_Evict:
 		return Evict
+	case *kvpb.Request_SetFreeze:
+		return SetFreeze
 	case *kvpb.Request_SetGate:
 		return SetGate
 	case *kvpb.Request_SetMode:
@@ -176,6 +180,8 @@ func kindOfResponse(r *kvpb.Response) Kind {
 		return Wait
 	case *kvpb.Response_Evict:
 		return Evict
+	case *kvpb.Response_SetFreeze:
+		return SetFreeze
 	case *kvpb.Response_SetGate:
 		return SetGate
 	case *kvpb.Response_SetMode:
@@ -329,7 +335,7 @@ var kinds = [NumKinds]row{
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
-	// SetMode and SetGate change the shard, but their "writes" is false. Each is safe to apply twice, so it needs no
+	// SetMode, SetGate and SetFreeze change the shard, but their "writes" is false. Each is safe to apply twice, so it needs no
 	// protection against retries.
 	SetMode: {
 		name:  "set_mode",
@@ -339,6 +345,11 @@ var kinds = [NumKinds]row{
 	SetGate: {
 		name:  "set_gate",
 		check: noCheck, key: noKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
+		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
+	},
+	SetFreeze: {
+		name:  "set_freeze",
+		check: noCheck, key: freezeKey, writes: never, onlyDeletes: always, stale: neverStale, parts: noParts,
 		matches: alwaysMatches, valueBytes: noValues, omitValues: omitNothing,
 	},
 	// This kind counts as a read, because the request itself does not go into the Raft log. The leader proposes the

@@ -27,6 +27,8 @@ func Response(c *command.Command, out *effect.Outcome, shard ident.ShardID) *kvp
 		return modeResponse(out)
 	case c.Kind == command.SetGate:
 		return gateResponse(out)
+	case c.Kind == command.SetFreeze:
+		return &kvpb.Response{Answer: &kvpb.Response_SetFreeze{SetFreeze: &kvpb.SetFreezeResponse{InForce: out.Applied}}}
 	case c.Step != nil:
 		return stepResponse(c, out)
 	case len(out.Writes) != len(out.Operations(c)):
@@ -179,6 +181,8 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 			"shard %v accepts no writes of this epoch: the standby was promoted, or another process has taken it over", shard)
 	case effect.Gated:
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the key's namespace is being spread or restored: retry")
+	case effect.Frozen:
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "a Redis script holds back the expiry of a key in shard %v until it ends: retry, or shorten the script", shard)
 	case effect.NotRecalled:
 		return invalid("the write asks for the outcome of an earlier attempt, and there was none")
 	case effect.Unsupported:

@@ -72,7 +72,7 @@ type Result struct {
 // for a read, and for an operation, condition or expiry that this build does not know.
 func CommandOf(r *kvpb.Request) (c command.Command, ok bool) {
 	c, ok = commandOfCall(r)
-	c.WriterEpoch = r.StandbyEpoch
+	c.WriterEpoch, c.FreezeID = r.StandbyEpoch, r.FreezeId
 	return c, ok
 }
 
@@ -80,6 +80,8 @@ func commandOfCall(r *kvpb.Request) (c command.Command, ok bool) {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_SetGate:
 		return gateCommand(call.SetGate), true
+	case *kvpb.Request_SetFreeze:
+		return command.Command{Kind: command.SetFreeze, Key: call.SetFreeze.GetKey(), Number: int64(call.SetFreeze.GetStep())}, true
 	case *kvpb.Request_SetMode:
 		return modeCommand(call.SetMode), true
 	case *kvpb.Request_DeletePage:

@@ -24,7 +24,7 @@ var dataFields = []protoreflect.Name{"value", "text", "op", "words", "runs", "no
 var betweenServers = []protoreflect.Name{
 	"scan_page", "delete_page", "feed_page", "large_txn", "txn_prepare", "txn_decide", "txn_finish", "txn_abort", "txn_forget",
 	"fetch", "open_txns", "fetch_nodes", "wait", "cut_step", "pin_page", "pin_get", "counters", "evict", "lock", "successors", "edit",
-	"set_gate", "gate", "gates", "only_shard_of",
+	"set_freeze", "set_gate", "gate", "gates", "only_shard_of",
 }
 
 type path []protoreflect.FieldDescriptor

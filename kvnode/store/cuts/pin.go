@@ -65,7 +65,7 @@ func takeRanges(keys ranges, term uint64) TakeFunc {
 	return func(e engine.Engine, m *fsm.Machine) (*Pin, error) {
 		state := m.State()
 		isLocked := func(r *kvpb.SnapshotRange) bool {
-			return len(m.Txns().BlockingRange(r.Start, r.End, state.Time, nil)) > 0
+			return len(m.Txns().BlockingRange(r.Start, r.End, state.Time, nil)) > 0 || state.Freezes.Overlap(r.Start, r.End, 0)
 		}
 		switch {
 		case m.Stopped() != nil:

@@ -17,7 +17,7 @@ type SnapshotHost interface {
 	// CheckLeader returns an error unless the replica runs, leads and has not split.
 	CheckLeader() *kvpb.ErrorDetail
 	Term() uint64
-	// CheckGates returns an error if a gate refuses reads of [start, end).
+	// CheckGates returns an error if a gate or a freeze refuses reads of [start, end).
 	CheckGates(start, end []byte) *kvpb.ErrorDetail
 	// Blockers appends the prepared transactions whose locks block a read of [start, end).
 	Blockers(start, end []byte, into []fsm.Blocker) []fsm.Blocker

@@ -55,6 +55,8 @@ type Options struct {
 	// CostlyFor, if set, marks the write as expensive for the store (see CostlyWork), and names the user who asked
 	// for it. The router throttles expensive writes per user.
 	CostlyFor string
+	// FreezeID, unless zero, names the freeze at whose time the shards run the requests (X59).
+	FreezeID uint64
 }
 
 // CostlyWork is the amount of work at which a write counts as expensive and is throttled. Stores report the work of

@@ -196,7 +196,7 @@ func (j *Job) begin(ctx context.Context, tx *optimistic.Tx) {
 	clear(j.found)
 	j.ctx = ctx
 	j.tx = tx
-	j.quotaWait = guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: j.submission.Deadline, Pacer: tx}
+	j.quotaWait = guard.Wait{Arrived: time.Now(), Context: ctx, Deadline: j.submission.Deadline, Pacer: tx, StopsEviction: tx.FreezeID() != 0}
 	j.trafficBytes, j.extraRequests = 0, 0
 	j.limits = runLimits{}
 	j.storage.settle()

@@ -159,7 +159,7 @@ func (e *Executor) Do(c *Client, cmd Command) *kvpb.Response {
 // submit fills in the client's identity in a job, and passes the job to the runner.
 func (e *Executor) submit(c *Client, j *optimistic.Job) {
 	j.Context, j.Client, j.Abandoned = c.Context, c, c.Abandoned
-	j.Namespace = c.Namespace
+	j.Namespace, j.Evictable = c.Namespace, c.Caller.InCache()
 	if c.Caller.Metered() {
 		j.Payer = c.Caller
 	}

@@ -1,9 +1,13 @@
 package optimistic
 
-import "time"
+import (
+	"time"
 
-// A round backs off if it keeps conflicting although it holds a claim (X32). Claimed keys can still change: they may
-// expire, or a router may have missed the claim. More attempts would only block the round's queue and the writers
+	"github.com/miruvor/miruvor/internal/level"
+)
+
+// A round backs off if it keeps conflicting although it holds a claim (X32). Claimed keys can still change: a flush
+// may remove them, or a router may have missed the claim. More attempts would only block the round's queue and the writers
 // that wait for the claim. In a one-shard namespace, this could block all other clients.
 //
 // To back off, the round releases its claim and ends. Its jobs fall into two groups:
@@ -75,10 +79,25 @@ func (r *round) backOff(contention *contention, c *conflict, conflicts int) {
 		}
 		switch left := min(time.Until(j.retryUntil), time.Until(j.parkedUntil())); {
 		case left <= 0:
-			r.runner.finishQueued(j, busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", j.conflicts))
+			r.runner.finishQueued(j, r.errContested(j))
 		case !r.parkBehindEarlierJob(j):
 			r.parked = append(r.parked, parkedJob{job: j, pause: min(left, time.Duration(conflicts)*r.attemptTime)})
 		}
 	}
 	r.jobs = nil
+}
+
+// errContested names the probable cause of a job's conflicts. A failed commit does not say which key has changed, or how.
+func (r *round) errContested(j *Job) error {
+	remedy := "try again"
+	if r.freeze.unsupported {
+		remedy = "use fewer keys at once, or " + level.Remedy
+	}
+	switch {
+	case r.freeze.expired:
+		return busy("the command's keys expired or changed before its commit in each of %d attempts; nothing was written: %s", j.conflicts, remedy)
+	case j.Evictable:
+		return busy("the command's keys were evicted or changed before its commit in each of %d attempts; nothing was written: %s", j.conflicts, remedy)
+	}
+	return busy("other writes changed the command's keys in each of %d attempts; nothing was written: try again", j.conflicts)
 }

@@ -201,7 +201,14 @@ func (r *round) awaitClaims(tx *Tx) (claimed partition.Hash, ok bool) {
 		tx.setDeadline(r.jobs)
 	}()
 	for _, e := range tx.entries {
-		if e.written && !awaitAll(append(all.earlierThan(r.claim.id, e.hash), all.earlierOnKey(r.claim.id, e.key)...), deadline) {
+		if !e.written {
+			continue
+		}
+		ends := append(all.earlierThan(r.claim.id, e.hash), all.earlierOnKey(r.claim.id, e.key)...)
+		if len(ends) > 0 {
+			r.endFreeze() // The earlier round may be waiting for it.
+		}
+		if !awaitAll(ends, deadline) {
 			return e.hash, false
 		}
 	}

@@ -148,7 +148,7 @@ func (tx *Tx) fetchShardTime(e *entry) error {
 	if got == nil {
 		return &conflict{hash: e.hash}
 	}
-	tx.runner.clockCheck.compare(got.NowMs, time.Now())
+	tx.noteShardTime(got.NowMs)
 	tx.clock.set(e.hash, got.NowMs)
 	return nil
 }

@@ -34,7 +34,12 @@ func usesFieldTTL(c *command.Command) bool {
 //
 // The next attempt rereads the hashes that have expiring fields, and reuses all other reads. Those hashes are then
 // read last, so the attempt succeeds even if fields keep expiring.
+//
+// Under a freeze the fields outlive their time, until a client has seen them expire. That gives the hash a new version.
 func (tx *Tx) checkFieldExpiry() error {
+	if tx.freezeID != 0 {
+		return nil
+	}
 	// Find the field that expires soonest. expiryMs is its expiry time, and "first" is the Redis hash that holds it.
 	var first entry
 	var expiryMs uint64

@@ -265,7 +265,7 @@ func (tx *Tx) addFetched(result fetched) error {
 		return tx.addNodes(result.key, got)
 	}
 	tx.pages.level = max(tx.pages.level, level.Of(result.response.GetGet().GetLevel()))
-	tx.runner.clockCheck.compare(result.response.GetGet().GetNowMs(), time.Now())
+	tx.noteShardTime(result.response.GetGet().GetNowMs())
 	if tx.usesCacheFor(result.key) {
 		tx.runner.cache.Verify(result.key, result.response.GetGet())
 		tx.runner.cache.Score(result.job.reader(), result.key, tx.clock.routerMs(), result.response.GetGet())

@@ -50,6 +50,8 @@ type Job struct {
 	// leaders may answer those reads without confirming their leadership (X23). A wrong hint affects only
 	// performance.
 	Writes bool
+	// Evictable says that the job's namespace is a cache, whose keys may be evicted at any time.
+	Evictable bool
 	// JoinsOnly is true if the job must not affect which queue later jobs join. Normally, later jobs on the same
 	// partition hash join the queue of an unfinished job. A steady stream of jobs can then keep that queue busy
 	// forever, which JoinsOnly prevents (C17). JoinsOnly jobs may run in any order.

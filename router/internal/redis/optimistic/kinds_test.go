@@ -63,6 +63,7 @@ var shardExamples = map[command.Kind]command.Command{
 	command.FeedSet:     {Number: 1},
 	command.FeedTrim:    {Number: 1},
 	command.SetGate:     {Value: []byte(command.Gate{Prefix: "__ns:shop__:", Epoch: 1}.Encode())},
+	command.SetFreeze:   {Key: testKey, Number: int64(command.BeginFreeze), FreezeID: 1},
 	command.SetMode:     {},
 	command.Verify:      {},
 	command.ResetTime:   {Number: 1},

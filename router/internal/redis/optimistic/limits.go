@@ -216,6 +216,18 @@ const (
 	maxClaimed = 1 << 18
 )
 
+// These limits apply to an [ownFreeze].
+const (
+	// freezeAtOnceKeys is the number of read keys from which one conflict leads to a freeze. Ordinary scripts have far fewer.
+	freezeAtOnceKeys = 256
+	freezeLease      = command.FreezeLeaseMs * time.Millisecond
+	// freezeRenewals is the number of renewals in one lease. Several may be lost in an election.
+	freezeRenewals = 6
+	// A round that finds its namespace frozen tries again after a pause, which doubles. Each try takes log entries.
+	firstFreezePause = 5 * time.Millisecond
+	maxFreezePause   = 200 * time.Millisecond
+)
+
 // These limits apply to prefetching and caching the data that jobs will probably read (readahead_*.go). Package
 // readahead has further limits.
 const (

@@ -20,8 +20,8 @@ func runTime(jobs int) time.Duration { return maxRunTime + time.Duration(jobs)*r
 //  2. It runs the jobs one after the other on one Tx, so each job sees the writes of the earlier ones.
 //  3. It sends one commit, which compares the versions of all that was read and applies all writes.
 //
-// After claimAfter conflicts the round asks other writers to wait (claims.go). After backOffAfter conflicts it ends,
-// and its jobs try again in later rounds (backoff.go).
+// After claimAfter conflicts the round asks other writers to wait (claims.go). It stops expiry and eviction if
+// those may be the cause (freeze.go). After backOffAfter conflicts it ends, and its jobs try again in later rounds (backoff.go).
 //
 // Invariants:
 //
@@ -50,6 +50,8 @@ type round struct {
 
 	// claim is the round's claim on its hashes, if it has announced one.
 	claim ownClaim
+	// freeze stops expiry and eviction during an attempt, once they have caused a conflict.
+	freeze ownFreeze
 	// attemptTime is the duration of the round's longest attempt, without its wait for claims.
 	attemptTime time.Duration
 }
@@ -99,12 +101,13 @@ func (r *round) commit() (err error) {
 		}
 		conflicts++
 		r.runner.Conflicts.Add(1)
-		if conflicts < claimAfter && !r.isSlow() {
+		freezesMore := r.planFreeze(tx, conflicts)
+		if conflicts < claimAfter && !r.isSlow() && !r.freeze.isNeeded() {
 			tx.restart(c)
 			continue
 		}
-		if wasIncomplete := r.claim.addKeys(tx); wasIncomplete {
-			backOffAt = min(conflicts+claimedAttempts, maxConflicts)
+		if wasIncomplete := r.claim.addKeys(tx); wasIncomplete || freezesMore {
+			backOffAt = max(backOffAt, min(conflicts+claimedAttempts, maxConflicts))
 		}
 		if conflicts == backOffAt {
 			r.backOff(&tx.contention, c, conflicts)
@@ -132,12 +135,19 @@ func (r *round) restartUnderClaim(tx *Tx, c *conflict) {
 		time.Sleep(r.runner.config.RetryTime / drainShare) // Let other routers' writes in flight finish. No signal says when they have.
 	}
 	r.refund(time.Since(r.began) - r.refunded)
+	if r.freeze.isNeeded() {
+		c = &conflict{} // The records that came with the conflict may expire before the freeze begins.
+	}
 	tx.restart(c)
 	tx.claimed, tx.newlyClaimed = r.claim.keys, first
 }
 
 // attempt runs the jobs and sends their commit. It returns a conflict if the jobs must run again.
 func (r *round) attempt(tx *Tx) error {
+	if r.freeze.isNeeded() {
+		r.beginFreeze(tx)
+		defer r.endFreeze()
+	}
 	began, waited := time.Now(), time.Duration(0)
 	defer func() { r.attemptTime = max(r.attemptTime, time.Since(began)-waited) }()
 	if tx.confined {

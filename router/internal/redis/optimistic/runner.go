@@ -72,6 +72,8 @@ type Runner struct {
 	Commits atomic.Int64
 	// Conflicts counts the attempts that have ended in a conflict.
 	Conflicts atomic.Int64
+	// Freezes counts the attempts that have run under a freeze.
+	Freezes atomic.Int64
 	// Predictions counts how often a round has guessed what the queued calls of a script will read, and has
 	// prefetched that data.
 	Predictions atomic.Int64
@@ -254,7 +256,7 @@ func (r *Runner) work(id queueID) {
 // serve runs rounds until the queue is empty.
 func (r *Runner) serve(id queueID) {
 	for jobs := r.dequeue(id, nil); len(jobs) > 0; {
-		round := round{runner: r, queue: id, claim: ownClaim{runner: r}}
+		round := round{runner: r, queue: id, claim: ownClaim{runner: r}, freeze: ownFreeze{runner: r}}
 		round.jobs = round.claim.waitBeforeReading(jobs, func(jobs []*Job) []*Job { return r.dequeue(id, jobs) })
 		round.run()
 		round.claim.end()

@@ -54,6 +54,8 @@ type Tx struct {
 	// before the claim can still change those keys. So validateDuring keeps checking a long-running job for stale
 	// reads, even if the job has read nothing new since the last check.
 	newlyClaimed bool
+	// freezeID names the attempt's freeze, or is zero (freeze.go).
+	freezeID uint64
 	// usedCache is true if the round has used a key that is eligible for caching. The round must then update the
 	// cache after its commit.
 	usedCache bool

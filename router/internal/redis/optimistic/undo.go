@@ -61,6 +61,7 @@ func (tx *Tx) restart(c *conflict) {
 	tx.unconfirmed = tx.unconfirmed && len(c.reused) > 0
 	tx.restarted = true
 	tx.newlyClaimed = false
+	tx.freezeID = 0
 	for i, op := range c.reads {
 		_ = tx.addRead(op.GetGet().Key, read{GetResponse: c.answers[i].GetGet(), snapshot: true})
 	}

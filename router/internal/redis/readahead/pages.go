@@ -228,6 +228,19 @@ func (p *Pages) UsedBounds() iter.Seq[[]byte] {
 	}
 }
 
+// Compared yields the records that Comparisons and Conditions cover.
+func (p *Pages) Compared() iter.Seq[*kvpb.Record] {
+	return func(yield func(*kvpb.Record) bool) {
+		for _, records := range p.used() {
+			for _, r := range records {
+				if !yield(r) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // UsedOnly reports whether all used pages were scanned within one partition hash.
 func (p *Pages) UsedOnly(hash partition.Hash) bool {
 	for g := range p.used() {

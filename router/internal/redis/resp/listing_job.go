@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/script"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
 	shardcmd "github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -79,7 +80,7 @@ func (l *listing) scanInJob(spans guard.Spans, r keyRange, visit visitFunc) erro
 // If the scan fails, the whole job fails, so that it does not commit only some of its commands.
 func (l *listing) scanStores(spans []guard.Span, r keyRange, visit visitFunc) (err error) {
 	j, limit := l.job, l.conn.server.config.RunTime
-	ctx, cancel := context.WithTimeout(j.Context(), limit)
+	ctx, cancel := context.WithTimeout(transact.WithFreeze(j.Context(), j.Tx().FreezeID()), limit)
 	defer cancel()
 	j.Tx().Blocked(func() { err = l.scanSpans(ctx, slices.Clone(spans), r, visit) })
 	switch {

@@ -174,12 +174,12 @@ func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time
 }
 
 // StartInternal is like Start, for a request that the router makes on behalf of scripts and other jobs. All its keys
-// must have one hash. Only the options FailFast and CostlyFor apply. The response includes the processing cost that
-// stores have reported (Response.Work), so that the caller can charge it to a quota.
+// must have one hash. Only the options FailFast, CostlyFor and FreezeID apply. The response includes the processing
+// cost that stores have reported (Response.Work), so that the caller can charge it to a quota.
 func (d *Dispatcher) StartInternal(ctx context.Context, req *kvpb.Request, o transact.Options, deadline time.Time, respond func(*kvpb.Response)) {
 	d.launch(&flight{
 		dispatcher: d, ctx: ctx, req: req, deadline: deadline, respond: respond,
-		attempts: retry.Attempts{FailFast: o.FailFast}, costlyFor: o.CostlyFor, reportsWork: true,
+		attempts: retry.Attempts{FailFast: o.FailFast}, costlyFor: o.CostlyFor, freezeID: o.FreezeID, reportsWork: true,
 	})
 }
 

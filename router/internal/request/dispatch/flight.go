@@ -85,6 +85,8 @@ type flight struct {
 	// costlyFor is set for an expensive write that the router makes on behalf of a user. It names that user, so that
 	// the write is throttled like the user's own writes.
 	costlyFor string
+	// freezeID is set for the requests of a job that has frozen its namespace.
+	freezeID uint64
 	// reportsWork is set if the response must include Response.Work.
 	reportsWork bool
 	cost        cost
@@ -181,6 +183,7 @@ func (f *flight) send(table *routes.Table) {
 	if f.caller != nil { // the steps of a transaction have no caller
 		c.Request.StandbyEpoch = f.caller.WriterEpoch()
 	}
+	c.Request.FreezeId = f.freezeID
 	c.Request.LongestValue = f.valueLimit()
 	if f.readLocally(c) {
 		f.Settled(c)

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/session"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/parts"
+	"github.com/miruvor/miruvor/router/routing/transact"
 )
 
 // Pinned is a request that is tied to one shard, such as the request for a page of a scan. It was built for that
@@ -43,7 +44,7 @@ func (d *Dispatcher) BeginWrite() *session.Write { return d.session.Begin() }
 // splits, but calls p.Moved.
 func (d *Dispatcher) StartPinned(ctx context.Context, p Pinned) {
 	pin, respond, moved := p.Pin, p.Respond, p.Moved
-	f := &flight{dispatcher: d, ctx: ctx, req: p.Request, pin: &pin, deadline: p.Deadline}
+	f := &flight{dispatcher: d, ctx: ctx, req: p.Request, pin: &pin, deadline: p.Deadline, freezeID: transact.FreezeOf(ctx)}
 	f.attempts.First = p.First
 	switch {
 	case p.Doubt != nil:

@@ -58,7 +58,7 @@ func (q *getQueue) add(f *flight, table *routes.Table) bool {
 func (f *flight) mayShareFetch() bool {
 	get := f.req.GetGet()
 	return f.getsString() && get.Stale == nil && !get.OmitValue && !get.WithHead && !get.WithChunks && !get.Unconfirmed && !get.NoTouch &&
-		f.attempts.Count == 1 && !f.waiting && f.call.Request.StandbyEpoch == 0 && f.deadline.Sub(f.began) >= minTimeToShare
+		f.attempts.Count == 1 && !f.waiting && f.call.Request.StandbyEpoch == 0 && f.freezeID == 0 && f.deadline.Sub(f.began) >= minTimeToShare
 }
 
 func (q *getQueue) sendAll(d *Dispatcher) {

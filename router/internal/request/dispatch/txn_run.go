@@ -136,6 +136,7 @@ func (r *run) startSteps(steps []*transact.Step) {
 		step := d.newStep(r.ctx, s, r.endStep)
 		if r.txn != nil {
 			r.txn.shareWindow(step)
+			step.freezeID = r.txn.options.FreezeID
 		}
 		if request.NeedsSync(s.Request) {
 			step.call.Delay = d.groups.maxDelay

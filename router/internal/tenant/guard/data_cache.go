@@ -3,6 +3,7 @@ package guard
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,11 @@ func sameCache(a, b *pdpb.Namespace) bool {
 	return a.GetId() == b.GetId() && a.GetQuota().GetEviction() == b.GetQuota().GetEviction()
 }
 
+// InCache reports whether the caller's namespace evicts keys.
+func (c *Caller) InCache() bool {
+	return slices.ContainsFunc(c.accounts(), func(a *account) bool { return a.data != nil && a.data.cache != nil })
+}
+
 // cacheReservation records how many keys and bytes one write or job may add to a cache. The zero value reserves
 // nothing.
 type cacheReservation struct {
@@ -107,6 +113,9 @@ func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *
 // reserve reserves room for a write. If there is no room, it waits for eviction. It returns false if there is still no
 // room after maxEvictionWait.
 func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait) (r cacheReservation, ok bool) {
+	if w != nil && w.StopsEviction {
+		return cacheReservation{gate: g, growth: amount{growth.keys, growth.bytes}}, true
+	}
 	if isJob || len(g.turn) > 0 {
 		if r, counted := g.tryReserve(growth, routers, isJob); counted == nil {
 			return r, true

@@ -20,6 +20,8 @@ type Wait struct {
 	Deadline time.Time
 	// Pacer wraps each wait, for example to time it, or to let other scripts use the CPU meanwhile.
 	Pacer interface{ Blocked(wait func()) }
+	// StopsEviction says that no key is evicted until the write's job has ended (X59). The job must not wait for that.
+	StopsEviction bool
 }
 
 var (

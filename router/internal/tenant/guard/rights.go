@@ -151,6 +151,7 @@ var rightsByKind = [request.NumKinds]func(check, *kvpb.Request) *kvpb.ErrorDetai
 	},
 	request.Evict:      administersAllKeys,
 	request.SetGate:    administersAllKeys,
+	request.SetFreeze:  administersAllKeys,
 	request.SetMode:    administersAllKeys,
 	request.Counters:   administersAllKeys,
 	request.FetchNodes: readsItsKey,

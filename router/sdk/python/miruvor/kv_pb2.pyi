@@ -1448,6 +1448,7 @@ class Request(google.protobuf.message.Message):
     LONGEST_VALUE_FIELD_NUMBER: builtins.int
     TRACEPARENT_FIELD_NUMBER: builtins.int
     STANDBY_EPOCH_FIELD_NUMBER: builtins.int
+    FREEZE_ID_FIELD_NUMBER: builtins.int
     id: builtins.int
     timeout_ms: builtins.int
     @property
@@ -1477,6 +1478,7 @@ class Request(google.protobuf.message.Message):
     longest_value: builtins.int
     traceparent: typing.Text
     standby_epoch: builtins.int
+    freeze_id: builtins.int
     def __init__(self,
         *,
         id: builtins.int = ...,
@@ -1496,9 +1498,10 @@ class Request(google.protobuf.message.Message):
         longest_value: builtins.int = ...,
         traceparent: typing.Text = ...,
         standby_epoch: builtins.int = ...,
+        freeze_id: builtins.int = ...,
         ) -> None: ...
     def HasField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","get",b"get","increment",b"increment","increment_float",b"increment_float","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","txn",b"txn"]) -> builtins.bool: ...
-    def ClearField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","longest_value",b"longest_value","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","standby_epoch",b"standby_epoch","timeout_ms",b"timeout_ms","traceparent",b"traceparent","txn",b"txn"]) -> None: ...
+    def ClearField(self, field_name: typing_extensions.Literal["append",b"append","batch_write",b"batch_write","call",b"call","delete",b"delete","expire",b"expire","freeze_id",b"freeze_id","get",b"get","id",b"id","increment",b"increment","increment_float",b"increment_float","longest_value",b"longest_value","put",b"put","session",b"session","set_mode",b"set_mode","set_range",b"set_range","standby_epoch",b"standby_epoch","timeout_ms",b"timeout_ms","traceparent",b"traceparent","txn",b"txn"]) -> None: ...
     def WhichOneof(self, oneof_group: typing_extensions.Literal["call",b"call"]) -> typing.Optional[typing_extensions.Literal["get","put","delete","increment","increment_float","append","set_range","expire","batch_write","txn","set_mode"]]: ...
 global___Request = Request
 
