@@ -82,10 +82,10 @@ func (r *Router) newNoticeHandler() func(*kvpb.Response) {
 }
 
 // keepLevel keeps the shards' feature level from falling while a new placement driver waits for their reports. Routers can
-// do without the requests of lower levels meanwhile, but not without those that reach a bitmap (C38).
+// do without the requests of lower levels meanwhile, but not without those that reach a bitmap (C38, C44).
 func keepLevel(record *pdpb.AccessPolicy, old *access.Policy) {
-	if record != nil && old != nil && level.Of(old.Record().ShardsLevel) >= level.Bitmaps && record.ShardsLevel < uint32(level.Bitmaps) {
-		record.ShardsLevel = uint32(level.Bitmaps)
+	if record != nil && old != nil && level.Of(old.Record().ShardsLevel) >= level.Bitmaps {
+		record.ShardsLevel = max(record.ShardsLevel, old.Record().ShardsLevel)
 	}
 }
 

@@ -90,6 +90,8 @@ const (
 	// NamedLimits lets the error reply of an op, which a shard may store, name the limit that it has met.
 	NamedLimits Level = 14
 
+	// LongStrings lets a commit in pieces put a string of up to 64 MiB, and a long read return one.
+	LongStrings Level = 15
 	// Ancestry lets a shard tell a position of its own history from one that it has lost by going back.
 	Ancestry Level = 15
 	// LimitStops lets a transaction ask to be refused as a whole if one of its operations meets a limit.

@@ -209,15 +209,15 @@ func (b *replyBudget) expire(nowMs uint64) {
 	}
 }
 
-// isStepOfLongCall reports whether the request is one step of a scan, a watch, a backup or a long read. If it is refused
-// for lack of memory, the router is asked to retry it, so that the client need not repeat the whole call.
+// isStepOfLongCall reports whether the request is one step of a scan, a watch, a backup, a long read or a commit in pieces.
+// If it is refused for lack of memory, the router is asked to retry it, so that the client need not repeat the whole call.
 func (r *Request) isStepOfLongCall() bool {
 	switch request.KindOf(r.Call) {
 	case request.ScanPage, request.FeedPage, request.PinPage, request.PinGet:
 		return true
 	default:
 		code := collection.CodeOf(r.Call.GetGet().GetOp())
-		return code == collection.Dump || code == collection.DumpStretches || code == collection.LongRead
+		return code == collection.Dump || code == collection.DumpStretches || code == collection.LongRead || r.piecedMemory() > 0
 	}
 }
 

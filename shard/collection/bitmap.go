@@ -3,13 +3,14 @@ package collection
 import (
 	"fmt"
 	"iter"
+	"slices"
 	"strconv"
 
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/shard/collection/tree"
 )
 
-// A [Bitmap] is a string that an edit has extended beyond MaxValue (C38). No request may move such a value whole, so it
+// A [Bitmap] is a string of more than MaxValue bytes (C38). No single message can hold such a value, so it
 // is a collection for everything but the ops on strings. Garbage, counters, splits and backups thus need no code for it.
 //
 // Its head has the length, and its tree the [pages]. A dump begins with the length as an empty [Patch], and then has a
@@ -26,11 +27,39 @@ var bitmapLayout = layout{
 // MaxBitmap is the length of the longest string, which has 2^32 bits, as in Redis.
 const MaxBitmap = 512 << 20
 
+// MaxLongString is the length of the longest string that a Redis command reads or writes whole (C44).
+const MaxLongString = 64 << 20
+
 // bitmapLength is the index of the only counter in the head.
 const bitmapLength = 0
 
 // BitmapLen returns the length of the string that has this head. It is zero while the bitmap is being loaded.
 func BitmapLen(head []byte) int { return int(counterOf(head, bitmapLength)) }
+
+// NewBitmap returns the result of creating a bitmap with a value of more than MaxValue bytes. The result has no reply.
+// It calls pause at intervals, and returns an error of that call unchanged.
+func NewBitmap(value []byte, pause func() error) (result Result, err error) {
+	c := &call{typ: Bitmap}
+	if c.tree, err = tree.Open(nil, nil, enlarged(treeLimits)); err != nil {
+		return result, err
+	}
+	defer c.tree.Close()
+	err = tree.Guard(func() error {
+		all := &pages{tree: c.tree, length: &c.counters[bitmapLength]}
+		for step := range slices.Chunk(value, pagesPerPause*PageBytes) {
+			all.write(Patch{all.size(), step})
+			if err := pause(); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil {
+		result.Work = c.work()
+		c.commit(&result, false)
+	}
+	return result, err
+}
 
 // NeedsBitmaps reports whether a valid op needs level.Bitmaps.
 func (op *Op) NeedsBitmaps() bool {

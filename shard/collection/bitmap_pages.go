@@ -15,6 +15,8 @@ const (
 	PageBytes = 1 << 10
 	// pageHeaderBytes holds two numbers of 16 bits: where the data begins in its page, and how many bits are set.
 	pageHeaderBytes = 4
+	// pagesPerPause are written in about a millisecond.
+	pagesPerPause = 512
 	// maxRewrittenBytes bounds the memory of an op, in which a patch of a few bytes can rewrite a whole page.
 	maxRewrittenBytes = 64 << 20
 )
@@ -98,13 +100,11 @@ func (b *pages) byteAt(offset int) byte {
 	return b.recent.Data[offset-b.recent.At]
 }
 
-func (b *pages) slice(from, to int) []byte {
-	value := make([]byte, to-from)
-	for p := range b.within(from, to) {
+func (b *pages) copyTo(zeros []byte, from int) {
+	for p := range b.within(from, from+len(zeros)) {
 		start := max(from, p.at)
-		copy(value[start-from:], p.data()[start-p.at:])
+		copy(zeros[start-from:], p.data()[start-p.at:])
 	}
-	return value
 }
 
 func (b *pages) count(from, to int) (n int) {

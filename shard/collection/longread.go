@@ -99,7 +99,7 @@ func (n changedNodes) Node(number uint64) ([]byte, error) {
 
 // streams reports whether the op only walks through the tree, so that its memory does not grow with its work.
 func (c Code) streams() bool {
-	return slices.Contains([]Code{HGetAll, HKeys, HVals, SMembers, LRange, LPos, LLocate, ZRange, ZGeoSearch, XRange, XRead}, c)
+	return slices.Contains([]Code{HGetAll, HKeys, HVals, SMembers, LRange, LPos, LLocate, ZRange, ZGeoSearch, XRange, XRead, GetRange}, c)
 }
 
 // expectElements refuses an op before it reads its elements, if their number alone is too large.

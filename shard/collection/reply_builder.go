@@ -56,6 +56,13 @@ func (b *Builder) Double(f float64) {
 // Bulk adds a bulk string to the reply.
 func (b *Builder) Bulk(v []byte) { addWord(b, KindBulk, v) }
 
+// zeroedBulk adds a bulk string of n zeros, and returns them for the caller to overwrite.
+func (b *Builder) zeroedBulk(n int) []byte {
+	b.kind(KindBulk, n)
+	b.buf = append(binary.AppendUvarint(b.buf, uint64(n)), make([]byte, n)...)
+	return b.buf[len(b.buf)-n:]
+}
+
 // Text adds s to the reply as a bulk string.
 func (b *Builder) Text(s string) { addWord(b, KindBulk, s) }
 

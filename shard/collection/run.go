@@ -94,8 +94,8 @@ type call struct {
 	tree   *tree.Tree
 	exists bool
 	typ    Type
-	// short is Stored.Short, and long is true within a LongRead.
-	short, long bool
+	// short and large are those of Stored, and long is true within a LongRead.
+	short, large, long bool
 	header
 	// "now" is the time that the op treats as the present, in ms since 1970. The op's sender can fix it with Op.Time.
 	// Otherwise the caller of Run supplies it in Stored.Now.
@@ -124,7 +124,7 @@ func run(op *Op, s Stored, limits *tree.Limits) (Result, error) {
 	replacing := spec.does&replaces != 0 || beginsLoad(op) || (op.Code.OnString() && s.Type != Bitmap)
 	c := &call{exists: s.Exists && !replacing, typ: spec.typ, now: cmp.Or(op.Time, s.Now), seed: op.Seed, level: cmp.Or(s.Level, level.Newest)}
 	c.reply.limit = cmp.Or(s.longReplyBytes, MaxReply)
-	c.short, c.long = s.Short, s.longReplyBytes > 0
+	c.short, c.large, c.long = s.Short, s.Large, s.longReplyBytes > 0
 	if s.Large {
 		c.reply.limit, limits = MaxLargeReply, enlarged(*limits)
 	}

@@ -13,7 +13,8 @@ import (
 type text interface {
 	size() int
 	byteAt(offset int) byte
-	slice(from, to int) []byte
+	// copyTo fills a zeroed buffer with the bytes from an offset on.
+	copyTo(zeros []byte, from int)
 	// count and find take ranges of bits. find returns the offset of the first set or clear bit, or -1.
 	count(from, to int) int
 	find(from, to int, set bool) int
@@ -50,7 +51,8 @@ func OpenText(s Stored) *Text {
 // Bytes returns a copy of the whole value.
 func (t *Text) Bytes() (value []byte, err error) {
 	err = tree.Guard(func() error {
-		value = t.slice(0, t.length)
+		value = make([]byte, t.length)
+		t.copyTo(value, 0)
 		return nil
 	})
 	return value, err
@@ -123,12 +125,10 @@ func (t *Text) find(from, to int, set bool) int {
 	return -1
 }
 
-func (t *Text) slice(from, to int) []byte {
-	value := make([]byte, 0, to-from)
-	for _, part := range t.parts(from, to) {
-		value = append(value, part...)
+func (t *Text) copyTo(zeros []byte, from int) {
+	for at, part := range t.parts(from, from+len(zeros)) {
+		copy(zeros[at-from:], part)
 	}
-	return value
 }
 
 // parts yields the bytes in [from, to) chunk by chunk, each part with its offset.

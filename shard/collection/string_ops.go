@@ -61,6 +61,9 @@ var stringOps = []spec{
 	{code: Append, name: "append", event: "append", does: writes | grows, args: 1, valid: validPatches, run: setRange},
 }
 
+// WholeString is the encoded op that returns all bytes of a string.
+var WholeString = AppendOp(nil, &Op{Code: GetRange, Ints: []int64{0, -1}})
+
 // OnString reports whether the op works on a string or a bitmap, and on no other collection.
 func (c Code) OnString() bool { return GetRange <= c && c <= Append }
 
@@ -81,7 +84,7 @@ func (t *Text) Run(op *Op) (Result, error) {
 	if t.stored.Type.Visible() != String {
 		return refused(errWrongType, 0)
 	}
-	c := &call{text: t, exists: t.stored.Exists, budget: t.stored.Meter}
+	c := &call{text: t, exists: t.stored.Exists, budget: t.stored.Meter, large: t.stored.Large, level: cmp.Or(t.stored.Level, level.Newest)}
 	if err := tree.Guard(func() error { return table[op.Code].run(c, op) }); err != nil {
 		return Result{}, err
 	}
@@ -98,11 +101,15 @@ func getRange(c *call, op *Op) error {
 	if start, end := op.Int(0), op.Int(1); end < start && start < 0 {
 		to = from
 	}
-	if to-from > MaxValue {
-		return tooLarge(redislimit.Reply, "the range has %d bytes, and GETRANGE returns at most %d: read the string in parts", to-from, MaxValue)
+	limit := MaxValue
+	if c.long || (c.large && c.level >= level.LongStrings) {
+		limit = MaxLongString
+	}
+	if to-from > limit {
+		return tooLarge(redislimit.Reply, "the range has %d bytes, and GETRANGE returns at most %d: read the string in parts", to-from, limit)
 	}
 	allow(c.budget, 2*(to-from))
-	c.reply.Bulk(c.text.slice(from, to))
+	c.text.copyTo(c.reply.zeroedBulk(to-from), from)
 	return nil
 }
 

@@ -40,6 +40,9 @@ func (c *Command) Level() level.Level {
 	case n > MaxTxnOps:
 		needed = max(needed, level.WideTxns)
 	}
+	if c.isLongPut() {
+		needed = max(needed, level.LongStrings)
+	}
 	if c.Kind == Collection || c.Kind == CollectionRead {
 		needed = max(needed, collection.LevelOf(c.Value))
 	}

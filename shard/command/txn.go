@@ -45,7 +45,7 @@ func (c *Command) checkTxn() error {
 	if c.Number < 0 || c.Number > int64(len(c.Writes)) {
 		return fmt.Errorf("the else branch starts at part %d of %d", c.Number, len(c.Writes))
 	}
-	size, err := c.checkParts()
+	size, err := c.checkParts(false)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (c *Command) checkTxn() error {
 }
 
 // checkParts validates the comparisons and operations, and returns the size of their keys and values.
-func (c *Command) checkParts() (size int, err error) {
+func (c *Command) checkParts(inPieces bool) (size int, err error) {
 	compares, _, _ := c.Parts()
 	if err := c.checkRanges(compares); err != nil {
 		return 0, err
@@ -62,6 +62,11 @@ func (c *Command) checkParts() (size int, err error) {
 		part := &c.Writes[i]
 		if part.Kind.IsComparison() && i >= len(compares) {
 			return 0, fmt.Errorf("part %d: a comparison inside a branch", i)
+		}
+		if inPieces && part.isLongPut() {
+			withoutValue := *part
+			withoutValue.Value = nil
+			part = &withoutValue
 		}
 		if err := part.ValidateInTxn(); err != nil {
 			return 0, fmt.Errorf("part %d: %w", i, err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -68,6 +69,11 @@ func ParsePieced(data []byte, hash partition.Hash) (Command, error) {
 	for i := range c.Writes {
 		d.command(&c.Writes[i])
 	}
-	_, err := c.checkParts()
+	_, err := c.checkParts(true)
 	return c, errors.Join(d.err, err)
+}
+
+// isLongPut reports whether c puts a string that only a transaction in pieces can hold (C44).
+func (c *Command) isLongPut() bool {
+	return c.Kind == Put && len(c.Value) > MaxValue && len(c.Value) <= collection.MaxLongString
 }

@@ -52,7 +52,7 @@ func (e *Evaluator) batch(c *command.Command) (Outcome, error) {
 type previousValues struct{ allBytes, failedBytes int }
 
 func (p *previousValues) add(out *Outcome) {
-	if out.Previous == nil {
+	if out.Previous == nil || len(out.Previous.Value) > command.MaxValue { // a long string stays in its job
 		return
 	}
 	p.allBytes += len(out.Previous.Value)

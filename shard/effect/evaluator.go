@@ -112,9 +112,12 @@ type Evaluator struct {
 	Enlarger Enlarger
 	// Glance, if set, is like Store.Get, but leaves out the value of a string that has not expired.
 	Glance func(key []byte) (r *keys.Record, expired bool, err error)
-	// Searcher and Rebaser are set in a job, and only there.
-	Searcher Searcher
-	Rebaser  Rebaser
+	// Pause, if set, lets other shards work while a command computes for long without reading.
+	Pause func() error
+	// Searcher, Rebaser and LongStrings are set in a job, and only there.
+	Searcher    Searcher
+	Rebaser     Rebaser
+	LongStrings LongStrings
 	// WantsEdits makes ops report the changed elements in OpChange.Edit.
 	WantsEdits bool
 	// StopsAtExpiredFields says what happens when a command reads a Redis hash with expired fields. If it is true,
@@ -191,26 +194,33 @@ func (e *Evaluator) write(c *command.Command) (out Outcome, err error) {
 	if expired {
 		before = nil
 	}
-	if why := refusalByType(c, before); why != 0 {
-		return Outcome{Existed: true, Refusal: why}, nil
+	// seen is what the write's condition and its previous value refer to.
+	seen, why := before, refusalByType(c, before)
+	if why == NoWholeValue {
+		seen, why, err = e.seeBitmap(c, before)
 	}
-	held, known, err := e.test(c, before)
+	if why != 0 || err != nil {
+		return Outcome{Existed: true, Refusal: why}, err
+	}
+	held, known, err := e.test(c, seen)
 	if !known {
 		return Outcome{Refusal: Unsupported}, err
 	}
 	if !held || e.namesOwnVersion(&c.Condition) {
-		previous, err := e.visible(c, before)
+		previous, err := e.visible(c, seen)
 		return Outcome{Existed: before != nil, Previous: previous}, err
 	}
 	out.Existed = before != nil && c.Reads()
 	if c.ReturnPrevious {
-		if out.Previous, err = e.whole(c.Key, before); err != nil {
+		if out.Previous, err = e.whole(c.Key, seen); err != nil {
 			return Outcome{}, err
 		}
 	}
 	switch {
 	case c.Kind == command.Collection:
 		err = e.writeOp(c, before, stored, &out)
+	case IsEdit(c.Kind) && e.LongStrings != nil && editsLongString(c, before):
+		err = e.editLong(c, before, stored, &out)
 	case IsEdit(c.Kind) && before.IsCollection():
 		err = e.editBitmap(c, before, stored, &out)
 	case IsEdit(c.Kind):
@@ -280,6 +290,11 @@ func (e *Evaluator) change(c *command.Command, before, stored *keys.Record, out 
 		if c.Kind != command.Expire || e.Editor == nil { // a job changes an expiry without a copy
 			e.countCopy(len(next.Value))
 		}
+		if c.Kind == command.Put && len(next.Value) > command.MaxValue && e.LongStrings == nil {
+			if err := e.storeAsBitmap(&change); err != nil {
+				return err
+			}
+		}
 		out.Version, err = e.Store.Write(change)
 		out.Expiry = next.Expiry
 	}
@@ -295,6 +310,11 @@ func (e *Evaluator) read(c *command.Command) (Outcome, error) {
 	r, err := e.live(c.Key)
 	if r == nil {
 		return Outcome{Applied: true}, err
+	}
+	if r.Type == collection.Bitmap && c.ReturnPrevious {
+		if r, err = e.assembleBitmap(c.Key, r); err != nil {
+			return Outcome{}, err
+		}
 	}
 	out := Outcome{Applied: true, Existed: true, Type: r.Type.Visible(), Version: r.Version, Expiry: r.Expiry, Length: uint32(r.Len())}
 	if c.ReturnPrevious {

@@ -73,7 +73,7 @@ func (e *Evaluator) editBitmap(c *command.Command, before, stored *keys.Record, 
 	op := collection.Op{Code: collection.SetRange, Ints: []int64{c.Number}, Args: [][]byte{c.Value}}
 	switch c.Kind {
 	case command.Append:
-		op.Code, op.Ints[0] = collection.Append, int64(collection.BitmapLen(before.Value))
+		op.Code, op.Ints[0] = collection.Append, int64(stringLen(before))
 	case command.SetBit:
 		op = collection.Op{Code: collection.SetBit, Ints: []int64{c.Number, 0}}
 		if string(c.Value) == "1" {
@@ -205,12 +205,17 @@ func (e *Evaluator) whole(key []byte, r *keys.Record) (*keys.Record, error) {
 	return &assembled, err
 }
 
-// test is like holds, but also compares the value of a chunked string.
+// test is like holds, but also compares the value of a chunked string, and in a job that of a long string.
 func (e *Evaluator) test(c *command.Command, r *keys.Record) (held, known bool, err error) {
-	if c.Condition.Guard == command.IfValue && r.IsChunked() && r.Len() == len(c.Condition.Value) {
-		if r, err = e.whole(c.Key, r); err != nil {
-			return false, false, err
-		}
+	switch {
+	case c.Condition.Guard != command.IfValue || stringLen(r) != len(c.Condition.Value):
+	case r.StoredType() == collection.Bitmap:
+		r, err = e.assembleBitmap(c.Key, r)
+	default:
+		r, err = e.whole(c.Key, r)
+	}
+	if err != nil {
+		return false, false, err
 	}
 	held, known = holds(&c.Condition, r)
 	return held, known, nil

@@ -130,6 +130,7 @@ func (e *Evaluator) compareRanges(c *command.Command, ofKeys, ranges []command.C
 func (e *Evaluator) runBranch(c *command.Command, ops []command.Command) (Outcome, error) {
 	results, maxWork := make([]Outcome, len(ops)), e.maxWork(c)
 	workBefore, readBefore, returned := e.Work, e.bytesRead, 0
+	limited := len(ops) > 1 || e.LongStrings == nil // in a job, a lone operation may return a long string
 	for i := range ops {
 		var err error
 		e.OpRefusal = 0
@@ -138,7 +139,7 @@ func (e *Evaluator) runBranch(c *command.Command, ops []command.Command) (Outcom
 		switch {
 		case err != nil:
 			return Outcome{}, err
-		case returned > command.MaxTxnReturned, int64(e.Work-workBefore) > maxWork, e.bytesRead-readBefore > command.MaxTxnRead:
+		case limited && (returned > command.MaxTxnReturned || int64(e.Work-workBefore) > maxWork || e.bytesRead-readBefore > command.MaxTxnRead):
 			return Outcome{Refusal: TxnTooLarge}, nil
 		case results[i].Refusal == ResultNotKept:
 			return Outcome{Refusal: ResultNotKept}, nil

@@ -38,6 +38,8 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 	}
 	if c.Op != nil && c.Kind != command.Put {
 		w.cause.op = c.Op.Code
+	}
+	if c.Op != nil {
 		m.stageNodes(c.Key, &w.record, &c.Op.Changes)
 	}
 	if c.String != nil {

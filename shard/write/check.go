@@ -8,6 +8,9 @@ import (
 	"github.com/miruvor/miruvor/shard/command"
 )
 
+// ValueLimitAdvice ends the refusal of a value that is too large for gRPC and HTTP.
+const ValueLimitAdvice = " over gRPC or HTTP: split it, or use the Redis protocol, which takes 64 MiB"
+
 // Check refuses a write that is incomplete or exceeds a limit. The limits are
 // those of Command.Validate, which stores run too.
 func (w *Write) Check() *kvpb.ErrorDetail {
@@ -17,6 +20,8 @@ func (w *Write) Check() *kvpb.ErrorDetail {
 	var c command.Command
 	w.fill(&c)
 	switch err := c.Validate(); {
+	case w.Op == command.Put && len(w.Value) > command.MaxValue && redislimit.Of(err) == redislimit.Value:
+		return Refusal(fmt.Errorf("%w%s", err, ValueLimitAdvice))
 	case err != nil:
 		return Refusal(err)
 	case w.Op == command.Expire && w.Expiry.GetIs() == nil:

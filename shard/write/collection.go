@@ -67,7 +67,8 @@ func NoValue(of kvpb.ValueType) *kvpb.ErrorDetail {
 		return WrongType()
 	}
 	d := redislimit.Value.Detail(
-		"the value has more than %d bytes, the limit for a string that is written or read whole: read it in parts, with GETRANGE or Dump", command.MaxValue)
+		"the value has more than %d bytes, the limit for a string that is written or read whole over gRPC or HTTP: "+
+			"read it in parts with Dump, or use the Redis protocol, which reads up to %d bytes", command.MaxValue, collection.MaxLongString)
 	d.WrongType = true
 	return d
 }

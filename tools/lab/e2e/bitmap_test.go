@@ -63,7 +63,7 @@ func TestEndToEndASparseBitmapIsBackedUpMovedAndSpread(t *testing.T) {
 
 	c.run("namespace spread shop --yes")
 	expectBitmap(shop)
-	say(shop, "get seen", "the limit for a string that is written or read whole")
+	say(shop, "get seen", "too long to be read whole")
 	c.expect("kv scan --namespace shop", 1, "seen (bitmap)")
 
 	server := redistest.Redis(t, "--dir", c.dir, "--rdbchecksum", "no")

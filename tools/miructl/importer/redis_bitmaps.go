@@ -14,8 +14,8 @@ const bitmapStepBytes = 256 * collection.PageBytes
 
 var (
 	omittedBitmap = fmt.Sprintf("%s, which needs feature level %d", omittedValue, level.Bitmaps)
-	bitmapWarning = fmt.Sprintf("the source has strings of over %d MiB, which are copied as bitmaps: GETRANGE and the commands on bits work on them, "+
-		"but GET refuses", collection.MaxValue>>20)
+	bitmapWarning = fmt.Sprintf("the source has strings of over %d MiB, which are copied as bitmaps: gRPC and HTTP read them only in parts, "+
+		"and GET reads up to %d MiB from feature level %d", collection.MaxValue>>20, collection.MaxLongString>>20, level.LongStrings)
 )
 
 func isBitmap(length int64) bool {

@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/write"
 )
 
 // content reads the body of a request, and verifies it against any checksum headers. It refuses a compressed or
@@ -31,6 +32,9 @@ func (h *handler) content(w http.ResponseWriter, r *http.Request, limit int64, w
 		return nil, nil, false
 	}
 	body, release, d := h.body(w, r, limit, what)
+	if what == "value" && d.GetReason() == kvpb.Reason_REASON_TOO_LARGE {
+		d.Message += write.ValueLimitAdvice
+	}
 	if d != nil {
 		refuse(w, d)
 		return nil, nil, false

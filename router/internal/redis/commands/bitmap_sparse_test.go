@@ -138,7 +138,7 @@ func TestRedisAndMiruvorRestoreEachOthersBitmaps(t *testing.T) {
 
 // C39.
 func TestACommandThatWouldMoveAWholeBitmapRefuses(t *testing.T) {
-	c, namesLimit := resptest.Dial(t, resptest.NewStore(), resptest.InShop), regexp.MustCompile(`^-ERR.*(4194304|512 MiB|for BITOP)`)
+	c, namesLimit := resptest.Dial(t, resptest.NewStore(), resptest.InShop), regexp.MustCompile(`^-ERR.*(67108864|512 MiB|for BITOP|not an integer)`)
 	resptest.Exchange(t, c, "setbit k 4294967295 1; setbit k 4294967296 1; strlen k; object encoding k; scan 0 type string", ":0 -ERR :536870912 raw *2 0 *1 k")
 	for command := range strings.SplitSeq("get k; mget k other; getdel k; getex k ex 9; getset k v; set k v get; incr k; getrange k 0 -1; lcs k k; "+
 		"pfadd k a; append k v; bitop not other k", "; ") {

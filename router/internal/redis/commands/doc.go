@@ -27,6 +27,7 @@
 //	an error text                               errors.go; proto/kvpb for those of a store
 //	which arguments of a command are keys       keyspec.go
 //	how a key gets the prefix of its database   database.go
+//	when a command has met a string over 4 MiB  string_long.go
 //	which commands block, and on what           blocking.go
 //	how LMOVE, ZUNION or SORT run               collection_compose.go
 //	the score of a position; distances          shard/collection/geo

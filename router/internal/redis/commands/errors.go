@@ -30,9 +30,6 @@ const (
 	errNaN          = "ERR increment would produce NaN or Infinity"
 )
 
-// errValueTooBig is the error reply for a value above MaxValueBytes, a limit that Redis does not have.
-var errValueTooBig = redislimit.Value.Errorf("ERR the value has more than %d bytes, the maximum for a value that is written whole", MaxValueBytes)
-
 // needsBitmaps follows the error of a Redis whose strings have at most MaxValueBytes.
 var needsBitmaps = fmt.Sprintf("an offset beyond %d bytes needs feature level %d: %s", MaxValueBytes, level.Bitmaps, level.Remedy)
 
@@ -82,6 +79,9 @@ func textOf(d *kvpb.ErrorDetail) string {
 	}
 	if isWrongType(d) {
 		return errWrongType
+	}
+	if isBitmapRefusal(d) {
+		return errTooLongToRead.Error()
 	}
 	text := kvpb.RowOf(d.Reason).Redis
 	if strings.Contains(text, " ") {

@@ -136,8 +136,9 @@ func (p *Planner) write(w *write.Write) {
 	case p.Refusal != nil:
 	case invalid:
 		p.exceed(p.Database.errInvalid(w.Key))
-	case len(w.Value) > MaxValueBytes:
-		p.exceed(errValueTooBig)
+	default:
+		p.admitValue(w.Value)
+		p.admitValue(w.Condition.GetValue())
 	}
 	p.Requests = append(p.Requests, req)
 }

@@ -344,8 +344,9 @@ func (p *Planner) putAll(pairs [][2][]byte, condition *kvpb.Condition, expiry *k
 		b.Writes = append(b.Writes, write.ToBatch(req.Request))
 		anyKeys = anyKeys || partition.Of(req.Key) != hash
 	}
+	needsJob := p.NeedsJob || len(pairs) > shardcmd.MaxBatch
 	p.Reset()
-	p.NeedsJob = len(pairs) > shardcmd.MaxBatch
+	p.NeedsJob = needsJob
 	p.Requests = append(p.Requests, KeyRequest{
 		Request: &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: b}}, Key: first, Write: true, HasPrevious: true, AnyKeys: anyKeys,
 	})

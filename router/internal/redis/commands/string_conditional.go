@@ -54,6 +54,7 @@ func equal(value []byte) *kvpb.Condition {
 // so the write is planned as the else branch of a Txn that compares the value.
 func (p *Planner) writeUnless(change *write.Write, value *kvpb.Condition, r Reply) Reply {
 	p.write(change)
+	p.admitValue(value.GetValue())
 	req := &p.Requests[0]
 	if req.Known != nil {
 		return r

@@ -57,9 +57,9 @@ func planIncrementBy(sign int64) func(*Planner, [][]byte) Reply {
 	}
 }
 
-var replyNumber = onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+var replyNumber = onNumber(ErrNotInteger, onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 	w.Int(write.ResultOf(responses[0]).Number)
-})
+}))
 
 func planIncrementFloat(p *Planner, args [][]byte) Reply {
 	if !isFloat(args[2]) {
@@ -69,9 +69,9 @@ func planIncrementFloat(p *Planner, args [][]byte) Reply {
 	return replyFloat
 }
 
-var replyFloat = onReason(kvpb.Reason_REASON_OVERFLOW, errNaN, onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
+var replyFloat = onReason(kvpb.Reason_REASON_OVERFLOW, errNaN, onNumber(errNotFloat, onSuccess(func(w *wire.Writer, responses []*kvpb.Response) {
 	w.Text(write.ResultOf(responses[0]).Text)
-}))
+})))
 
 // isFloat reports whether an argument may be a number. This rough check only avoids sending a request for text that
 // is clearly not a number. The shard makes the exact check.

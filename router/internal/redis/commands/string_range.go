@@ -44,7 +44,7 @@ func planAppend(p *Planner, args [][]byte) Reply {
 
 // replyNewLength replies with the string's new length after a command such as SETRANGE.
 var replyNewLength = onReason(kvpb.Reason_REASON_TOO_LARGE,
-	errStringTooBig+": a value that is written or read whole has at most 4 MiB, and a bitmap 512 MiB", replyNumber)
+	errStringTooBig+": a string has at most 512 MiB, and APPEND makes one of over 4 MiB only from feature level 15", replyNumber)
 
 func planSetRange(p *Planner, args [][]byte) Reply {
 	offset, ok := wire.ParseInt(args[2])

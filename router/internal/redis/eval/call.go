@@ -146,7 +146,7 @@ func (c *Call) run(j *Job) (err error) {
 	j.script = c.script
 	c.output, err = c.session.evaluator.engine.Run(j.ctx, c.script.Script, script.Request{
 		Keys: c.keys, Args: c.args, Proto: c.proto, Seed: j.tx.Seed(),
-		Pacer: j.tx, Wide: j.tx.Extended, Large: j.tx.Large, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(), Quiet: j.tx.Dry(),
+		Pacer: j.tx, Wide: j.tx.Extended, Large: j.movesMuch, OnLimit: j.NoteLimit, Owner: j.Caller().Owner(), Quiet: j.tx.Dry(),
 		Allowed: func(args [][]byte) (allowed, known bool) { return c.allowed(j, args) },
 		Call: func(args [][]byte, proto int) ([]byte, error) {
 			w := &scratch.writer
@@ -177,6 +177,9 @@ func (c *Call) run(j *Job) (err error) {
 	}
 	return err
 }
+
+// movesMuch reports whether the job's scripts may hold more memory than usual.
+func (j *Job) movesMuch() bool { return j.tx.Large() || j.commandBytes > wire.MaxCommandBytes }
 
 // allowed implements redis.acl_check_cmd. It reports whether the user may run a command, and whether the command
 // exists.

@@ -139,8 +139,9 @@ func limitCases() []limitCase {
 		{name: "key of a collection", command: "rpush " + longName + " 1", want: "the key has more"},
 		{name: "key of a copy", command: "copy s " + longName, want: "the key has more"},
 		{name: "key of a result", command: "bitop not " + longName + " s", want: "the key has more"},
-		{name: "value", command: "set n v" + value, want: "the value has more"},
-		{name: "appended value", command: "append large v", want: "exceed", scene: withData(largeString, nil)},
+		{name: "value", command: "rpush n v" + value, want: "split it"},
+		{name: "long string beside another hash", command: "set n " + value + value, want: "one {tag}"},
+		{name: "appended value", command: "append b v", want: "exceed", scene: withData("; setbit b 4294967295 1", nil)},
 		{name: "offset", command: "setrange n 5000000 v", want: "maximum allowed size", scene: oldLevel},
 		{name: "bit offset", command: "setbit n 40000000 1", want: "bit offset", scene: oldLevel},
 		{name: "bit field", command: "bitfield n set u8 40000000 1", want: "bit offset", scene: oldLevel},
@@ -269,7 +270,7 @@ func TestAStringThatGrowsAfterItsLengthWasReadCutsNoTransaction(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		large := strings.Repeat("v", commands.MaxValueBytes)
 		for value, want := range map[string]string{large: "-EXECABORT :1", "short": "*2 job :6 :0"} {
-			m := resptest.NewStore()
+			m := resptest.NewStoreAt(level.LongStrings - 1)
 			var changed atomic.Bool
 			c := resptest.Dial(t, resptest.Intercept(m, func(r *kvpb.Request) *kvpb.Response {
 				if resptest.TxnOf(r) != nil && !changed.Swap(true) {

@@ -26,6 +26,7 @@
 //	what follows when an EXEC meets a limit of a store     exec.go
 //	when many edits of a string run as a job               edits.go
 //	large replies, and searches of long lists              longread.go
+//	commands that have met a string above 4 MiB            longstring.go
 //	how requests share the commits of scripts              chain.go
 //	how MSET, MGET and DEL become one Txn, or run per key  atomic.go
 //	how pipelined reads share one Txn                      atomic.go

@@ -62,6 +62,7 @@ func (tx *Tx) accept() {
 			continue
 		}
 		tx.commitCost.work += e.size().commitBytes
+		tx.acceptLongPut(&e)
 		tx.accepted.add(&e, conditionAfter(&before, &e.change))
 		e.change = change{}
 		tx.entries[key] = e

@@ -33,6 +33,7 @@
 //	how long conflicts are retried                  Config.RetryTime, which package resp sets
 //	how a job runs, and when it is suspended        run.go
 //	how a command reads and writes the Tx           requests.go, records.go, tx.go, undo.go
+//	strings above 4 MiB                             large_strings.go
 //	when a string is changed in place               strings.go
 //	when a commit has patches instead of a string   strings_chunks.go
 //	how collections are read and committed          collection_*.go

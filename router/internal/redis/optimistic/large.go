@@ -29,6 +29,8 @@ type large struct {
 	bytesBefore int
 	// opBytes is the most memory that one enlarged write has needed for its decoded nodes and its reply.
 	opBytes int
+	// longPutBytes is the size of the long strings from which the shard will build bitmaps.
+	longPutBytes int
 	// comparedAtCheck is Tx.compared at the previous call of validateNewReads.
 	comparedAtCheck int
 }

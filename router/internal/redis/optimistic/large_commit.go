@@ -7,6 +7,7 @@ import (
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/transact"
+	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -69,6 +70,7 @@ func (tx *Tx) validation() commit {
 // storeBytes estimates the memory in which a store applies the commit (X35).
 func (tx *Tx) storeBytes(c *commit) int {
 	bytes := tx.commitBytes + tx.headBytes + tx.large.opBytes + (len(c.txn.Compare)+len(c.txn.ThenOps))*storeOpBytes
+	bytes += tx.large.longPutBytes + tx.large.longPutBytes/collection.PageBytes*2*nodeOverhead
 	for _, data := range tx.nodes.changed {
 		bytes += nodeOverhead + len(data)
 	}

@@ -82,6 +82,11 @@ func (s *records) Write(c effect.Change) (version uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if len(c.Record.Value) > command.MaxValue && !c.Record.IsHead() {
+		if err := s.admitLongPut(c.Key, len(c.Record.Value)); err != nil {
+			return 0, err
+		}
+	}
 	s.tx.wrote = true
 	s.tx.usedCache = s.tx.usedCache || s.tx.usesCacheFor(c.Key)
 	if s.tx.job.Call != nil {

@@ -91,6 +91,7 @@ func (tx *Tx) evaluate(c *command.Command) (effect.Outcome, error) {
 		defer tx.closeSavepoint()
 	}
 	evaluator := effect.Evaluator{Store: &tx.records, Editor: &tx.records, Enlarger: &tx.records, Searcher: &tx.records, Rebaser: &tx.records}
+	evaluator.LongStrings = &tx.records
 	out, err := evaluator.Apply(c)
 	tx.opRefusal = evaluator.OpRefusal
 	tx.pacer.AddWork(evaluator.Work)

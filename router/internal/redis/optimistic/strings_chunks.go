@@ -116,8 +116,12 @@ func (e *entry) addPatches(patches []collection.Patch) *sentOp {
 // putByOp records the job's unsent value as a patch, because ops follow that need it. Edits never shorten a string, so
 // the patch covers the stored one. If the job has replaced that, the commit deletes it first, and must set the expiry again.
 func (e *entry) putByOp() {
-	e.ops = []sentOp{{patches: []collection.Patch{{Data: bytes.Clone(e.value)}}, checksum: checksumOfOK, work: len(e.value)}}
-	e.opBytes = len(e.key) + patchOverhead + len(e.value)
+	e.ops, e.opBytes = nil, 0
+	for at := 0; at == 0 || at < len(e.value); at += MaxCommitBytes { // a long string needs several ops
+		part := bytes.Clone(e.value[at:min(at+MaxCommitBytes, len(e.value))])
+		e.ops = append(e.ops, sentOp{patches: []collection.Patch{{At: at, Data: part}}, checksum: checksumOfOK, work: len(part)})
+		e.opBytes += len(e.key) + patchOverhead + len(part)
+	}
 	switch {
 	case e.onlyEdited:
 		e.newValue = false

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/collection"
 )
 
 // eventsSetting is the one setting that clients can change.
@@ -59,7 +60,7 @@ func (s *Server) settings(n guard.Namespace) [][2]string {
 		{"maxmemory", fmt.Sprint(s.quotaOf(n).GetStorageBytes())},
 		{"maxmemory-policy", access.EvictionName(s.quotaOf(n).GetEviction())},
 		{eventsSetting, s.eventClassesOf(n.Name).String()},
-		{"proto-max-bulk-len", itoa(commands.MaxValueBytes)},
+		{"proto-max-bulk-len", itoa(collection.MaxLongString)},
 		{"save", ""},
 		{"timeout", "0"},
 	}

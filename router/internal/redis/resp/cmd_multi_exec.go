@@ -101,7 +101,9 @@ func (x *execution) plan(c *conn, queue []invocation) commandPlan {
 func (x *execution) planStep(c *conn, in invocation) (s eval.Step) {
 	switch {
 	case in.cmd.Plan != nil:
-		s = eval.PlanStep(&commands.Planner{Caller: c.caller, Database: x.database}, in.inJob())
+		planner := &commands.Planner{Caller: c.caller, Database: x.database}
+		s = eval.PlanStep(planner, in.inJob())
+		x.needJob = x.needJob || planner.NeedsJob
 		for _, req := range s.Requests {
 			x.Keys = req.AppendKeys(x.Keys)
 			x.requestBytes += req.Request.SizeVT()

@@ -85,6 +85,7 @@ type conn struct {
 	clientCtx context.Context // ends when the client disconnects
 	reader    *wire.Reader
 	readAhead readAhead
+	turn      turn
 	writer    wire.Writer
 	socket    *wire.SocketWriter // socket sends output without blocking. Only the goroutine that owns c.writer may use it.
 	// yielder makes a busy connection yield the CPU regularly, so that it cannot starve a store in the same process.
@@ -154,7 +155,8 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 	c.socket = wire.NewSocketWriter(nc)
 	c.clientInfo.proto = 2
 	c.batch = newBatch(s, &execute.Client{Context: ctx, Caller: caller, Abandoned: c.hungUp}, c.flush, c.recordTime)
-	c.batch.meter = &c.meter
+	c.turn.of = s.turns
+	c.batch.meter, c.batch.turn = &c.meter, &c.turn
 	c.batch.order = totalOrder{shardOf: s.config.ShardOf, confined: s.runner.Confined}
 	c.enter(guard.Namespace{})
 	c.queued.Store(-1)
@@ -166,6 +168,7 @@ func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
 // when the server stops.
 func (c *conn) serve() {
 	defer c.onClose()
+	defer c.turn.end()
 	defer c.writer.Reset()
 	defer c.readAhead.drop()
 	defer c.reader.Abandon()
@@ -187,6 +190,9 @@ func (c *conn) runOnce() bool {
 	c.recordTransaction()
 	c.executeBatch()
 	c.hold.Release()
+	if c.turn.weight > 0 {
+		c.reviewTurn()
+	}
 	if protocolErr != nil {
 		c.writer.Refuse(protocolErr)
 	}
@@ -207,6 +213,10 @@ func (c *conn) ending() bool { return c.quit || c.err != nil || c.batch.order.in
 // awaitRoom delays reading a large argument while Server.budget is short of memory. A connection that already holds
 // part of that budget is not delayed, because it could end up waiting for its own memory.
 func (c *conn) awaitRoom() {
+	if c.reader.Announced > 0 && c.reader.AtLongString() {
+		c.awaitTurn()
+		return
+	}
 	if c.reader.Announced == 0 || c.tx.open || len(c.readAhead.chunks) > 0 {
 		return
 	}

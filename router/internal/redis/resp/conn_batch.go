@@ -51,6 +51,7 @@ type batch struct {
 	flush    func() // sends the buffered replies
 	slow     func(cmd *command, key []byte, took time.Duration)
 	meter    *meter
+	turn     *turn
 	seed     maphash.Seed
 	// observe, if set, is called with each response before its reply is written. WATCH sets it, to notice when a key
 	// that was missing appears.
@@ -227,6 +228,8 @@ func (b *batch) place(req batchRequest) ref {
 		s.merged = &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(s.Request)}}
 		s.Request = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: s.merged}}
 	}
+	// A write that a store refuses for a long string runs again, and this one must not overtake it (conn_long_again.go).
+	s.merged.Atomic = s.merged.Atomic || commands.WriteNeedsString(write.Of(s.merged.Writes[len(s.merged.Writes)-1]))
 	s.merged.Writes = append(s.merged.Writes, write.ToBatch(req.Request))
 	s.Bytes += req.Bytes
 	s.Ops = s.Ops || req.Ops
@@ -322,6 +325,7 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 		if len(b.calls) > 1 && slices.Contains(responses, noMemory) {
 			b.readAgain(w, b.refs[at-c.refs:at], responses)
 		}
+		long := b.runLong(b.refs[at-c.refs:at], responses)
 		// A command whose reply was merely held up by an earlier command is not slow.
 		var awaited time.Duration
 		if b.waited && c.refs > 0 {
@@ -334,6 +338,9 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 		b.order.beginReply(c, b.refs[at-c.refs:at])
 		c.reply(w, responses)
 		b.endReply(c, b.refs[at-c.refs:at], awaited)
+		if long {
+			b.endLong(b.refs[at-c.refs : at])
+		}
 		b.budget.Release(budget.Cost(c.held))
 		clear(responses)
 		b.responses = responses
@@ -377,7 +384,7 @@ func (b *batch) clear() {
 		s.release()
 		s.response.Store(nil)
 		s.batchRequest = batchRequest{}
-		s.merged, s.reads = nil, nil
+		s.merged, s.reads, s.readsAlone = nil, nil, false
 	}
 	clear(b.calls)
 	clear(b.refs)

@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
@@ -19,7 +21,7 @@ func (b *batch) nthWrite(s *slot, all *kvpb.Response, n int) *kvpb.Response {
 	case s.group == nil && execute.RunsPerCommand(all):
 	case all.GetError() != nil:
 		return all
-	default:
+	case !s.merged.Atomic || all.GetBatchWrite().GetApplied() || slices.ContainsFunc(all.GetBatchWrite().GetAnswers(), failedAsWhole):
 		return commands.NthResponse(all.GetBatchWrite(), n)
 	}
 	w := write.Of(s.merged.Writes[n])
@@ -29,9 +31,15 @@ func (b *batch) nthWrite(s *slot, all *kvpb.Response, n int) *kvpb.Response {
 	}))
 }
 
+// failedAsWhole reports whether an answer shows that its batch has failed for another reason than one of its writes.
+func failedAsWhole(a *kvpb.WriteAnswer) bool {
+	return mayHaveEffect(a.GetError()) || a.GetError().GetReason() == kvpb.Reason_REASON_BUSY
+}
+
 // nthRead returns the response to the nth of several read ops that were merged into one request.
 func (b *batch) nthRead(w *wire.Writer, s *slot, all *kvpb.Response, n int) *kvpb.Response {
 	switch {
+	case s.readsAlone:
 	case all.GetError() == nil:
 		return write.FromTxn(all.GetTxn().Answers[n])
 	case b.clientIsGone(w):

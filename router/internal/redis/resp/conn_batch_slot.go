@@ -16,9 +16,11 @@ type slot struct {
 	// merged is the request that combines several pipelined writes to one key. It is nil unless writes were combined.
 	merged *kvpb.BatchWriteRequest
 	// The Txn "reads" combines several pipelined read ops on one key. It is nil unless ops were combined.
-	reads    *kvpb.TxnRequest
-	response atomic.Pointer[kvpb.Response]
-	held     int // how many bytes are reserved for the response in the memory budget s.heldIn
+	reads *kvpb.TxnRequest
+	// readsAlone is set once one of those ops has run again. The later ones must not show an older state.
+	readsAlone bool
+	response   atomic.Pointer[kvpb.Response]
+	held       int // how many bytes are reserved for the response in the memory budget s.heldIn
 	// wanted is the size of the values in the response, in bytes. It is set even if the response was dropped for lack
 	// of memory.
 	wanted  int

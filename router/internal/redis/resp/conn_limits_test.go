@@ -47,10 +47,7 @@ func TestAnOversizedCommandIsSkippedAndRefused(t *testing.T) {
 	_, addr := resptest.Serve(t, resptest.NewStore(), nil)
 	c := redistest.Dial(t, addr)
 	large := strings.Repeat("v", 17<<20)
-	if got := c.Do("set", "a", large); !strings.HasPrefix(got, "-ERR the command has more than 16777216 bytes") {
-		t.Fatalf("%.100q", got)
-	}
-	if got := c.Do("set", "a", large[:5<<20]); got != "-ERR the value has more than 4194304 bytes, the maximum for a value that is written whole\r\n" {
+	if got := c.Do("rpush", "a", large); !strings.HasPrefix(got, "-ERR the command has more than 16777216 bytes") {
 		t.Fatalf("%.100q", got)
 	}
 	if got := c.Do("set", "a", large[:4<<20]); got != "+OK\r\n" {

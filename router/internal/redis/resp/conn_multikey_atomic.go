@@ -1,6 +1,8 @@
 package resp
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 )
 
@@ -31,7 +33,7 @@ func (c *conn) planMultiKey(cmd *command, q wire.Command) {
 		c.plan(cmd, q, group)
 		return
 	}
-	if group == nil {
+	if group == nil && !slices.ContainsFunc(q.Args, func(arg []byte) bool { return len(arg) > wire.LongArgBytes }) {
 		c.runInChunks(cmd, q)
 		return
 	}

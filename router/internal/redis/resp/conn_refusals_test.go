@@ -49,10 +49,10 @@ func TestARefusalAtEachLimitIsCountedOnce(t *testing.T) {
 		change         func(*resp.Config)
 	}{
 		{"set: key", "set LONG v", nil},
-		{"set: value", "set k MOST+", nil},
+		{"(other): value", "set k " + strings.Repeat("MOST", 16) + "+", nil},
 		{"rpush: value", "rpush l MOST+", nil},
-		{"append: value", "set k MOST; append k +", nil},
-		{"get: value", "setbit k 40000000 1; get k", nil},
+		{"append: value", "setbit k 4294967295 1; append k +", nil},
+		{"get: value", "setbit k 600000000 1; get k", nil},
 		{"zadd: member", "zadd z 1 MOST+", nil},
 		{"rpush: request", "rpush l MOST MOST MOST", nil},
 		{"(other): request", "rpush l MOST MOST MOST MOST +", nil},
@@ -91,7 +91,7 @@ func TestRefusalsInScriptsAndTransactionsAreCountedInTheirNamespace(t *testing.T
 		"set a 1; " + call + "; get a; " + call: "2 set in a script: key",
 		"eval redis.pcall('set',ARGV[1],1)redis.call('ping') 0 LONG":   "1 set in a script: key",
 		"eval redis.call('set',1,1)redis.call('set',ARGV[1],1) 0 LONG": "1 set in a script: key",
-		"setbit k 40000000 1; eval redis.call('get','k') 0":            "1 get in a script: value",
+		"setbit k 600000000 1; eval redis.call('get','k') 0":           "1 get in a script: value",
 		"multi; set a 1; " + call + "; exec":                           "1 set in a script: key",
 		"multi; set a 1; set LONG 1; exec":                             "1 exec: key",
 		"multi; set LONG 1; exec":                                      "1 exec: key",

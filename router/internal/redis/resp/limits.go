@@ -87,6 +87,18 @@ const (
 	entryOverhead = 256
 )
 
+// Limits for the [turns] of commands that move long strings.
+const (
+	// A write holds its argument and its commit, and for a moment a further copy while the argument grows.
+	longWriteFactor = 3
+	// RESTORE also holds the elements, the ops and the tree.
+	restoreFactor = 6
+	// A job that reads a long string holds its pages, the assembled value, and its reply.
+	longJobFactor = 4
+	// A command waits for turnWaitFactor times Config.CommandTimeout, which outlasts a slow client that has a turn.
+	turnWaitFactor = 3
+)
+
 // Before an EXEC with APPENDs runs, the router estimates how long each string will become. If an estimate exceeds
 // maxAppendedBytes, the EXEC runs as a job instead of as one Txn. The threshold leaves a wide margin, because the
 // estimate can be too low. For example, it misses the digits that an INCR in the same EXEC adds.

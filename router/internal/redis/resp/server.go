@@ -31,6 +31,7 @@ type Server struct {
 	// lasting limits the memory that clients may hold indefinitely, in a MULTI or a blocked command. That memory also
 	// counts against Server.budget.
 	lasting budget.Shared
+	turns   *turns
 	// The budget "buffers" is for memory that connections can do without. An example is the memory for running many
 	// pipelined commands at once. All connections share this budget. When it is used up, they work in smaller steps.
 	buffers    budget.Budget
@@ -91,6 +92,7 @@ func New(c Config) (*Server, error) {
 	s.shares = c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Memory.RedisConnections)
 	s.budget.Max = c.MaxHeldBytes
 	s.lasting.Max = c.MaxHeldBytes
+	s.turns = newTurns(&c)
 	s.buffers.Max = c.MaxHeldBytes / 4
 	s.budget.Join(c.Memory.Redis)
 	s.buffers.Join(c.Memory.RedisBuffers)

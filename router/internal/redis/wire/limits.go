@@ -1,6 +1,10 @@
 package wire
 
-import "math"
+import (
+	"math"
+
+	"github.com/miruvor/miruvor/shard/collection"
+)
 
 // The limits of a Reader.
 const (
@@ -16,13 +20,16 @@ const (
 	MaxCommandBytes = 16 << 20
 	ArgOverhead     = 24
 
+	// An argument above LongArgBytes is a long string, which only the commands of takesLongStrings can use (C44).
+	LongArgBytes = collection.MaxValue
+
 	minReadBytes = 2 << 10
 	MaxReadBytes = 64 << 10
 	arenaBytes   = 4 << 10
 )
 
-// MaxLargeBytes takes the place of MaxCommandBytes for RESTORE, and for the queue of a MULTI. Running
-// either takes at least four times its size from the budget. The maximum holds 64 MiB in commands of 1 KB.
+// MaxLargeBytes takes the place of MaxCommandBytes for RESTORE, for long strings, and for the queue of a MULTI. Running
+// these takes up to four times their size from the budget. The maximum holds 64 MiB in commands of 1 KB.
 func MaxLargeBytes(budgetBytes int64) int {
 	return int(min(max(budgetBytes/4, MaxCommandBytes), 96<<20))
 }

@@ -52,9 +52,11 @@ type Reader struct {
 	arg     []byte   // the bytes of the current argument that have arrived so far
 	size    int      // bytes held for the command
 	refusal error    // why the command is being skipped
+	// longBytes is the announced size of the command's long strings.
+	longBytes int
 	// Announced lets the caller wait for free memory before a large argument is read. The reader stops after the
 	// argument's header, and stores the expected length here. It resets the field to zero when it continues. This
-	// happens only for a command's first large argument.
+	// happens only for a command's first large argument, and for each long string.
 	Announced int
 
 	// arena holds small arguments. It is never reused, because an outgoing message may still refer
@@ -91,7 +93,7 @@ func (r *Reader) Next() (q Command, ok bool, err error) {
 		q := Command{r.args, r.refusal, r.size}
 		r.args = nil
 		r.refusal = nil
-		r.size = 0
+		r.size, r.longBytes = 0, 0
 		r.taken = 0
 		r.Milestones++
 		if len(q.Args) > 0 || q.Refusal != nil {
@@ -218,7 +220,7 @@ func (r *Reader) gather() (bool, error) {
 			if err != nil || !ok {
 				return false, err
 			}
-			if r.bulk > max(budget.FreeBytes, r.end-r.start) && r.refusal == nil && budget.Cost(r.size) == 0 {
+			if r.bulk > max(budget.FreeBytes, r.end-r.start) && r.refusal == nil && (budget.Cost(r.size) == 0 || r.AtLongString()) {
 				r.Announced = r.bulk
 				return false, nil
 			}
@@ -249,24 +251,10 @@ func (r *Reader) header() (bool, error) {
 	}
 	r.bulk = n + len("\r\n")
 	r.admit(ArgOverhead)
-	if why := r.checkSize(n); why != nil {
+	if why := r.checkArg(n); why != nil {
 		r.SkipCommand(why)
 	}
 	return true, nil
-}
-
-// checkSize returns the error reply if the command may not grow by n bytes, and otherwise nil.
-func (r *Reader) checkSize(n int) error {
-	if r.size+n <= r.Limit {
-		return nil
-	}
-	if r.Limit != MaxCommandBytes || len(r.args) == 0 || !strings.HasPrefix(Lower(r.args[0]), "restore") {
-		return r.OverLimit
-	}
-	if limit := MaxLargeBytes(r.budget.Max); r.size+n > limit {
-		return redislimit.Request.Errorf("ERR the command has more than %d bytes, the maximum with this router's --memory: use miructl import redis", limit)
-	}
-	return nil
 }
 
 // admit charges n received bytes to the reader's memory budget. If they exceed that budget or r.Limit, the reader
