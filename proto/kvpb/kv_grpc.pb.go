@@ -90,7 +90,7 @@ type KVClient interface {
 	// The watches end with the stream. Needs feature level 5.
 	Watches(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[WatchesRequest, WatchesResponse], error)
 	// Fixes the state of a range at one moment. It needs read on the range. The snapshot lasts until
-	// ReleaseSnapshot, for 30 s without a read, and for at most 5 minutes. Later reads fail with CUT_LOST.
+	// ReleaseSnapshot, for 30 s without a read, and for at most an hour. Later reads fail with CUT_LOST.
 	CreateSnapshot(ctx context.Context, in *CreateSnapshotRequest, opts ...grpc.CallOption) (*CreateSnapshotResponse, error)
 	// BatchGet, of the keys as they are in a snapshot. Any router serves it.
 	GetSnapshot(ctx context.Context, in *GetSnapshotRequest, opts ...grpc.CallOption) (*BatchGetResponse, error)
@@ -521,7 +521,7 @@ type KVServer interface {
 	// The watches end with the stream. Needs feature level 5.
 	Watches(grpc.BidiStreamingServer[WatchesRequest, WatchesResponse]) error
 	// Fixes the state of a range at one moment. It needs read on the range. The snapshot lasts until
-	// ReleaseSnapshot, for 30 s without a read, and for at most 5 minutes. Later reads fail with CUT_LOST.
+	// ReleaseSnapshot, for 30 s without a read, and for at most an hour. Later reads fail with CUT_LOST.
 	CreateSnapshot(context.Context, *CreateSnapshotRequest) (*CreateSnapshotResponse, error)
 	// BatchGet, of the keys as they are in a snapshot. Any router serves it.
 	GetSnapshot(context.Context, *GetSnapshotRequest) (*BatchGetResponse, error)

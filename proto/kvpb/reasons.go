@@ -173,8 +173,8 @@ var table = []Row{
 	},
 	{
 		Reason_REASON_CUT_LOST, Kind_KIND_REFUSED, codes.FailedPrecondition, http.StatusGone, "ERR", NoRetry,
-		"A snapshot or a cut cannot be read any more: it was released or has expired, or one of its stores restarted or ran short of disk space. " +
-			"A snapshot expires after 30 s without a read and after 5 minutes in any case, and a cut after 2 minutes without a scan.",
+		"A snapshot or a cut cannot be read any more: it was released or has expired, or one of its stores restarted, ran short of disk space " +
+			"or is unreachable. A snapshot expires after 30 s without a read and after an hour in any case, and a cut after 2 minutes without a scan.",
 		"Create another one and read it from the start. `miructl backup create` does so twice.",
 	},
 	{
