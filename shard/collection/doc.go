@@ -25,5 +25,5 @@
 //	large replies; long searches       longread.go; list_search.go
 //	which elements an op has changed   edits.go; package edit
 //	the removal of a sorted range      zset_trim.go
-//	how a command becomes an op        router/internal/redis/resp
+//	how a command becomes an op        router/internal/redis/commands
 package collection
