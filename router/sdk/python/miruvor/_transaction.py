@@ -118,11 +118,7 @@ class AsyncTransaction:
         keys = Range(prefix, start=start, end=end, after=after, limit=limit, reverse=reverse)
         deletion = RangeDeletion(bounds_of(keys), partial(self._delete_range, keys))
         self._writes.append(deletion)
-
-        async def delete_range() -> int:
-            return await deletion.start()
-
-        return delete_range()
+        return deletion.call
 
     def require(self, compare: Comparisons) -> None:
         """Commits only if the comparisons hold, such as claim.held. Otherwise it raises ConditionFailedError."""
@@ -195,7 +191,8 @@ class AsyncTransaction:
             scan = _Scan(self, keys, True, self._writes.position_of(deletion))
             async with AsyncStream(scan.batches(), on_item=scan.advance) as records:
                 found = [record.key async for record in records]
-            self._writes.complete(deletion, found)
+            if not deletion.is_abandoned():
+                self._writes.complete(deletion, found)
         return len(found)
 
     async def _await_deletions(self, position: int, overlaps: Callable[[Bounds], bool]) -> None:
@@ -345,11 +342,18 @@ class _ScanStream(AsyncStream[Record]):
         self._creator = _current_task()
         self._has_begun = False
 
+    def __anext__(self) -> Coroutine[Any, Any, Record]:
+        self._begin()  # at once, because wait_for of Python 3.11 runs the result in another task
+        return self.next()
+
+    def _begin(self) -> None:
+        if not self._has_begun and not self._is_handed_over():
+            self._scan.position = self._scan.tx._writes.position()
+        self._has_begun = True
+
     async def _fill(self, timeout: Duration | None) -> bool:
         tx = self._scan.tx
-        if not self._has_begun and not self._is_handed_over():
-            self._scan.position = tx._writes.position()
-        self._has_begun = True
+        self._begin()
         tx._pending_reads += 1  # the task that reads the pages begins later
         try:
             return await super()._fill(timeout)
@@ -358,9 +362,10 @@ class _ScanStream(AsyncStream[Record]):
 
     def _is_handed_over(self) -> bool:
         """Is false for a blocking client, which reads on a loop of its own while the creator waits."""
-        if self._creator is None or self._creator is _current_task():
+        creator, reader = self._creator, _current_task()
+        if creator is None or reader is None or creator is reader:
             return False
-        return self._creator.get_loop() is asyncio.get_running_loop()
+        return creator.get_loop() is reader.get_loop()
 
 
 def _current_task() -> asyncio.Task[Any] | None:

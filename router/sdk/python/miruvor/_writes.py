@@ -1,6 +1,7 @@
 """What a transaction has written, in the order of its calls."""
 
 import asyncio
+import inspect
 import re
 from bisect import bisect_left, insort
 from collections.abc import Callable, Coroutine
@@ -35,6 +36,7 @@ class RangeDeletion:
         self.deletes: list[KeyWrite] = []
         self._scan = scan
         self._task: asyncio.Task[int] | None = None
+        self.call = self._delete_range()  # the application awaits it
 
     def start(self) -> asyncio.Task[int]:
         """Scans once. A later read may need the keys before the application awaits the deletion."""
@@ -42,7 +44,16 @@ class RangeDeletion:
         return self._task
 
     def is_pending(self) -> bool:
-        return self._task is None or not self._task.done()
+        if self._task is None:
+            return not self.is_abandoned()
+        return not self._task.done()
+
+    def is_abandoned(self) -> bool:
+        """Is meaningful until the scan has ended. A call that is cancelled before its first step runs no code."""
+        return inspect.getcoroutinestate(self.call) == inspect.CORO_CLOSED
+
+    async def _delete_range(self) -> int:
+        return await self.start()
 
 
 class Effect(NamedTuple):

@@ -220,12 +220,14 @@ class Overlaps(unittest.IsolatedAsyncioTestCase):
         return chance, state, [Call.draw(chance) for _ in range(chance.randint(2, 9))]
 
     async def test_a_scan_sees_the_writes_before_its_loop(self) -> None:
-        tx = begin()
-        records = tx.scan("k")
-        tx.put("k0", "before")
-        first = await anext(records)
-        tx.put("k2", "during")
-        self.assertEqual([first.text] + [record.text async for record in records], ["before", "1"])
+        for in_task in False, True:
+            tx = begin()
+            records = tx.scan("k")
+            tx.put("k0", "before")
+            step = anext(records)
+            first = await (asyncio.ensure_future(step) if in_task else step)
+            tx.put("k2", "during")
+            self.assertEqual([first.text] + [record.text async for record in records], ["before", "1"])
 
     async def test_a_cancelled_range_deletion_deletes_nothing(self) -> None:
         tx = begin()
@@ -235,6 +237,19 @@ class Overlaps(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(values_of(await read), b"1")
         await tx.commit()
         self.assertEqual(self.store.state, {b"k1": b"1"})
+
+    async def test_a_range_deletion_that_is_cancelled_before_its_first_step_deletes_nothing(self) -> None:
+        for waits, reads in (False, True), (True, True), (True, False):
+            with self.subTest(waits=waits, reads=reads):
+                tx = begin()
+                deletion = asyncio.create_task(tx.delete_range("k"))
+                deletion.cancel()
+                if waits:
+                    await asyncio.wait([deletion])
+                if reads:
+                    self.assertEqual(values_of(await tx.get("k1")), b"1")
+                await tx.commit()
+                self.assertEqual(self.store.state, {b"k1": b"1"})
 
     async def test_a_pending_call_prevents_the_commit(self) -> None:
         for kind in "get", "batch_get", "scan", "delete_range":
