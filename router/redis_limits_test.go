@@ -83,3 +83,18 @@ func commandsOnABitmap(t *testing.T) []string {
 	slices.Sort(all)
 	return slices.Compact(all)
 }
+
+func TestATransactionTakesAndResetsABitmapThatAJobCanRead(t *testing.T) {
+	addr := serveLayouts(t, 4).Router.RedisAddr()
+	want := "*3\r\n$5000001\r\n" + strings.Repeat("\x00", 5_000_000) + "\x80\r\n:1\r\n+OK\r\n"
+	for _, l := range layouts {
+		c, key := redistest.Dial(t, addr), l.prefix+"seen"
+		c.Do("auth", l.user(), "pw")
+		for _, args := range [][]string{{"setbit", key, "40000000", "1"}, {"multi"}, {"get", key}, {"del", key}, {"set", l.prefix + "mark", "1"}} {
+			c.Do(args...)
+		}
+		if got := c.Do("exec"); got != want || c.Do("exists", key) != ":0\r\n" {
+			t.Errorf("%s: %.200q", l.user(), got)
+		}
+	}
+}
