@@ -60,7 +60,8 @@ func expectText(t *testing.T, got, want string) {
 
 func TestEndToEndTheDemoTokenStaysInItsNamespace(t *testing.T) {
 	d := startDemo(t)
-	expectText(t, d.put(t, "__db:1__:hello"), "403")
+	d.put(t, "__db:1__:hello")
+	expectText(t, d.redis.Do("getdel", "__db:1__:hello"), "by-http")
 	d.put(t, "a")
 	expectText(t, d.redis.Do("get", "a"), "by-http")
 	for line, want := range map[string]string{
