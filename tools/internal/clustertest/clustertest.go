@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
@@ -50,7 +51,8 @@ func New(t *testing.T) Cluster {
 		}
 	})
 	waittest.UntilNil(t, "the router is ready", r.Ready)
-	kv, err := client.Open(dial.NewContext(t.Context(), nettest.Dial), r.Addr(), client.Options{Timeout: time.Minute})
+	asMiructl := plainkeys.WithAgent(t.Context(), plainkeys.DerivedAgent)
+	kv, err := client.Open(dial.NewContext(asMiructl, nettest.Dial), r.Addr(), client.Options{Timeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)
 	}

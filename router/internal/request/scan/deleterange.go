@@ -45,7 +45,9 @@ func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, r
 	if len(r.Prefix) == 0 && checkpoint == nil && r.Session == nil {
 		hashes = partition.OfKeys(start, end)
 	}
-	sweep := &deletion{scanner: s, ctx: ctx, report: report, request: r, end: end, spared: caller.SparedLibraries(keys), progress: parts.NewDeletion(hashes, start)}
+	sweep := &deletion{
+		scanner: s, ctx: ctx, report: report, request: r, end: end, spared: caller.SparedLibraries(keys), progress: parts.NewDeletion(hashes, start),
+	}
 	if checkpoint != nil {
 		sweep.progress.Resume(*checkpoint)
 	}
