@@ -17,7 +17,10 @@ import (
 //
 // Call it even if the old collection has expired, because its nodes are still stored. Do not call it to delete the
 // old key of a rename, because the new key still needs the nodes.
-func (m *Machine) writeCollection(c *effect.Change) error {
+//
+// wasOverdue says that only a freeze has kept the old record alive (X59). A backup may have left that record out as
+// expired, so the history gets no edit of it.
+func (m *Machine) writeCollection(c *effect.Change, wasOverdue bool) error {
 	if c.KeepsVersion && c.Record.Expiry == c.Replaced.Expiry { // Clients can see an expiry that a reset has set back.
 		m.writePrune(c)
 		return nil
@@ -49,7 +52,7 @@ func (m *Machine) writeCollection(c *effect.Change) error {
 		// Keep the type of the deleted collection, so that it appears in the shard's history of recent writes.
 		w.record.Type = c.Replaced.Type
 	}
-	if m.evaluator.WantsEdits {
+	if m.evaluator.WantsEdits && !wasOverdue {
 		w.cause.edit = editOf(c)
 	}
 	m.stage(w, c.Replaced)

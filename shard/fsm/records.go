@@ -98,7 +98,7 @@ func (s records) writeAt(c *effect.Change, nowMs, shardMs uint64) (uint64, error
 		return 0, err
 	}
 	if c.Record.IsHead() || (c.Replaced.IsHead() && !c.Renamed) {
-		err := s.m.writeCollection(c)
+		err := s.m.writeCollection(c, c.Replaced.ExpiresBetween(nowMs, shardMs))
 		return s.Version(), err
 	}
 	by := cause{kind: c.Kind, expiryGiven: c.Expiry.Timed()}
