@@ -114,7 +114,9 @@ func (r *Reservation) reserveInCache(a *account, growth *Growth, isJob bool, w *
 // room after maxEvictionWait.
 func (g *cacheGate) reserve(growth *Growth, routers uint64, isJob bool, w *Wait) (r cacheReservation, ok bool) {
 	if w != nil && w.StopsEviction {
-		return cacheReservation{gate: g, growth: amount{growth.keys, growth.bytes}}, true
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return g.admit(growth, isJob), true
 	}
 	if isJob || len(g.turn) > 0 {
 		if r, counted := g.tryReserve(growth, routers, isJob); counted == nil {
@@ -158,12 +160,17 @@ func (g *cacheGate) tryReserve(growth *Growth, routers uint64, isJob bool) (r ca
 		}
 		return r, g.counted
 	}
-	r = cacheReservation{gate: g, growth: amount{growth.keys, growth.bytes + g.strings.extend(growth.offsets)}}
+	return g.admit(growth, isJob), nil
+}
+
+// admit reserves room for a write, whether or not any is left. The caller must hold the lock.
+func (g *cacheGate) admit(growth *Growth, isJob bool) cacheReservation {
+	r := cacheReservation{gate: g, growth: amount{growth.keys, growth.bytes + g.strings.extend(growth.offsets)}}
 	if !isJob {
 		r.inFlight = r.growth
 		g.inFlight = g.inFlight.plus(r.growth)
 	}
-	return r, nil
+	return r
 }
 
 // All routers together may write g.allowance between two measurements of the namespace's size. usesUp divides that
