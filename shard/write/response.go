@@ -182,7 +182,7 @@ func explain(why effect.Refusal, shard ident.ShardID) *kvpb.ErrorDetail {
 	case effect.Gated:
 		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "the key's namespace is being spread or restored: retry")
 	case effect.Frozen:
-		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "a Redis script holds back the expiry of a key in shard %v until it ends: retry, or shorten the script", shard)
+		return kvpb.Detail(kvpb.Reason_REASON_BUSY, "a Redis script holds back the expiry of keys in this namespace until it ends: retry, or shorten the script")
 	case effect.NotRecalled:
 		return invalid("the write asks for the outcome of an earlier attempt, and there was none")
 	case effect.Unsupported:
