@@ -26,7 +26,8 @@ const (
 	sumAndDelete = `local sum, deleted = 0, 0
 		for i = 1, ARGV[1] do sum = sum + (redis.call('get', 'v:' .. i) or 0) end
 		for i = 1, ARGV[1] do deleted = deleted + redis.call('del', 'v:' .. i) end
-		redis.call('set', 'sum', sum)
+		redis.call('set', 'v:sum', sum)
+		redis.call('del', 'v:sum')
 		return sum == deleted and sum or 0`
 	listAndDelete = `local all, deleted = redis.call('keys', 'v:*'), 0
 		for _, key in ipairs(all) do deleted = deleted + redis.call('del', key) end
@@ -121,6 +122,7 @@ func TestAScriptEndsWhileItsKeysExpire(t *testing.T) {
 	})
 }
 
+// In the spread cache, the script claims only the first word of its keys. The other client's writes go on, and cause evictions.
 func TestAScriptEndsWhileItsKeysAreEvicted(t *testing.T) {
 	inSceneWithLatency(t, func(s *scene) {
 		for _, as := range []tenant{oneShardTenant, spreadTenant} {
