@@ -82,7 +82,8 @@ func TestOnlyItsJobSeesWhatAFreezeHoldsBack(t *testing.T) {
 	for _, call := range []*kvpb.Request{
 		getCall("k"), staleGetCall("k"), unconfirmedGetCall("k"), fetchCall("live", "k"), keysPage("k", "l"), keysPage("h", "i"),
 		opCall("h", collection.HLen), fetchNodesCall("h", 1, nil, 0), putCall("k", "new"), asTxn(gets("k")), asTxn(ifUnchanged("k", version, puts("k"))),
-		prepareCall(x.attempt(1), gets("k")), decideCall(x.attempt(2), gets("k")), {Call: &kvpb.Request_LargeTxn{LargeTxn: inRange}},
+		prepareCall(x.attempt(1), gets("k")), decideCall(x.attempt(2), gets("k")),
+		{Call: &kvpb.Request_LargeTxn{LargeTxn: inRange}},
 		snapshotOfA.first(snapshotTake),
 	} {
 		x.wantFrozen(call)

@@ -157,7 +157,8 @@ func describeUses(uses []spread.RangeUse) string {
 }
 
 func describeExcesses(p spread.Plan) string {
-	return "These commands of the last day exceed a limit, and can be refused once the namespace is spread:" + indentedLines(viewEach(p.Excesses, func(e spread.Excess) string {
+	const heading = "These commands of the last day exceed a limit, and can be refused once the namespace is spread:"
+	return heading + indentedLines(viewEach(p.Excesses, func(e spread.Excess) string {
 		return fmt.Sprintf("%s: up to %s %s, where %s are allowed; %s", strings.ToUpper(e.Command), countText(e.Largest), e.Limit, countText(e.Allowed),
 			callsText(e.Count, e.LastMsAgo))
 	}))
