@@ -80,6 +80,9 @@ func storeData(t *testing.T, target, raftLog string) {
 	// Logs on disk are left by a crash. Logs in memory are saved by a planned stop,
 	// and their files are not archived, as after a reboot.
 	if raftLog == "disk" {
+		if c.featureLevel().Level >= 15 {
+			c.storeFreeze()
+		}
 		killAll(c.all()...)
 	} else {
 		c.terminate()
@@ -111,6 +114,28 @@ func (c *cluster) storeTimeReset(clocks []*wallClock) {
 	eventually(c.t, time.Minute, "the reset", func() error {
 		if out := c.ctl("cluster", "reset-time"); !strings.Contains(out, "is set back") {
 			return errors.New(out)
+		}
+		return nil
+	})
+}
+
+// storeFreeze returns while a script has frozen the root, whose keys expire during each of its runs.
+func (c *cluster) storeFreeze() {
+	c.t.Helper()
+	const (
+		write = "for i = 1, 300 do redis.call('set', '{frozen}' .. i, 'value', 'px', 100 * i) end"
+		read  = `for i = 1, 300 do redis.call('get', '{frozen}' .. i) end
+			local began = redis.call('time')[1]
+			while redis.call('time')[1] - began < 4 do end
+			return redis.call('del', '{frozen}300')`
+	)
+	conn := redistest.Dial(c.t, c.router.redis)
+	c.t.Cleanup(conn.Close)
+	conn.Do("eval", write, "0")
+	conn.Send(redistest.Encode("eval", read, "0"))
+	eventually(c.t, time.Minute, "the freeze", func() error {
+		if c.router.metric(c.t, "miruvor_router_redis_script_freezes_total", "") == 0 {
+			return errors.New("the script has frozen nothing")
 		}
 		return nil
 	})
