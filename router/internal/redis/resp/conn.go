@@ -190,9 +190,7 @@ func (c *conn) runOnce() bool {
 	c.recordTransaction()
 	c.executeBatch()
 	c.hold.Release()
-	if c.turn.weight > 0 {
-		c.reviewTurn()
-	}
+	c.reviewTurn()
 	if protocolErr != nil {
 		c.writer.Refuse(protocolErr)
 	}

@@ -336,7 +336,9 @@ func (b *batch) writeReplies(w *wire.Writer, began time.Time) {
 		b.explainRefusals(c, b.refs[at-c.refs:at], responses)
 		b.meter.beginReply(c, took, b.refs[at-c.refs:at], responses)
 		b.order.beginReply(c, b.refs[at-c.refs:at])
+		b.turn.beginReply()
 		c.reply(w, responses)
+		b.turn.endReply()
 		b.endReply(c, b.refs[at-c.refs:at], awaited)
 		if long {
 			b.endLong(b.refs[at-c.refs : at])

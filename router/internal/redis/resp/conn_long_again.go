@@ -1,8 +1,6 @@
 package resp
 
 import (
-	"time"
-
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
@@ -64,12 +62,17 @@ func (b *batch) runLong(refs []ref, responses []*kvpb.Response) bool {
 	case first.group != nil:
 		b.readTogether(refs, responses)
 	default:
+		// A key that MGET names twice has one slot, which holds the memory of only one response.
+		again := map[ref]*kvpb.Response{}
 		for _, i := range met {
-			refs[i].slot.readsAlone = true
-			responses[i] = b.holdInstead(refs[i].slot, b.executor.DoLong(b.client, refs[i].request()))
+			r := refs[i]
+			if again[r] == nil {
+				r.slot.readsAlone = true
+				again[r] = b.holdInstead(r.slot, b.executor.DoLong(b.client, r.request()))
+			}
+			responses[i] = again[r]
 		}
 	}
-	b.turn.since, b.turn.replying = time.Now(), true
 	return true
 }
 

@@ -37,10 +37,10 @@ func newTurns(c *Config) *turns {
 type turn struct {
 	of     *turns
 	weight int64
-	// since is when the client's time for the transfer began.
+	// since is when the client's time to send its string began.
 	since time.Time
-	// replying is true while a long reply is being sent.
-	replying bool
+	// replyBegan is when its time to read the present reply began. It is zero between replies.
+	replyBegan time.Time
 }
 
 var errTooSlow = errors.New("ERR the client is too slow for a string of this size, and others wait for its memory: use a faster connection, or smaller values")
@@ -67,7 +67,17 @@ func (t *turn) end() {
 	}
 }
 
-func (t *turn) overdue() bool { return t.of.waiting.Load() > 0 && time.Since(t.since) > t.of.timeout }
+func (t *turn) overdue(began time.Time) bool {
+	return !began.IsZero() && t.of.waiting.Load() > 0 && time.Since(began) > t.of.timeout
+}
+
+func (t *turn) beginReply() {
+	if t.weight > 0 {
+		t.replyBegan = time.Now()
+	}
+}
+
+func (t *turn) endReply() { t.replyBegan = time.Time{} }
 
 // awaitTurn delays reading a long string. The further ones of a command or transaction share the turn of the first.
 func (c *conn) awaitTurn() {
@@ -82,11 +92,15 @@ func (c *conn) awaitTurn() {
 }
 
 // reviewTurn ends the connection's turn once it holds no long string any more. If the client has had its time, it first
-// drops that string, and so fails the command or the transaction.
+// drops that string, and so fails the command or the transaction. The batch must be empty.
 func (c *conn) reviewTurn() {
-	queued := c.tx.bytes > wire.LongArgBytes
-	if queued || c.reader.HasLongString() {
-		if !c.turn.overdue() {
+	if c.turn.weight == 0 {
+		return
+	}
+	// The next command of a pipeline waits for a turn of its own.
+	queued, sending := c.tx.bytes > wire.LongArgBytes, c.reader.HasLongString() && !c.reader.BeforeFirstLongString()
+	if queued || sending {
+		if !c.turn.overdue(c.turn.since) {
 			return
 		}
 		if queued {

@@ -68,3 +68,8 @@ func (r *Reader) HasLongString() bool { return r.longBytes > 0 && r.refusal == n
 
 // AtLongString reports whether the argument whose header has just been read is a long string.
 func (r *Reader) AtLongString() bool { return r.HasLongString() && r.bulk-len("\r\n") > LongArgBytes }
+
+// BeforeFirstLongString reports whether the reader has stopped at the header of its command's first long string.
+func (r *Reader) BeforeFirstLongString() bool {
+	return r.Announced > 0 && r.AtLongString() && r.longBytes == r.bulk-len("\r\n")
+}
