@@ -86,7 +86,7 @@ func (t *Text) Run(op *Op) (Result, error) {
 	}
 	c := &call{text: t, exists: t.stored.Exists, budget: t.stored.Meter, large: t.stored.Large, level: cmp.Or(t.stored.Level, level.Newest)}
 	if err := tree.Guard(func() error { return table[op.Code].run(c, op) }); err != nil {
-		return Result{}, err
+		return refused(err, 0)
 	}
 	result := Result{Reply: c.reply.Reply(), Patches: c.patches}
 	result.Work = (t.readBytes + len(result.Reply)) / bytesPerWork

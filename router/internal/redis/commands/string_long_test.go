@@ -93,6 +93,7 @@ get {t}a; mset {t}a NINE {t}b LONG; msetnx {t}b OTHER {t}c 1
 mget {t}a {t}b; set {t}a short xx; msetnx {t}c LONG {t}d 1
 append {t}a NINE; setrange {t}b 3 NINE; setrange {t}e 5000000 LONG; append {t}f LONG
 mget {t}a {t}b {t}c {t}e {t}f
+set {t}a LONG; getrange {t}a 0 -1
 mset a LONG b short; get a; rename a c; get c`
 
 func TestLongStringsAreReadAndWrittenAsInRedis(t *testing.T) {
