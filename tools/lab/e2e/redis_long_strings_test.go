@@ -18,6 +18,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
+	"github.com/miruvor/miruvor/router/client"
 )
 
 const (
@@ -72,6 +73,84 @@ func TestEndToEndALongStringHasTheEventsOfAnyOther(t *testing.T) {
 	for _, event := range strings.Fields("set expire append del set expire expired") {
 		expectText(t, subscriber.Answer(), "\r\n"+event+"\r\n")
 	}
+}
+
+func TestEndToEndLongStringsAreImportedWatchedLimitedAndEvicted(t *testing.T) {
+	t.Parallel()
+	c := console{startCluster(t, 1, 2, fewReplicas), t.TempDir()}
+	value, server := strings.Repeat("0123456789", 500_000), redistest.Redis(t)
+	expect := func(conn *redistest.Conn, want string, args ...string) {
+		t.Helper()
+		if got := conn.Do(args...); !strings.Contains(got, want) {
+			t.Fatalf("%.40q: %.300q, want %.40q", args, got, want)
+		}
+	}
+	expect(redistest.Dial(t, server), "OK", "set", "k", value)
+	c.expect("import redis "+server, 0, " 0 differences")
+	root := redistest.Dial(t, c.router.redis)
+	expect(root, value, "get", "k")
+
+	kv, err := client.Open(t.Context(), c.router.addr, client.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kv.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	events, err := kv.StartWatch(ctx, client.Watch{Key: []byte("k")})
+	commits, errOfCommits := kv.WatchCommits(ctx, client.Watch{Key: []byte("k")})
+	if err != nil || errOfCommits != nil {
+		t.Fatal(err, errOfCommits)
+	}
+	expectEvent := func(e client.Event) {
+		t.Helper()
+		if e.Kind != client.EventPut || e.Type != client.TypeBitmap || len(e.Value) > 0 {
+			t.Errorf("a watch reports %v of the type %v with %d bytes", e.Kind, e.Type, len(e.Value))
+		}
+	}
+	expect(root, "OK", "set", "k", value+"x")
+	for e, err := range events {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if e.Key != nil {
+			expectEvent(e)
+			break
+		}
+	}
+	for batch, err := range commits {
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(batch.Events) > 0 {
+			expectEvent(batch.Events[0])
+			break
+		}
+	}
+	expect(root, "OK", "multi")
+	root.Do("get", "k")
+	root.Do("del", "k")
+	expect(root, value+"x\r\n:1\r\n", "exec")
+
+	in := func(namespace, quota string) *redistest.Conn {
+		c.run("namespace create "+namespace, "quota set --namespace "+namespace+quota)
+		token, conn := c.tokenIn(namespace), redistest.Dial(t, c.router.redis)
+		expect(conn, "OK", "auth", token)
+		return conn
+	}
+	expect(in("tiny", " --storage 4MiB"), "OOM", "set", "k", value)
+	limited, cache := in("limited", " --storage 16MiB"), in("cache", " --storage 16MiB --evict allkeys-lru")
+	var last string
+	for n := range 8 {
+		last = limited.Do("set", fmt.Sprint(n), value)
+		expect(cache, "OK", "set", fmt.Sprint(n), value)
+	}
+	if size := limited.Do("dbsize"); !strings.HasPrefix(last, "-OOM") || size != ":4\r\n" {
+		t.Errorf("the quota has admitted %q strings, and then replied %q", size, last)
+	}
+	expect(limited, value, "getdel", "0")
+	expectText(t, cache.Do("get", "7")[:20], "$5000000")
+	eventually(t, time.Minute, "the eviction", func() error { return containsAll(cache.Do("dbsize"), ":3\r") })
 }
 
 // C44.
