@@ -300,9 +300,12 @@ func (a *applier) fillBatch(p *progress) error {
 // FlushEarly commits a state machine's buffered writes while it is still applying entries, because the buffer has
 // grown large. It implements fsm.Flusher.
 func (a *applier) FlushEarly(m *fsm.Machine) error {
+	// One entry may write 80 MiB. Filling the batch uses no disk, so it must not add to the time of the write.
+	a.step.Advance()
 	if err := a.flush(m); err != nil {
 		return err
 	}
+	a.step.Advance()
 	if err := a.commitBatch(); err != nil {
 		return err
 	}
