@@ -2,6 +2,7 @@ package router_test
 
 import (
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -54,9 +55,11 @@ const (
 // X44. The format of the cases is described at the top of their file.
 func TestRedisRepliesAreTheSameInEveryLayout(t *testing.T) {
 	listed := listedDifferences(t, "Redis")
+	unused := maps.Clone(listed)
 	for _, c := range readLayoutCases(t) {
-		row := listed[c.name]
-		delete(listed, c.name)
+		rowName, _, _ := strings.Cut(c.name, ": ")
+		row := listed[rowName]
+		delete(unused, rowName)
 		t.Run(c.name, func(t *testing.T) {
 			if c.slow {
 				slowtest.Skip(t)
@@ -85,7 +88,7 @@ func TestRedisRepliesAreTheSameInEveryLayout(t *testing.T) {
 			}
 		})
 	}
-	for name := range listed {
+	for name := range unused {
 		t.Errorf("the reference lists the difference %q, which has no case", name)
 	}
 }
