@@ -175,8 +175,14 @@ func listedDifferences(t *testing.T, protocol string) map[string]listedDifferenc
 
 // checkDryRun follows the run of a case in one shard.
 func (d listedDifference) checkDryRun(t *testing.T, h *livetest.Fixture) {
-	if got := h.Router.SpreadReport(layouts[0].namespace.Id).SpreadExcesses; (len(got) > 0) != d.stopsSpreading {
+	got := h.Router.SpreadReport(layouts[0].namespace.Id).SpreadExcesses
+	if (len(got) > 0) != d.stopsSpreading {
 		t.Errorf("unlike the reference, the router reports that a spreading would refuse %v", got)
+	}
+	for _, e := range got {
+		if e.Largest <= e.Allowed {
+			t.Errorf("the router reports a call that is within its limit: %v", e)
+		}
 	}
 }
 

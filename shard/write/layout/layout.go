@@ -58,7 +58,7 @@ var (
 	ShardWork       = Limit{jobs, "bytes of work in one shard", command.MaxWideWork}
 	CollectionWork  = Limit{jobs, "bytes of work to store one collection", command.MaxOutput}
 	CollectionBytes = Limit{jobs, "bytes that one write of a collection reads or returns", MaxCommitBytes}
-	RenamedBytes    = Limit{renames, "bytes of a renamed collection", MaxCommitBytes}
+	RenamedBytes    = Limit{renames, "bytes of a renamed collection or string", MaxCommitBytes}
 	// RenamedMembers is about how many a commit copies within command.MaxOutput.
 	RenamedMembers = Limit{renames, "members of a renamed sorted set", 60_000}
 )

@@ -31,6 +31,8 @@ type large struct {
 	opBytes int
 	// longPutBytes is the size of the long strings from which the shard will build bitmaps.
 	longPutBytes int
+	// longestPut is the size of the longest such string, even if the job has deleted it again.
+	longestPut int
 	// comparedAtCheck is Tx.compared at the previous call of validateNewReads.
 	comparedAtCheck int
 }

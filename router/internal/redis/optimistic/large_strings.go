@@ -23,6 +23,7 @@ func (s *records) AllowLong(key []byte) (bool, error) {
 
 // admitLongPut prepares the job for putting a long string, or returns the error that ends the job.
 func (s *records) admitLongPut(key []byte, bytes int) error {
+	s.tx.large.longestPut = max(s.tx.large.longestPut, bytes)
 	switch allowed, err := s.AllowLong(key); {
 	case err != nil:
 		return err

@@ -22,7 +22,7 @@ func (tx *Tx) ExcessIfSpread() *layout.Excess {
 	}
 	var key []byte
 	type part struct{ bytes, work int }
-	parts, largest, oneHash := map[ident.ShardID]part{}, part{}, true
+	parts, largest, oneHash := map[ident.ShardID]part{}, part{bytes: tx.large.longestPut}, true
 	for _, e := range tx.entries {
 		if !keyspace.InOneShard(e.key) {
 			return nil

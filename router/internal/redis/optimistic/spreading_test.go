@@ -28,7 +28,7 @@ func TestAJobKnowsWhichLimitItWouldExceedIfItsNamespaceWereSpread(t *testing.T) 
 		"few bytes":             {puts(shop, "a b"), ""},
 		"many bytes":            {puts(shop, "a b c"), "bytes written to one shard"},
 		"many bytes in a tag":   {puts(shop, "{t}a {t}b {t}c"), ""},
-		"a rename":              {rename("other"), "bytes of a renamed collection"},
+		"a rename":              {rename("other"), "bytes of a renamed collection or string"},
 		"a rename within a tag": {rename("{t}other"), ""},
 	} {
 		waittest.InVirtualTime(t, func(t *testing.T) {
