@@ -145,11 +145,13 @@ func (c *cluster) restoreStored(dir, name string) {
 }
 
 // hasDatabases tells by format 4 of the applied state, which came with them.
-func hasDatabases(t *testing.T, dir string) bool {
+func hasDatabases(t *testing.T, dir string) bool { return knowsStateFormat(t, dir, 4) }
+
+func knowsStateFormat(t *testing.T, dir string, least int) bool {
 	return slices.ContainsFunc(readLines(t, filepath.Join(dir, "formats.txt")), func(line string) bool {
 		var format int
 		_, err := fmt.Sscanf(line, "applied state format %d", &format)
-		return err == nil && format >= 4
+		return err == nil && format >= least
 	})
 }
 
@@ -219,6 +221,15 @@ func (c *cluster) startStored(build string) contents {
 	c.t.Helper()
 	dir := unpackStored(c.t, build)
 	output(c.t, "tar", "--extract", "--no-same-owner", "--file", filepath.Join(dir, "data.tar.gz"), "--directory", filepath.Dir(c.pd.dataDir))
+	// These stores were killed during a freeze, so their logs are ahead of their databases. A store trusts a copy of
+	// such a log only if it is told to.
+	if strings.HasSuffix(build, "-disk") && knowsStateFormat(c.t, dir, 7) {
+		for _, s := range c.stores {
+			usual := s.spec.Args
+			s.spec.Args = append(slices.Clone(usual), "--copied-raft-log=use")
+			defer func() { s.spec.Args = usual }()
+		}
+	}
 	c.startAgain()
 	// A router that was killed before its cluster was stored had another address, and blocks a raise.
 	for _, blocker := range c.featureLevel().Blockers {
