@@ -61,7 +61,7 @@ func (x *execution) runEach(tx *optimistic.Tx, txn *kvpb.TxnRequest) (*kvpb.Resp
 		}
 		refusal = cmp.Or(refusal, limitMetBy(answer))
 		if d := answer.GetError(); refusal == nil && d != nil && tx.OpRefusal().IsLimit() { // an edit of a bitmap that is being loaded
-			refusal = kvpb.Detail(kvpb.Reason_REASON_TOO_LARGE, "%s", d.Message)
+			refusal = redislimit.Limit(d.Limit).Detail("%s", d.Message)
 		}
 		if refusal != nil && (x.publishes || tx.Wrote()) {
 			return nil, discarded{kvpb.Error(refusal)}
