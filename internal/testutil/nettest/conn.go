@@ -53,7 +53,11 @@ func (c *conn) Read(p []byte) (int, error) {
 		case c.read.passed():
 			return 0, c.failure("read", os.ErrDeadlineExceeded)
 		case c.received.Len() > 0 || len(p) == 0:
-			return c.received.Read(p)
+			n, err := c.received.Read(p)
+			if c.received.Len() == 0 && c.received.Cap() > 512<<10 {
+				c.received = bytes.Buffer{} // A socket's buffer is not on the heap, which some tests measure.
+			}
+			return n, err
 		case c.peer.closed:
 			return 0, io.EOF
 		}

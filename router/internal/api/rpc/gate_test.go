@@ -13,6 +13,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -108,11 +109,6 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 	config := smallest
 	config.DefaultTimeout = time.Hour // On a busy machine, the retries of a batch can delay one reading of the metrics by over 10 s.
 	h, largest := livetest.Open(t, 1, config), largestRequests()
-	snapshot, err := h.KV.CreateSnapshot(t.Context(), &kvpb.CreateSnapshotRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	largest["GetSnapshot"] = &kvpb.GetSnapshotRequest{Token: snapshot.Token, Keys: largest["BatchGet"].(*kvpb.BatchGetRequest).Keys}
 	for _, store := range h.Stores {
 		store.Kill()
 	}
@@ -124,30 +120,52 @@ func TestEveryKVCallIsChargedForItsLargestRequest(t *testing.T) {
 		if strings.Contains(name, "Cut") { // they hold a token of bounded size, which must be valid
 			continue
 		}
-		if strings.HasSuffix(name, "Snapshot") && name != "GetSnapshot" { // they hold only a token and bounds
+		if strings.HasSuffix(name, "Snapshot") { // GetSnapshot has the next test, and the others hold only a token and bounds
 			continue
 		}
-		t.Run(name, func(t *testing.T) {
-			if largest[name] == nil {
-				t.Fatal("add this call to largestRequests")
-			}
-			ctx, cancel := context.WithCancel(t.Context())
-			defer cancel()
-			probe := heaptest.Start(func() int64 { return h.ChargedBytes(t) })
-			stream, err := h.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.MaxRetryRPCBufferSize(0))
-			if err != nil {
-				t.Fatal(err)
-			}
-			stream.SendMsg(largest[name])
-			want := max(1, float64(proto.Size(largest[name]))*0.99)
-			waittest.Until(t, "the request is admitted", func() bool { return h.Metric(t, "miruvor_router_inflight_bytes") >= want })
-			probe.Sample("while waiting for a store")
-			probe.Check(t, 2<<20)
-			cancel()
-			waittest.Until(t, "nothing is charged", func() bool { return h.ChargedBytes(t) == 0 })
-		})
+		t.Run(name, func(t *testing.T) { checkCharge(t, h, method, largest[name], func() {}) })
 	}
 	runtime.KeepAlive(largest)
+}
+
+// A snapshot is lost 2 s after its store, so only virtual time keeps this request waiting for long enough.
+func TestGetSnapshotIsChargedForItsLargestRequest(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		h := livetest.Open(t, 1, smallest)
+		snapshot, err := h.KV.CreateSnapshot(t.Context(), &kvpb.CreateSnapshotRequest{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, store := range h.Stores {
+			store.Kill()
+		}
+		synctest.Wait()
+		request := &kvpb.GetSnapshotRequest{Token: snapshot.Token, Keys: largestRequests()["BatchGet"].(*kvpb.BatchGetRequest).Keys}
+		checkCharge(t, h, kvpb.KV_GetSnapshot_FullMethodName, request, synctest.Wait)
+		runtime.KeepAlive(request)
+	})
+}
+
+// checkCharge sends a request while the stores are down, and compares the heap with the charge after settle.
+func checkCharge(t *testing.T, h *livetest.Fixture, method string, request proto.Message, settle func()) {
+	if request == nil {
+		t.Fatal("add this call to largestRequests")
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	probe := heaptest.Start(func() int64 { return h.ChargedBytes(t) })
+	stream, err := h.Conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method, grpc.MaxRetryRPCBufferSize(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream.SendMsg(request)
+	want := max(1, float64(proto.Size(request))*0.99)
+	waittest.Until(t, "the request is admitted", func() bool { return h.Metric(t, "miruvor_router_inflight_bytes") >= want })
+	settle()
+	probe.Sample("while waiting for a store")
+	probe.Check(t, 2<<20)
+	cancel()
+	waittest.Until(t, "nothing is charged", func() bool { return h.ChargedBytes(t) == 0 })
 }
 
 // beginCall announces the largest message and sends only its beginning. It returns the status of
