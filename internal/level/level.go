@@ -98,6 +98,8 @@ const (
 	LimitStops Level = 15
 	// Freezes lets a job stop expiry and eviction in its namespace until it has committed.
 	Freezes Level = 15
+	// Etcd lets a namespace be an etcd, whose records one command writes.
+	Etcd Level = 15
 
 	// Newest is the highest level that this build reads and writes.
 	Newest = Ancestry

@@ -371,7 +371,9 @@ type Namespace struct {
 	// Set while the prefix of the other layout may have keys. From feature level 13.
 	Spreading *Spreading `protobuf:"bytes,20,opt,name=spreading,proto3" json:"spreading,omitempty"`
 	// If it was spread while it served: the time of its former shard when the old prefix closed.
-	SpreadAtMs    uint64 `protobuf:"varint,21,opt,name=spread_at_ms,json=spreadAtMs,proto3" json:"spread_at_ms,omitempty"`
+	SpreadAtMs uint64 `protobuf:"varint,21,opt,name=spread_at_ms,json=spreadAtMs,proto3" json:"spread_at_ms,omitempty"`
+	// It is an etcd, which routers serve on --etcd-addr. It stays in one shard. From feature level 15.
+	Etcd          bool `protobuf:"varint,22,opt,name=etcd,proto3" json:"etcd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -481,6 +483,13 @@ func (x *Namespace) GetSpreadAtMs() uint64 {
 		return x.SpreadAtMs
 	}
 	return 0
+}
+
+func (x *Namespace) GetEtcd() bool {
+	if x != nil {
+		return x.Etcd
+	}
+	return false
 }
 
 // Spreading is the state of miructl namespace spread.
@@ -1041,8 +1050,10 @@ type GetAccessResponse struct {
 	KnowsRedisCluster bool `protobuf:"varint,56,opt,name=knows_redis_cluster,json=knowsRedisCluster,proto3" json:"knows_redis_cluster,omitempty"`
 	// Unset by a driver that cannot store Namespace.spreading.
 	KnowsSpreading bool `protobuf:"varint,60,opt,name=knows_spreading,json=knowsSpreading,proto3" json:"knows_spreading,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Unset by a driver that cannot store Namespace.etcd.
+	KnowsEtcd     bool `protobuf:"varint,61,opt,name=knows_etcd,json=knowsEtcd,proto3" json:"knows_etcd,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
@@ -1113,6 +1124,13 @@ func (x *GetAccessResponse) GetKnowsRedisCluster() bool {
 func (x *GetAccessResponse) GetKnowsSpreading() bool {
 	if x != nil {
 		return x.KnowsSpreading
+	}
+	return false
+}
+
+func (x *GetAccessResponse) GetKnowsEtcd() bool {
+	if x != nil {
+		return x.KnowsEtcd
 	}
 	return false
 }
@@ -2153,7 +2171,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\n" +
 	"durability\x18\x1f \x01(\v2\x1b.miruvor.meta.v1.DurabilityR\n" +
 	"durabilityB\x12\n" +
-	"\x10_keyspace_events\"\x9b\x03\n" +
+	"\x10_keyspace_events\"\xaf\x03\n" +
 	"\tNamespace\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06spread\x18\x02 \x01(\bR\x06spread\x12+\n" +
@@ -2166,7 +2184,8 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\rredis_cluster\x18\b \x01(\bR\fredisCluster\x126\n" +
 	"\tspreading\x18\x14 \x01(\v2\x18.miruvor.pd.v1.SpreadingR\tspreading\x12 \n" +
 	"\fspread_at_ms\x18\x15 \x01(\x04R\n" +
-	"spreadAtMsB\x12\n" +
+	"spreadAtMs\x12\x12\n" +
+	"\x04etcd\x18\x16 \x01(\bR\x04etcdB\x12\n" +
 	"\x10_keyspace_events\"\x9c\x01\n" +
 	"\tSpreading\x120\n" +
 	"\x05stage\x18\x01 \x01(\x0e2\x1a.miruvor.pd.v1.SpreadStageR\x05stage\x12\x18\n" +
@@ -2212,14 +2231,16 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\awatches\x18\x04 \x01(\x04R\awatches\x12#\n" +
 	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x123\n" +
 	"\beviction\x18\x06 \x01(\x0e2\x17.miruvor.pd.v1.EvictionR\beviction\"\x12\n" +
-	"\x10GetAccessRequest\"\xae\x02\n" +
+	"\x10GetAccessRequest\"\xcd\x02\n" +
 	"\x11GetAccessResponse\x123\n" +
 	"\x06policy\x18\x01 \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06policy\x120\n" +
 	"\x14knows_storage_quotas\x18\x02 \x01(\bR\x12knowsStorageQuotas\x12%\n" +
 	"\x0eknows_eviction\x18- \x01(\bR\rknowsEviction\x122\n" +
 	"\x15knows_keyspace_events\x187 \x01(\bR\x13knowsKeyspaceEvents\x12.\n" +
 	"\x13knows_redis_cluster\x188 \x01(\bR\x11knowsRedisCluster\x12'\n" +
-	"\x0fknows_spreading\x18< \x01(\bR\x0eknowsSpreading\"@\n" +
+	"\x0fknows_spreading\x18< \x01(\bR\x0eknowsSpreading\x12\x1d\n" +
+	"\n" +
+	"knows_etcd\x18= \x01(\bR\tknowsEtcd\"@\n" +
 	"\x13ExportAccessRequest\x12)\n" +
 	"\x10knows_namespaces\x18\x01 \x01(\bR\x0fknowsNamespaces\"K\n" +
 	"\x14ExportAccessResponse\x123\n" +
