@@ -17,10 +17,7 @@
 package keyspace
 
 import (
-	"bytes"
 	"strconv"
-
-	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // Databases is how many databases each namespace has. Their numbers begin with 0.
@@ -82,27 +79,5 @@ func (k Keyspace) Ranges() []Range {
 	if k == (Keyspace{}) {
 		return without(reservedPrefixes[:]...)
 	}
-	return []Range{withPrefix(k.Prefix())}
-}
-
-// Range is the keys from Start (inclusive) to End (exclusive). An empty bound means no limit on that side.
-type Range struct{ Start, End []byte }
-
-// Contains reports whether the key lies in the range.
-func (r Range) Contains(key []byte) bool {
-	return bytes.Compare(r.Start, key) <= 0 && (len(r.End) == 0 || bytes.Compare(key, r.End) < 0)
-}
-
-func withPrefix(prefix []byte) Range { return Range{prefix, kvpb.PrefixEnd(prefix)} }
-
-// without returns the ranges that hold all keys except those with the given prefixes. The prefixes must be
-// sorted.
-func without(prefixes ...string) []Range {
-	ranges := make([]Range, len(prefixes)+1)
-	for i, prefix := range prefixes {
-		skipped := withPrefix([]byte(prefix))
-		ranges[i].End = skipped.Start
-		ranges[i+1].Start = skipped.End
-	}
-	return ranges
+	return []Range{WithPrefix(k.Prefix())}
 }

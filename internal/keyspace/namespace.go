@@ -105,7 +105,7 @@ func (n Namespace) Ranges() []Range {
 	if n.IsRoot() {
 		return without(spreadStart, oneShardStart)
 	}
-	return []Range{withPrefix(n.Prefix())}
+	return []Range{WithPrefix(n.Prefix())}
 }
 
 // Cut removes the namespace's prefix from a stored key or pub/sub channel. It fails if the key or channel belongs to

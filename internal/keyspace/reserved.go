@@ -18,14 +18,14 @@ var reservedPrefixes = [...]string{databaseStart, spreadStart, oneShardStart}
 func ReservedRanges() []Range {
 	ranges := make([]Range, len(reservedPrefixes))
 	for i, prefix := range reservedPrefixes {
-		ranges[i] = withPrefix([]byte(prefix))
+		ranges[i] = WithPrefix([]byte(prefix))
 	}
 	return ranges
 }
 
 // NamespaceRanges returns the key ranges that are reserved for namespaces, in key order.
 func NamespaceRanges() []Range {
-	return []Range{withPrefix([]byte(spreadStart)), withPrefix([]byte(oneShardStart))}
+	return []Range{WithPrefix([]byte(spreadStart)), WithPrefix([]byte(oneShardStart))}
 }
 
 // Reserved reports whether a stored key starts with a prefix that is reserved for databases or namespaces. It does

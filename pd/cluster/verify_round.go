@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/shard/keys"
 )
@@ -179,7 +180,7 @@ func differingKeys(a, b digest) (described []string) {
 		sums[string(part.FirstKey)] ^= part.Sum
 	}
 	for _, key := range slices.Sorted(maps.Keys(sums)) {
-		if sums[key] != 0 && (len(end) == 0 || key < string(end)) && len(described) < maxDifferingKeys {
+		if sums[key] != 0 && keyspace.Below(key, string(end)) && len(described) < maxDifferingKeys {
 			described = append(described, keys.Describe([]byte(key)))
 		}
 	}

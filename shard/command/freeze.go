@@ -1,7 +1,6 @@
 package command
 
 import (
-	"bytes"
 	"encoding/binary"
 	"errors"
 	"iter"
@@ -53,30 +52,24 @@ func (f Freeze) Covers(key []byte) bool {
 // Overlaps reports whether [start, end) may have keys of the frozen namespace. An empty end means no limit.
 func (f Freeze) Overlaps(start, end []byte) bool {
 	switch {
-	case isEmptyRange(start, end):
+	case keyspace.Between(start, end).IsEmpty():
 		return false
 	case f.Prefix != "":
 		return Gate{Prefix: f.Prefix}.Overlaps(start, end)
 	}
-	return !slices.ContainsFunc(keyspace.NamespaceRanges(), func(r keyspace.Range) bool {
-		return r.Contains(start) && len(end) > 0 && bytes.Compare(end, r.End) <= 0
-	})
+	return !slices.ContainsFunc(keyspace.NamespaceRanges(), func(r keyspace.Range) bool { return r.Covers(keyspace.Between(start, end)) })
 }
 
 // Contains reports whether [start, end) can have no other keys than those of the frozen namespace.
 func (f Freeze) Contains(start, end []byte) bool {
 	switch {
-	case isEmptyRange(start, end):
+	case keyspace.Between(start, end).IsEmpty():
 		return true
 	case f.Prefix != "":
 		return Gate{Prefix: f.Prefix}.Contains(start, end)
 	}
-	return !slices.ContainsFunc(keyspace.NamespaceRanges(), func(r keyspace.Range) bool {
-		return bytes.Compare(start, r.End) < 0 && (len(end) == 0 || bytes.Compare(end, r.Start) > 0)
-	})
+	return !slices.ContainsFunc(keyspace.NamespaceRanges(), keyspace.Between(start, end).Overlaps)
 }
-
-func isEmptyRange(start, end []byte) bool { return len(end) > 0 && bytes.Compare(start, end) >= 0 }
 
 // Freezes is an encoded list with at most one freeze for each namespace. As a string it can be compared, and shared
 // between goroutines.

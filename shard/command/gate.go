@@ -68,7 +68,7 @@ func (g Gate) Contains(start, end []byte) bool {
 
 // Overlaps reports whether a part of [start, end) has the gate's prefix.
 func (g Gate) Overlaps(start, end []byte) bool {
-	return string(start) < g.end() && (len(end) == 0 || string(end) > g.Prefix)
+	return string(start) < g.end() && keyspace.Below(g.Prefix, string(end))
 }
 
 // end relies on a prefix being text, whose last byte cannot overflow.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/redislimit"
 )
 
@@ -79,7 +80,7 @@ type Spans []span
 // span is [start, end). An empty end means no limit.
 type span struct{ start, end string }
 
-func (s span) reachesBeyond(key string) bool { return s.end == "" || key < s.end }
+func (s span) reachesBeyond(key string) bool { return keyspace.Below(key, s.end) }
 
 // Spans returns the keys that the command's CompareCount comparisons cover. The result shares no memory with c.
 func (c *Command) Spans() Spans {

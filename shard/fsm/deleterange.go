@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -120,7 +121,7 @@ func (m *Machine) overlaid(start, end []byte) []foundRecord {
 	var found []foundRecord
 	for i := range m.overlay.written {
 		w := &m.overlay.written[i]
-		if bytes.Compare(w.key, start) < 0 || (len(end) > 0 && bytes.Compare(w.key, end) >= 0) {
+		if !keyspace.Between(start, end).Contains(w.key) {
 			continue
 		}
 		// Versions cannot tell the last write of a key, because a prune keeps the version.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
@@ -44,7 +45,7 @@ func (m *Machine) lockOn(key []byte, changes bool) *lock {
 func (m *Machine) firstLock(start, end []byte) (first *lock) {
 	from, to := string(start), string(end)
 	for _, p := range m.txns.table.parts {
-		if locks := p.locksFrom(from); !p.finished && len(locks) > 0 && below(locks[0].key, to) {
+		if locks := p.locksFrom(from); !p.finished && len(locks) > 0 && keyspace.Below(locks[0].key, to) {
 			first, to = &locks[0], locks[0].key
 		}
 	}

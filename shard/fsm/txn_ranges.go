@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/effect"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -77,7 +78,7 @@ func (m *Machine) overlaidAround(ranges []command.Command) []foundRecord {
 		if bytes.Compare(ranges[i].Key, start) < 0 {
 			start = ranges[i].Key
 		}
-		if e := endOfRange(&ranges[i]); len(e) == 0 || !precedes(e, end) {
+		if e := endOfRange(&ranges[i]); len(e) == 0 || !keyspace.Below(e, end) {
 			end = e
 		}
 	}
@@ -86,18 +87,15 @@ func (m *Machine) overlaidAround(ranges []command.Command) []foundRecord {
 	return found
 }
 
-// precedes is [below] for bytes.
-func precedes(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
-
 // walk visits the records in [start, end) in the order of their keys, expired or not, until visit returns false. It
 // merges those of the engine with the sorted ones that are still buffered.
 func (m *Machine) walk(start, end []byte, buffered []foundRecord, visit func(*foundRecord) bool) error {
-	if !precedes(start, end) {
+	if !keyspace.Below(start, end) {
 		return nil
 	}
 	at, _ := slices.BinarySearchFunc(buffered, start, func(f foundRecord, key []byte) int { return bytes.Compare(f.key, key) })
 	visitBuffered := func(before []byte) bool {
-		for ; at < len(buffered) && precedes(buffered[at].key, before); at++ {
+		for ; at < len(buffered) && keyspace.Below(buffered[at].key, before); at++ {
 			if !visit(&buffered[at]) {
 				return false
 			}
@@ -184,7 +182,7 @@ func isWrite(c command.Command) bool { return c.Kind.IsWrite() }
 func (m *Machine) firstRangeLock(start, end []byte) (first *lock) {
 	to := string(end)
 	for _, p := range m.txns.table.ranged {
-		if key, found := p.spans.First(string(start)); found && below(key, to) && (first == nil || key < first.key) {
+		if key, found := p.spans.First(string(start)); found && keyspace.Below(key, to) && (first == nil || key < first.key) {
 			first = &lock{key: key[:min(len(key), command.MaxKey)], part: p, isBound: true}
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
@@ -120,7 +121,7 @@ func (p *Part) locksFrom(start string) []lock {
 // excludingReaders returns the part's first lock in [start, end) that blocks reads, or nil.
 func (p *Part) excludingReaders(start, end string, nowMs uint64) *lock {
 	locks := p.locksFrom(start)
-	for i := 0; i < len(locks) && below(locks[i].key, end); i++ {
+	for i := 0; i < len(locks) && keyspace.Below(locks[i].key, end); i++ {
 		if locks[i].excludesReaders(nowMs) {
 			return &locks[i]
 		}
@@ -194,9 +195,6 @@ func (t *Txns) BlockingRange(start, end []byte, nowMs uint64, into []Blocker) []
 	}
 	return into
 }
-
-// below reports whether a key precedes an upper bound, which is open if it is empty.
-func below(key, end string) bool { return end == "" || key < end }
 
 // Part returns the prepared transaction with the given ID. It returns nil if there is none, or if the transaction's
 // TxnFinish has already been applied.

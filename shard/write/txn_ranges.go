@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -70,7 +71,7 @@ func checkRange(compare *kvpb.Compare) *kvpb.ErrorDetail {
 		if err := command.CheckKey(key); err != nil {
 			return Refusal(err)
 		}
-		if record.Version == 0 || bytes.Compare(key, start) < 0 || (len(end) > 0 && bytes.Compare(key, end) >= 0) {
+		if record.Version == 0 || !keyspace.Between(start, end).Contains(key) {
 			return invalid(fmt.Sprintf("record %d lies outside the range or has no version: give the records as a scan returns them", i))
 		}
 		keys[i] = key

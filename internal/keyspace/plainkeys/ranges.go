@@ -127,26 +127,10 @@ func (k *Keyspace) Divide(prefix, start, end []byte) (parts []keyspace.Range, di
 	if len(prefix) > 0 {
 		whole = keyspace.Range{Start: prefix, End: kvpb.PrefixEnd(prefix)}
 	}
-	if len(intersect(whole, keyspace.ReservedRanges())) == 0 {
+	if len(whole.Within(keyspace.ReservedRanges())) == 0 {
 		return nil, false
 	}
-	return intersect(whole, keyspace.Keyspace{}.Ranges()), true
-}
-
-// intersect clips each of the ranges to the first argument, and returns the results that are not empty.
-func intersect(whole keyspace.Range, ranges []keyspace.Range) (parts []keyspace.Range) {
-	for _, part := range ranges {
-		if bytes.Compare(part.Start, whole.Start) < 0 {
-			part.Start = whole.Start
-		}
-		if len(whole.End) > 0 && (len(part.End) == 0 || bytes.Compare(whole.End, part.End) < 0) {
-			part.End = whole.End
-		}
-		if len(part.End) == 0 || bytes.Compare(part.Start, part.End) < 0 {
-			parts = append(parts, part)
-		}
-	}
-	return parts
+	return whole.Within(keyspace.Keyspace{}.Ranges()), true
 }
 
 func scanParts(parts []keyspace.Range, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error, scan ScanFunc) error {

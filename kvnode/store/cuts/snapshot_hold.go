@@ -1,9 +1,9 @@
 package cuts
 
 import (
-	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/fsm"
@@ -100,14 +100,14 @@ func (r *Replica) Parks(p *fsm.Proposal) bool {
 type ranges []*kvpb.SnapshotRange
 
 func (rs ranges) contain(key []byte) bool {
-	return slices.ContainsFunc(rs, func(r *kvpb.SnapshotRange) bool { return bytes.Compare(r.Start, key) <= 0 && precedes(key, r.End) })
+	return slices.ContainsFunc(rs, func(r *kvpb.SnapshotRange) bool { return keyspace.Between(r.Start, r.End).Contains(key) })
 }
 
 func (rs ranges) overlap(start, end []byte) bool {
-	return slices.ContainsFunc(rs, func(r *kvpb.SnapshotRange) bool { return precedes(r.Start, end) && precedes(start, r.End) })
+	return slices.ContainsFunc(rs, func(r *kvpb.SnapshotRange) bool {
+		return keyspace.Between(r.Start, r.End).Overlaps(keyspace.Between(start, end))
+	})
 }
-
-func precedes(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
 
 // areWrittenBy knows only one key of a transaction in pieces. A write that it misses makes the attempt fail.
 func (rs ranges) areWrittenBy(c *command.Command) bool {

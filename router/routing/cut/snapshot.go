@@ -1,11 +1,11 @@
 package cut
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/partition"
@@ -81,11 +81,9 @@ func explainSnapshot(last *kvpb.ErrorDetail, attempts int) *kvpb.ErrorDetail {
 
 // Covers reports whether [start, end) is empty or lies within the snapshot. An empty end means no limit.
 func (s *Snapshot) Covers(start, end []byte) bool {
-	if len(end) > 0 && bytes.Compare(start, end) >= 0 {
-		return true
-	}
-	return slices.ContainsFunc(s.Ranges, func(r *kvpb.SnapshotRange) bool {
-		return bytes.Compare(r.Start, start) <= 0 && (len(r.End) == 0 || (len(end) > 0 && bytes.Compare(end, r.End) <= 0))
+	wanted := keyspace.Between(start, end)
+	return wanted.IsEmpty() || slices.ContainsFunc(s.Ranges, func(r *kvpb.SnapshotRange) bool {
+		return keyspace.Between(r.Start, r.End).Covers(wanted)
 	})
 }
 

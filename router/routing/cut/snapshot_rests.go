@@ -1,10 +1,10 @@
 package cut
 
 import (
-	"bytes"
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
@@ -36,6 +36,6 @@ func (r *Rests) Until(s *Snapshot, now time.Time) time.Time {
 }
 
 func (s *Snapshot) overlaps(other *kvpb.SnapshotRange) bool {
-	precedes := func(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
-	return slices.ContainsFunc(s.Ranges, func(r *kvpb.SnapshotRange) bool { return precedes(r.Start, other.End) && precedes(other.Start, r.End) })
+	that := keyspace.Between(other.Start, other.End)
+	return slices.ContainsFunc(s.Ranges, func(r *kvpb.SnapshotRange) bool { return keyspace.Between(r.Start, r.End).Overlaps(that) })
 }

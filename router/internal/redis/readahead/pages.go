@@ -74,13 +74,11 @@ func (p *Pages) Covers(key []byte) bool {
 // a page would be inserted.
 func (p *Pages) find(key []byte) (at int, covered bool) {
 	at, covered = slices.BinarySearchFunc(p.sorted, key, func(g page, key []byte) int { return bytes.Compare(g.start, key) })
-	if !covered && at > 0 && precedes(key, p.sorted[at-1].end) {
+	if !covered && at > 0 && keyspace.Below(key, p.sorted[at-1].end) {
 		return at - 1, true
 	}
 	return at, covered
 }
-
-func precedes(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
 
 // MaxLimit returns the most records that the next scan may read, or zero if no further scan is possible. All scans
 // together may read command.MaxRangeRecords, which is the most that a commit can check for changes. A scan gets at
@@ -98,7 +96,7 @@ func (p *Pages) Requests(within keyspace.Range, key []byte, limit int) []*kvpb.S
 	if at > 0 && bytes.Compare(p.sorted[at-1].end, start) > 0 {
 		start = p.sorted[at-1].end
 	}
-	if at < len(p.sorted) && precedes(p.sorted[at].start, end) {
+	if at < len(p.sorted) && keyspace.Below(p.sorted[at].start, end) {
 		end = p.sorted[at].start
 	}
 	requests := append(make([]*kvpb.ScanPageRequest, 0, 2), &kvpb.ScanPageRequest{Start: key, End: end})

@@ -1,12 +1,12 @@
 package scan
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/routing/parts"
@@ -199,7 +199,7 @@ func (c *cursor) verify(page *kvpb.ScanPageResponse) error {
 }
 
 func (s *span) holds(key []byte) bool {
-	return len(key) > 0 && bytes.Compare(key, s.start) >= 0 && (len(s.end) == 0 || bytes.Compare(key, s.end) < 0)
+	return len(key) > 0 && keyspace.Between(s.start, s.end).Contains(key)
 }
 
 func fault(shard ident.ShardID, what string) error {

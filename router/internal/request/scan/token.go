@@ -87,7 +87,7 @@ func lastKey(r *kvpb.ScanRequest) ([]byte, *kvpb.ErrorDetail) {
 		}
 	}
 	start, end := bounds(r.Prefix, r.Start, r.End)
-	if d == nil && (bytes.Compare(last, start) < 0 || (len(end) > 0 && bytes.Compare(last, end) >= 0)) {
+	if d == nil && !keyspace.Between(start, end).Contains(last) {
 		return nil, damagedToken()
 	}
 	return last, d

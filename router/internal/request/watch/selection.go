@@ -56,7 +56,7 @@ func selectionOf(r *kvpb.WatchRequest, chosen *plainkeys.Keyspace) (selection, *
 		return selection{}, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "a watch is of a key, of a prefix, or from a start to an end: give only one of these")
 	case longest > command.MaxKey:
 		return selection{}, redislimit.Key.Detail("a key or bound of the watch has %d bytes, keys have at most %d", longest, command.MaxKey)
-	case len(r.End) > 0 && bytes.Compare(r.Start, r.End) >= 0:
+	case keyspace.Between(r.Start, r.End).IsEmpty():
 		return selection{}, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the watch could never see a change: give a start that is below its end")
 	}
 	s := selection{hashes: partition.Whole}
@@ -91,9 +91,7 @@ func (s *selection) skipNamespaces() {
 
 // narrowestFilter returns a filter that covers the selection with one prefix, or else with the root, or else nil.
 func (s *selection) narrowestFilter() *keys.Filter {
-	touchesNamespaces := slices.ContainsFunc(keyspace.NamespaceRanges(), func(r keyspace.Range) bool {
-		return bytes.Compare(s.span.Start, r.End) < 0 && (len(s.span.End) == 0 || bytes.Compare(r.Start, s.span.End) < 0)
-	})
+	touchesNamespaces := slices.ContainsFunc(keyspace.NamespaceRanges(), keyspace.Range(s.span).Overlaps)
 	if s.skipsReserved || (len(s.prefix) == 0 && !touchesNamespaces) {
 		return &keys.Filter{Root: true}
 	}
@@ -104,7 +102,7 @@ func (s *selection) holds(key []byte) bool {
 	if (s.skipsReserved && keyspace.Reserved(key)) || (s.skipsNamespaces && keyspace.InNamespace(key)) {
 		return false
 	}
-	return bytes.Compare(key, s.span.Start) >= 0 && (len(s.span.End) == 0 || bytes.Compare(key, s.span.End) < 0)
+	return keyspace.Range(s.span).Contains(key)
 }
 
 // checksum returns a checksum of the watched key range. Resume tokens include it, so that a token from a watch of

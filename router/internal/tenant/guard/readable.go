@@ -1,9 +1,9 @@
 package guard
 
 import (
-	"bytes"
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 )
 
@@ -61,7 +61,5 @@ func (s Spans) Covers(other Spans) bool {
 
 // Contains reports whether the key lies in one of the spans.
 func (s Spans) Contains(key []byte) bool {
-	return slices.ContainsFunc(s, func(span Span) bool {
-		return bytes.Compare(span.Start, key) <= 0 && (len(span.End) == 0 || bytes.Compare(key, span.End) < 0)
-	})
+	return slices.ContainsFunc(s, func(span Span) bool { return keyspace.Range(span).Contains(key) })
 }

@@ -31,31 +31,17 @@ func (s Span) String() string {
 	return fmt.Sprintf("all keys from %.64q to %.64q", s.Start, s.End)
 }
 
-func (s Span) empty() bool { return len(s.End) > 0 && bytes.Compare(s.Start, s.End) >= 0 }
-
-func (s Span) endsBefore(other Span) bool {
-	return len(s.End) > 0 && (len(other.End) == 0 || bytes.Compare(s.End, other.End) < 0)
-}
-
 // coveredBy reports whether s lies entirely within one of the given spans. The caller must merge adjacent spans
 // first.
 func (s Span) coveredBy(spans []Span) bool {
-	return slices.ContainsFunc(spans, func(outer Span) bool {
-		return bytes.Compare(outer.Start, s.Start) <= 0 && !outer.endsBefore(s)
-	})
+	return slices.ContainsFunc(spans, func(outer Span) bool { return keyspace.Range(outer).Covers(keyspace.Range(s)) })
 }
 
 // Within intersects s with each of the given spans, and returns the intersections that are not empty.
 func (s Span) Within(spans []Span) (parts []Span) {
-	for _, part := range spans {
-		if bytes.Compare(part.Start, s.Start) < 0 {
-			part.Start = s.Start
-		}
-		if s.endsBefore(part) {
-			part.End = s.End
-		}
-		if !part.empty() {
-			parts = append(parts, part)
+	for _, other := range spans {
+		if part := keyspace.Range(s).Intersect(keyspace.Range(other)); !part.IsEmpty() {
+			parts = append(parts, Span(part))
 		}
 	}
 	return parts
@@ -89,7 +75,7 @@ func spansOf(u *access.User, right access.Right) []Span {
 		switch last := len(joined) - 1; {
 		case last < 0 || (len(joined[last].End) > 0 && bytes.Compare(joined[last].End, s.Start) < 0):
 			joined = append(joined, s)
-		case joined[last].endsBefore(s):
+		case keyspace.Range(joined[last]).EndsBefore(keyspace.Range(s)):
 			joined[last].End = s.End
 		}
 	}
