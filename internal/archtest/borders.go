@@ -33,8 +33,11 @@ var borders = []border{
 	{
 		imported: "go.etcd.io/etcd",
 		// The simulator's package "daemons" may import etcd because it simulates an etcd server.
-		only: []string{"pd", "pd/meta", "pd/cmd", "tools/miruload/target", "tools/miructl/importer", "tools/lab/simulator/daemons"},
-		why:  "only what the placement driver promises lies in etcd (miruload measures etcd as a peer, and miructl imports from it)",
+		only: []string{
+			"pd", "router/internal/api/etcd", "router/routertest", "tools/miruload/target", "tools/miructl/importer",
+			"tools/lab/e2e", "tools/lab/simulator/daemons",
+		},
+		why: "only what the placement driver promises lies in etcd (routers serve its API, miruload measures it as a peer, and miructl imports from it)",
 	},
 	{
 		imported: "github.com/aws",

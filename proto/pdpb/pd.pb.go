@@ -4331,8 +4331,11 @@ type RouterReport struct {
 	State *RouterState `protobuf:"bytes,97,opt,name=state,proto3" json:"state,omitempty"`
 	// Unset by a router that ignores Quota.storage_bytes.
 	KnowsStorageQuotas bool `protobuf:"varint,98,opt,name=knows_storage_quotas,json=knowsStorageQuotas,proto3" json:"knows_storage_quotas,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Where clients reach etcd's API, and its default namespace. Both are empty if that port is off.
+	EtcdAddr      string `protobuf:"bytes,99,opt,name=etcd_addr,json=etcdAddr,proto3" json:"etcd_addr,omitempty"`
+	EtcdNamespace string `protobuf:"bytes,100,opt,name=etcd_namespace,json=etcdNamespace,proto3" json:"etcd_namespace,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RouterReport) Reset() {
@@ -4426,6 +4429,20 @@ func (x *RouterReport) GetKnowsStorageQuotas() bool {
 		return x.KnowsStorageQuotas
 	}
 	return false
+}
+
+func (x *RouterReport) GetEtcdAddr() string {
+	if x != nil {
+		return x.EtcdAddr
+	}
+	return ""
+}
+
+func (x *RouterReport) GetEtcdNamespace() string {
+	if x != nil {
+		return x.EtcdNamespace
+	}
+	return ""
 }
 
 // RouterState is for the placement driver alone, which does not pass it on.
@@ -6609,7 +6626,7 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\x0ffailure_domains\x18\x1e \x03(\tR\x0efailureDomains\x123\n" +
 	"\x06access\x18K \x01(\v2\x1b.miruvor.pd.v1.AccessPolicyR\x06access\x12\x1f\n" +
 	"\vaccess_only\x18L \x01(\bR\n" +
-	"accessOnly\"\xc7\x02\n" +
+	"accessOnly\"\x8b\x03\n" +
 	"\fRouterReport\x12\x1b\n" +
 	"\tgrpc_addr\x18\x01 \x01(\tR\bgrpcAddr\x12\x1d\n" +
 	"\n" +
@@ -6620,7 +6637,9 @@ const file_pdpb_pd_proto_rawDesc = "" +
 	"\tpeer_addr\x18_ \x01(\tR\bpeerAddr\x12\x17\n" +
 	"\apeer_id\x18` \x01(\tR\x06peerId\x120\n" +
 	"\x05state\x18a \x01(\v2\x1a.miruvor.pd.v1.RouterStateR\x05state\x120\n" +
-	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\"\xc1\x04\n" +
+	"\x14knows_storage_quotas\x18b \x01(\bR\x12knowsStorageQuotas\x12\x1b\n" +
+	"\tetcd_addr\x18c \x01(\tR\betcdAddr\x12%\n" +
+	"\x0eetcd_namespace\x18d \x01(\tR\retcdNamespace\"\xc1\x04\n" +
 	"\vRouterState\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\tR\binstance\x12<\n" +
 	"\fbroken_links\x18\x02 \x03(\v2\x19.miruvor.pd.v1.BrokenLinkR\vbrokenLinks\x12'\n" +

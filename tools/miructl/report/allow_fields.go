@@ -38,7 +38,8 @@ var allowedFields = byField(map[rule]string{
 		Operator.by Operator.from Operator.to Split.by Scheduler.name Setting.name Setting.default_value
 		Authorities.chain Authorities.trusted`,
 	asAddress: `ClusterStatusResponse.pd_leader ClusterStatusResponse.pds Finding.router Store.addr Store.metrics_addr
-		RouterReport.grpc_addr RouterReport.redis_addr RouterReport.http_addr RouterReport.metrics_addr RouterReport.peer_addr DriverLink.addr`,
+		RouterReport.grpc_addr RouterReport.redis_addr RouterReport.http_addr RouterReport.metrics_addr RouterReport.peer_addr
+		RouterReport.etcd_addr DriverLink.addr`,
 	asMessage: `ClusterStatusResponse.phase Finding.what Finding.todo StoreProblem.what StoreProblem.todo StoreStats.log_state
 		BrokenLink.cause DurabilityReport.obstacle KeptCopy.reason RouterState.refusal ProcessReport.name
 		ProcessStatus.certificate_issue ProcessStatus.certificate_todo ReplicaReport.reason ReplicaReport.suspended
@@ -46,7 +47,8 @@ var allowedFields = byField(map[rule]string{
 		SplitProgress.steps SplitProgress.waits Operator.why Operator.steps Operator.waits Operator.outcome
 		ListSchedulersResponse.halted Setting.value DriverLink.name DriverLink.cause Drain.obstacle`,
 	asAlias: `Store.labels Store.given_labels Store.directory_id ProcessReport.machine ProcessReport.cgroup BackupStatus.location
-		BackupStatus.error BackupStatus.broken_by BackupProcess.location BackupProcess.name ProcessReport.kernel StoreStats.kernel`,
+		BackupStatus.error BackupStatus.broken_by BackupProcess.location BackupProcess.name ProcessReport.kernel StoreStats.kernel
+		RouterReport.etcd_namespace`,
 	omit: `ClusterStatusResponse.findings RouterReport.peer_id RouterState.instance RouterState.keyspaces_blocked_by
 		RouterState.limit_refusals RouterState.namespaces RouterState.traffic Timeouts.refusal
 		DurabilityReport.ignored_log_dir KeptCopy.name KeptCopy.directory BootMark.nonce CopySummary.sum TxnReport.oldest_home
