@@ -29,6 +29,8 @@ type Daemon struct {
 	RaftLog, WALSync             string
 
 	RedisAddr, HTTPAddr, SentinelAddr, SentinelMasterAddr string
+	// EtcdAddr opens a router's port for etcd's API. Take it from [Planner.NewAddr].
+	EtcdAddr, EtcdNamespace string
 
 	path  string
 	flags []string
@@ -127,6 +129,8 @@ func (d Daemon) Args(more ...string) (args []string) {
 	add("http-addr", d.HTTPAddr)
 	add("sentinel-addr", d.SentinelAddr)
 	add("sentinel-master-addr", d.SentinelMasterAddr)
+	add("etcd-addr", d.EtcdAddr)
+	add("etcd-namespace", d.EtcdNamespace)
 	add("metrics-addr", d.MetricsAddr)
 	add("pd", d.PD)
 	add("initial-stores", d.InitialStores)

@@ -41,6 +41,7 @@ type ReadyRouter struct {
 	PID   int    `json:"pid"`
 
 	Sentinel string `json:"sentinel,omitempty"`
+	Etcd     string `json:"etcd"`
 	Command  string `json:"command"`
 }
 
