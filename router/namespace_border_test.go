@@ -99,6 +99,7 @@ var borderCalls = map[string]string{
 	"ScanCut":        `token: CUT scan { prefix: "KEY" }`,
 	"CutChanges":     `token: CUT after { range {} position {} }`,
 	"SetGate":        `gate { prefix: "{__ns:shop__}" kind: GATE_KIND_CLOSED epoch: 1 }`,
+	"SetEtcd":        `namespace: "shop" create: true`,
 	"SetMode":        `mode { kind: MODE_KIND_READ_ONLY epoch: 1 }`,
 	"StandbyWrite":   `epoch: 1 batch_write { writes { put { key: "{__ns:shop__}3:k" } } }`,
 	"ReleaseCut":     `token: CUT`,

@@ -68,7 +68,7 @@ func TestEveryCallUsesPlainKeys(t *testing.T) {
 		for i := range methods.Len() {
 			name := string(methods.Get(i).Name())
 			token, wantDenied := tenant, !strings.Contains(borderCalls[name], "KEY") && name != "ReleaseSnapshot"
-			if name == "CutChanges" || name == "StandbyWrite" || name == "SetGate" { // they have keys, and not even an administrator may select
+			if name == "CutChanges" || name == "StandbyWrite" || name == "SetGate" || name == "SetEtcd" { // they have keys, and not even an administrator may select
 				token = admin
 			}
 			if _, err := h.KV.Put(withToken(t, admin), put); err != nil {

@@ -9880,6 +9880,113 @@ func (x *SetGateResponse) GetVersion() uint64 {
 	return 0
 }
 
+// SetEtcdRequest may be repeated.
+type SetEtcdRequest struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Namespace string                 `protobuf:"bytes,1,opt,name=namespace,proto3" json:"namespace,omitempty"`
+	// Write the first head, unless there is one. Without this, a missing head is an error.
+	Create bool `protobuf:"varint,2,opt,name=create,proto3" json:"create,omitempty"`
+	// How long changes stay readable. Zero leaves it as it is.
+	HistoryMs     uint64 `protobuf:"varint,3,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetEtcdRequest) Reset() {
+	*x = SetEtcdRequest{}
+	mi := &file_kvpb_kv_proto_msgTypes[121]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetEtcdRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetEtcdRequest) ProtoMessage() {}
+
+func (x *SetEtcdRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[121]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetEtcdRequest.ProtoReflect.Descriptor instead.
+func (*SetEtcdRequest) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+}
+
+func (x *SetEtcdRequest) GetNamespace() string {
+	if x != nil {
+		return x.Namespace
+	}
+	return ""
+}
+
+func (x *SetEtcdRequest) GetCreate() bool {
+	if x != nil {
+		return x.Create
+	}
+	return false
+}
+
+func (x *SetEtcdRequest) GetHistoryMs() uint64 {
+	if x != nil {
+		return x.HistoryMs
+	}
+	return 0
+}
+
+type SetEtcdResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Revision      int64                  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetEtcdResponse) Reset() {
+	*x = SetEtcdResponse{}
+	mi := &file_kvpb_kv_proto_msgTypes[122]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetEtcdResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetEtcdResponse) ProtoMessage() {}
+
+func (x *SetEtcdResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_kvpb_kv_proto_msgTypes[122]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetEtcdResponse.ProtoReflect.Descriptor instead.
+func (*SetEtcdResponse) Descriptor() ([]byte, []int) {
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+}
+
+func (x *SetEtcdResponse) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
 type StandbyWriteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Of the mode, or of a gate.
@@ -9897,7 +10004,7 @@ type StandbyWriteRequest struct {
 
 func (x *StandbyWriteRequest) Reset() {
 	*x = StandbyWriteRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9909,7 +10016,7 @@ func (x *StandbyWriteRequest) String() string {
 func (*StandbyWriteRequest) ProtoMessage() {}
 
 func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[121]
+	mi := &file_kvpb_kv_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9922,7 +10029,7 @@ func (x *StandbyWriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteRequest.ProtoReflect.Descriptor instead.
 func (*StandbyWriteRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{121}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *StandbyWriteRequest) GetEpoch() uint64 {
@@ -10020,7 +10127,7 @@ type StandbyEditRequest struct {
 
 func (x *StandbyEditRequest) Reset() {
 	*x = StandbyEditRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10032,7 +10139,7 @@ func (x *StandbyEditRequest) String() string {
 func (*StandbyEditRequest) ProtoMessage() {}
 
 func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[122]
+	mi := &file_kvpb_kv_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10045,7 +10152,7 @@ func (x *StandbyEditRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditRequest.ProtoReflect.Descriptor instead.
 func (*StandbyEditRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{122}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *StandbyEditRequest) GetKey() []byte {
@@ -10086,7 +10193,7 @@ type StandbyEditResponse struct {
 
 func (x *StandbyEditResponse) Reset() {
 	*x = StandbyEditResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10098,7 +10205,7 @@ func (x *StandbyEditResponse) String() string {
 func (*StandbyEditResponse) ProtoMessage() {}
 
 func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[123]
+	mi := &file_kvpb_kv_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10111,7 +10218,7 @@ func (x *StandbyEditResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyEditResponse.ProtoReflect.Descriptor instead.
 func (*StandbyEditResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{123}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *StandbyEditResponse) GetApplied() bool {
@@ -10136,7 +10243,7 @@ type StandbyWriteResponse struct {
 
 func (x *StandbyWriteResponse) Reset() {
 	*x = StandbyWriteResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10148,7 +10255,7 @@ func (x *StandbyWriteResponse) String() string {
 func (*StandbyWriteResponse) ProtoMessage() {}
 
 func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[124]
+	mi := &file_kvpb_kv_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10161,7 +10268,7 @@ func (x *StandbyWriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StandbyWriteResponse.ProtoReflect.Descriptor instead.
 func (*StandbyWriteResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{124}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *StandbyWriteResponse) GetAnswer() isStandbyWriteResponse_Answer {
@@ -10252,7 +10359,7 @@ type CutToken struct {
 
 func (x *CutToken) Reset() {
 	*x = CutToken{}
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10264,7 +10371,7 @@ func (x *CutToken) String() string {
 func (*CutToken) ProtoMessage() {}
 
 func (x *CutToken) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[125]
+	mi := &file_kvpb_kv_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10277,7 +10384,7 @@ func (x *CutToken) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutToken.ProtoReflect.Descriptor instead.
 func (*CutToken) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{125}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *CutToken) GetCluster() uint64 {
@@ -10326,7 +10433,7 @@ type SnapshotRange struct {
 
 func (x *SnapshotRange) Reset() {
 	*x = SnapshotRange{}
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10338,7 +10445,7 @@ func (x *SnapshotRange) String() string {
 func (*SnapshotRange) ProtoMessage() {}
 
 func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[126]
+	mi := &file_kvpb_kv_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10351,7 +10458,7 @@ func (x *SnapshotRange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRange.ProtoReflect.Descriptor instead.
 func (*SnapshotRange) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{126}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SnapshotRange) GetStart() []byte {
@@ -10382,7 +10489,7 @@ type CutPin struct {
 
 func (x *CutPin) Reset() {
 	*x = CutPin{}
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10394,7 +10501,7 @@ func (x *CutPin) String() string {
 func (*CutPin) ProtoMessage() {}
 
 func (x *CutPin) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[127]
+	mi := &file_kvpb_kv_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10407,7 +10514,7 @@ func (x *CutPin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutPin.ProtoReflect.Descriptor instead.
 func (*CutPin) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{127}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *CutPin) GetShard() uint64 {
@@ -10457,7 +10564,7 @@ type CutStepRequest struct {
 
 func (x *CutStepRequest) Reset() {
 	*x = CutStepRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10469,7 +10576,7 @@ func (x *CutStepRequest) String() string {
 func (*CutStepRequest) ProtoMessage() {}
 
 func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[128]
+	mi := &file_kvpb_kv_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10482,7 +10589,7 @@ func (x *CutStepRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepRequest.ProtoReflect.Descriptor instead.
 func (*CutStepRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{128}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *CutStepRequest) GetCut() uint64 {
@@ -10547,7 +10654,7 @@ type CutStepResponse struct {
 
 func (x *CutStepResponse) Reset() {
 	*x = CutStepResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10559,7 +10666,7 @@ func (x *CutStepResponse) String() string {
 func (*CutStepResponse) ProtoMessage() {}
 
 func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[129]
+	mi := &file_kvpb_kv_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10572,7 +10679,7 @@ func (x *CutStepResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CutStepResponse.ProtoReflect.Descriptor instead.
 func (*CutStepResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{129}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *CutStepResponse) GetStore() uint64 {
@@ -10634,7 +10741,7 @@ type PinPageRequest struct {
 
 func (x *PinPageRequest) Reset() {
 	*x = PinPageRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10646,7 +10753,7 @@ func (x *PinPageRequest) String() string {
 func (*PinPageRequest) ProtoMessage() {}
 
 func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[130]
+	mi := &file_kvpb_kv_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10659,7 +10766,7 @@ func (x *PinPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinPageRequest.ProtoReflect.Descriptor instead.
 func (*PinPageRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{130}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *PinPageRequest) GetCut() uint64 {
@@ -10713,7 +10820,7 @@ type PinGetRequest struct {
 
 func (x *PinGetRequest) Reset() {
 	*x = PinGetRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10725,7 +10832,7 @@ func (x *PinGetRequest) String() string {
 func (*PinGetRequest) ProtoMessage() {}
 
 func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[131]
+	mi := &file_kvpb_kv_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10738,7 +10845,7 @@ func (x *PinGetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PinGetRequest.ProtoReflect.Descriptor instead.
 func (*PinGetRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{131}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *PinGetRequest) GetCut() uint64 {
@@ -10789,7 +10896,7 @@ type EvictRequest struct {
 
 func (x *EvictRequest) Reset() {
 	*x = EvictRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10801,7 +10908,7 @@ func (x *EvictRequest) String() string {
 func (*EvictRequest) ProtoMessage() {}
 
 func (x *EvictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[132]
+	mi := &file_kvpb_kv_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10814,7 +10921,7 @@ func (x *EvictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictRequest.ProtoReflect.Descriptor instead.
 func (*EvictRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{132}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *EvictRequest) GetPrefix() []byte {
@@ -10865,7 +10972,7 @@ type SetFreezeRequest struct {
 
 func (x *SetFreezeRequest) Reset() {
 	*x = SetFreezeRequest{}
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10877,7 +10984,7 @@ func (x *SetFreezeRequest) String() string {
 func (*SetFreezeRequest) ProtoMessage() {}
 
 func (x *SetFreezeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[133]
+	mi := &file_kvpb_kv_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10890,7 +10997,7 @@ func (x *SetFreezeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFreezeRequest.ProtoReflect.Descriptor instead.
 func (*SetFreezeRequest) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{133}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *SetFreezeRequest) GetKey() []byte {
@@ -10916,7 +11023,7 @@ type SetFreezeResponse struct {
 
 func (x *SetFreezeResponse) Reset() {
 	*x = SetFreezeResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10928,7 +11035,7 @@ func (x *SetFreezeResponse) String() string {
 func (*SetFreezeResponse) ProtoMessage() {}
 
 func (x *SetFreezeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[134]
+	mi := &file_kvpb_kv_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10941,7 +11048,7 @@ func (x *SetFreezeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFreezeResponse.ProtoReflect.Descriptor instead.
 func (*SetFreezeResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{134}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SetFreezeResponse) GetInForce() bool {
@@ -10966,7 +11073,7 @@ type EvictTarget struct {
 
 func (x *EvictTarget) Reset() {
 	*x = EvictTarget{}
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10978,7 +11085,7 @@ func (x *EvictTarget) String() string {
 func (*EvictTarget) ProtoMessage() {}
 
 func (x *EvictTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[135]
+	mi := &file_kvpb_kv_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10991,7 +11098,7 @@ func (x *EvictTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictTarget.ProtoReflect.Descriptor instead.
 func (*EvictTarget) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{135}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *EvictTarget) GetKeys() uint64 {
@@ -11039,7 +11146,7 @@ type ColdKeys struct {
 
 func (x *ColdKeys) Reset() {
 	*x = ColdKeys{}
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11051,7 +11158,7 @@ func (x *ColdKeys) String() string {
 func (*ColdKeys) ProtoMessage() {}
 
 func (x *ColdKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[136]
+	mi := &file_kvpb_kv_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11064,7 +11171,7 @@ func (x *ColdKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ColdKeys.ProtoReflect.Descriptor instead.
 func (*ColdKeys) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{136}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ColdKeys) GetScanned() bool {
@@ -11117,7 +11224,7 @@ type EvictResponse struct {
 
 func (x *EvictResponse) Reset() {
 	*x = EvictResponse{}
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11129,7 +11236,7 @@ func (x *EvictResponse) String() string {
 func (*EvictResponse) ProtoMessage() {}
 
 func (x *EvictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[137]
+	mi := &file_kvpb_kv_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11142,7 +11249,7 @@ func (x *EvictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictResponse.ProtoReflect.Descriptor instead.
 func (*EvictResponse) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{137}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *EvictResponse) GetKeys() uint64 {
@@ -11227,7 +11334,7 @@ type Session struct {
 
 func (x *Session) Reset() {
 	*x = Session{}
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11239,7 +11346,7 @@ func (x *Session) String() string {
 func (*Session) ProtoMessage() {}
 
 func (x *Session) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[138]
+	mi := &file_kvpb_kv_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11252,7 +11359,7 @@ func (x *Session) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Session.ProtoReflect.Descriptor instead.
 func (*Session) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{138}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Session) GetClient() uint64 {
@@ -11294,7 +11401,7 @@ type Target struct {
 
 func (x *Target) Reset() {
 	*x = Target{}
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11306,7 +11413,7 @@ func (x *Target) String() string {
 func (*Target) ProtoMessage() {}
 
 func (x *Target) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[139]
+	mi := &file_kvpb_kv_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11319,7 +11426,7 @@ func (x *Target) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Target.ProtoReflect.Descriptor instead.
 func (*Target) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{139}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Target) GetShard() uint64 {
@@ -11400,7 +11507,7 @@ type Request struct {
 
 func (x *Request) Reset() {
 	*x = Request{}
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11412,7 +11519,7 @@ func (x *Request) String() string {
 func (*Request) ProtoMessage() {}
 
 func (x *Request) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[140]
+	mi := &file_kvpb_kv_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11425,7 +11532,7 @@ func (x *Request) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Request.ProtoReflect.Descriptor instead.
 func (*Request) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{140}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Request) GetId() uint64 {
@@ -12031,7 +12138,7 @@ type Response struct {
 
 func (x *Response) Reset() {
 	*x = Response{}
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12043,7 +12150,7 @@ func (x *Response) String() string {
 func (*Response) ProtoMessage() {}
 
 func (x *Response) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[141]
+	mi := &file_kvpb_kv_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12056,7 +12163,7 @@ func (x *Response) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Response.ProtoReflect.Descriptor instead.
 func (*Response) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{141}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *Response) GetId() uint64 {
@@ -12619,7 +12726,7 @@ type PolicyNotice struct {
 
 func (x *PolicyNotice) Reset() {
 	*x = PolicyNotice{}
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12631,7 +12738,7 @@ func (x *PolicyNotice) String() string {
 func (*PolicyNotice) ProtoMessage() {}
 
 func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[142]
+	mi := &file_kvpb_kv_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12644,7 +12751,7 @@ func (x *PolicyNotice) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PolicyNotice.ProtoReflect.Descriptor instead.
 func (*PolicyNotice) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{142}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PolicyNotice) GetRevision() uint64 {
@@ -12663,7 +12770,7 @@ type Requests struct {
 
 func (x *Requests) Reset() {
 	*x = Requests{}
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12675,7 +12782,7 @@ func (x *Requests) String() string {
 func (*Requests) ProtoMessage() {}
 
 func (x *Requests) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[143]
+	mi := &file_kvpb_kv_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12688,7 +12795,7 @@ func (x *Requests) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Requests.ProtoReflect.Descriptor instead.
 func (*Requests) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{143}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Requests) GetRequests() []*Request {
@@ -12707,7 +12814,7 @@ type Responses struct {
 
 func (x *Responses) Reset() {
 	*x = Responses{}
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12719,7 +12826,7 @@ func (x *Responses) String() string {
 func (*Responses) ProtoMessage() {}
 
 func (x *Responses) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[144]
+	mi := &file_kvpb_kv_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12732,7 +12839,7 @@ func (x *Responses) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Responses.ProtoReflect.Descriptor instead.
 func (*Responses) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{144}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *Responses) GetResponses() []*Response {
@@ -12756,7 +12863,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12768,7 +12875,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[145]
+	mi := &file_kvpb_kv_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12781,7 +12888,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{145}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *LeaderHint) GetStore() uint64 {
@@ -12848,7 +12955,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -12860,7 +12967,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[146]
+	mi := &file_kvpb_kv_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -12873,7 +12980,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{146}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ErrorDetail) GetKind() Kind {
@@ -12998,7 +13105,7 @@ type ErrorTrailer struct {
 
 func (x *ErrorTrailer) Reset() {
 	*x = ErrorTrailer{}
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13010,7 +13117,7 @@ func (x *ErrorTrailer) String() string {
 func (*ErrorTrailer) ProtoMessage() {}
 
 func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[147]
+	mi := &file_kvpb_kv_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13023,7 +13130,7 @@ func (x *ErrorTrailer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorTrailer.ProtoReflect.Descriptor instead.
 func (*ErrorTrailer) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{147}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ErrorTrailer) GetDetails() []*PackedError {
@@ -13044,7 +13151,7 @@ type PackedError struct {
 
 func (x *PackedError) Reset() {
 	*x = PackedError{}
-	mi := &file_kvpb_kv_proto_msgTypes[148]
+	mi := &file_kvpb_kv_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13056,7 +13163,7 @@ func (x *PackedError) String() string {
 func (*PackedError) ProtoMessage() {}
 
 func (x *PackedError) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[148]
+	mi := &file_kvpb_kv_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13069,7 +13176,7 @@ func (x *PackedError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedError.ProtoReflect.Descriptor instead.
 func (*PackedError) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{148}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *PackedError) GetTypeUrl() string {
@@ -13099,7 +13206,7 @@ type Successor struct {
 
 func (x *Successor) Reset() {
 	*x = Successor{}
-	mi := &file_kvpb_kv_proto_msgTypes[149]
+	mi := &file_kvpb_kv_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -13111,7 +13218,7 @@ func (x *Successor) String() string {
 func (*Successor) ProtoMessage() {}
 
 func (x *Successor) ProtoReflect() protoreflect.Message {
-	mi := &file_kvpb_kv_proto_msgTypes[149]
+	mi := &file_kvpb_kv_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -13124,7 +13231,7 @@ func (x *Successor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Successor.ProtoReflect.Descriptor instead.
 func (*Successor) Descriptor() ([]byte, []int) {
-	return file_kvpb_kv_proto_rawDescGZIP(), []int{149}
+	return file_kvpb_kv_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Successor) GetShard() uint64 {
@@ -13856,7 +13963,14 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04gate\x18\x02 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x04R\x06timeMs\x12\x16\n" +
 	"\x06losses\x18\x04 \x01(\x04R\x06losses\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\x04R\aversion\"\xa5\x02\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\"e\n" +
+	"\x0eSetEtcdRequest\x12\x1c\n" +
+	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
+	"\x06create\x18\x02 \x01(\bR\x06create\x12\x1d\n" +
+	"\n" +
+	"history_ms\x18\x03 \x01(\x04R\thistoryMs\"-\n" +
+	"\x0fSetEtcdResponse\x12\x1a\n" +
+	"\brevision\x18\x01 \x01(\x03R\brevision\"\xa5\x02\n" +
 	"\x13StandbyWriteRequest\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x04R\x05epoch\x12C\n" +
 	"\vbatch_write\x18\x02 \x01(\v2 .miruvor.kv.v1.BatchWriteRequestH\x00R\n" +
@@ -14210,7 +14324,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\fREASON_FAULT\x10@\x12\x1a\n" +
 	"\x16REASON_UNAUTHENTICATED\x10U\x12\x1c\n" +
 	"\x18REASON_PERMISSION_DENIED\x10V\x12\x19\n" +
-	"\x15REASON_QUOTA_EXCEEDED\x10W2\x84\x12\n" +
+	"\x15REASON_QUOTA_EXCEEDED\x10W2\xce\x12\n" +
 	"\x02KV\x12<\n" +
 	"\x03Get\x12\x19.miruvor.kv.v1.GetRequest\x1a\x1a.miruvor.kv.v1.GetResponse\x12<\n" +
 	"\x03Put\x12\x19.miruvor.kv.v1.PutRequest\x1a\x1a.miruvor.kv.v1.PutResponse\x12E\n" +
@@ -14243,7 +14357,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\tBatchLoad\x12\x1f.miruvor.kv.v1.BatchLoadRequest\x1a .miruvor.kv.v1.BatchLoadResponse\x12H\n" +
 	"\aSetMode\x12\x1d.miruvor.kv.v1.SetModeRequest\x1a\x1e.miruvor.kv.v1.SetModeResponse\x12W\n" +
 	"\fStandbyWrite\x12\".miruvor.kv.v1.StandbyWriteRequest\x1a#.miruvor.kv.v1.StandbyWriteResponse\x12H\n" +
-	"\aSetGate\x12\x1d.miruvor.kv.v1.SetGateRequest\x1a\x1e.miruvor.kv.v1.SetGateResponse\x12?\n" +
+	"\aSetGate\x12\x1d.miruvor.kv.v1.SetGateRequest\x1a\x1e.miruvor.kv.v1.SetGateResponse\x12H\n" +
+	"\aSetEtcd\x12\x1d.miruvor.kv.v1.SetEtcdRequest\x1a\x1e.miruvor.kv.v1.SetEtcdResponse\x12?\n" +
 	"\x06Stream\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x012H\n" +
 	"\x06Shards\x12>\n" +
 	"\x05Serve\x12\x17.miruvor.kv.v1.Requests\x1a\x18.miruvor.kv.v1.Responses(\x010\x01B'Z%github.com/miruvor/miruvor/proto/kvpbb\x06proto3"
@@ -14261,7 +14376,7 @@ func file_kvpb_kv_proto_rawDescGZIP() []byte {
 }
 
 var file_kvpb_kv_proto_enumTypes = make([]protoimpl.EnumInfo, 10)
-var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
+var file_kvpb_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 152)
 var file_kvpb_kv_proto_goTypes = []any{
 	(ValueType)(0),                  // 0: miruvor.kv.v1.ValueType
 	(ExpireWhen)(0),                 // 1: miruvor.kv.v1.ExpireWhen
@@ -14394,39 +14509,41 @@ var file_kvpb_kv_proto_goTypes = []any{
 	(*Gate)(nil),                    // 128: miruvor.kv.v1.Gate
 	(*SetGateRequest)(nil),          // 129: miruvor.kv.v1.SetGateRequest
 	(*SetGateResponse)(nil),         // 130: miruvor.kv.v1.SetGateResponse
-	(*StandbyWriteRequest)(nil),     // 131: miruvor.kv.v1.StandbyWriteRequest
-	(*StandbyEditRequest)(nil),      // 132: miruvor.kv.v1.StandbyEditRequest
-	(*StandbyEditResponse)(nil),     // 133: miruvor.kv.v1.StandbyEditResponse
-	(*StandbyWriteResponse)(nil),    // 134: miruvor.kv.v1.StandbyWriteResponse
-	(*CutToken)(nil),                // 135: miruvor.kv.v1.CutToken
-	(*SnapshotRange)(nil),           // 136: miruvor.kv.v1.SnapshotRange
-	(*CutPin)(nil),                  // 137: miruvor.kv.v1.CutPin
-	(*CutStepRequest)(nil),          // 138: miruvor.kv.v1.CutStepRequest
-	(*CutStepResponse)(nil),         // 139: miruvor.kv.v1.CutStepResponse
-	(*PinPageRequest)(nil),          // 140: miruvor.kv.v1.PinPageRequest
-	(*PinGetRequest)(nil),           // 141: miruvor.kv.v1.PinGetRequest
-	(*EvictRequest)(nil),            // 142: miruvor.kv.v1.EvictRequest
-	(*SetFreezeRequest)(nil),        // 143: miruvor.kv.v1.SetFreezeRequest
-	(*SetFreezeResponse)(nil),       // 144: miruvor.kv.v1.SetFreezeResponse
-	(*EvictTarget)(nil),             // 145: miruvor.kv.v1.EvictTarget
-	(*ColdKeys)(nil),                // 146: miruvor.kv.v1.ColdKeys
-	(*EvictResponse)(nil),           // 147: miruvor.kv.v1.EvictResponse
-	(*Session)(nil),                 // 148: miruvor.kv.v1.Session
-	(*Target)(nil),                  // 149: miruvor.kv.v1.Target
-	(*Request)(nil),                 // 150: miruvor.kv.v1.Request
-	(*Response)(nil),                // 151: miruvor.kv.v1.Response
-	(*PolicyNotice)(nil),            // 152: miruvor.kv.v1.PolicyNotice
-	(*Requests)(nil),                // 153: miruvor.kv.v1.Requests
-	(*Responses)(nil),               // 154: miruvor.kv.v1.Responses
-	(*LeaderHint)(nil),              // 155: miruvor.kv.v1.LeaderHint
-	(*ErrorDetail)(nil),             // 156: miruvor.kv.v1.ErrorDetail
-	(*ErrorTrailer)(nil),            // 157: miruvor.kv.v1.ErrorTrailer
-	(*PackedError)(nil),             // 158: miruvor.kv.v1.PackedError
-	(*Successor)(nil),               // 159: miruvor.kv.v1.Successor
-	(*metapb.HashRange)(nil),        // 160: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),   // 161: miruvor.meta.v1.SpreadProgress
-	(*metapb.Epoch)(nil),            // 162: miruvor.meta.v1.Epoch
-	(*metapb.Peer)(nil),             // 163: miruvor.meta.v1.Peer
+	(*SetEtcdRequest)(nil),          // 131: miruvor.kv.v1.SetEtcdRequest
+	(*SetEtcdResponse)(nil),         // 132: miruvor.kv.v1.SetEtcdResponse
+	(*StandbyWriteRequest)(nil),     // 133: miruvor.kv.v1.StandbyWriteRequest
+	(*StandbyEditRequest)(nil),      // 134: miruvor.kv.v1.StandbyEditRequest
+	(*StandbyEditResponse)(nil),     // 135: miruvor.kv.v1.StandbyEditResponse
+	(*StandbyWriteResponse)(nil),    // 136: miruvor.kv.v1.StandbyWriteResponse
+	(*CutToken)(nil),                // 137: miruvor.kv.v1.CutToken
+	(*SnapshotRange)(nil),           // 138: miruvor.kv.v1.SnapshotRange
+	(*CutPin)(nil),                  // 139: miruvor.kv.v1.CutPin
+	(*CutStepRequest)(nil),          // 140: miruvor.kv.v1.CutStepRequest
+	(*CutStepResponse)(nil),         // 141: miruvor.kv.v1.CutStepResponse
+	(*PinPageRequest)(nil),          // 142: miruvor.kv.v1.PinPageRequest
+	(*PinGetRequest)(nil),           // 143: miruvor.kv.v1.PinGetRequest
+	(*EvictRequest)(nil),            // 144: miruvor.kv.v1.EvictRequest
+	(*SetFreezeRequest)(nil),        // 145: miruvor.kv.v1.SetFreezeRequest
+	(*SetFreezeResponse)(nil),       // 146: miruvor.kv.v1.SetFreezeResponse
+	(*EvictTarget)(nil),             // 147: miruvor.kv.v1.EvictTarget
+	(*ColdKeys)(nil),                // 148: miruvor.kv.v1.ColdKeys
+	(*EvictResponse)(nil),           // 149: miruvor.kv.v1.EvictResponse
+	(*Session)(nil),                 // 150: miruvor.kv.v1.Session
+	(*Target)(nil),                  // 151: miruvor.kv.v1.Target
+	(*Request)(nil),                 // 152: miruvor.kv.v1.Request
+	(*Response)(nil),                // 153: miruvor.kv.v1.Response
+	(*PolicyNotice)(nil),            // 154: miruvor.kv.v1.PolicyNotice
+	(*Requests)(nil),                // 155: miruvor.kv.v1.Requests
+	(*Responses)(nil),               // 156: miruvor.kv.v1.Responses
+	(*LeaderHint)(nil),              // 157: miruvor.kv.v1.LeaderHint
+	(*ErrorDetail)(nil),             // 158: miruvor.kv.v1.ErrorDetail
+	(*ErrorTrailer)(nil),            // 159: miruvor.kv.v1.ErrorTrailer
+	(*PackedError)(nil),             // 160: miruvor.kv.v1.PackedError
+	(*Successor)(nil),               // 161: miruvor.kv.v1.Successor
+	(*metapb.HashRange)(nil),        // 162: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),   // 163: miruvor.meta.v1.SpreadProgress
+	(*metapb.Epoch)(nil),            // 164: miruvor.meta.v1.Epoch
+	(*metapb.Peer)(nil),             // 165: miruvor.meta.v1.Peer
 }
 var file_kvpb_kv_proto_depIdxs = []int32{
 	0,   // 0: miruvor.kv.v1.Record.type:type_name -> miruvor.kv.v1.ValueType
@@ -14453,7 +14570,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	12,  // 21: miruvor.kv.v1.BatchGetRequest.stale:type_name -> miruvor.kv.v1.Stale
 	32,  // 22: miruvor.kv.v1.BatchGetResponse.answers:type_name -> miruvor.kv.v1.BatchGetAnswer
 	15,  // 23: miruvor.kv.v1.BatchGetAnswer.value:type_name -> miruvor.kv.v1.GetResponse
-	156, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	158, // 24: miruvor.kv.v1.BatchGetAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	10,  // 25: miruvor.kv.v1.GenericWrite.condition:type_name -> miruvor.kv.v1.Condition
 	11,  // 26: miruvor.kv.v1.GenericWrite.expiry:type_name -> miruvor.kv.v1.Expiry
 	13,  // 27: miruvor.kv.v1.GenericResult.previous:type_name -> miruvor.kv.v1.Record
@@ -14465,7 +14582,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	26,  // 33: miruvor.kv.v1.Write.set_range:type_name -> miruvor.kv.v1.SetRangeRequest
 	28,  // 34: miruvor.kv.v1.Write.expire:type_name -> miruvor.kv.v1.ExpireRequest
 	33,  // 35: miruvor.kv.v1.Write.generic:type_name -> miruvor.kv.v1.GenericWrite
-	156, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	158, // 36: miruvor.kv.v1.WriteAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	17,  // 37: miruvor.kv.v1.WriteAnswer.put:type_name -> miruvor.kv.v1.PutResponse
 	19,  // 38: miruvor.kv.v1.WriteAnswer.delete:type_name -> miruvor.kv.v1.DeleteResponse
 	21,  // 39: miruvor.kv.v1.WriteAnswer.increment:type_name -> miruvor.kv.v1.IncrementResponse
@@ -14484,11 +14601,11 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	39,  // 52: miruvor.kv.v1.TxnRequest.compare:type_name -> miruvor.kv.v1.Compare
 	42,  // 53: miruvor.kv.v1.TxnRequest.then_ops:type_name -> miruvor.kv.v1.TxnOp
 	42,  // 54: miruvor.kv.v1.TxnRequest.else_ops:type_name -> miruvor.kv.v1.TxnOp
-	156, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	158, // 55: miruvor.kv.v1.TxnAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 56: miruvor.kv.v1.TxnAnswer.get:type_name -> miruvor.kv.v1.GetResponse
 	36,  // 57: miruvor.kv.v1.TxnAnswer.write:type_name -> miruvor.kv.v1.WriteAnswer
 	44,  // 58: miruvor.kv.v1.TxnResponse.answers:type_name -> miruvor.kv.v1.TxnAnswer
-	156, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
+	158, // 59: miruvor.kv.v1.TxnResponse.refusal:type_name -> miruvor.kv.v1.ErrorDetail
 	43,  // 60: miruvor.kv.v1.LargeTxnRequest.txn:type_name -> miruvor.kv.v1.TxnRequest
 	48,  // 61: miruvor.kv.v1.LargeTxnRequest.ranges:type_name -> miruvor.kv.v1.RangeCompare
 	47,  // 62: miruvor.kv.v1.LargeTxnRequest.piece:type_name -> miruvor.kv.v1.TxnPiece
@@ -14497,7 +14614,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	13,  // 65: miruvor.kv.v1.TxnResult.previous:type_name -> miruvor.kv.v1.Record
 	52,  // 66: miruvor.kv.v1.TxnResult.unchanged:type_name -> miruvor.kv.v1.TxnResult
 	52,  // 67: miruvor.kv.v1.TxnBranch.results:type_name -> miruvor.kv.v1.TxnResult
-	160, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
+	162, // 68: miruvor.kv.v1.TxnBranch.home_hashes:type_name -> miruvor.meta.v1.HashRange
 	50,  // 69: miruvor.kv.v1.TxnPrepareRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
 	51,  // 70: miruvor.kv.v1.TxnPrepareRequest.part:type_name -> miruvor.kv.v1.TxnPart
 	53,  // 71: miruvor.kv.v1.TxnPrepareResponse.then_branch:type_name -> miruvor.kv.v1.TxnBranch
@@ -14507,7 +14624,7 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	56,  // 75: miruvor.kv.v1.TxnDecideRequest.then_others:type_name -> miruvor.kv.v1.TxnOthers
 	56,  // 76: miruvor.kv.v1.TxnDecideRequest.else_others:type_name -> miruvor.kv.v1.TxnOthers
 	50,  // 77: miruvor.kv.v1.TxnAbortRequest.attempt:type_name -> miruvor.kv.v1.TxnAttempt
-	148, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
+	150, // 78: miruvor.kv.v1.TxnAbortRequest.session:type_name -> miruvor.kv.v1.Session
 	60,  // 79: miruvor.kv.v1.TxnDecision.outcome:type_name -> miruvor.kv.v1.TxnOutcome
 	65,  // 80: miruvor.kv.v1.TxnDecision.lock:type_name -> miruvor.kv.v1.TxnLock
 	53,  // 81: miruvor.kv.v1.TxnOutcome.home:type_name -> miruvor.kv.v1.TxnBranch
@@ -14529,12 +14646,12 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	78,  // 97: miruvor.kv.v1.BatchLoadRequest.loads:type_name -> miruvor.kv.v1.LoadRequest
 	82,  // 98: miruvor.kv.v1.BatchLoadResponse.answers:type_name -> miruvor.kv.v1.BatchLoadAnswer
 	79,  // 99: miruvor.kv.v1.BatchLoadAnswer.load:type_name -> miruvor.kv.v1.LoadResponse
-	156, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
+	158, // 100: miruvor.kv.v1.BatchLoadAnswer.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 101: miruvor.kv.v1.FetchNodesResponse.head:type_name -> miruvor.kv.v1.GetResponse
 	85,  // 102: miruvor.kv.v1.FetchNodesResponse.nodes:type_name -> miruvor.kv.v1.CollectionNode
 	12,  // 103: miruvor.kv.v1.ScanRequest.stale:type_name -> miruvor.kv.v1.Stale
 	13,  // 104: miruvor.kv.v1.ScanResponse.records:type_name -> miruvor.kv.v1.Record
-	148, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
+	150, // 105: miruvor.kv.v1.DeleteRangeRequest.session:type_name -> miruvor.kv.v1.Session
 	12,  // 106: miruvor.kv.v1.ScanPageRequest.stale:type_name -> miruvor.kv.v1.Stale
 	93,  // 107: miruvor.kv.v1.ScanPageRequest.others:type_name -> miruvor.kv.v1.Targets
 	13,  // 108: miruvor.kv.v1.ScanPageResponse.records:type_name -> miruvor.kv.v1.Record
@@ -14545,19 +14662,19 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	97,  // 113: miruvor.kv.v1.WatchControl.start:type_name -> miruvor.kv.v1.WatchRequest
 	102, // 114: miruvor.kv.v1.WatchesResponse.messages:type_name -> miruvor.kv.v1.WatchMessage
 	98,  // 115: miruvor.kv.v1.WatchMessage.response:type_name -> miruvor.kv.v1.WatchResponse
-	156, // 116: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
+	158, // 116: miruvor.kv.v1.WatchMessage.end:type_name -> miruvor.kv.v1.ErrorDetail
 	2,   // 117: miruvor.kv.v1.Change.kind:type_name -> miruvor.kv.v1.ChangeKind
 	3,   // 118: miruvor.kv.v1.Change.cause:type_name -> miruvor.kv.v1.ChangeCause
 	0,   // 119: miruvor.kv.v1.Change.type:type_name -> miruvor.kv.v1.ValueType
 	104, // 120: miruvor.kv.v1.FeedPageRequest.after:type_name -> miruvor.kv.v1.FeedPosition
-	160, // 121: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
+	162, // 121: miruvor.kv.v1.FeedPageRequest.range:type_name -> miruvor.meta.v1.HashRange
 	107, // 122: miruvor.kv.v1.FeedPageRequest.value:type_name -> miruvor.kv.v1.KeptValue
 	106, // 123: miruvor.kv.v1.FeedPageRequest.filter:type_name -> miruvor.kv.v1.FeedFilter
 	104, // 124: miruvor.kv.v1.FeedPageResponse.reached:type_name -> miruvor.kv.v1.FeedPosition
 	88,  // 125: miruvor.kv.v1.ScanSnapshotRequest.scan:type_name -> miruvor.kv.v1.ScanRequest
 	117, // 126: miruvor.kv.v1.CreateCutResponse.positions:type_name -> miruvor.kv.v1.CutPosition
 	128, // 127: miruvor.kv.v1.CreateCutResponse.gates:type_name -> miruvor.kv.v1.Gate
-	160, // 128: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
+	162, // 128: miruvor.kv.v1.CutPosition.range:type_name -> miruvor.meta.v1.HashRange
 	104, // 129: miruvor.kv.v1.CutPosition.position:type_name -> miruvor.kv.v1.FeedPosition
 	117, // 130: miruvor.kv.v1.CutChangesRequest.after:type_name -> miruvor.kv.v1.CutPosition
 	13,  // 131: miruvor.kv.v1.CutChangesResponse.records:type_name -> miruvor.kv.v1.Record
@@ -14571,32 +14688,32 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	125, // 139: miruvor.kv.v1.SetModeResponse.loss_signs:type_name -> miruvor.kv.v1.LossSigns
 	5,   // 140: miruvor.kv.v1.Gate.kind:type_name -> miruvor.kv.v1.GateKind
 	128, // 141: miruvor.kv.v1.SetGateRequest.gate:type_name -> miruvor.kv.v1.Gate
-	161, // 142: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
+	163, // 142: miruvor.kv.v1.SetGateRequest.progress:type_name -> miruvor.meta.v1.SpreadProgress
 	128, // 143: miruvor.kv.v1.SetGateResponse.gate:type_name -> miruvor.kv.v1.Gate
 	37,  // 144: miruvor.kv.v1.StandbyWriteRequest.batch_write:type_name -> miruvor.kv.v1.BatchWriteRequest
 	78,  // 145: miruvor.kv.v1.StandbyWriteRequest.load:type_name -> miruvor.kv.v1.LoadRequest
 	80,  // 146: miruvor.kv.v1.StandbyWriteRequest.batch_load:type_name -> miruvor.kv.v1.BatchLoadRequest
-	132, // 147: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
+	134, // 147: miruvor.kv.v1.StandbyWriteRequest.edit:type_name -> miruvor.kv.v1.StandbyEditRequest
 	11,  // 148: miruvor.kv.v1.StandbyEditRequest.expiry:type_name -> miruvor.kv.v1.Expiry
 	38,  // 149: miruvor.kv.v1.StandbyWriteResponse.batch_write:type_name -> miruvor.kv.v1.BatchWriteResponse
 	79,  // 150: miruvor.kv.v1.StandbyWriteResponse.load:type_name -> miruvor.kv.v1.LoadResponse
 	81,  // 151: miruvor.kv.v1.StandbyWriteResponse.batch_load:type_name -> miruvor.kv.v1.BatchLoadResponse
-	133, // 152: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
-	137, // 153: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
-	136, // 154: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
-	160, // 155: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
+	135, // 152: miruvor.kv.v1.StandbyWriteResponse.edit:type_name -> miruvor.kv.v1.StandbyEditResponse
+	139, // 153: miruvor.kv.v1.CutToken.pins:type_name -> miruvor.kv.v1.CutPin
+	138, // 154: miruvor.kv.v1.CutToken.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	162, // 155: miruvor.kv.v1.CutPin.range:type_name -> miruvor.meta.v1.HashRange
 	6,   // 156: miruvor.kv.v1.CutStepRequest.step:type_name -> miruvor.kv.v1.CutStep
-	136, // 157: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
+	138, // 157: miruvor.kv.v1.CutStepRequest.ranges:type_name -> miruvor.kv.v1.SnapshotRange
 	104, // 158: miruvor.kv.v1.CutStepResponse.position:type_name -> miruvor.kv.v1.FeedPosition
 	128, // 159: miruvor.kv.v1.CutStepResponse.gates:type_name -> miruvor.kv.v1.Gate
 	92,  // 160: miruvor.kv.v1.PinPageRequest.page:type_name -> miruvor.kv.v1.ScanPageRequest
 	117, // 161: miruvor.kv.v1.PinPageRequest.changed_after:type_name -> miruvor.kv.v1.CutPosition
 	14,  // 162: miruvor.kv.v1.PinGetRequest.get:type_name -> miruvor.kv.v1.GetRequest
-	145, // 163: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
+	147, // 163: miruvor.kv.v1.EvictRequest.target:type_name -> miruvor.kv.v1.EvictTarget
 	7,   // 164: miruvor.kv.v1.SetFreezeRequest.step:type_name -> miruvor.kv.v1.FreezeStep
-	146, // 165: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
-	162, // 166: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
-	149, // 167: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
+	148, // 165: miruvor.kv.v1.EvictResponse.cold_keys:type_name -> miruvor.kv.v1.ColdKeys
+	164, // 166: miruvor.kv.v1.Target.epoch:type_name -> miruvor.meta.v1.Epoch
+	151, // 167: miruvor.kv.v1.Request.target:type_name -> miruvor.kv.v1.Target
 	14,  // 168: miruvor.kv.v1.Request.get:type_name -> miruvor.kv.v1.GetRequest
 	16,  // 169: miruvor.kv.v1.Request.put:type_name -> miruvor.kv.v1.PutRequest
 	18,  // 170: miruvor.kv.v1.Request.delete:type_name -> miruvor.kv.v1.DeleteRequest
@@ -14622,15 +14739,15 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	83,  // 190: miruvor.kv.v1.Request.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesRequest
 	86,  // 191: miruvor.kv.v1.Request.wait:type_name -> miruvor.kv.v1.WaitRequest
 	68,  // 192: miruvor.kv.v1.Request.counters:type_name -> miruvor.kv.v1.CountersRequest
-	138, // 193: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
-	140, // 194: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
-	141, // 195: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
+	140, // 193: miruvor.kv.v1.Request.cut_step:type_name -> miruvor.kv.v1.CutStepRequest
+	142, // 194: miruvor.kv.v1.Request.pin_page:type_name -> miruvor.kv.v1.PinPageRequest
+	143, // 195: miruvor.kv.v1.Request.pin_get:type_name -> miruvor.kv.v1.PinGetRequest
 	126, // 196: miruvor.kv.v1.Request.set_mode:type_name -> miruvor.kv.v1.SetModeRequest
 	129, // 197: miruvor.kv.v1.Request.set_gate:type_name -> miruvor.kv.v1.SetGateRequest
-	142, // 198: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
-	143, // 199: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
-	148, // 200: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
-	156, // 201: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
+	144, // 198: miruvor.kv.v1.Request.evict:type_name -> miruvor.kv.v1.EvictRequest
+	145, // 199: miruvor.kv.v1.Request.set_freeze:type_name -> miruvor.kv.v1.SetFreezeRequest
+	150, // 200: miruvor.kv.v1.Request.session:type_name -> miruvor.kv.v1.Session
+	158, // 201: miruvor.kv.v1.Response.error:type_name -> miruvor.kv.v1.ErrorDetail
 	15,  // 202: miruvor.kv.v1.Response.get:type_name -> miruvor.kv.v1.GetResponse
 	17,  // 203: miruvor.kv.v1.Response.put:type_name -> miruvor.kv.v1.PutResponse
 	19,  // 204: miruvor.kv.v1.Response.delete:type_name -> miruvor.kv.v1.DeleteResponse
@@ -14656,28 +14773,28 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	84,  // 224: miruvor.kv.v1.Response.fetch_nodes:type_name -> miruvor.kv.v1.FetchNodesResponse
 	87,  // 225: miruvor.kv.v1.Response.wait:type_name -> miruvor.kv.v1.WaitResponse
 	70,  // 226: miruvor.kv.v1.Response.counters:type_name -> miruvor.kv.v1.CountersResponse
-	139, // 227: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
+	141, // 227: miruvor.kv.v1.Response.cut_step:type_name -> miruvor.kv.v1.CutStepResponse
 	94,  // 228: miruvor.kv.v1.Response.pin_page:type_name -> miruvor.kv.v1.ScanPageResponse
 	15,  // 229: miruvor.kv.v1.Response.pin_get:type_name -> miruvor.kv.v1.GetResponse
 	124, // 230: miruvor.kv.v1.Response.set_mode:type_name -> miruvor.kv.v1.Mode
 	130, // 231: miruvor.kv.v1.Response.set_gate:type_name -> miruvor.kv.v1.SetGateResponse
-	147, // 232: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
-	144, // 233: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
-	152, // 234: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
-	150, // 235: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
-	151, // 236: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
+	149, // 232: miruvor.kv.v1.Response.evict:type_name -> miruvor.kv.v1.EvictResponse
+	146, // 233: miruvor.kv.v1.Response.set_freeze:type_name -> miruvor.kv.v1.SetFreezeResponse
+	154, // 234: miruvor.kv.v1.Response.policy_notice:type_name -> miruvor.kv.v1.PolicyNotice
+	152, // 235: miruvor.kv.v1.Requests.requests:type_name -> miruvor.kv.v1.Request
+	153, // 236: miruvor.kv.v1.Responses.responses:type_name -> miruvor.kv.v1.Response
 	8,   // 237: miruvor.kv.v1.ErrorDetail.kind:type_name -> miruvor.kv.v1.Kind
 	9,   // 238: miruvor.kv.v1.ErrorDetail.reason:type_name -> miruvor.kv.v1.Reason
-	155, // 239: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
-	162, // 240: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
-	159, // 241: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
+	157, // 239: miruvor.kv.v1.ErrorDetail.leader:type_name -> miruvor.kv.v1.LeaderHint
+	164, // 240: miruvor.kv.v1.ErrorDetail.epoch:type_name -> miruvor.meta.v1.Epoch
+	161, // 241: miruvor.kv.v1.ErrorDetail.successors:type_name -> miruvor.kv.v1.Successor
 	65,  // 242: miruvor.kv.v1.ErrorDetail.lock:type_name -> miruvor.kv.v1.TxnLock
 	128, // 243: miruvor.kv.v1.ErrorDetail.gate:type_name -> miruvor.kv.v1.Gate
-	158, // 244: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
-	156, // 245: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
-	160, // 246: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
-	162, // 247: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
-	163, // 248: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
+	160, // 244: miruvor.kv.v1.ErrorTrailer.details:type_name -> miruvor.kv.v1.PackedError
+	158, // 245: miruvor.kv.v1.PackedError.value:type_name -> miruvor.kv.v1.ErrorDetail
+	162, // 246: miruvor.kv.v1.Successor.range:type_name -> miruvor.meta.v1.HashRange
+	164, // 247: miruvor.kv.v1.Successor.epoch:type_name -> miruvor.meta.v1.Epoch
+	165, // 248: miruvor.kv.v1.Successor.peers:type_name -> miruvor.meta.v1.Peer
 	14,  // 249: miruvor.kv.v1.KV.Get:input_type -> miruvor.kv.v1.GetRequest
 	16,  // 250: miruvor.kv.v1.KV.Put:input_type -> miruvor.kv.v1.PutRequest
 	18,  // 251: miruvor.kv.v1.KV.Delete:input_type -> miruvor.kv.v1.DeleteRequest
@@ -14705,43 +14822,45 @@ var file_kvpb_kv_proto_depIdxs = []int32{
 	78,  // 273: miruvor.kv.v1.KV.Load:input_type -> miruvor.kv.v1.LoadRequest
 	80,  // 274: miruvor.kv.v1.KV.BatchLoad:input_type -> miruvor.kv.v1.BatchLoadRequest
 	126, // 275: miruvor.kv.v1.KV.SetMode:input_type -> miruvor.kv.v1.SetModeRequest
-	131, // 276: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
+	133, // 276: miruvor.kv.v1.KV.StandbyWrite:input_type -> miruvor.kv.v1.StandbyWriteRequest
 	129, // 277: miruvor.kv.v1.KV.SetGate:input_type -> miruvor.kv.v1.SetGateRequest
-	153, // 278: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
-	153, // 279: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
-	15,  // 280: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
-	17,  // 281: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
-	19,  // 282: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
-	21,  // 283: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
-	23,  // 284: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
-	25,  // 285: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
-	27,  // 286: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
-	29,  // 287: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
-	31,  // 288: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
-	38,  // 289: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
-	45,  // 290: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
-	89,  // 291: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
-	91,  // 292: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
-	98,  // 293: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
-	101, // 294: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
-	110, // 295: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
-	31,  // 296: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
-	89,  // 297: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
-	114, // 298: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
-	116, // 299: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
-	89,  // 300: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
-	119, // 301: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
-	123, // 302: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
-	77,  // 303: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
-	79,  // 304: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
-	81,  // 305: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
-	127, // 306: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
-	134, // 307: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
-	130, // 308: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
-	154, // 309: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
-	154, // 310: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
-	280, // [280:311] is the sub-list for method output_type
-	249, // [249:280] is the sub-list for method input_type
+	131, // 278: miruvor.kv.v1.KV.SetEtcd:input_type -> miruvor.kv.v1.SetEtcdRequest
+	155, // 279: miruvor.kv.v1.KV.Stream:input_type -> miruvor.kv.v1.Requests
+	155, // 280: miruvor.kv.v1.Shards.Serve:input_type -> miruvor.kv.v1.Requests
+	15,  // 281: miruvor.kv.v1.KV.Get:output_type -> miruvor.kv.v1.GetResponse
+	17,  // 282: miruvor.kv.v1.KV.Put:output_type -> miruvor.kv.v1.PutResponse
+	19,  // 283: miruvor.kv.v1.KV.Delete:output_type -> miruvor.kv.v1.DeleteResponse
+	21,  // 284: miruvor.kv.v1.KV.Increment:output_type -> miruvor.kv.v1.IncrementResponse
+	23,  // 285: miruvor.kv.v1.KV.IncrementFloat:output_type -> miruvor.kv.v1.IncrementFloatResponse
+	25,  // 286: miruvor.kv.v1.KV.Append:output_type -> miruvor.kv.v1.AppendResponse
+	27,  // 287: miruvor.kv.v1.KV.SetRange:output_type -> miruvor.kv.v1.SetRangeResponse
+	29,  // 288: miruvor.kv.v1.KV.Expire:output_type -> miruvor.kv.v1.ExpireResponse
+	31,  // 289: miruvor.kv.v1.KV.BatchGet:output_type -> miruvor.kv.v1.BatchGetResponse
+	38,  // 290: miruvor.kv.v1.KV.BatchWrite:output_type -> miruvor.kv.v1.BatchWriteResponse
+	45,  // 291: miruvor.kv.v1.KV.Txn:output_type -> miruvor.kv.v1.TxnResponse
+	89,  // 292: miruvor.kv.v1.KV.Scan:output_type -> miruvor.kv.v1.ScanResponse
+	91,  // 293: miruvor.kv.v1.KV.DeleteRange:output_type -> miruvor.kv.v1.DeleteRangeResponse
+	98,  // 294: miruvor.kv.v1.KV.Watch:output_type -> miruvor.kv.v1.WatchResponse
+	101, // 295: miruvor.kv.v1.KV.Watches:output_type -> miruvor.kv.v1.WatchesResponse
+	110, // 296: miruvor.kv.v1.KV.CreateSnapshot:output_type -> miruvor.kv.v1.CreateSnapshotResponse
+	31,  // 297: miruvor.kv.v1.KV.GetSnapshot:output_type -> miruvor.kv.v1.BatchGetResponse
+	89,  // 298: miruvor.kv.v1.KV.ScanSnapshot:output_type -> miruvor.kv.v1.ScanResponse
+	114, // 299: miruvor.kv.v1.KV.ReleaseSnapshot:output_type -> miruvor.kv.v1.ReleaseSnapshotResponse
+	116, // 300: miruvor.kv.v1.KV.CreateCut:output_type -> miruvor.kv.v1.CreateCutResponse
+	89,  // 301: miruvor.kv.v1.KV.ScanCut:output_type -> miruvor.kv.v1.ScanResponse
+	119, // 302: miruvor.kv.v1.KV.CutChanges:output_type -> miruvor.kv.v1.CutChangesResponse
+	123, // 303: miruvor.kv.v1.KV.ReleaseCut:output_type -> miruvor.kv.v1.ReleaseCutResponse
+	77,  // 304: miruvor.kv.v1.KV.Dump:output_type -> miruvor.kv.v1.DumpResponse
+	79,  // 305: miruvor.kv.v1.KV.Load:output_type -> miruvor.kv.v1.LoadResponse
+	81,  // 306: miruvor.kv.v1.KV.BatchLoad:output_type -> miruvor.kv.v1.BatchLoadResponse
+	127, // 307: miruvor.kv.v1.KV.SetMode:output_type -> miruvor.kv.v1.SetModeResponse
+	136, // 308: miruvor.kv.v1.KV.StandbyWrite:output_type -> miruvor.kv.v1.StandbyWriteResponse
+	130, // 309: miruvor.kv.v1.KV.SetGate:output_type -> miruvor.kv.v1.SetGateResponse
+	132, // 310: miruvor.kv.v1.KV.SetEtcd:output_type -> miruvor.kv.v1.SetEtcdResponse
+	156, // 311: miruvor.kv.v1.KV.Stream:output_type -> miruvor.kv.v1.Responses
+	156, // 312: miruvor.kv.v1.Shards.Serve:output_type -> miruvor.kv.v1.Responses
+	281, // [281:313] is the sub-list for method output_type
+	249, // [249:281] is the sub-list for method input_type
 	249, // [249:249] is the sub-list for extension type_name
 	249, // [249:249] is the sub-list for extension extendee
 	0,   // [0:249] is the sub-list for field type_name
@@ -14802,19 +14921,19 @@ func file_kvpb_kv_proto_init() {
 		(*BatchLoadAnswer_Load)(nil),
 		(*BatchLoadAnswer_Error)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[121].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[123].OneofWrappers = []any{
 		(*StandbyWriteRequest_BatchWrite)(nil),
 		(*StandbyWriteRequest_Load)(nil),
 		(*StandbyWriteRequest_BatchLoad)(nil),
 		(*StandbyWriteRequest_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[124].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[126].OneofWrappers = []any{
 		(*StandbyWriteResponse_BatchWrite)(nil),
 		(*StandbyWriteResponse_Load)(nil),
 		(*StandbyWriteResponse_BatchLoad)(nil),
 		(*StandbyWriteResponse_Edit)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[140].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[142].OneofWrappers = []any{
 		(*Request_Get)(nil),
 		(*Request_Put)(nil),
 		(*Request_Delete)(nil),
@@ -14848,7 +14967,7 @@ func file_kvpb_kv_proto_init() {
 		(*Request_Evict)(nil),
 		(*Request_SetFreeze)(nil),
 	}
-	file_kvpb_kv_proto_msgTypes[141].OneofWrappers = []any{
+	file_kvpb_kv_proto_msgTypes[143].OneofWrappers = []any{
 		(*Response_Error)(nil),
 		(*Response_Get)(nil),
 		(*Response_Put)(nil),
@@ -14890,7 +15009,7 @@ func file_kvpb_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_kvpb_kv_proto_rawDesc), len(file_kvpb_kv_proto_rawDesc)),
 			NumEnums:      10,
-			NumMessages:   150,
+			NumMessages:   152,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

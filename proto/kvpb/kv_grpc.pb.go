@@ -50,6 +50,7 @@ const (
 	KV_SetMode_FullMethodName         = "/miruvor.kv.v1.KV/SetMode"
 	KV_StandbyWrite_FullMethodName    = "/miruvor.kv.v1.KV/StandbyWrite"
 	KV_SetGate_FullMethodName         = "/miruvor.kv.v1.KV/SetGate"
+	KV_SetEtcd_FullMethodName         = "/miruvor.kv.v1.KV/SetEtcd"
 	KV_Stream_FullMethodName          = "/miruvor.kv.v1.KV/Stream"
 )
 
@@ -120,6 +121,8 @@ type KVClient interface {
 	StandbyWrite(ctx context.Context, in *StandbyWriteRequest, opts ...grpc.CallOption) (*StandbyWriteResponse, error)
 	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin and feature level 13.
 	SetGate(ctx context.Context, in *SetGateRequest, opts ...grpc.CallOption) (*SetGateResponse, error)
+	// Creates the etcd of a namespace, or sets the length of its history, for miructl. Needs the role admin and feature level 15.
+	SetEtcd(ctx context.Context, in *SetEtcdRequest, opts ...grpc.CallOption) (*SetEtcdResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.
 	Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error)
@@ -471,6 +474,16 @@ func (c *kVClient) SetGate(ctx context.Context, in *SetGateRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *kVClient) SetEtcd(ctx context.Context, in *SetEtcdRequest, opts ...grpc.CallOption) (*SetEtcdResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetEtcdResponse)
+	err := c.cc.Invoke(ctx, KV_SetEtcd_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *kVClient) Stream(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Requests, Responses], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &KV_ServiceDesc.Streams[6], KV_Stream_FullMethodName, cOpts...)
@@ -551,6 +564,8 @@ type KVServer interface {
 	StandbyWrite(context.Context, *StandbyWriteRequest) (*StandbyWriteResponse, error)
 	// Sets or reads the gate of a namespace's prefix, for miructl. Needs the role admin and feature level 13.
 	SetGate(context.Context, *SetGateRequest) (*SetGateResponse, error)
+	// Creates the etcd of a namespace, or sets the length of its history, for miructl. Needs the role admin and feature level 15.
+	SetEtcd(context.Context, *SetEtcdRequest) (*SetEtcdResponse, error)
 	// Carries many requests per message, answered by ID in any order. It serves Get, the writes of
 	// one key, BatchWrite and Txn.
 	Stream(grpc.BidiStreamingServer[Requests, Responses]) error
@@ -650,6 +665,9 @@ func (UnimplementedKVServer) StandbyWrite(context.Context, *StandbyWriteRequest)
 }
 func (UnimplementedKVServer) SetGate(context.Context, *SetGateRequest) (*SetGateResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetGate not implemented")
+}
+func (UnimplementedKVServer) SetEtcd(context.Context, *SetEtcdRequest) (*SetEtcdResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetEtcd not implemented")
 }
 func (UnimplementedKVServer) Stream(grpc.BidiStreamingServer[Requests, Responses]) error {
 	return status.Error(codes.Unimplemented, "method Stream not implemented")
@@ -1151,6 +1169,24 @@ func _KV_SetGate_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KV_SetEtcd_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetEtcdRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).SetEtcd(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_SetEtcd_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).SetEtcd(ctx, req.(*SetEtcdRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _KV_Stream_Handler(srv interface{}, stream grpc.ServerStream) error {
 	return srv.(KVServer).Stream(&grpc.GenericServerStream[Requests, Responses]{ServerStream: stream})
 }
@@ -1256,6 +1292,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetGate",
 			Handler:    _KV_SetGate_Handler,
+		},
+		{
+			MethodName: "SetEtcd",
+			Handler:    _KV_SetEtcd_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -135,6 +135,9 @@ const (
 	// SetFreeze takes the [FreezeStep] in Command.Number for the namespace of Command.Key. Command.FreezeID names the
 	// freeze (X59).
 	SetFreeze
+	// Etcd runs the encoded command in Command.Value on the etcd whose head is Command.Key. It may change any record of
+	// that etcd, and cannot be part of a batch or a transaction. Package shard/etcd defines what it does.
+	Etcd
 )
 
 // kinds holds the properties of each kind of command, such as how it is encoded and which feature level it needs.
@@ -190,6 +193,7 @@ var kinds = [math.MaxUint8 + 1]struct {
 	FeedKeepValues: {level: level.WholeCommits, operands: signedNumber},
 	FeedTrimValues: {level: level.WholeCommits, operands: signedNumber},
 	SetFreeze:      {level: level.Freezes, operands: signedNumber},
+	Etcd:           {level: level.Etcd, name: "etcd", operands: valueOnly, rewrites: true},
 }
 
 // operands says which fields of a Command are encoded after its key in a log entry. Zero means none.
@@ -232,7 +236,9 @@ func (k Kind) IsRemoval() bool { return k == Reap || k == Evict }
 
 // RewritesString reports whether commands of this kind may have to rewrite a whole existing string. For example, an
 // Append of one byte writes the entire value to the engine again.
-func (k Kind) RewritesString() bool { return kinds[k].rewrites && k.IsWrite() && k != Collection }
+func (k Kind) RewritesString() bool {
+	return kinds[k].rewrites && k.IsWrite() && k != Collection && k != Etcd
+}
 
 // IsRead reports whether k is one of the two read operations that a Txn can contain.
 func (k Kind) IsRead() bool { return k == Read || k == CollectionRead }

@@ -83,7 +83,7 @@ func (c *Command) ValidateInTxn() error {
 	case c.Session != (Session{}):
 		return errors.New("a part of a transaction has no session of its own")
 	case c.Kind.IsWrite():
-		return c.Validate()
+		return c.validateNested()
 	case c.Kind == CollectionRead && !guarded:
 		return errors.Join(c.checkOp(), c.checkExpiry())
 	case c.Kind == CompareRange && c.Condition.Guard == IfVersion && bytes.Compare(c.Key, c.Value) <= 0:

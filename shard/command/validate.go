@@ -60,6 +60,8 @@ func (c *Command) checkKey() error {
 		return c.checkSetGate()
 	case SetFreeze:
 		return c.checkSetFreeze()
+	case Etcd:
+		return c.checkEtcd()
 	case Verify:
 		return c.checkVerify()
 	case Count:
@@ -150,7 +152,7 @@ func (c *Command) checkWrites() error {
 		if (!w.Kind.IsWrite() && !w.Kind.IsRemoval()) || w.Session != (Session{}) {
 			return fmt.Errorf("write %d: a batch holds only single-key writes without their own session", i)
 		}
-		if err := w.Validate(); err != nil {
+		if err := w.validateNested(); err != nil {
 			return fmt.Errorf("write %d: %w", i, err)
 		}
 		bytes += len(w.Key) + len(w.Value) + len(w.Condition.Value)

@@ -16,6 +16,7 @@
 //	increments; the text of floats            package number
 //	an op on a collection; a wrong type       collection.go; package collection has the ops
 //	a Txn's branches and rollback; a batch    txn.go; batch.go
+//	which commands go to an etcd              etcd.go; package etcd has what they do
 //	a part of a transaction over shards       txn_part.go
 //	what a command returns; a refusal's text  outcome.go; shard/write/response.go
 //	size limits; which Txn is valid           shard/command/limits.go; shard/command/txn.go

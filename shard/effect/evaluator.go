@@ -106,6 +106,8 @@ type Evaluator struct {
 	Editor Editor
 	// WalkRanges tests a transaction's comparisons of ranges at the given time. Only a shard's state machine sets it.
 	WalkRanges func(ofKeys, ranges []command.Command, nowMs uint64) (Walk, error)
+	// Etcds is set in a shard's state machine, and only there.
+	Etcds Etcds
 	// Large gives transactions and ops the limits of a large job (X33).
 	Large bool
 	// Enlarger, if set, may give those limits to an op that exceeds the usual ones.
@@ -160,6 +162,8 @@ func (e *Evaluator) overworked(workBefore int) bool { return e.Work-workBefore >
 
 func (e *Evaluator) one(c *command.Command) (Outcome, error) {
 	switch {
+	case c.Kind == command.Etcd, c.Kind.IsRemoval() && e.belongsToEtcd(c.Key):
+		return e.etcd(c)
 	case c.Kind.IsWrite():
 		return e.write(c)
 	case c.Kind.IsRead():

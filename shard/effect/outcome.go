@@ -38,7 +38,7 @@ type Outcome struct {
 	Sum        int64  // Increment: the new value
 	FloatSum   string // IncrementFloat: the new value
 	// Reply is the encoded reply of a Collection command. It is empty if the router has already computed the reply by
-	// running the op in a job. For a SetMode command, Reply holds the encoded mode.
+	// running the op in a job. For a SetMode command, Reply holds the encoded mode, and for an Etcd the encoded outcome.
 	Reply     string
 	ResumeKey string // DeleteRange: the key at which to continue; empty if the range is done
 	Time      uint64 // Txn: the shard's time, used to compute the remaining TTLs of the keys read
@@ -74,7 +74,7 @@ func (o *Outcome) Result(kind command.Kind) (number int64, text string) {
 		return int64(o.OldBit), ""
 	case command.Append, command.SetRange, command.Read, command.CollectionRead:
 		return int64(o.Type)<<32 | int64(o.Length), ""
-	case command.Collection:
+	case command.Collection, command.Etcd:
 		return int64(o.OpRefused), o.Reply
 	case command.DeleteRange:
 		return int64(o.Deleted), o.ResumeKey
@@ -101,7 +101,7 @@ func (o *Outcome) SetResult(kind command.Kind, number int64, text string) {
 		o.OldBit = uint8(number)
 	case command.Append, command.SetRange, command.Read, command.CollectionRead:
 		o.Length, o.Type = uint32(number), collection.Type(number>>32)
-	case command.Collection:
+	case command.Collection, command.Etcd:
 		o.OpRefused, o.Reply = collection.Reason(number), text
 	case command.DeleteRange:
 		o.Deleted, o.ResumeKey = uint32(number), text

@@ -144,7 +144,7 @@ func drawCondition(t *rapid.T) *kvpb.Condition {
 }
 
 func drawWrite(t *rapid.T) *kvpb.Request {
-	kinds := slices.DeleteFunc(command.Kinds(), func(k command.Kind) bool { return !k.IsWrite() || k == command.Collection })
+	kinds := slices.DeleteFunc(command.Kinds(), func(k command.Kind) bool { return !k.IsWrite() || k == command.Collection || k == command.Etcd })
 	w := write.Write{Op: rapid.SampledFrom(kinds).Draw(t, "kind"), Key: drawKey(t), Number: 1, ReturnPrevious: rapid.Bool().Draw(t, "previous")}
 	w.Value = []byte(rapid.SampledFrom([]string{"1", "x", ""}).Draw(t, "value"))
 	if rapid.IntRange(0, 5).Draw(t, "guarded") == 5 {

@@ -25,6 +25,7 @@ type Call struct {
 var calls = map[string]Call{
 	"get":         {"get", ClientRead},
 	opReadName:    {"collection_read", ClientRead},
+	etcdReadName:  {"etcd_read", ClientRead},
 	"fetch_nodes": {"collection_read", ClientRead},
 	"scan_page":   {"scan", ClientRead},
 	"pin_page":    {"backup_scan", ClientRead},
@@ -39,6 +40,7 @@ var calls = map[string]Call{
 	"set_bit":         {"set_bit", ClientWrite},
 	"expire":          {"expire", ClientWrite},
 	"collection":      {"collection_write", ClientWrite},
+	"etcd":            {"etcd_write", ClientWrite},
 	"batch_write":     {"batch_write", ClientWrite},
 	"delete_page":     {"delete_range", ClientWrite},
 	// A transaction counts as a write even if it only reads. Routers have a separate count of read-only transactions.

@@ -20,14 +20,15 @@ const opReadName = "collection_read"
 //   - An encoded op, or a read of a collection's raw record. Clients must not depend on these encodings, which can
 //     change with the feature level (C23).
 //   - An unconfirmed read, which the leader serves without asking its followers (X23).
+//   - The command of an etcd, for which only etcd's API checks permissions.
 func hasInternals(r *kvpb.Request) bool {
 	switch call := r.Call.(type) {
 	case *kvpb.Request_Get:
 		return isInternalGet(call.Get)
 	case *kvpb.Request_Generic:
-		return isOp(call.Generic)
+		return isInternalWrite(call.Generic)
 	case *kvpb.Request_BatchWrite:
-		return slices.ContainsFunc(call.BatchWrite.GetWrites(), func(w *kvpb.Write) bool { return isOp(w.GetGeneric()) })
+		return slices.ContainsFunc(call.BatchWrite.GetWrites(), func(w *kvpb.Write) bool { return isInternalWrite(w.GetGeneric()) })
 	case *kvpb.Request_Txn:
 		return slices.ContainsFunc(call.Txn.GetThenOps(), isInternalTxnOp) || slices.ContainsFunc(call.Txn.GetElseOps(), isInternalTxnOp)
 	}
@@ -40,8 +41,12 @@ func isInternalGet(get *kvpb.GetRequest) bool {
 
 func isOp(w *kvpb.GenericWrite) bool { return w.GetOp() == uint32(command.Collection) }
 
+func isEtcd(w *kvpb.GenericWrite) bool { return w.GetOp() == uint32(command.Etcd) }
+
+func isInternalWrite(w *kvpb.GenericWrite) bool { return isOp(w) || isEtcd(w) }
+
 func isInternalTxnOp(op *kvpb.TxnOp) bool {
-	return isInternalGet(op.GetGet()) || isOp(op.GetWrite().GetGeneric())
+	return isInternalGet(op.GetGet()) || isInternalWrite(op.GetWrite().GetGeneric())
 }
 
 // HasOps reports whether a batch or a Txn contains an op on a collection, and so needs the feature level
@@ -52,10 +57,14 @@ func HasOps(r *kvpb.Request) bool {
 		slices.ContainsFunc(r.GetBatchWrite().GetWrites(), func(w *kvpb.Write) bool { return isOp(w.GetGeneric()) })
 }
 
-// addsNoData reports whether a write is a deletion, or an op that cannot make a collection grow (C24).
+// addsNoData reports whether a write is a deletion, an op that cannot make a collection grow (C24), or an etcd's command
+// without puts and grants.
 func addsNoData(w write.Call) bool {
-	if generic := w.GetGeneric(); isOp(generic) {
+	switch generic := w.GetGeneric(); {
+	case isOp(generic):
 		return !collection.CodeOf(generic.Value).Grows()
+	case isEtcd(generic):
+		return generic.Number <= 0
 	}
 	return w.GetDelete() != nil
 }

@@ -3,6 +3,7 @@ package request
 import (
 	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -139,6 +140,17 @@ func feedValueBytes(r *kvpb.Response) int {
 func countersMatch(r *kvpb.Request, got *kvpb.Response) bool {
 	counters := got.GetCounters()
 	return !counters.GetComplete() || len(counters.GetCounters()) == len(r.GetCounters().GetNamespaces())
+}
+
+// etcdReadName labels a Fetch of an etcd's records. Any other Fetch is a step of a transaction, or holds many gets.
+const etcdReadName = "etcd_read"
+
+func fetchesFromEtcd(f *kvpb.FetchRequest) bool {
+	if len(f.GetKeys()) == 0 {
+		return false
+	}
+	_, _, ok := keyspace.CutEtcd(f.Keys[0])
+	return ok
 }
 
 func freezeKey(r *kvpb.Request) []byte { return r.GetSetFreeze().GetKey() }

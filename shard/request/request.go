@@ -17,12 +17,15 @@ func Name(r *kvpb.Request) string {
 	if len(r.GetGet().GetOp()) > 0 {
 		return opReadName
 	}
+	if kind == Fetch && fetchesFromEtcd(r.GetFetch()) {
+		return etcdReadName
+	}
 	return kinds[kind].name
 }
 
 // Names lists every name that the function Name can return.
 func Names() []string {
-	names := append(command.Names(), opReadName)
+	names := append(command.Names(), opReadName, etcdReadName)
 	for _, kind := range kinds {
 		if kind.name != "" {
 			names = append(names, kind.name)
@@ -35,13 +38,14 @@ func Names() []string {
 // routers.
 func Check(r *kvpb.Request) *kvpb.ErrorDetail {
 	if hasInternals(r) {
-		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED, "ops and heads of collections are internal: use the Redis protocol, or Dump and Load")
+		return kvpb.Detail(kvpb.Reason_REASON_UNIMPLEMENTED,
+			"ops and heads of collections are internal, as is the command of an etcd: use the Redis protocol, Dump and Load, or etcd's API")
 	}
 	return CheckOwn(r)
 }
 
 // CheckOwn validates a request that the router has built itself. Unlike Check, it allows what clients may not send:
-//   - encoded ops on collections
+//   - encoded ops on collections, and the command of an etcd
 //   - reads of a collection's raw record
 //   - unconfirmed reads, which the leader serves without asking its followers
 func CheckOwn(r *kvpb.Request) *kvpb.ErrorDetail {

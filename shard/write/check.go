@@ -53,7 +53,7 @@ func CheckBatch(r *kvpb.BatchWriteRequest) *kvpb.ErrorDetail {
 	var offsets int64
 	for i, item := range r.Writes {
 		w := Of(item)
-		if d := w.Check(); d != nil {
+		if d := w.checkNested(); d != nil {
 			d.Message = fmt.Sprintf("write %d of the batch: %s", i, d.Message)
 			return d
 		}

@@ -33,7 +33,9 @@ func (w *Write) Growth() Growth {
 	switch {
 	case w.Op == command.Collection:
 		return growthOfOp(collection.CodeOf(w.Value))
-	case w.Op == command.Delete, w.Op == command.Expire:
+	case w.Op == command.Etcd && w.Number > 0:
+		return AddsBytes
+	case w.Op == command.Delete, w.Op == command.Expire, w.Op == command.Etcd:
 		return AddsNothing
 	case w.Op == command.Put && byValue && len(w.Value) <= len(expected.Value):
 		return AddsNothing
@@ -60,6 +62,8 @@ func (w *Write) MaxAdded() int {
 	switch w.Op {
 	case command.Collection:
 		return len(w.Key) + collection.MaxAdded(w.Value)
+	case command.Etcd:
+		return int(w.Number)
 	case command.Increment, command.IncrementFloat:
 		return len(w.Key) + numberBytes
 	default:

@@ -11,7 +11,7 @@ import (
 func TestEveryKindOfWriteHasAGrowth(t *testing.T) {
 	present := &kvpb.Condition{Is: &kvpb.Condition_Present{Present: true}}
 	for _, kind := range command.Kinds() {
-		if !kind.IsWrite() || kind == command.Collection {
+		if !kind.IsWrite() || kind == command.Collection || kind == command.Etcd {
 			continue
 		}
 		plain, ifPresent := write.AddsKeys, write.AddsBytes

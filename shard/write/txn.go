@@ -165,7 +165,7 @@ func checkCompare(compare *kvpb.Compare) *kvpb.ErrorDetail {
 func checkTxnOp(op *kvpb.TxnOp) *kvpb.ErrorDetail {
 	switch w := ofTxnOp(op); {
 	case !w.Op.IsRead():
-		return w.Check()
+		return w.checkNested()
 	case op.GetGet().Stale != nil:
 		return invalid("a read in a transaction cannot be stale")
 	default:

@@ -22,6 +22,7 @@
 //	size limits of keys, values and batches   shard/command/limits.go
 //	a response; the text of a refusal         response.go
 //	ops on collections; a get of a head       collection.go
+//	the command of an etcd                    etcd.go
 //	transactions over shards                  txn_steps.go, txn_divide.go, txn_merge.go
 //	transactions in pieces                    txn_pieces.go
 package write

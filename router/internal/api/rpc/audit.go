@@ -39,6 +39,7 @@ var auditRules = map[string]auditRule{
 	kvpb.KV_ReleaseCut_FullMethodName:  audited(effectOnAllKeys),
 	kvpb.KV_SetMode_FullMethodName:     audited(effectOfSetMode),
 	kvpb.KV_SetGate_FullMethodName:     audited(effectOfSetGate),
+	kvpb.KV_SetEtcd_FullMethodName:     audited(effectOfSetEtcd),
 
 	kvpb.KV_Put_FullMethodName:            writesKeys,
 	kvpb.KV_Delete_FullMethodName:         writesKeys,
@@ -101,6 +102,10 @@ func effectOfSetGate(r *kvpb.SetGateRequest) *guard.Effect {
 		return nil
 	}
 	return &guard.Effect{Target: r.Gate.Kind.String() + " " + string(r.Gate.Prefix)}
+}
+
+func effectOfSetEtcd(r *kvpb.SetEtcdRequest) *guard.Effect {
+	return &guard.Effect{Target: "the etcd of namespace " + r.Namespace}
 }
 
 func effectOfGetPage(r *diagpb.GetPageRequest) *guard.Effect {

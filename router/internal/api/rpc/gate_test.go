@@ -66,6 +66,7 @@ func largestRequests() map[string]proto.Message {
 		},
 		"BatchLoad":    &kvpb.BatchLoadRequest{Loads: slices.Repeat([]*kvpb.LoadRequest{load}, command.MaxBatch)},
 		"SetGate":      &kvpb.SetGateRequest{Gate: &kvpb.Gate{Epoch: 1, Prefix: []byte("__ns:shop__:")}},
+		"SetEtcd":      &kvpb.SetEtcdRequest{Namespace: "shop", Create: true},
 		"SetMode":      &kvpb.SetModeRequest{Mode: &kvpb.Mode{Epoch: 1, Note: value[:command.MaxModeNote]}},
 		"StandbyWrite": &kvpb.StandbyWriteRequest{Epoch: 1, Call: &kvpb.StandbyWriteRequest_BatchWrite{BatchWrite: batch}},
 		"Scan":         &kvpb.ScanRequest{Prefix: key},

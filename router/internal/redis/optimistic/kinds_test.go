@@ -80,7 +80,7 @@ const farFutureMs = 1 << 50
 
 func TestEveryKindHasAnExample(t *testing.T) {
 	for _, kind := range command.Kinds() {
-		if slices.Contains(collectionKinds, kind) {
+		if slices.Contains(collectionKinds, kind) || kind == command.Etcd { // no job can hold an etcd's command
 			continue
 		}
 		_, isWrite := writeExamples[kind]

@@ -162,10 +162,13 @@ func (f *flight) find(table *routes.Table) *routes.Route {
 		return f.pin.Route(table)
 	case f.step != nil:
 		return table.FindHash(f.step.Hash)
-	// Route a scan request by its start key if it is not tied to a shard. Only jobs send such requests, and only for
-	// ranges whose keys all have the same hash (X30).
+	// Route a scan request by its start key if it is not tied to a shard. Only jobs and etcds send such requests, and
+	// only for ranges whose keys all have the same hash (X30).
 	case f.req.GetScanPage() != nil:
 		return table.Find(f.req.GetScanPage().Start)
+	// Likewise, only an etcd sends such a fetch, and its records have one hash.
+	case len(f.req.GetFetch().GetKeys()) > 0:
+		return table.Find(f.req.GetFetch().Keys[0])
 	}
 	return table.Find(request.Key(f.req))
 }

@@ -166,7 +166,7 @@ var unmeasured = []row{
 			Placement/DiscardKeptCopy | Placement/CancelOperator | Placement/SteerScheduler | Placement/SetConfig | Placement/RaiseLevel
 			Placement/ResetTime | Placement/GrantStop | Placement/ReleaseStop | Placement/ForgetRouter | Placement/AcceptDrivers
 			Placement/RemoveDriver | Placement/RecoverDrivers | Placement/ReportBackup | Placement/ForgetBackup | PD/RecoverShard
-			Access/SetAccess | Access/SetPassword | KV/SetMode | KV/SetGate | KV/StandbyWrite | KV/CutChanges | ACL SETUSER | ACL DELUSER | CONFIG SET`,
+			Access/SetAccess | Access/SetPassword | KV/SetMode | KV/SetGate | KV/SetEtcd | KV/StandbyWrite | KV/CutChanges | ACL SETUSER | ACL DELUSER | CONFIG SET`,
 		why: "They change or copy the cluster itself, at an administrator's request.",
 	},
 	{
