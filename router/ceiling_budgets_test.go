@@ -35,10 +35,9 @@ var joinedBudgets = map[string]string{
 	"resp.buffers":       "redis_buffers",
 	"resp.s.shares":      "redis_connections",
 	"rest.budget":        "http",
-	"rest.limited":       "http_connections",
 	"rest.multiplexed":   "http2_requests",
 	"rpc.backlog":        "grpc_backlog",
-	"rpc.limited":        "grpc_connections",
+	"calls.Open":         "grpc_connections http_connections",
 	"scan.scans":         "scans",
 	"script.memory":      "scripts",
 	"sentinel.limited":   "sentinel_connections",
@@ -50,6 +49,7 @@ var joinedBudgets = map[string]string{
 // exemptBudgets says why each of the others needs no account.
 var exemptBudgets = map[string]string{
 	"watch.unlimited":     "each of the router's own watches holds one message at a time",
+	"router.runner.Held":  "joins the account that its protocol names",
 	"dispatch.requests":   "counts requests, for which their listeners are charged",
 	"dispatch.waiting":    "is a part of dispatch.requests",
 	"rpc.unary":           "is a part of dispatch.requests",

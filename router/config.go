@@ -231,20 +231,16 @@ type Config struct {
 func DefaultConfig() Config { return Config{}.withDefaults() }
 
 func (c Config) withDefaults() Config {
-	c.Addr = cmp.Or(c.Addr, "127.0.0.1:7400")
-	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
+	for _, p := range c.ports() {
+		*p.addr, *p.maxClients = cmp.Or(*p.addr, p.defaultAddr), cmp.Or(*p.maxClients, 10_000)
+	}
 	c.MaxHeldBytes = cmp.Or(c.MaxHeldBytes, 256<<20)
-	c.RedisAddr = cmp.Or(c.RedisAddr, "127.0.0.1:7401")
-	c.RedisMaxClients = cmp.Or(c.RedisMaxClients, 10_000)
 	c.RedisMaxHeldBytes = cmp.Or(c.RedisMaxHeldBytes, 256<<20)
 	c.RedisMaxCursors = cmp.Or(c.RedisMaxCursors, 65_536)
 	c.RedisMultiKey = cmp.Or(c.RedisMultiKey, resp.MultiKeyAtomic)
 	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesConcurrent)
-	c.SentinelAddr = cmp.Or(c.SentinelAddr, Off)
 	c.SentinelMasterAddr = cmp.Or(c.SentinelMasterAddr, Off)
 	c.SentinelReplicaAddr = cmp.Or(c.SentinelReplicaAddr, Off)
-	c.HTTPAddr = cmp.Or(c.HTTPAddr, "127.0.0.1:7402")
-	c.HTTPMaxClients = cmp.Or(c.HTTPMaxClients, 10_000)
 	c.MetricsAddr = cmp.Or(c.MetricsAddr, "127.0.0.1:7403")
 	if len(c.PD) == 0 {
 		c.PD = []string{"127.0.0.1:7510"}
@@ -300,17 +296,15 @@ func openFiles() int {
 // FitConnections lowers the limits on client connections in proportion, until their sum does not exceed the given
 // maximum. It returns the original sum. Call it after DivideMemory.
 func (c *Config) FitConnections(most int) (wanted int) {
-	wanted = c.MaxClients
-	for _, listener := range []struct {
-		addr    string
-		clients int
-	}{{c.RedisAddr, c.RedisMaxClients}, {c.SentinelAddr, c.RedisMaxClients}, {c.HTTPAddr, c.HTTPMaxClients}} {
-		if listener.addr != Off {
-			wanted += listener.clients
+	limits := map[*int]bool{} // some ports share a limit
+	for _, p := range c.ports() {
+		limits[p.maxClients] = true
+		if !p.isOff() {
+			wanted += *p.maxClients
 		}
 	}
 	if wanted > most {
-		for _, clients := range []*int{&c.MaxClients, &c.RedisMaxClients, &c.HTTPMaxClients} {
+		for clients := range limits {
 			*clients = max(1, *clients*most/wanted)
 		}
 	}
@@ -321,8 +315,15 @@ func (c *Config) FitConnections(most int) (wanted int) {
 func (c Config) Check() error { return c.withDefaults().validate() }
 
 func (c Config) validate() error {
+	for _, p := range c.ports() {
+		if *p.maxClients < 1 && !p.isOff() {
+			return fmt.Errorf("--%s is %d: give a positive number", p.ClientsFlag, *p.maxClients)
+		}
+		if err := keyspace.CheckName(p.namespace); err != nil && p.namespace != "" {
+			return fmt.Errorf("--%s: %w", p.NamespaceFlag, err)
+		}
+	}
 	for name, n := range map[string]int{
-		"max-clients": c.MaxClients, "http-max-clients": c.HTTPMaxClients,
 		"max-inflight": c.MaxInflight, "max-inflight-per-stream": c.MaxInflightPerStream,
 		"max-inflight-bytes": int(c.MaxInflightBytes), "max-inflight-per-store": c.MaxInflightPerStore,
 		"max-scans": c.MaxScans, "scan-window-bytes": c.ScanWindowBytes,
@@ -334,9 +335,6 @@ func (c Config) validate() error {
 	}
 	if c.MaxHeldBytes < callstream.MaxMessageBytes {
 		return fmt.Errorf("--max-held-bytes is %d: give at least %d, the size of one answer", c.MaxHeldBytes, callstream.MaxMessageBytes)
-	}
-	if err := keyspace.CheckName(c.RedisNamespace); err != nil && c.RedisNamespace != "" {
-		return fmt.Errorf("--redis-namespace: %w", err)
 	}
 	if c.DefaultTimeout < time.Millisecond {
 		return fmt.Errorf("--default-timeout is %v: give at least 1ms", c.DefaultTimeout)

@@ -13,6 +13,7 @@
 //	default memory budgets and connection limits  internal/process/memory/router.go
 //	the memory ceiling: its metrics and warning   ceiling.go
 //	the order of start and stop; readiness        router.go; readiness.go
+//	a protocol; its port and settings             package protocol; ports.go
 //	what each listener is given                   grpc.go; redis.go, redis_store.go; http.go
 //	a store in the same process                   local.go
 //	a gRPC call; the gRPC listener                package rpc

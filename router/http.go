@@ -6,31 +6,26 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/api/rest"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
-// openHTTP opens the listener for HTTP clients, unless its address is Off.
-func (r *Router) openHTTP(registry *prometheus.Registry) error {
-	if r.config.HTTPAddr == Off {
-		return nil
-	}
+func (r *Router) openHTTP(port calls.Port, registry *prometheus.Registry) (frontend, error) {
 	encryption, err := r.config.TLS.ServerConfig("h2", "http/1.1")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	f, err := rest.Listen(r.config.HTTPAddr, rest.Config{
-		KV: r.grpc.KV(), GetRange: r.grpc.KV().GetRange, Guard: r.guard, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
-		MaxClients: r.config.HTTPMaxClients, MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
-		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Connections: &r.connections, Console: r.openConsole(registry),
-		Watch: r.watches.Watch, Hosts: r.config.servedHosts(), Tracer: r.tracer, Memory: r.accounts, Listen: r.config.Listen,
+	f, err := rest.Listen(rest.Config{
+		Port: port, KV: r.grpc.KV(), GetRange: r.grpc.KV().GetRange, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
+		MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
+		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Console: r.openConsole(registry),
+		Watch: r.watches.Watch, Hosts: r.config.servedHosts(), Tracer: r.tracer,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	r.http = f
-	r.frontends = append(r.frontends, f)
-	return nil
+	return f, nil
 }
 
 func (c Config) checkHosts() error {
@@ -43,12 +38,4 @@ func (c Config) servedHosts() rest.Hosts {
 		return nil
 	}
 	return slices.Concat(c.HTTPHosts, c.ConsoleHosts)
-}
-
-// HTTPAddr returns the address of the HTTP listener, or "" if that listener is off.
-func (r *Router) HTTPAddr() string {
-	if r.http == nil {
-		return ""
-	}
-	return r.http.Addr()
 }

@@ -6,7 +6,6 @@ import (
 	"net"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
@@ -16,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/diagpb"
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -23,7 +23,7 @@ import (
 )
 
 // joinRouters connects this router to the others, through their gRPC ports.
-func (r *Router) joinRouters(*prometheus.Registry) error {
+func (r *Router) joinRouters() error {
 	creds, err := r.config.TLS.Client()
 	if err != nil {
 		return err
@@ -37,6 +37,9 @@ func (r *Router) joinRouters(*prometheus.Registry) error {
 		OnUsage:   r.guard.AcceptUsage,
 		Log:       r.config.Log,
 	})
+	if r.config.RedisAddr == Off {
+		r.mesh.Handle(eval.ServeOnlyClaims(&r.claims))
+	}
 	relaypb.RegisterRelayServer(r.grpc.Services(), relay{r.mesh})
 	r.grpc.RegisterDiagnostics(r.readPage, creds)
 	return nil

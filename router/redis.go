@@ -7,9 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/version"
-	"github.com/miruvor/miruvor/router/internal/redis/eval"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
-	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 type redis struct {
@@ -17,16 +16,11 @@ type redis struct {
 	listener net.Listener
 }
 
-// openRedis opens the frontend for Redis clients, unless its address is set to Off.
-func (r *Router) openRedis(registry *prometheus.Registry) error {
-	if r.config.RedisAddr == Off {
-		r.mesh.Handle(eval.ServeOnlyClaims(&r.claims))
-		return nil
-	}
+func (r *Router) openRedis(port calls.Port, registry *prometheus.Registry) (frontend, error) {
 	r.mesh.Register(registry)
 	encryption, err := r.config.TLS.ServerConfig()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	store := redisStore{calls: r.calls, scanner: r.scanner}
 	var combined *resp.Combined
@@ -34,35 +28,27 @@ func (r *Router) openRedis(registry *prometheus.Registry) error {
 		combined = &resp.Combined{MaxOverdraftBytes: r.ceiling.MaxBytes()}
 	}
 	protocol, err := resp.New(resp.Config{
-		Store: store, MaxClients: r.config.RedisMaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
+		Store: store, MaxClients: port.MaxClients, MaxHeldBytes: r.config.RedisMaxHeldBytes,
 		MaxCursors: r.config.RedisMaxCursors, AllowFlush: r.config.RedisAllowFlush, Version: version.Release(), Log: r.config.Log,
-		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: r.config.RedisNamespace,
+		SplitMulti: r.config.RedisSplitMulti, MultiKey: r.config.RedisMultiKey, Pipelines: r.config.RedisPipelines, Namespace: port.Namespace,
 		Guard: r.guard, EditAccess: r.editAccess, Mesh: r.mesh, Claims: &r.claims, Memory: r.accounts, Combined: combined,
 		Recorder: r.recorder, ShardOf: store.shardOf, OpenKill: r.config.AdminActions, Feed: r.watches.Follow, KeyspaceEvents: r.config.RedisKeyspaceEvents,
 		LastCounts: r.lastCounts, TLS: encryption, Size: r.keyCounts.Size, Removals: r.evictor.Removals, Counters: r.scanner.ReadCounters,
 		SlowRequest: r.config.SlowRequest,
 	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	l, err := r.config.Listen.On(r.config.RedisAddr, "redis-addr")
+	l, err := port.OpenUnlimited()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	l = r.connections.Track(l, load.Redis)
 	protocol.Register(registry)
 	r.redis = &redis{protocol, l}
-	r.frontends = append(r.frontends, r.redis)
-	return r.openSentinel(registry)
+	return r.redis, nil
 }
 
-// RedisAddr returns the address on which the router listens for Redis clients, or "" if it does not serve Redis.
-func (r *Router) RedisAddr() string {
-	if r.redis == nil {
-		return ""
-	}
-	return r.redis.listener.Addr().String()
-}
+func (f *redis) Addr() string { return f.listener.Addr().String() }
 
 // Serve accepts and serves Redis connections until Drain is called.
 func (f *redis) Serve() error { return f.protocol.Serve(context.Background(), f.listener) }

@@ -24,8 +24,8 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/api/console"
-	"github.com/miruvor/miruvor/router/internal/api/rest"
 	"github.com/miruvor/miruvor/router/internal/api/rpc"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/redis/pubsub"
 	"github.com/miruvor/miruvor/router/internal/request/backend"
@@ -79,26 +79,15 @@ type Router struct {
 	claims     optimistic.Claims // the keys that scripts of any router have claimed
 	grpc       *rpc.Server
 	redis      *redis           // nil if disabled
-	http       *rest.Server     // nil if disabled
 	console    *console.Console // nil if disabled
 	frontends  []frontend       // all frontends that are enabled
+	addrs      map[*protocol.Protocol]string
 	telemetry  *telemetry.Server
 	publishing sync.Mutex    // orders the updates of the gRPC health status
 	hasRoutes  chan struct{} // closed when the first route table has arrived
 	// "leaving" signals that the router has begun to shut down. It is closed when the context passed to Run ends.
 	leaving  chan struct{}
 	stopping chan struct{} // closed when new requests are turned away
-}
-
-// frontend serves one client protocol. Its port is opened when the frontend is created, before Serve is called.
-type frontend interface {
-	// Serve handles clients until Drain is called, and then returns nil.
-	Serve() error
-	// Drain stops accepting connections, and waits for the running requests. When ctx ends, it aborts those that are
-	// still running. It need not reject new requests, because the router already does so.
-	Drain(ctx context.Context)
-	// Close releases the port of a frontend that has never served. It does nothing once Serve has returned.
-	Close()
 }
 
 // New opens the configured ports, but does not serve yet. The caller must then call Run.
@@ -123,9 +112,6 @@ func New(c Config) (*Router, error) {
 	}
 	return r, nil
 }
-
-// Addr is where clients reach the router over gRPC.
-func (r *Router) Addr() string { return r.grpc.Addr() }
 
 // MetricsAddr returns the address on which the router serves metrics, health checks and profiles.
 func (r *Router) MetricsAddr() string { return r.telemetry.Addr() }
@@ -281,12 +267,10 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 }
 
 func (r *Router) listen(registry *prometheus.Registry) error {
-	for _, open := range []func(*prometheus.Registry) error{r.openGRPC, r.joinRouters, r.openRedis, r.openHTTP} {
-		if err := open(registry); err != nil {
-			return err
-		}
+	err := r.openPorts(registry)
+	if err != nil {
+		return err
 	}
-	var err error
 	r.telemetry, err = telemetry.Listen(r.config.MetricsAddr,
 		telemetry.Options{Registry: registry, Ready: r.Ready, Log: r.config.Log, Reach: r.config.MetricsReach, TLS: r.config.TLS, Listen: r.config.Listen})
 	return err

@@ -7,27 +7,24 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/sentinel"
-	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
-// openSentinel opens the frontend for Sentinel's clients, unless its address is set to Off.
-func (r *Router) openSentinel(registry *prometheus.Registry) error {
-	if r.config.SentinelAddr == Off {
-		return nil
-	}
+func (r *Router) openSentinel(port calls.Port, registry *prometheus.Registry) (frontend, error) {
 	encryption, err := r.config.TLS.ServerConfig()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	l, err := r.config.Listen.On(r.config.SentinelAddr, "sentinel-addr")
+	l, err := port.OpenUnlimited()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	self := &relaypb.Sentinel{RedisAddr: r.dialable(r.RedisAddr()), SentinelAddr: r.dialable(l.Addr().String()), Namespace: r.config.RedisNamespace}
+	self := &relaypb.Sentinel{RedisAddr: r.dialable(r.RedisAddr()), SentinelAddr: r.dialable(l.Addr().String()), Namespace: port.Namespace}
 	if err := r.openRolePorts(self); err != nil {
 		_ = l.Close()
-		return err
+		return nil, err
 	}
 	describe := func() *relaypb.Sentinel {
 		if r.Ready() != nil || r.isCutOff() {
@@ -35,18 +32,17 @@ func (r *Router) openSentinel(registry *prometheus.Registry) error {
 		}
 		return self
 	}
-	s := sentinel.New(r.connections.Track(l, load.Sentinel), sentinel.Config{
+	s := sentinel.New(l, sentinel.Config{
 		Self: sentinelRouter(self), Routers: r.servingRouters, AwaitRouters: r.mesh.AwaitJoined,
-		Guard: r.guard, TLS: encryption, MaxClients: r.config.RedisMaxClients, NoPassword: r.config.SentinelNoPassword,
-		Account: r.accounts.SentinelConnections,
+		Guard: r.guard, TLS: encryption, MaxClients: port.MaxClients, NoPassword: r.config.SentinelNoPassword,
+		Memory: port.Memory,
 	})
 	r.mesh.OfferSentinel(describe, s.Choices)
 	if self.MasterAddr != "" {
 		r.redis.protocol.FollowMasters(s, self.MasterAddr)
 	}
 	s.Register(registry)
-	r.frontends = append(r.frontends, s)
-	return nil
+	return s, nil
 }
 
 // rolePort is an extra Redis port for clients that use Redis Sentinel. On this port the router presents itself as a
@@ -80,7 +76,7 @@ func (r *Router) openRolePort(addr, flag string, serve func(context.Context, net
 	if err != nil {
 		return "", err
 	}
-	r.frontends = append(r.frontends, &rolePort{redis{r.redis.protocol, r.connections.Track(l, load.Redis)}, serve})
+	r.frontends = append(r.frontends, &rolePort{redis{r.redis.protocol, r.connections.Track(l, protocol.Redis)}, serve})
 	return r.dialable(l.Addr().String()), nil
 }
 

@@ -12,7 +12,7 @@ const module = "github.com/miruvor/miruvor/"
 var layers = [][]string{
 	{"proto", "internal"},
 	{
-		"router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait", "pd/phrase",
+		"router/internal/protocol", "router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait", "pd/phrase",
 		"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm",
 	},
 	{"shard"},
@@ -52,7 +52,7 @@ var neighbours = map[string][]string{
 		"kvnode/store/upkeep", "kvnode/store/watchdog", "kvnode/store/feed", "kvnode/store/waits", "kvnode/store/cuts", "kvnode/store/refusal",
 	},
 
-	"router/internal/api/calls": {"router/internal/request/dispatch", "router/internal/tenant/guard", "router/routing/routes"},
+	"router/internal/api/calls": {"router/internal/request/dispatch", "router/internal/tenant/guard", "router/internal/tenant/load", "router/routing/routes"},
 	"router/internal/request/scan": {
 		"router/internal/api/calls", "router/routing/cut", "router/internal/request/dispatch", "router/internal/tenant/guard",
 		"router/routing/parts", "router/routing/routes",
@@ -84,7 +84,7 @@ var neighbours = map[string][]string{
 		"router/internal/redis/tracking", "router/routing/transact",
 	},
 	"router/internal/api/rest": {
-		"router/internal/tenant/guard", "router/internal/tenant/load", "router/internal/request/tracing", "router/internal/request/watch",
+		"router/internal/api/calls", "router/internal/tenant/guard", "router/internal/request/tracing", "router/internal/request/watch",
 	},
 	"router/routing/retry":          {"router/routing/parts", "router/routing/routes"},
 	"router/routing/transact":       {"router/routing/parts", "router/routing/routes"},

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -23,6 +24,8 @@ type Runner struct {
 	DefaultTimeout time.Duration
 	// Stopping is closed during the router's shutdown. From then on, new requests are refused.
 	Stopping <-chan struct{}
+	// Held bounds the memory of one protocol's admitted calls. It is nil unless the protocol has an account for that.
+	Held *budget.Budget
 }
 
 // Do executes one request and waits for its response.

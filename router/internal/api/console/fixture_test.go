@@ -25,6 +25,7 @@ import (
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/metapb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/api/rest"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -58,7 +59,8 @@ func open(t *testing.T, policy *pdpb.AccessPolicy, o Options) *fixture {
 		Options: o, Driver: f.cluster, Load: f.cluster, Guard: f.guard,
 		Requests: prometheus.NewRegistry(), Metrics: prometheus.NewRegistry(), Now: now,
 	})
-	server, err := rest.Listen("127.0.0.1:0", rest.Config{KV: f.cluster, Watch: f.cluster.watch, Guard: f.guard, Console: func(host rest.Host) http.Handler {
+	port := calls.Port{Addr: "127.0.0.1:0", Guard: f.guard}
+	server, err := rest.Listen(rest.Config{Port: port, KV: f.cluster, Watch: f.cluster.watch, Console: func(host rest.Host) http.Handler {
 		f.host = host
 		return f.console.Handler(host)
 	}})

@@ -3,10 +3,8 @@ package rest
 import (
 	"net/http"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
-	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
-	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // The method "authenticated" adds authentication to a route. The returned route refuses an unknown caller before
@@ -21,12 +19,12 @@ func (h *handler) authenticated(route route) route {
 	// could leak a user's data into the log.
 	action := route.method + " " + route.pattern
 	route.serve = func(w http.ResponseWriter, r *http.Request) {
-		caller := h.newCaller("http", r, r.Header.Get("Authorization"))
+		caller := identify(h.config.Port, r, r.Header.Get("Authorization"))
 		if d := caller.Authenticate(action, r.PathValue("key")); d != nil {
 			refuseRequest(w, r, d)
 			return
 		}
-		if d := claimConnection(r, caller); d != nil {
+		if d := calls.ClaimConnection(caller, remoteOf(r)); d != nil {
 			w.Header().Set("Connection", "close")
 			refuseRequest(w, r, d)
 			return
@@ -36,23 +34,10 @@ func (h *handler) authenticated(route route) route {
 	return route
 }
 
-// claimConnection counts the request's connection against the connection limit of the caller's namespace. Each
-// connection is counted only once, so its first request decides the namespace.
-func claimConnection(r *http.Request, caller *guard.Caller) *kvpb.ErrorDetail {
-	slot := listen.SlotOf(remoteOf(r))
-	if slot == nil || slot.Claimed() {
-		return nil
-	}
-	return caller.ClaimConnection(slot)
-}
-
 func isPublic(r route) bool { return r.pattern == "/{$}" || r.pattern == "/v1/openapi.json" }
 
-func (h *handler) newCaller(listener string, r *http.Request, authorization string) *guard.Caller {
-	caller := h.config.Guard.NewCaller(listener, remoteAddr{r})
-	load.AttachCaller(r.Context().Value(http.LocalAddrContextKey), caller)
-	caller.Present(r.TLS, authorization)
-	return caller
+func identify(p calls.Port, r *http.Request, authorization string) *guard.Caller {
+	return p.Identify(remoteAddr{r}, r.Context().Value(http.LocalAddrContextKey), r.TLS, authorization)
 }
 
 type remoteAddr struct{ request *http.Request }

@@ -12,13 +12,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/miruvor/miruvor/internal/net/listen"
-	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
-	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // KV executes the reads and writes that the HTTP handlers have parsed. Every error that it returns carries a
@@ -39,16 +38,15 @@ type KV interface {
 // A router that is started from the command line computes MaxClients and MaxBodyBytes from --memory (see
 // internal/process/memory/router.go). It does not use the defaults given below for those two fields.
 type Config struct {
+	// Port has these defaults: no authentication, and 10,000 connections.
+	calls.Port
+
 	// KV executes the requests. Required.
 	KV KV
 	// GetRange runs a get whose value is only the bytes first to last of a string. It may be nil.
 	GetRange func(ctx context.Context, get *kvpb.GetRequest, first, last int64) (*kvpb.GetResponse, error)
 	// Watch runs one watch, and sends the changes of the watched keys to the sink. If it is nil, watches are refused.
 	Watch func(context.Context, *kvpb.WatchRequest, watch.Sink) error
-	// Guard identifies callers. If it is nil, no authentication is required.
-	Guard *guard.Guard
-	// Connections tracks the open connections, so that administrators can list them. It may be nil.
-	Connections *load.Connections
 	// Tracer adds the router's spans to the OpenTelemetry traces that clients have started. It may be nil.
 	Tracer *tracing.Tracer
 	// Console returns the handler of the paths under ConsolePath. If it is nil, there is no console.
@@ -68,8 +66,6 @@ type Config struct {
 	HeaderTimeout, ReadTimeout, WriteTimeout, IdleTimeout time.Duration
 	// BodyTimeout bounds the wait for the next 64 KiB of a body. Default 5 s.
 	BodyTimeout time.Duration
-	// MaxClients bounds the connections. Default 10,000. A further connection is answered BUSY and closed.
-	MaxClients int
 	// MaxHeaderBytes bounds the request line and headers. The default of 128 KiB leaves room for the longest URL,
 	// which is that of a watch. Such a URL can hold a resume token of 86 KiB, and 24 KiB of percent-encoded keys.
 	MaxHeaderBytes int
@@ -80,10 +76,6 @@ type Config struct {
 	// MaxBodyBytes bounds the total memory of all request bodies, and of the values in responses that are not sent
 	// yet. Default 256 MiB. Beyond this limit, requests fail with BUSY.
 	MaxBodyBytes int64
-	// Memory makes the server's memory budgets count towards the router's overall memory limit. The zero value means
-	// that there is no overall limit.
-	Memory memory.Accounts
-	Listen listen.Func
 	// Metrics receives request and connection metrics. It may be nil.
 	Metrics prometheus.Registerer
 	// Log receives connection errors. It may be nil.
@@ -91,6 +83,7 @@ type Config struct {
 }
 
 func (c Config) withDefaults() Config {
+	c.Protocol = protocol.HTTP
 	c.DefaultTimeout = cmp.Or(c.DefaultTimeout, 10*time.Second)
 	c.HeaderTimeout = cmp.Or(c.HeaderTimeout, 5*time.Second)
 	c.ReadTimeout = cmp.Or(c.ReadTimeout, time.Minute)

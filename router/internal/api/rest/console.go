@@ -5,6 +5,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -30,7 +31,9 @@ type Host struct{ handler *handler }
 // NewCaller identifies the sender of a request. It uses the given credentials in place of the request's own
 // Authorization header.
 func (h Host) NewCaller(r *http.Request, authorization string) *guard.Caller {
-	return h.handler.newCaller("console", r, authorization)
+	port := h.handler.config.Port
+	port.Protocol = protocol.Console
+	return identify(port, r, authorization)
 }
 
 // ServeAPI lets the console pass a request to the router's HTTP API, such as GET /v1/scan.

@@ -40,10 +40,10 @@ func open(t *testing.T, c Config) *fixture {
 		Transport:     nettest.HTTPClient().Transport,
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
-	c.KV, c.Listen = h.store, nettest.Listen
+	c.KV, c.Addr, c.Listen = h.store, "127.0.0.1:0", nettest.Listen
 	// Only a test that sets a timeout expects it to pass.
 	c.HeaderTimeout, c.BodyTimeout = cmp.Or(c.HeaderTimeout, time.Minute), cmp.Or(c.BodyTimeout, time.Minute)
-	server, err := Listen("127.0.0.1:0", c)
+	server, err := Listen(c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -39,7 +40,7 @@ func (h *fixture) connections() float64 {
 
 func TestExcessClientIsRejected(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
-		h := open(t, Config{MaxClients: 2})
+		h := open(t, Config{Port: calls.Port{MaxClients: 2}})
 		first := dial(t, h, "")
 		dial(t, h, "")
 		waittest.Until(t, "both are counted", func() bool { return h.connections() == 2 })

@@ -87,12 +87,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer h.linger(w, r)
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	forbidCaching(w)
-	if isExcess(r) {
+	if d := h.config.RefuseSurplus(remoteOf(r)); d != nil {
 		w.Header().Set("Connection", "close")
-		account := h.config.Memory.HTTPConnections
-		d := kvpb.Detail(kvpb.Reason_REASON_BUSY, "this router has %d HTTP connections, its maximum%s: close some, or ask another router",
-			account.Limit(int64(h.config.MaxClients)), account.Explain())
-		d.RetryAfterMs = 1000
 		refuseRequest(w, r, d)
 		return
 	}

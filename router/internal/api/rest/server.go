@@ -7,9 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-
-	"github.com/miruvor/miruvor/internal/net/listen"
-	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // Server serves the HTTP API on one address.
@@ -20,17 +17,16 @@ type Server struct {
 }
 
 // Listen opens the port. Nothing is answered before Serve.
-func Listen(addr string, c Config) (*Server, error) {
+func Listen(c Config) (*Server, error) {
 	c = c.withDefaults()
 	h, err := newHandler(c)
 	if err != nil {
 		return nil, err
 	}
-	l, err := c.Listen.On(addr, "http-addr")
+	limited, err := c.Open()
 	if err != nil {
 		return nil, err
 	}
-	limited := listen.Limit(c.Connections.Track(l, load.HTTP), c.Guard.NewShares(c.MaxClients, "--http-max-clients").Join(c.Memory.HTTPConnections))
 	h.meter.watch(c.Metrics, limited)
 	return &Server{
 		listener: limited,
@@ -80,7 +76,7 @@ func (s *Server) Drain(ctx context.Context) {
 func (s *Server) Close() { _ = s.listener.Close() }
 
 // remoteKey is the context key for the remote address of a request's connection. Handlers pass that address to
-// functions such as listen.Surplus, which says whether the connection is over the connection limit.
+// functions such as Port.RefuseSurplus, which says whether the connection is over the connection limit.
 type remoteKey struct{}
 
 func withSlot(ctx context.Context, c net.Conn) context.Context {
@@ -91,6 +87,3 @@ func remoteOf(r *http.Request) net.Addr {
 	remote, _ := r.Context().Value(remoteKey{}).(net.Addr)
 	return remote
 }
-
-// isExcess reports whether the request's connection exceeds the limit Config.MaxClients.
-func isExcess(r *http.Request) bool { return listen.Surplus(remoteOf(r)) }

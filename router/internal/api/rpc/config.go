@@ -8,29 +8,24 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
-	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/net/untrusted"
-	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/request/scan"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // Config configures a Server. This package applies no defaults to it. The settings come from router.Config, which
 // documents and validates them, and supplies their defaults.
 type Config struct {
-	Calls   *calls.Runner
+	calls.Port
+
 	Scanner *scan.Scanner
 	Watches *watch.Hub
-	Guard   *guard.Guard
 	Load    *load.Service
-	// Connections tracks the open connections, so that administrators can list them.
-	Connections *load.Connections
 	// Driver is the placement driver to which the calls of miructl are forwarded. If it is nil, these calls are not
 	// served.
 	Driver *pd.Client
@@ -39,20 +34,15 @@ type Config struct {
 	// Gathered bounds the total memory of the values that calls hold while they wait for slower shards. BatchGet
 	// calls and scans share this limit.
 	Gathered *calls.GatherLimiter
-	// Memory makes the server's memory budgets count towards the router's overall memory limit. The zero value means
-	// that there is no overall limit.
-	Memory memory.Accounts
 	// Tracer adds the router's spans to the OpenTelemetry traces that clients have started. It may be nil.
 	Tracer *tracing.Tracer
 
-	MaxClients           int
 	MaxWatches           int
 	MaxInflightBytes     int64
 	MaxInflightPerStream int
 	ScanSendTimeout      time.Duration
 	AdminActions         bool
 	TLS                  tlsconfig.Files
-	Listen               listen.Func
 
 	Log     *slog.Logger
 	Metrics prometheus.Registerer

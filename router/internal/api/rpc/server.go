@@ -24,7 +24,6 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
-	"github.com/miruvor/miruvor/router/internal/tenant/load"
 )
 
 // Server is the gRPC listener. It is always enabled: clients discover the other listeners through it.
@@ -47,7 +46,7 @@ type KV interface {
 }
 
 // Listen opens the port. Nothing is answered before Serve.
-func Listen(addr string, c Config) (*Server, error) {
+func Listen(c Config) (*Server, error) {
 	creds, err := c.TLS.Server()
 	if err != nil {
 		return nil, err
@@ -77,11 +76,10 @@ func Listen(addr string, c Config) (*Server, error) {
 		return nil, err
 	}
 	f.setHealth(healthpb.HealthCheckResponse_NOT_SERVING)
-	l, err := c.Listen.On(addr, "addr")
+	limited, err := c.Open()
 	if err != nil {
 		return nil, err
 	}
-	limited := listen.Limit(c.Connections.Track(l, load.GRPC), c.Guard.NewShares(c.MaxClients, "--max-clients").Join(c.Memory.GRPCConnections))
 	f.listener = limited
 	unsent := func() float64 { return float64(s.responses.budget.Used()) }
 	c.Metrics.MustRegister(
@@ -100,10 +98,8 @@ func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Conte
 	if !ok {
 		return ctx, nil // the caller cannot be identified, so later permission checks will refuse the call's requests
 	}
-	if listen.Surplus(p.Addr) {
-		account := s.config.Memory.GRPCConnections
-		d := s.calls.Dispatcher.Reject(dispatch.CauseConnections, 1000, "this router has %d gRPC connections, its maximum%s: close some, or ask another router",
-			account.Limit(int64(s.config.MaxClients)), account.Explain())
+	if d := s.config.RefuseSurplus(p.Addr); d != nil {
+		s.calls.Dispatcher.CountRejection(dispatch.CauseConnections)
 		return nil, kvpb.Error(d)
 	}
 	if slot := listen.SlotOf(p.Addr); slot != nil && !slot.Claimed() {
@@ -161,9 +157,7 @@ func (s *service) identify(ctx context.Context, p *peer.Peer, call *tap.Info) co
 	if info, ok := p.AuthInfo.(credentials.TLSInfo); ok {
 		connection = &info.State
 	}
-	caller := s.config.Guard.NewCaller("grpc", p.Addr)
-	load.AttachCaller(p.LocalAddr, caller)
-	caller.Present(connection, strings.Join(call.Header["authorization"], ","))
+	caller := s.config.Identify(p.Addr, p.LocalAddr, connection, strings.Join(call.Header["authorization"], ","))
 	caller.PresentAgent(call.Header["user-agent"])
 	selectKeyspace(caller, call)
 	return guard.With(ctx, caller)

@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
@@ -85,7 +86,7 @@ func newScene(t *testing.T) *scene {
 		Store: store, Runner: runner, Budget: memory, RetryTime: time.Minute,
 		Sample: func(*guard.Caller, []byte, *kvpb.Request, *kvpb.Response) {},
 	})
-	client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller("redis", nil), Abandoned: func() bool { return false }}
+	client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller(protocol.Redis, nil), Abandoned: func() bool { return false }}
 	return &scene{t, e, client, memory}
 }
 

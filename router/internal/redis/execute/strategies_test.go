@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -91,7 +92,7 @@ func strategiesOfMSET(t *testing.T, results ...transact.Result) (strategies stri
 			Respond: func(r *kvpb.Response) { responses <- r },
 		})
 	}
-	client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller("redis", nil), Abandoned: func() bool { return false }}
+	client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller(protocol.Redis, nil), Abandoned: func() bool { return false }}
 	e.Start(client, execute.Command{Atomic: puts})
 	<-responses
 	failure = (<-responses).GetError()
@@ -176,7 +177,7 @@ func TestAResultThatCannotBeKeptIsNeverSentDirectly(t *testing.T) {
 			Budget: &budget.Budget{Max: 1 << 20}, RetryTime: time.Minute,
 		})
 		responses := make(chan *kvpb.Response, 1)
-		client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller("redis", nil), Abandoned: func() bool { return false }}
+		client := &execute.Client{Context: t.Context(), Caller: guard.Open().NewCaller(protocol.Redis, nil), Abandoned: func() bool { return false }}
 		execute.New(execute.Config{Store: store, Runner: runner, RetryTime: time.Minute}).Start(client, execute.Command{
 			Request:   execute.Request{Request: request, Respond: func(r *kvpb.Response) { responses <- r }},
 			WritesOps: true, KeepsEachWrite: keepsEachWrite, Merged: true,

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
@@ -134,7 +135,7 @@ type conn struct {
 }
 
 func newConn(ctx context.Context, s *Server, nc net.Conn, id int64) *conn {
-	caller := s.config.Guard.NewCaller("redis", nc.RemoteAddr())
+	caller := s.config.Guard.NewCaller(protocol.Redis, nc.RemoteAddr())
 	caller.SetDefaultNamespace(s.config.Namespace)
 	slowPart := &load.SlowPart{}
 	ctx = guard.With(load.WithSlowPart(ctx, slowPart), caller)

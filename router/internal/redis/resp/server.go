@@ -15,6 +15,7 @@ import (
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/eval"
 	"github.com/miruvor/miruvor/router/internal/redis/execute"
@@ -89,7 +90,7 @@ func New(c Config) (*Server, error) {
 		rejecting: make(chan struct{}, maxRejecting),
 		conns:     connTable{byID: map[int64]*conn{}, byNamespace: map[uint64]*namespaceConns{}},
 	}
-	s.shares = c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Memory.RedisConnections)
+	s.shares = c.Guard.NewShares(protocol.Redis, c.MaxClients, c.Memory)
 	s.budget.Max = c.MaxHeldBytes
 	s.lasting.Max = c.MaxHeldBytes
 	s.turns = newTurns(&c)

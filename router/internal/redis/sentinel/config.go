@@ -4,7 +4,7 @@ import (
 	"crypto/tls"
 	"time"
 
-	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -36,7 +36,7 @@ const (
 	maxChannelBytes  = 128
 )
 
-// Config configures a Server. All fields but TLS, NoPassword and Account are required.
+// Config configures a Server. All fields but TLS, NoPassword and Memory are required.
 type Config struct {
 	// Self is this router.
 	Self Router
@@ -54,6 +54,6 @@ type Config struct {
 	NoPassword bool
 	// MaxClients bounds the connections. Further ones get an error and are closed.
 	MaxClients int
-	// Account makes the connections count against the router's overall memory limit. It may be nil.
-	Account *budget.Account
+	// Memory makes the connections count against the router's overall memory limit.
+	Memory memory.Accounts
 }

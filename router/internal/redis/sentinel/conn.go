@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/redislimit"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/commands"
 	"github.com/miruvor/miruvor/router/internal/redis/wire"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -42,7 +43,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 	// from budgets.
 	none := &budget.Budget{}
 	c := &conn{
-		server: s, net: nc, id: s.lastID.Add(1), caller: s.config.Guard.NewCaller(load.Sentinel, nc.RemoteAddr()),
+		server: s, net: nc, id: s.lastID.Add(1), caller: s.config.Guard.NewCaller(protocol.Sentinel, nc.RemoteAddr()),
 		reader: wire.NewReader(nc, none), done: make(chan struct{}),
 	}
 	c.reader.Limit = maxCommandBytes

@@ -15,6 +15,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/proto/relaypb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 )
 
 // Server answers Sentinel's clients.
@@ -40,7 +41,7 @@ type Server struct {
 
 // New returns a Server that owns the listener. The caller must then call Serve or Close.
 func New(l net.Listener, c Config) *Server {
-	limited := listen.Limit(l, c.Guard.NewShares(c.MaxClients, "--redis-max-clients").Join(c.Account))
+	limited := listen.Limit(l, c.Guard.NewShares(protocol.Sentinel, c.MaxClients, c.Memory))
 	s := &Server{config: c, listener: limited, commands: newCommands(), conns: map[*conn]struct{}{}}
 	s.changes = make(chan struct{}, 1)
 	s.view.Store(&view{})

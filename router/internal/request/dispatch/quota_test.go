@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -41,7 +42,7 @@ func TestWritesWaitForACountWithoutBlockingStart(t *testing.T) {
 			}
 			return all
 		}}, slog.New(slog.DiscardHandler))
-		caller := g.NewCaller("grpc", &net.TCPAddr{})
+		caller := g.NewCaller(protocol.GRPC, &net.TCPAddr{})
 		caller.SetDefaultNamespace("shop")
 		waittest.Until(t, "the quota is reached", func() bool { return caller.Err() == nil && caller.AtQuota() })
 

@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/transact"
 	"github.com/miruvor/miruvor/shard/collection"
@@ -23,7 +24,7 @@ import (
 func client(quota *pdpb.Quota) context.Context {
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{Quota: quota})
-	return guard.With(context.Background(), g.NewCaller("redis", &net.TCPAddr{}))
+	return guard.With(context.Background(), g.NewCaller(protocol.Redis, &net.TCPAddr{}))
 }
 
 func (h *fixture) start(ctx context.Context, r *kvpb.Request, responses chan *kvpb.Response) {

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -72,7 +73,7 @@ func TestARangeIsChargedForEachOfItsShards(t *testing.T) {
 			Keyspaces:  pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
 			Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Spread: true, Quota: &pdpb.Quota{RequestsPerSecond: 4}}},
 		})
-		caller := g.NewCaller("grpc", &net.TCPAddr{})
+		caller := g.NewCaller(protocol.GRPC, &net.TCPAddr{})
 		caller.SetDefaultNamespace("shop")
 		waittest.Until(t, "the caller has its namespace", func() bool { return caller.Err() == nil })
 		ctx := guard.With(t.Context(), caller)

@@ -31,7 +31,7 @@ func (c *Caller) Audit(action string, e *Effect) {
 
 func (c *Caller) record(v *view, e access.Event) {
 	e.User, e.TokenName = v.login.User, v.login.TokenName
-	e.Listener = c.listener
+	e.Listener = c.protocol.Name
 	e.Remote = c.remote.String()
 	c.guard.audit.Record(e)
 }

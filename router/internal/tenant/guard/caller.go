@@ -17,6 +17,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/shard/command"
 )
 
@@ -28,8 +29,9 @@ import (
 // Many methods take an argument "action", which names the command or call in the audit log.
 type Caller struct {
 	guard    *Guard // nil if the caller's permissions do not depend on the policy
-	listener string
+	protocol *protocol.Protocol
 	remote   fmt.Stringer
+	admitted atomic.Bool // see MarkAdmitted
 	view     atomic.Pointer[view]
 	reportTo *atomic.Pointer[access.Login] // set by ReportLoginTo; may be nil
 	// ClaimConnection counts a connection towards its namespace's connection limit. "claimed" is the caller's view at
@@ -77,8 +79,19 @@ type view struct {
 var errNoPolicy = errors.New("this router has no routes yet: is a placement driver running?")
 
 // NewCaller returns a caller without credentials.
-func (g *Guard) NewCaller(listener string, remote fmt.Stringer) *Caller {
-	return &Caller{guard: g, listener: listener, remote: remote}
+func (g *Guard) NewCaller(p *protocol.Protocol, remote fmt.Stringer) *Caller {
+	return &Caller{guard: g, protocol: p, remote: remote}
+}
+
+// Protocol returns the protocol that the client speaks.
+func (c *Caller) Protocol() *protocol.Protocol { return c.protocol }
+
+// MarkAdmitted lets the dispatcher accept the caller's requests. Only calls.Row calls it, and the Redis listener, which
+// admits each command by its own table.
+func (c *Caller) MarkAdmitted() {
+	if !c.admitted.Load() {
+		c.admitted.Store(true)
+	}
 }
 
 // Present records the credentials that a client has presented: its TLS certificate and its Authorization header.
@@ -193,7 +206,7 @@ func (c *Caller) resolve() *view {
 		case s.policy == nil:
 			return &view{state: s, err: errNoPolicy}
 		case !s.policy.Enabled():
-			return c.openView(s).withDefault(c.defaultNamespace)
+			return c.withDefault(c.openView(s))
 		}
 		v := c.guard.identify(s, c.credentials, c.certificate)
 		if c.unchecked && !errors.Is(v.err, access.ErrBusy) {
@@ -207,7 +220,7 @@ func (c *Caller) resolve() *view {
 		// Accept a successful login only if the access policy is still the same, and otherwise check again. Hashing a
 		// password is slow, and permissions may have been revoked meanwhile.
 		if v.err != nil || s == c.guard.state.Load() {
-			return v.withDefault(c.defaultNamespace)
+			return c.withDefault(v)
 		}
 	}
 }
@@ -312,8 +325,12 @@ func From(ctx context.Context) *Caller {
 	return fixed(errors.New("the router did not identify the caller of this request: report this as a bug"))
 }
 
+// noProtocol is the protocol of the router's own requests.
+var noProtocol = &protocol.Protocol{}
+
 func fixed(err error) *Caller {
-	c := &Caller{}
+	c := &Caller{protocol: noProtocol}
+	c.MarkAdmitted()
 	c.view.Store(&view{err: err})
 	return c
 }

@@ -2,21 +2,23 @@ package guard
 
 import (
 	"github.com/miruvor/miruvor/internal/net/listen"
+	"github.com/miruvor/miruvor/internal/process/memory"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 )
 
 // NewShares returns the limiter that divides a port's connections among the namespaces, including the root namespace.
-// The second argument names the command-line flag that sets the limit.
 //
 // To make room for a new connection, the limiter may close one that has sent nothing. It never does so in a cluster
 // with neither authentication nor namespaces, because no client takes priority there.
-func (g *Guard) NewShares(connections int, flag string) *listen.Shares {
+func (g *Guard) NewShares(of *protocol.Protocol, connections int, accounts memory.Accounts) *listen.Shares {
 	mayEvict := func() bool {
 		p := g.Policy()
 		return p != nil && (p.Enabled() || len(p.Record().Namespaces) > 0)
 	}
-	return &listen.Shares{Max: connections, Flag: flag, MayEvict: mayEvict, OnEvict: g.evictions.Inc}
+	shares := &listen.Shares{Max: connections, Flag: "--" + of.ClientsFlag, MayEvict: mayEvict, OnEvict: g.evictions.Inc}
+	return shares.Join(of.Memory(accounts).Connections)
 }
 
 // ClaimConnection counts the client's connection against its namespace's share of the port's connection limit. It

@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/write"
@@ -46,7 +47,7 @@ func policy(password string, quota *pdpb.Quota) *pdpb.AccessPolicy {
 }
 
 func connect(g *guard.Guard) *guard.Caller {
-	c := g.NewCaller("grpc", &net.TCPAddr{})
+	c := g.NewCaller(protocol.GRPC, &net.TCPAddr{})
 	c.Present(nil, dial.Header("ann", "secret", ""))
 	return c
 }

@@ -65,7 +65,7 @@ func libraryWrites(r *kvpb.Request) (found []libraryWrite) {
 // libraries refuses a request that writes the record of any libraries, unless it is part of a restore. A caller without
 // access is left to the other checks. So is a Redis client, for which no database has the key.
 func (k check) libraries(r *kvpb.Request) *kvpb.ErrorDetail {
-	if k.caller.guard == nil || k.caller.listener == "redis" || k.err != nil || !k.state.policy.HasKeyspaces() {
+	if k.caller.guard == nil || k.caller.addsPrefix() || k.err != nil || !k.state.policy.HasKeyspaces() {
 		return nil
 	}
 	for _, w := range libraryWrites(r) {

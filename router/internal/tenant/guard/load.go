@@ -108,7 +108,7 @@ func (c *Caller) OnBehalfOf(certificateUser string, routerIsNode bool) *Caller {
 	if c.guard == nil {
 		return c
 	}
-	client := c.guard.NewCaller(c.listener, c.remote)
+	client := c.guard.NewCaller(c.protocol, c.remote)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	client.credentials = c.credentials

@@ -14,7 +14,7 @@ import (
 
 // ErrNoNamespace is the error for a caller whose default namespace does not exist. Such a caller must not fall back
 // to the root namespace.
-var ErrNoNamespace = errors.New("the namespace of this router's --redis-namespace does not exist")
+var ErrNoNamespace = errors.New("does not exist")
 
 // Namespace describes the namespace in which a caller works. The zero value is the root namespace.
 type Namespace struct {
@@ -40,6 +40,20 @@ func (c *Caller) SetDefaultNamespace(name string) { c.defaultNamespace = name }
 func (c *Caller) Namespace() (Namespace, bool) {
 	v := c.current()
 	return NamespaceOf(v.namespace), v.err == nil
+}
+
+// FullSpan converts a range of the client's keys to full keys, if its protocol selects by login. They are then keys of
+// database 0. The ranges of other protocols have their prefix already.
+func (c *Caller) FullSpan(s Span) Span {
+	namespace, _ := c.Namespace()
+	if !c.addsPrefix() || namespace.IsRoot() {
+		return s
+	}
+	db := namespace.Database(0)
+	if len(s.End) == 0 {
+		return Span{db.Key(s.Start), kvpb.PrefixEnd(db.Prefix())}
+	}
+	return Span{db.Key(s.Start), db.Key(s.End)}
 }
 
 // HasKeyspaces reports whether the cluster has enabled databases and namespaces, by reserving key prefixes for them.
@@ -84,15 +98,17 @@ func (g *Guard) Throttles(namespace string) bool {
 	return a != nil && g.throttles(a)
 }
 
-// withDefault gives a client the named namespace, unless the client already has one. v holds the client's
-// permissions, and is never modified: any change is made in a copy. An empty name changes nothing.
-func (v *view) withDefault(name string) *view {
+// withDefault gives a client its default namespace, unless the client already has one. v holds the client's
+// permissions, and is never modified: any change is made in a copy.
+func (c *Caller) withDefault(v *view) *view {
+	name := c.defaultNamespace
 	if name == "" || v.err != nil || v.namespace != nil {
 		return v
 	}
 	namespace := v.state.policy.Namespace(name)
 	if namespace == nil {
-		return &view{state: v.state, login: v.login, err: fmt.Errorf("%w: run miructl namespace create %s", ErrNoNamespace, name)}
+		err := fmt.Errorf("the namespace of this router's --%s %w: run miructl namespace create %s", c.protocol.NamespaceFlag, ErrNoNamespace, name)
+		return &view{state: v.state, login: v.login, err: err}
 	}
 	return v.in(namespace)
 }

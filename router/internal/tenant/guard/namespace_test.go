@@ -11,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -79,7 +80,7 @@ func TestNoRoleTakesAUserOrTokenOutOfItsNamespace(t *testing.T) {
 	secret.Namespace = "shop"
 	p.Users[0].Tokens = []*pdpb.Secret{secret}
 	g, _ := enforcing(p)
-	token := g.NewCaller("grpc", &net.TCPAddr{})
+	token := g.NewCaller(protocol.GRPC, &net.TCPAddr{})
 	token.Present(nil, dial.Header("", text, ""))
 
 	shop := keyspace.Namespace{Name: "shop"}
@@ -120,7 +121,7 @@ func TestTheNamespaceIsThatOfTheUserElseOfTheRouter(t *testing.T) {
 
 func TestAMissingDefaultNamespaceIsNotTheRoot(t *testing.T) {
 	g := guard.Open()
-	c := g.NewCaller("redis", &net.TCPAddr{})
+	c := g.NewCaller(protocol.Redis, &net.TCPAddr{})
 	c.SetDefaultNamespace("shop")
 	if _, ok := c.Namespace(); ok || !errors.Is(c.Err(), guard.ErrNoNamespace) {
 		t.Errorf("the caller is served: %v", c.Err())
@@ -140,7 +141,7 @@ func TestTheClientsOfANamespaceShareItsQuota(t *testing.T) {
 	p.Enabled = false
 	p.Namespaces[0].Quota = &pdpb.Quota{RequestsPerSecond: 1}
 	g, member := enforcing(p)
-	byDefault, ofRoot := g.NewCaller("redis", &net.TCPAddr{}), g.NewCaller("redis", &net.TCPAddr{})
+	byDefault, ofRoot := g.NewCaller(protocol.Redis, &net.TCPAddr{}), g.NewCaller(protocol.Redis, &net.TCPAddr{})
 	byDefault.SetDefaultNamespace("shop")
 	measure := func() (string, int, int) { return "test", 50, 0 }
 	if d := member.Charge(measure); d != nil {

@@ -70,7 +70,7 @@ func (c *Caller) AuthorizeSpan(action string, need access.Right, s Span) *kvpb.E
 func (c *Caller) AuthorizeAdmin(action string) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	// Some administrative calls read or write any key. Redis's, such as SCRIPT FLUSH, do not.
-	if k.allows((*access.User).Administers) && (!k.onlyConfined() || c.listener == "redis") {
+	if k.allows((*access.User).Administers) && (!k.onlyConfined() || c.addsPrefix()) {
 		return nil
 	}
 	return k.deny(access.Admin, "the cluster")
@@ -295,7 +295,7 @@ func (k check) denyKey(need access.Right, full []byte) *kvpb.ErrorDetail {
 		return otherLayout(k.namespace)
 	}
 	_, sent, ok := access.NamespaceOf(k.namespace).Split(full)
-	if !ok || k.caller.listener != "redis" {
+	if !ok || !k.caller.addsPrefix() {
 		sent = k.keys.PlainKey(full)
 	}
 	return k.denyShowing(need, describeKey(full), describeKey(sent))

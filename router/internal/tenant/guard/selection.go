@@ -9,6 +9,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 )
 
 // selection is the namespace and database that a gRPC or HTTP client has asked to use. They determine a prefix, which
@@ -94,7 +95,7 @@ func (c *Caller) classifier(v *view) plainkeys.Classifier {
 func (c *Caller) withOwnSelected(v *view) *Caller {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	own := &Caller{guard: c.guard, listener: c.listener, remote: c.remote, credentials: c.credentials, certificate: c.certificate, selection: &selection{}}
+	own := &Caller{guard: c.guard, protocol: c.protocol, remote: c.remote, credentials: c.credentials, certificate: c.certificate, selection: &selection{}}
 	own.view.Store(own.selection.apply(v))
 	return own
 }
@@ -186,7 +187,10 @@ func (k check) forgotSelection(key []byte) bool {
 	return k.caller.maySelect()
 }
 
-func (c *Caller) maySelect() bool { return c.listener == "grpc" || c.listener == "http" }
+func (c *Caller) maySelect() bool { return c.protocol.Selects == protocol.ByRequest }
+
+// addsPrefix reports whether the router adds the namespace's prefix to every key of the client.
+func (c *Caller) addsPrefix() bool { return c.protocol.Selects == protocol.ByLogin }
 
 func (k check) refuseWithoutSelection(target string) *kvpb.ErrorDetail {
 	name := k.namespace.Name

@@ -128,7 +128,7 @@ func (c *Caller) NoteRange(use RangeUse, keys Span) (noted bool) {
 
 // NoteRequest records what a spreading over that many shards would change for a request.
 func (c *Caller) NoteRequest(r *kvpb.Request, shards int) {
-	if c.listener == "redis" { // There the router chooses the prefix and the ranges.
+	if c.addsPrefix() { // The router also chooses the ranges then.
 		return
 	}
 	c.noteFullKeys(r)
@@ -165,7 +165,7 @@ func (c *Caller) noteFullKeys(r *kvpb.Request) {
 		return
 	}
 	host, _, _ := net.SplitHostPort(c.remote.String())
-	client := fmt.Sprintf("user %s at %s (%s)", c.Name(), host, c.listener)
+	client := fmt.Sprintf("user %s at %s (%s)", c.Name(), host, c.protocol.Name)
 	c.note(key, func(n *spreadNotes, now time.Time) {
 		if n.fullKeyClients == nil {
 			n.fullKeyClients = map[string]time.Time{}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/shard/write/layout"
 )
 
@@ -21,7 +22,7 @@ func spreadReportOf(g *Guard) *pdpb.NamespaceUsage {
 func TestARouterReportsForADayWhatASpreadingWouldRefuse(t *testing.T) {
 	g, now := guardOfShop(&pdpb.Namespace{Id: 1}), time.Now()
 	g.now = func() time.Time { return now }
-	c := g.NewCaller("redis", &net.TCPAddr{})
+	c := g.NewCaller(protocol.Redis, &net.TCPAddr{})
 	limit := layout.Limit{Unit: "bytes", Allowed: 8}
 	c.NoteSpreadExcess("rename", &layout.Excess{Key: []byte("{__ns:shop__}0:k"), Limit: limit, Size: 30})
 	c.NoteSpreadExcess("rename", &layout.Excess{Key: []byte("{__ns:shop__}1:k"), Limit: limit, Size: 20})
@@ -43,7 +44,7 @@ func TestOnlyARangeThatWillSpanAllShardsIsReported(t *testing.T) {
 	} {
 		g := guardOfShop(&pdpb.Namespace{Id: 1})
 		txn := &kvpb.TxnRequest{Compare: []*kvpb.Compare{{Range: &kvpb.RangeCondition{Prefix: []byte(prefix)}}}}
-		g.NewCaller("grpc", &net.TCPAddr{}).NoteRequest(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, 16)
+		g.NewCaller(protocol.GRPC, &net.TCPAddr{}).NoteRequest(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}}, 16)
 		if got := spreadReportOf(g).SpreadRangeUses; len(got) != want {
 			t.Errorf("prefix %q: the router reports %v", prefix, got)
 		}

@@ -16,16 +16,8 @@ import (
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
-)
-
-// The protocols of connections.
-const (
-	GRPC  = "grpc"
-	Redis = "redis"
-	HTTP  = "http"
-
-	Sentinel = "sentinel"
 )
 
 // Connections holds the open client connections of all listeners of a router. The zero value is
@@ -68,12 +60,12 @@ type localAddr struct {
 
 // Track wraps l, so that each accepted connection appears in the router's list of clients until it is closed. It
 // tracks nothing if l is not a TCP listener, or if Connections is nil.
-func (all *Connections) Track(l net.Listener, protocol string) net.Listener {
+func (all *Connections) Track(l net.Listener, p *protocol.Protocol) net.Listener {
 	tcp, isTCP := l.(*net.TCPListener)
 	if all == nil || !isTCP {
 		return l
 	}
-	return trackedListener{tcp, all, protocol}
+	return trackedListener{tcp, all, p.Name}
 }
 
 type trackedListener struct {

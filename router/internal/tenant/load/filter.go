@@ -10,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 )
 
 // maxFilterBytes bounds the size of a filter on connections. It is large enough for the longest client name.
@@ -33,8 +34,9 @@ func parseFilter(given *loadpb.ClientFilter) (filter, error) {
 	if len(given.ProtoReflect().GetUnknown()) > 0 {
 		return f, invalid("the filter has a field that this router does not know: upgrade the router, or leave the field out")
 	}
-	if !slices.Contains([]string{"", GRPC, Redis, HTTP}, f.GetProtocol()) {
-		return f, invalid("there is no protocol %.64q: choose grpc, redis or http", f.GetProtocol())
+	if names := protocol.NamesWithKeys(); f.GetProtocol() != "" && !slices.Contains(names, f.GetProtocol()) {
+		last := len(names) - 1
+		return f, invalid("there is no protocol %.64q: choose %s or %s", f.GetProtocol(), strings.Join(names[:last], ", "), names[last])
 	}
 	if f.GetAddr() == "" {
 		return f, nil

@@ -12,6 +12,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -24,7 +25,7 @@ type scene struct {
 }
 
 func newScene() *scene {
-	s := &scene{now: time.Unix(1000, 0), caller: guard.Open().NewCaller("test", &net.TCPAddr{})}
+	s := &scene{now: time.Unix(1000, 0), caller: guard.Open().NewCaller(protocol.GRPC, &net.TCPAddr{})}
 	s.Recorder = NewRecorder(s.now)
 	s.caller.Authenticate("test", "")
 	return s

@@ -1,0 +1,224 @@
+package calls
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// Row describes one kind of call, whose message has the type M. Only Action is required.
+//
+// [Row.Admit] takes these steps, and the first refusal ends it:
+//
+//  1. namespace: Scope and Selects
+//  2. the call's own checks: Prepare
+//  3. shutdown: WhileStopping
+//  4. rights: Administers and Ranges
+//  5. rate and memory: Cost
+//
+// [Call.Done] then frees the memory and writes the line of Audit. The dispatcher refuses a caller that no row has
+// admitted. It checks the rights and the quotas of data for the keys of each request, so a row needs Ranges only for keys
+// that the dispatcher does not see, or that must all be allowed before the first request starts.
+//
+// A stream is admitted when it opens, and again for each message that it receives. It charges what it sends with
+// guard.Caller.ChargeResponse.
+type Row[M any] struct {
+	// Action names the call in the audit log.
+	Action string
+	Scope  Scope
+	// Selects returns the part of the message whose keys decide whether the client's own namespace is selected, as for
+	// guard.SelectOwn. Nil selects nothing. Without the function, the whole message decides.
+	Selects func(M) any
+	// Prepare validates the message, and may add the prefix of Call.Keys to its keys.
+	Prepare func(Call, M) *kvpb.ErrorDetail
+	// WhileStopping admits the call even while the router stops.
+	WhileStopping bool
+	// Administers demands the right to administer the cluster.
+	Administers bool
+	// Ranges returns the keys that the call needs rights for. With protocol.ByLogin they are the client's keys, and the
+	// grants of database 0 apply. Otherwise they are full keys.
+	Ranges func(M) []Range
+	// Cost runs only if a quota or a budget applies. Without it, the call is free.
+	Cost func(M) Cost
+	// Audit describes what the call has done, or returns nil if that needs no line.
+	Audit func(M) *guard.Effect
+}
+
+// Scope says which keys a call can concern.
+type Scope uint8
+
+const (
+	// InNamespace is for calls with keys of the client's namespace.
+	InNamespace Scope = iota
+	// WholeCluster refuses a client that has selected a namespace or a database.
+	WholeCluster
+	// Anywhere needs valid credentials, and ignores what the client has selected.
+	Anywhere
+)
+
+// Range is a range of keys, and the right that a call needs on all of it. A single key ends at itself and a zero byte.
+type Range struct {
+	Right access.Right
+	guard.Span
+}
+
+// Cost is what a call counts towards the quotas of requests and bytes. It counts as at least one request.
+type Cost struct {
+	Requests, Bytes int
+	// Action replaces Row.Action in the audit line of a refusal, unless it is empty.
+	Action string
+}
+
+// Call is an admitted call. If its row has Audit or its Runner has Held, it must end with [Call.Done].
+type Call struct {
+	// Context is for the dispatcher, and has Caller.
+	Context context.Context
+	Caller  *guard.Caller
+	// Keys translates the keys of a client that has selected a namespace or database by request. Nil changes no key.
+	Keys *plainkeys.Keyspace
+	// Refusal is set by [Row.Select] if the namespace cannot be used.
+	Refusal *kvpb.ErrorDetail
+
+	runner    *Runner
+	heldBytes int
+	audit     func(error)
+}
+
+// Admit decides whether a call may run. The context must have the caller of [Port.Identify]. A refused call needs no
+// [Call.Done].
+func (row *Row[M]) Admit(ctx context.Context, r *Runner, m M) (Call, *kvpb.ErrorDetail) {
+	return row.AdmitSelected(row.Select(ctx, r, m, Call{}), m)
+}
+
+// Select is the first step of [Row.Admit], for a call that must know its namespace before the others. It waits while the
+// namespace switches its layout. The requests of one batch wait only once, because each passes the previous result.
+func (row *Row[M]) Select(ctx context.Context, r *Runner, m M, previous Call) Call {
+	c := Call{Context: ctx, Caller: guard.From(ctx), runner: r}
+	if row.Scope == Anywhere || c.Caller.Protocol().Selects == protocol.ByLogin {
+		c.Refusal = c.Caller.Authenticate(row.Action, "")
+		return c
+	}
+	if row.Scope == InNamespace {
+		if keys := row.selecting(m); keys != nil {
+			c.Context = guard.SelectOwn(ctx, keys)
+			c.Caller = guard.From(c.Context)
+		}
+	}
+	if c.Caller == previous.Caller {
+		return previous
+	}
+	c.Keys, c.Refusal = c.Caller.Keyspace(ctx, row.Action)
+	if row.Scope == WholeCluster && c.Keys != nil {
+		c.Refusal = kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED,
+			"%s concerns the whole cluster: use a client without a namespace and a database", row.Action)
+	}
+	return c
+}
+
+func (row *Row[M]) selecting(m M) any {
+	if row.Selects == nil {
+		return m
+	}
+	return row.Selects(m)
+}
+
+// AdmitSelected takes the remaining steps of [Row.Admit] for a result of [Row.Select].
+func (row *Row[M]) AdmitSelected(c Call, m M) (Call, *kvpb.ErrorDetail) {
+	if row.Audit != nil {
+		c.audit = row.auditor(c.Caller, m)
+	}
+	d := row.check(c, m)
+	if d == nil {
+		d = row.charge(&c, m)
+	}
+	if d != nil {
+		c.Done(kvpb.Error(d))
+		return Call{}, d
+	}
+	c.Caller.MarkAdmitted()
+	return c, nil
+}
+
+func (row *Row[M]) check(c Call, m M) *kvpb.ErrorDetail {
+	d := c.Refusal
+	if d == nil && row.Prepare != nil {
+		d = row.Prepare(c, m)
+	}
+	if d == nil && !row.WhileStopping {
+		d = c.runner.CheckServing()
+	}
+	if d == nil && row.Administers {
+		d = c.Caller.AuthorizeAdmin(row.Action)
+	}
+	if d != nil || row.Ranges == nil {
+		return d
+	}
+	for _, r := range row.Ranges(m) {
+		if d := c.Caller.AuthorizeSpan(row.Action, r.Right, c.Caller.FullSpan(r.Span)); d != nil {
+			return d
+		}
+	}
+	return nil
+}
+
+func (row *Row[M]) charge(c *Call, m M) *kvpb.ErrorDetail {
+	if row.Cost == nil {
+		return nil
+	}
+	d := c.Caller.Charge(func() (string, int, int) {
+		cost := row.Cost(m)
+		return cmp.Or(cost.Action, row.Action), cost.Requests, cost.Bytes
+	})
+	if d != nil || c.runner.Held == nil {
+		return d
+	}
+	return c.Hold(row.Cost(m).Bytes)
+}
+
+// Hold counts bytes against Runner.Held until [Call.Done], such as those of a response that the call assembles.
+func (c *Call) Hold(bytes int) *kvpb.ErrorDetail {
+	held, cost := c.runner.Held, budget.Cost(bytes)
+	if held == nil || cost == 0 {
+		return nil
+	}
+	if !AcquireValues(held, cost) {
+		return c.runner.Dispatcher.Reject(dispatch.CauseReceiving, dispatch.SlowRetryMS,
+			"running %s calls hold %d MiB, this router's maximum%s: run fewer at once", c.Caller.Protocol().Title, held.Limit()>>20, held.Explain())
+	}
+	c.heldBytes += cost
+	return nil
+}
+
+// Done ends the call with its result. Further calls do nothing.
+func (c *Call) Done(err error) {
+	if c.heldBytes > 0 {
+		c.runner.Held.Release(c.heldBytes)
+	}
+	if c.audit != nil {
+		c.audit(err)
+	}
+	c.heldBytes, c.audit = 0, nil
+}
+
+// auditor leaves out a call that has failed for lack of credentials, permissions or quota. The guard records such
+// refusals, at a limited rate.
+func (row *Row[M]) auditor(caller *guard.Caller, m M) func(error) {
+	action, describe := row.Action, row.Audit
+	return func(err error) {
+		reason := kvpb.DetailOf(err).GetReason()
+		if reason == kvpb.Reason_REASON_PERMISSION_DENIED || reason == kvpb.Reason_REASON_QUOTA_EXCEEDED || (err != nil && caller.Err() != nil) {
+			return
+		}
+		if effect := describe(m); effect != nil {
+			effect.Err = err
+			caller.Audit(action, effect)
+		}
+	}
+}
