@@ -13,7 +13,8 @@ var layers = [][]string{
 	{"proto", "internal"},
 	{
 		"router/internal/protocol", "router/internal/redis/hyperloglog", "kvnode/quarantine", "kvnode/lru", "kvnode/iowait", "pd/phrase",
-		"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog", "shard/fsm",
+		"shard/partition", "shard/number", "shard/collection", "shard/command", "shard/keys", "shard/etcd", "shard/effect",
+		"shard/engine", "shard/raftlog", "shard/fsm",
 	},
 	{"shard"},
 	{
@@ -37,7 +38,7 @@ var neighbours = map[string][]string{
 	"shard/keys":       {"shard/partition", "shard/collection"},
 	"shard/raftlog":    {"shard/engine"},
 	"shard/fsm": {
-		"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/effect", "shard/engine", "shard/raftlog",
+		"shard/partition", "shard/collection", "shard/command", "shard/keys", "shard/etcd", "shard/effect", "shard/engine", "shard/raftlog",
 	},
 	"shard/request":      {"shard/write"},
 	"shard/write/layout": {"shard/write"},

@@ -1,0 +1,276 @@
+package etcd
+
+import (
+	"cmp"
+	"errors"
+)
+
+// Records is a shard's state as a command sees it. Reads see all earlier writes, and records that have expired. An error
+// is a fault of the store, and is returned unchanged.
+//
+// The callee may keep the keys and values that it is given for a write. It is never called from within a walk.
+type Records interface {
+	// Get returns a record. Its value must stay valid until the command ends.
+	Get(key []byte) (r Record, found bool, err error)
+	// Walk visits the records in [start, end) in order, until visit returns false. Key and value are valid only
+	// during the visit.
+	Walk(start, end []byte, visit func(key, value []byte) bool) error
+	// Insert is like Put for a key that has no record, so it need not read one.
+	Insert(key, value []byte) error
+	Put(key, value []byte) error
+	// PutTimer is like Put, with an expiry that is later than Now. It is a relative one, so it must be set back with
+	// the shard's time.
+	PutTimer(key, value []byte, expiryMs uint64) error
+	// Delete removes a record, if there is one.
+	Delete(key []byte) error
+
+	// NextVersion returns the version that the next write will give to its record.
+	NextVersion() uint64
+	// Recoveries returns the number of recoveries of the shard and its ancestors.
+	Recoveries() uint64
+	// Now returns the shard's time, in ms since 1970.
+	Now() uint64
+	// ReadOnly reports whether clients may not write. Only [Reap] asks, because the shard refuses commands itself.
+	ReadOnly() bool
+}
+
+// Record is a stored string. ExpiryMs is zero for all but timers.
+type Record struct {
+	Value             []byte
+	Version, ExpiryMs uint64
+}
+
+// Apply runs a command from [DecodeCommand] on the etcd whose head has the given key. The caller must keep all writes,
+// even after a refusal, because they are then those of a jump.
+func Apply(records Records, headKey []byte, c *Command) (Outcome, error) {
+	prefix, ok := PrefixOf(headKey)
+	if !ok || !prefix.IsHead(headKey) {
+		return Outcome{Refusal: Malformed}, nil
+	}
+	m := machine{records: records, prefix: prefix, headKey: headKey, nowMs: records.Now()}
+	var out Outcome
+	err := m.open(c)
+	if err == nil {
+		out, err = m.run(c)
+	}
+	if err != nil {
+		why, refused := refusalOf(err)
+		if !refused {
+			return Outcome{}, err
+		}
+		out = Outcome{Refusal: why}
+	}
+	out.Revision = m.head.Revision
+	return out, m.saveHead()
+}
+
+// refusalOf tells what the records have caused from a fault of the store. Damage is a refusal too, because it would
+// otherwise stop every replica of a shard that other tenants share.
+func refusalOf(err error) (Refusal, bool) {
+	if errors.Is(err, ErrDamaged) {
+		return Damaged, true
+	}
+	return errors.AsType[Refusal](err)
+}
+
+// Reap handles a timer that has expired, in place of its deletion. The key must pass [IsTimer].
+//
+// If "more" is true, the timer has been set to the next millisecond, and the leader should reap it again soon.
+func Reap(records Records, timerKey []byte) (more bool, err error) {
+	prefix, _ := PrefixOf(timerKey)
+	id, _ := prefix.idOf(timerKey, timerTag)
+	m := machine{records: records, prefix: prefix, headKey: prefix.Head(), nowMs: records.Now()}
+	stamped, err := m.loadHead()
+	if _, refused := refusalOf(err); err != nil && !refused {
+		return false, err
+	}
+	switch {
+	case !stamped: // A timer never jumps, because a restore may still be writing the records (E3).
+		return false, records.Delete(timerKey)
+	case records.ReadOnly():
+		return false, m.setTimer(id, extensionMs, Timer{})
+	case id == 0:
+		more, err = m.step()
+	default:
+		err = m.expire(id)
+	}
+	if err != nil {
+		return false, err
+	}
+	return more, m.saveHead()
+}
+
+// machine is the state of one call of [Apply] or [Reap]. Its methods return a [Refusal] as an error, and do so before
+// they write a record or change the head.
+type machine struct {
+	records Records
+	prefix  Prefix
+	headKey []byte
+	nowMs   uint64
+	// head is written at the end if it differs from stored.
+	head, stored Head
+	// work is what the command has read so far, to be compared with maxWork.
+	work int
+}
+
+// open loads or creates the head, and jumps if its stamp is wrong.
+func (m *machine) open(c *Command) error {
+	stamped, err := m.loadHead()
+	switch {
+	case c.Kind == Create && errors.Is(err, NoHead):
+		return m.create(c.HistoryMs)
+	case err != nil || stamped:
+		return err
+	}
+	return m.jump()
+}
+
+func (m *machine) loadHead() (stamped bool, err error) {
+	r, found, err := m.records.Get(m.headKey)
+	if err != nil {
+		return false, err
+	}
+	if !found {
+		return false, NoHead
+	}
+	head, err := DecodeHead(r.Value)
+	if err != nil {
+		return false, err
+	}
+	m.head, m.stored = head, head
+	return head.Stamp == Stamp{r.Version, m.records.Recoveries()}, nil
+}
+
+// saveHead must be the last write, because the stamp holds its version.
+func (m *machine) saveHead() error {
+	if m.head == m.stored {
+		return nil
+	}
+	m.head.Stamp = Stamp{m.records.NextVersion(), m.records.Recoveries()}
+	return m.records.Put(m.headKey, m.head.Encode())
+}
+
+// create refuses to adopt the records of an etcd that has lost its head, because it would use their revisions again.
+func (m *machine) create(historyMs uint64) error {
+	empty := true
+	start, end := m.prefix.All()
+	err := m.records.Walk(start, end, func(_, _ []byte) bool {
+		empty = false
+		return false
+	})
+	if err != nil {
+		return err
+	}
+	if !empty {
+		return Damaged
+	}
+	m.head = NewHead(cmp.Or(historyMs, DefaultHistoryMs))
+	m.head.Era = m.records.NextVersion()
+	return nil
+}
+
+// jump leaves behind every revision that clients may have seen (E4). It needs no grace period, because a read from before
+// the jump must fail.
+func (m *machine) jump() error {
+	h := &m.head
+	byClock := revisionsPerMs * int64(min(max(m.nowMs, originMs)-originMs, maxClockMs))
+	h.Revision = max(h.Revision+minJump, byClock)
+	h.Floor = h.Revision
+	h.moveHorizon(h.Floor)
+	h.Era = m.records.NextVersion()
+	h.Jumps++
+	h.NextRestart, h.TimerMs = 1, 0
+	if err := m.restartTimers(); err != nil {
+		return err
+	}
+	return m.schedule(1)
+}
+
+func (m *machine) run(c *Command) (Outcome, error) {
+	switch c.Kind {
+	case Nothing, Create:
+		return Outcome{}, nil
+	case Transact:
+		return m.transact(&c.Txn)
+	case Grant:
+		return m.grant(c.Lease, c.TTL)
+	case Renew:
+		return m.renew(c.Lease)
+	case Revoke:
+		return m.revoke(c.Lease)
+	case Compact:
+		return Outcome{}, m.compact(c.Revision)
+	case SetHistory:
+		return Outcome{}, m.setHistory(cmp.Or(c.HistoryMs, DefaultHistoryMs))
+	default:
+		return Outcome{}, Malformed
+	}
+}
+
+// spend counts work, and refuses a command that has done too much.
+func (m *machine) spend(work int) error {
+	m.work += work
+	if m.work > maxWork {
+		return TooMuchWork
+	}
+	return nil
+}
+
+// walk is like [Records.Walk]. It also ends at the first error of visit, and returns that.
+func (m *machine) walk(start, end []byte, visit func(key, value []byte) (more bool, err error)) error {
+	var failure error
+	err := m.records.Walk(start, end, func(key, value []byte) (more bool) {
+		more, failure = visit(key, value)
+		return more && failure == nil
+	})
+	return cmp.Or(err, failure)
+}
+
+// entry returns the stored entry of a key, or the zero entry.
+func (m *machine) entry(key []byte) (Entry, error) {
+	r, found, err := m.records.Get(m.prefix.Entry(key))
+	if err != nil || !found {
+		return Entry{}, err
+	}
+	return DecodeEntry(r.Value)
+}
+
+// value returns the value of an existing key, and counts it as work.
+func (m *machine) value(e *Entry) ([]byte, error) {
+	if err := m.spend(visitWork + e.Size); err != nil {
+		return nil, err
+	}
+	r, _, err := m.records.Get(m.prefix.Change(e.At))
+	if err != nil {
+		return nil, err
+	}
+	c, err := DecodeChange(r.Value) // a missing record is damage too
+	return c.Value, err
+}
+
+// visitKeys visits the stored entries of the existing keys in a span, and counts the work. The key is valid only during
+// the visit.
+func (m *machine) visitKeys(s Span, visit func(key []byte, e *Entry) (more bool, err error)) error {
+	if s.IsPoint() {
+		e, err := m.entry(s.Key)
+		if err == nil && e.Exists() {
+			_, err = visit(s.Key, new(e))
+		}
+		return err
+	}
+	if err := m.spend(seekWork); err != nil {
+		return err
+	}
+	var e Entry
+	start, end := m.prefix.Entries(s)
+	return m.walk(start, end, func(record, value []byte) (more bool, err error) {
+		key := m.prefix.KeyOfEntry(record)
+		if err := m.spend(visitWork + len(key) + len(value)); err != nil {
+			return false, err
+		}
+		if e, err = DecodeEntry(value); err != nil || !e.Exists() {
+			return true, err
+		}
+		return visit(key, &e)
+	})
+}

@@ -1,0 +1,77 @@
+package etcd
+
+import "github.com/miruvor/miruvor/internal/threshold"
+
+// Format is the first byte of every record, command and outcome. Changing it, or any value in this file, needs a new
+// feature level.
+const Format = 1
+
+// These limits apply to a [Command].
+const (
+	// MaxKey is the length of the longest key that can be put. It leaves 128 bytes of a record's key for the
+	// namespace and a lease.
+	MaxKey = 4<<10 - 128
+	// MaxValue leaves room in a record for the key and the [Entry].
+	MaxValue = 4<<20 - 8<<10
+	// MaxCommandBytes bounds the encoding of a command, which travels as the value of a write.
+	MaxCommandBytes = 4 << 20
+	// MaxOps bounds the comparisons and operations of a Txn, with the nested ones. Its outcome then fits a session.
+	MaxOps = 32 << 10
+	// MaxDepth bounds the nesting of Txns.
+	MaxDepth = 256
+)
+
+// These limits bound the time for which one command occupies a replica.
+const (
+	// MaxKeys and MaxKeyBytes bound the keys that one command deletes, and thus also the keys of a lease.
+	MaxKeys     = 100_000
+	MaxKeyBytes = 32 << 20
+	// maxWork bounds what a Txn reads. It counts the bytes of records, visitWork for each record, and seekWork for
+	// each search. That allows for about a million short keys, deleted ones included.
+	maxWork   = 128 << 20
+	visitWork = 64
+	seekWork  = 2 << 10
+)
+
+// These values apply to leases.
+const (
+	// MinTTL and MaxTTL are etcd's bounds, in seconds. A shorter TTL is raised, and a longer one is refused.
+	MinTTL = 2
+	MaxTTL = 9_000_000_000
+	// A timer that is more than lateMs late is set once more, for extensionMs (E9).
+	lateMs      = 2_000
+	extensionMs = 10_000
+)
+
+// restartedTimers is the number of timers that a jump restarts at once. Further ones follow in steps of that size.
+var restartedTimers = threshold.Size{Normal: 4096, Tiny: 2}
+
+// These values apply to the history.
+const (
+	DefaultHistoryMs = 60 * 60 * 1000
+	MinHistoryMs     = 1000
+	MaxHistoryMs     = 10 * 365 * 24 * 60 * 60 * 1000
+	// maxGraceMs is how long records outlive their compaction, unless the history is shorter than that (E6).
+	maxGraceMs = 60_000
+	// agingPauseMs is the least time between two compactions by age, unless the history is shorter than that.
+	agingPauseMs = 10_000
+	// changeWork is what a step of trimming counts for a change, in addition to the bytes of its values.
+	changeWork = 4 << 10
+	// maxStepWork bounds a step that has to keep up with writers.
+	maxStepWork = 128 << 20
+)
+
+// minStepWork is the work of a step of trimming in an idle etcd. It covers 256 updates of 2 KiB.
+var minStepWork = threshold.Size{Normal: 2 << 20, Tiny: 3 * changeWork}
+
+// These values apply to revisions (E4).
+const (
+	// MaxRevision keeps sums of revisions from overflowing.
+	MaxRevision = 1 << 62
+	// A jump adds at least minJump. It reaches at least revisionsPerMs for each millisecond since originMs, which is
+	// the start of 2026. A clock counts for at most maxClockMs.
+	minJump        = 1 << 30
+	revisionsPerMs = 100
+	originMs       = 1_767_225_600_000
+	maxClockMs     = 1 << 48
+)

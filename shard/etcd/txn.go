@@ -1,0 +1,216 @@
+package etcd
+
+import (
+	"bytes"
+	"slices"
+)
+
+// transact runs a Txn in etcd's three passes: all comparisons, then the checks of the chosen operations, and then the
+// operations. The first two see the keys as they were before the Txn.
+func (m *machine) transact(t *Txn) (Outcome, error) {
+	x := transaction{revision: m.nextRevision()}
+	if err := x.choose(t); err != nil {
+		return Outcome{}, err
+	}
+	for _, op := range x.ops {
+		if err := x.check(op); err != nil {
+			return Outcome{}, err
+		}
+	}
+	for _, op := range x.ops {
+		if err := x.execute(op); err != nil {
+			return Outcome{}, err
+		}
+	}
+	return x.out, x.commit()
+}
+
+type transaction struct {
+	revision
+	// ops are the operations of the chosen branches, in order and without the nested Txns themselves.
+	ops []*Op
+	out Outcome
+}
+
+func (x *transaction) choose(t *Txn) (err error) {
+	succeeded := true
+	for i := 0; i < len(t.If) && succeeded; i++ {
+		if succeeded, err = x.compare(&t.If[i]); err != nil {
+			return err
+		}
+	}
+	x.out.Branches = append(x.out.Branches, succeeded)
+	ops := t.branch(succeeded)
+	for i := range ops {
+		if ops[i].Kind != Nested {
+			x.ops = append(x.ops, &ops[i])
+		} else if err := x.choose(ops[i].Txn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (x *transaction) compare(c *Compare) (bool, error) {
+	if c.IsPoint() {
+		return x.compareKey(c)
+	}
+	held, empty := true, true
+	var values []Entry // they cannot be read within the walk
+	err := x.m.visitKeys(c.Span, func(_ []byte, e *Entry) (bool, error) {
+		empty = false
+		if c.Target == TargetValue {
+			values = append(values, Entry{At: e.At, Size: e.Size})
+			return true, x.m.spend(seekWork)
+		}
+		held = c.Holds(e, nil)
+		return held, nil
+	})
+	for i := 0; i < len(values) && held && err == nil; i++ {
+		held, err = x.compareValue(c, &values[i])
+	}
+	if empty {
+		held = c.HoldsIfEmpty()
+	}
+	return held, err
+}
+
+func (x *transaction) compareKey(c *Compare) (bool, error) {
+	e, err := x.stored(c.Key)
+	switch {
+	case err != nil:
+		return false, err
+	case !e.Exists():
+		return c.HoldsIfEmpty(), nil
+	case c.Target == TargetValue:
+		return x.compareValue(c, &e)
+	}
+	return c.Holds(&e, nil), nil
+}
+
+func (x *transaction) compareValue(c *Compare, e *Entry) (bool, error) {
+	value, err := x.m.value(e)
+	return c.Holds(e, value), err
+}
+
+func (x *transaction) check(op *Op) error {
+	switch {
+	case op.Kind == Put:
+		return x.checkPut(op)
+	case op.Kind != Get || op.Revision == 0:
+		return nil
+	case op.Revision > x.m.head.Revision:
+		return FutureRevision
+	case op.Revision < x.m.head.Floor:
+		return Compacted
+	}
+	return nil
+}
+
+func (x *transaction) checkPut(op *Op) error {
+	if op.Lease == 0 && !op.IgnoreValue && !op.IgnoreLease {
+		return nil
+	}
+	e, err := x.stored(op.Key)
+	if err != nil {
+		return err
+	}
+	lacksKey := (op.IgnoreValue || op.IgnoreLease) && !e.Exists()
+	// The lease of an existing key exists, so an update need not read it.
+	if op.Lease != 0 && op.Lease != e.Lease && (op.Plain || !lacksKey) {
+		if _, err := x.lease(op.Lease); err != nil {
+			return err
+		}
+	}
+	if lacksKey {
+		return KeyNotFound
+	}
+	return nil
+}
+
+func (x *transaction) execute(op *Op) error {
+	switch op.Kind {
+	case Put:
+		return x.executePut(op)
+	case Delete:
+		before := len(x.changes)
+		err := x.executeDelete(op.Span)
+		x.out.Deleted = append(x.out.Deleted, uint32(len(x.changes)-before))
+		return err
+	default:
+		return nil
+	}
+}
+
+func (x *transaction) executePut(op *Op) error {
+	was, own, err := x.latest(op.Key)
+	if err != nil {
+		return err
+	}
+	if (op.IgnoreValue || op.IgnoreLease) && !was.Exists() { // an earlier operation has deleted it
+		return KeyNotFound
+	}
+	value, lease := op.Value, op.Lease
+	if op.IgnoreLease {
+		lease = was.Lease
+	}
+	switch {
+	case op.IgnoreValue && own != nil:
+		value = own.Value
+	case op.IgnoreValue:
+		if value, err = x.m.value(&was); err != nil {
+			return err
+		}
+	}
+	return x.put(op.Key, &was, value, lease)
+}
+
+func (x *transaction) executeDelete(s Span) error {
+	if s.IsPoint() {
+		was, _, err := x.latest(s.Key)
+		if err != nil || !was.Exists() {
+			return err
+		}
+		return x.delete(s.Key, &was)
+	}
+	found, err := x.existing(s)
+	for i := 0; i < len(found) && err == nil; i++ {
+		err = x.delete(found[i].key, &found[i].Entry)
+	}
+	return err
+}
+
+type foundKey struct {
+	key []byte
+	Entry
+}
+
+// existing returns the keys of a range as the earlier operations have left them, in order.
+func (x *transaction) existing(s Span) ([]foundKey, error) {
+	var found []foundKey
+	keyBytes := 0
+	err := x.m.visitKeys(s, func(key []byte, e *Entry) (bool, error) {
+		if x.own(key) != nil {
+			return true, nil
+		}
+		found = append(found, foundKey{bytes.Clone(key), *e})
+		keyBytes += len(key)
+		if len(found) > MaxKeys || keyBytes > MaxKeyBytes {
+			return false, TooManyKeys
+		}
+		return true, nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	stored := len(found)
+	for i := range x.changes {
+		if c := &x.changes[i]; c.Exists() && s.Contains(c.Key) && x.own(c.Key) == &c.Change {
+			found = append(found, foundKey{c.Key, c.Entry})
+		}
+	}
+	if len(found) > stored {
+		slices.SortFunc(found, func(a, b foundKey) int { return bytes.Compare(a.key, b.key) })
+	}
+	return found, x.m.spend(len(x.changes))
+}
