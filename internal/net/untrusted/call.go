@@ -208,6 +208,9 @@ func (c *call) busy(cause string) error {
 // If the client streams many messages, earlier ones may have taken effect. The error then has only a status code and
 // a text.
 func (c *call) refusal(d *kvpb.ErrorDetail) error {
+	if refuse := c.gate.config.Refuse; refuse != nil {
+		return refuse(d)
+	}
 	err := kvpb.Error(d)
 	if c.manyMessages {
 		return status.Error(status.Code(err), d.Message)

@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/proto/kvpb"
 )
 
 // Trust classifies a caller as unidentified, as a user, or as a process of the cluster.
@@ -48,6 +50,10 @@ type Config struct {
 	// MaxCalls bounds the open calls of all identified users together. MaxBytes bounds the total size of the messages
 	// that are being received from them.
 	MaxCalls, MaxBytes int64
+	// MaxMessageBytes bounds one message. Default callstream.MaxMessageBytes.
+	MaxMessageBytes int
+	// Refuse, if not nil, words the Gate's refusals for a protocol with errors of its own.
+	Refuse func(*kvpb.ErrorDetail) error
 	// Timeout bounds the wait for the next 64 KiB of a message. Default 30 s.
 	Timeout time.Duration
 	// OnBusy, if not nil, is invoked whenever a gRPC call is refused because open calls or their messages use too
@@ -71,6 +77,7 @@ type budgets struct{ calls, messages budget.Budget }
 // NewGate returns a Gate for one server.
 func NewGate(c Config) *Gate {
 	c.Timeout = cmp.Or(c.Timeout, 30*time.Second)
+	c.MaxMessageBytes = cmp.Or(c.MaxMessageBytes, callstream.MaxMessageBytes)
 	g := &Gate{config: c}
 	g.users.calls.Max = c.MaxCalls * CallBytes
 	g.users.messages.Max = c.MaxBytes

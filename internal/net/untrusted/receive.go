@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/encoding"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/protoadapt"
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
@@ -30,7 +30,7 @@ func (c *call) receive(request any) (err error) {
 		err = c.nextMessage()
 	}
 	if err == nil {
-		err = c.decode(request.(proto.Message))
+		err = c.decode(request)
 	}
 	if c.message != nil && (err != nil || len(c.rest) == 0) {
 		c.message.Free()
@@ -100,8 +100,8 @@ func (c *call) nextOfMany() error {
 // a message that is announced but never sent does not block other messages.
 func (c *call) readMessage() error {
 	size := int(binary.BigEndian.Uint32(c.header[1:]))
-	if size > callstream.MaxMessageBytes {
-		return errTooLong
+	if size > c.gate.config.MaxMessageBytes {
+		return c.tooLong()
 	}
 	c.received += len(c.header) + size
 	// On a stream, wait for free memory before reading a large message, because refusing the message would end the
@@ -135,7 +135,9 @@ func (c *call) readMessage() error {
 	return nil
 }
 
-var errTooLong = status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes): send less at once", callstream.MaxMessageBytes)
+func (c *call) tooLong() error {
+	return status.Errorf(codes.ResourceExhausted, "received message larger than max (%d bytes): send less at once", c.gate.config.MaxMessageBytes)
+}
 
 // grow reserves n more bytes of memory for an incoming message whose total length is "size". Unary calls and large
 // messages must leave an eighth of the memory budget free, so that streams can still receive small messages.
@@ -183,8 +185,8 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 			return err
 		}
 		_, err = io.CopyN(&plain, from, partBytes)
-		if plain.Len() > callstream.MaxMessageBytes {
-			return errTooLong
+		if plain.Len() > c.gate.config.MaxMessageBytes {
+			return c.tooLong()
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -199,13 +201,13 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 //
 // A message grows when it is decoded. If it is large or the caller is unidentified, decode first reserves that extra
 // memory.
-func (c *call) decode(request proto.Message) error {
+func (c *call) decode(request any) error {
 	wire, size := c.rest, c.message.Len()
 	if c.trust == Unknown || size > unmeasuredBytes {
 		if len(wire) == size {
 			c.overhead = 0
 		}
-		length, overhead := measure(wire, request)
+		length, overhead := measure(wire, protoadapt.MessageV2Of(request.(protoadapt.MessageV1)))
 		if overhead > maxOverhead {
 			return c.refusal(redislimit.Request.Detail("the request is malformed or has too many fields: send less at once"))
 		}
