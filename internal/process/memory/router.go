@@ -18,7 +18,11 @@ type Router struct {
 	Requests, Responses, Redis, HTTP, ScanWindow, WatchRing Size
 	// These fields limit the number of concurrent clients, watches and scans. The caller must set Scans. For the
 	// other fields, zero lets Router.Divide choose a default.
-	GRPCClients, RedisClients, HTTPClients, Watches, Scans int
+	GRPCClients, RedisClients, HTTPClients, EtcdClients, Watches, Scans int
+	// Etcd says that the router serves etcd's API. Otherwise that has neither reserves nor caches. EtcdCache is the size
+	// of each of its two caches, of values and of recent events.
+	Etcd      bool
+	EtcdCache Size
 	// StoreHeap is the Go heap memory that is set aside for a store, if the router runs in that store's process.
 	StoreHeap Size
 	// OpenFiles is how many files the process may open, and Cores how many it may use. Zero means few.
@@ -52,12 +56,17 @@ func (r *Router) Divide(total Size) Plan {
 	for _, clients := range []*int{&r.GRPCClients, &r.RedisClients, &r.HTTPClients} {
 		*clients = cmp.Or(*clients, r.defaultClients(total))
 	}
+	// One API server of Kubernetes holds about 200 connections, so 10,000 would be few.
+	r.EtcdClients = cmp.Or(r.EtcdClients, max(r.defaultClients(total), min(int(total/4/connectionBytes), r.OpenFiles/4)))
+	if r.Etcd {
+		r.EtcdCache = fraction(total-128*MiB, 32, 4, 256)
+	}
 
 	p := GoOnly(total)
 	p.Go = max(p.Go, buffers)
 	r.total, r.goLimit = total, p.Go
 	caches := RedisCachesOf(int64(r.Redis)).total()
-	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing)
+	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing - 2*r.EtcdCache)
 	// Set the ceiling. It is normally "room", the heap that is left after the runtime and the caches.
 	//
 	// But the ceiling must cover the largest budget, plus every budget's guaranteed minimum. If flags make that sum
@@ -76,6 +85,9 @@ func (r *Router) Divide(total Size) Plan {
 		{"scan_window", r.ScanWindow},
 		{"watch_ring", r.WatchRing},
 		{"redis_caches", wholeMiB(caches)},
+	}
+	if r.Etcd {
+		p.Within = append(p.Within, Part{"etcd_caches", 2 * r.EtcdCache})
 	}
 	return p
 }
@@ -107,6 +119,8 @@ type Accounts struct {
 	RedisConnections, SentinelConnections, Redis, RedisBuffers           *budget.Account
 	Jobs, Scripts, Subscriptions, Published                              *budget.Account
 	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
+	EtcdConnections, EtcdCalls, EtcdMessages, EtcdJSON                   *budget.Account
+	EtcdHeld, EtcdWatches                                                *budget.Account
 }
 
 // NewCeiling creates the ceiling. It also returns one account for each use of memory. Call r.Divide first, which
@@ -133,6 +147,10 @@ func (r *Router) table(a *Accounts) []accountRow {
 	// at least 512 MiB, "large" is enough for the largest batch, and "medium" for the largest value.
 	large := min(r.total/32, 64*MiB)
 	medium, small, tiny := large/2, large/4, large/16
+	var etcdMedium, etcdSmall Size
+	if r.Etcd {
+		etcdMedium, etcdSmall = medium, small
+	}
 	return []accountRow{
 		{&a.Requests, "requests", large, 1},
 		{&a.KeyWaits, "key_waits", tiny, 1},
@@ -160,6 +178,13 @@ func (r *Router) table(a *Accounts) []accountRow {
 		{&a.HTTPConnections, "http_connections", small, r.unit(connectionBytes, r.HTTPClients)},
 		{&a.HTTPRequests, "http2_requests", tiny, callBytes},
 		{&a.HTTP, "http", large, 1},
+
+		{&a.EtcdConnections, "etcd_connections", etcdSmall, r.unit(connectionBytes, r.EtcdClients)},
+		{&a.EtcdCalls, "etcd_calls", etcdSmall, 1},
+		{&a.EtcdMessages, "etcd_messages", etcdMedium, 1},
+		{&a.EtcdJSON, "etcd_json", etcdSmall, 1},
+		{&a.EtcdHeld, "etcd_held", etcdMedium, 1},
+		{&a.EtcdWatches, "etcd_watches", etcdSmall, r.unit(watchBytes, r.Watches)},
 	}
 }
 

@@ -67,6 +67,10 @@ var (
 		Name: "http", Title: "HTTP", Selects: ByRequest, AddrFlag: "http-addr", ClientsFlag: "http-max-clients",
 		Memory: func(a memory.Accounts) Accounts { return Accounts{Connections: a.HTTPConnections} },
 	}
+	Etcd = &Protocol{
+		Name: "etcd", Title: "etcd", Selects: ByLogin, AddrFlag: "etcd-addr", ClientsFlag: "etcd-max-clients", NamespaceFlag: "etcd-namespace",
+		Memory: func(a memory.Accounts) Accounts { return Accounts{Connections: a.EtcdConnections, Calls: a.EtcdHeld} },
+	}
 	// Console shares the port of HTTP, to which it passes its requests for keys.
 	Console = &Protocol{Name: "console"}
 )

@@ -24,11 +24,13 @@ type Namespace struct {
 	// OrderedPipelines makes pipelined Redis commands take effect in the order sent, even across shards. RedisCluster
 	// makes routers appear as a Redis Cluster to the namespace's clients.
 	OrderedPipelines, RedisCluster bool
+	// Etcd says that the namespace serves etcd's API.
+	Etcd bool
 }
 
 // NamespaceOf converts a namespace's record to a Namespace. A nil record stands for the root namespace.
 func NamespaceOf(record *pdpb.Namespace) Namespace {
-	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines(), record.GetRedisCluster()}
+	return Namespace{access.NamespaceOf(record), record.GetId(), record.GetOrderedPipelines(), record.GetRedisCluster(), record.GetEtcd()}
 }
 
 // SetDefaultNamespace sets the namespace that the caller uses if neither its user nor its token names a namespace. It
