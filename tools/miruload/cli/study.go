@@ -16,6 +16,7 @@ import (
 	"github.com/miruvor/miruvor/tools/miruload/studies/capacity"
 	"github.com/miruvor/miruvor/tools/miruload/studies/collections"
 	"github.com/miruvor/miruvor/tools/miruload/studies/durability"
+	"github.com/miruvor/miruvor/tools/miruload/studies/etcdapi"
 	"github.com/miruvor/miruvor/tools/miruload/studies/failover"
 	"github.com/miruvor/miruvor/tools/miruload/studies/fairness"
 	"github.com/miruvor/miruvor/tools/miruload/studies/moves"
@@ -38,6 +39,7 @@ var studies = []func(*runner.Runner) runner.Study{
 	capacity.Study,
 	collections.Study,
 	durability.Study,
+	etcdapi.Study,
 	failover.Study,
 	fairness.Study,
 	moves.Study,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"time"
@@ -23,6 +24,8 @@ type Layout struct {
 	LogOnDisk bool
 	// Namespace, if set, names a namespace that is created during the cluster's start.
 	Namespace string
+	// Etcd makes the routers serve an empty etcd.
+	Etcd bool
 	// Combined, if true, puts the first router inside the first store's process. It works only if that store runs on
 	// the local machine.
 	Combined bool
@@ -105,7 +108,25 @@ func (s *starter) run(ctx context.Context) error {
 	if err := s.startRouters(ctx); err != nil {
 		return err
 	}
+	if s.Etcd {
+		if err := s.createEtcd(ctx); err != nil {
+			return err
+		}
+	}
 	return c.Set(ctx, "split.auto", "off")
+}
+
+const etcdNamespace = "etcd"
+
+func (s *starter) createEtcd(ctx context.Context) error {
+	c := s.cluster
+	return c.await(ctx, func(ctx context.Context) error {
+		args := slices.Concat([]string{"namespace", "create", etcdNamespace, "--etcd", "--pd", c.pds[0]}, c.tlsFlags())
+		if out, err := exec.CommandContext(ctx, filepath.Join(s.binDir, "miructl"), args...).CombinedOutput(); err != nil {
+			return fmt.Errorf("create an etcd: %w: %s", err, out)
+		}
+		return nil
+	})
 }
 
 func (s *starter) startDriver(ctx context.Context) error {
@@ -262,7 +283,7 @@ func (s *starter) checkLeaders(ctx context.Context, maxGap int) error {
 
 func (s *starter) startRouters(ctx context.Context) error {
 	c := s.cluster
-	var grpc, redis []string
+	var grpc, redis, etcd []string
 	for n := range s.Routers {
 		router, err := s.startRouter(ctx, n)
 		if err != nil {
@@ -271,10 +292,10 @@ func (s *starter) startRouters(ctx context.Context) error {
 		if err := c.awaitRouter(ctx, router); err != nil {
 			return err
 		}
-		grpc, redis = append(grpc, router.GRPC), append(redis, router.Redis)
+		grpc, redis, etcd = append(grpc, router.GRPC), append(redis, router.Redis), append(etcd, router.Etcd)
 	}
 	c.endpoints = func(target string) []string {
-		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis}[target]
+		return map[string][]string{"miruvor": grpc, "miruvor-unary": grpc, "miruvor-redis": redis, "etcd": etcd}[target]
 	}
 	return nil
 }
@@ -292,6 +313,10 @@ func (s *starter) startRouter(ctx context.Context, n int) (Router, error) {
 		return Router{}, err
 	}
 	d, r := s.cluster.planRouter(&s.planner)
+	if s.Etcd {
+		r.Etcd = s.planner.NewAddr()
+		d.EtcdAddr, d.EtcdNamespace = r.Etcd, etcdNamespace
+	}
 	if err := s.checkUnused(ctx, r.GRPC, r.Redis); err != nil {
 		return Router{}, err
 	}
