@@ -29,6 +29,7 @@ type Driver struct {
 	mu       sync.Mutex
 	policy   *pdpb.AccessPolicy
 	value    string
+	level    level.Level
 	onChange func(what string) error
 }
 
@@ -39,7 +40,7 @@ func startDriver(t *testing.T, router string, policy *pdpb.AccessPolicy) *Driver
 		t.Fatal(err)
 	}
 	d := &Driver{
-		addr: l.Addr().String(), router: router, value: defaultValue, onChange: func(string) error { return nil },
+		addr: l.Addr().String(), router: router, value: defaultValue, level: level.Namespaces, onChange: func(string) error { return nil },
 		policy: &pdpb.AccessPolicy{Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED},
 	}
 	proto.Merge(d.policy, policy)
@@ -59,6 +60,13 @@ func (d *Driver) OnChange(fn func(what string) error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.onChange = fn
+}
+
+// SetLevel changes the feature level that the driver reports.
+func (d *Driver) SetLevel(to level.Level) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.level = to
 }
 
 // Policy returns a copy of the access policy.
@@ -82,7 +90,9 @@ func (d *Driver) Discover(context.Context, *pdpb.DiscoverRequest) (*pdpb.Discove
 
 // ClusterStatus describes a cluster whose Raft logs are in memory.
 func (d *Driver) ClusterStatus(context.Context, *pdpb.ClusterStatusRequest) (*pdpb.ClusterStatusResponse, error) {
-	return &pdpb.ClusterStatusResponse{Cluster: 1, Settings: &pdpb.ClusterSettings{}, Level: &pdpb.LevelStatus{Level: uint32(level.Namespaces)}}, nil
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return &pdpb.ClusterStatusResponse{Cluster: 1, Settings: &pdpb.ClusterSettings{}, Level: &pdpb.LevelStatus{Level: uint32(d.level)}}, nil
 }
 
 // ListStores lists no store.

@@ -34,8 +34,8 @@ type Scope struct {
 	// saved is the backup's record of Namespace, and present is the cluster's status of ToNamespace. Both may be nil.
 	saved   *pdpb.Namespace
 	present *pdpb.NamespaceStatus
-	// halfRestored reports the namespaces whose keys are left out, because a restore was replacing them (B22).
-	halfRestored []backup.Change
+	// leftOut reports the namespaces whose keys are left out, such as one that a restore was replacing (B22).
+	leftOut []backup.Change
 	// missing lists the namespaces that the restored keys or users need, and that the cluster lacks.
 	missing []*pdpb.Namespace
 	// obstacle is the reason why the cluster cannot have namespaces, such as a low feature level. It is empty if the
@@ -75,7 +75,7 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 			selection.Except = append(selection.Except, access.NamespaceOf(n).OtherLayout())
 		}
 		switch {
-		case n.Removing:
+		case n.Removing, n.Etcd && s.partial() && s.Namespace == "": // A prefix may select a part of an etcd.
 			selection.Except = append(selection.Except, access.NamespaceOf(n))
 		case !s.partial() && (r.Users || !r.NoKeys):
 			wanted = append(wanted, n)
@@ -97,6 +97,9 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 		}
 		wanted, selection.To = []*pdpb.Namespace{target}, access.NamespaceOf(target)
 	}
+	if err := r.planEtcds(ctx, wanted, listed); err != nil {
+		return err
+	}
 	if r.Replace {
 		return r.checkReplaceable()
 	}
@@ -110,7 +113,7 @@ func (r *Restore) leaveOutIfHalfRestored(n *pdpb.Namespace) {
 	s, layout := &r.Scope, access.NamespaceOf(n)
 	r.Options.Selection.Except = append(r.Options.Selection.Except, layout, layout.OtherLayout())
 	if !s.partial() && !r.NoKeys && !n.Removing {
-		s.halfRestored = append(s.halfRestored, backup.Change{What: "keys of namespace " + n.Name, Outcome: backup.NotApplied, Note: errHalfRestored(n).Error()})
+		s.leftOut = append(s.leftOut, backup.Change{What: "keys of namespace " + n.Name, Outcome: backup.NotApplied, Note: errHalfRestored(n).Error()})
 	}
 }
 
@@ -145,6 +148,7 @@ func (r *Restore) targetNamespace(saved []*pdpb.Namespace, listed *pdpb.ListName
 	target := &pdpb.Namespace{Name: s.ToNamespace, Spread: source.GetSpread(), OrderedPipelines: source.GetOrderedPipelines(), Quota: source.GetQuota()}
 	if source != nil {
 		target.KeyspaceEvents, target.RedisCluster = source.KeyspaceEvents, source.RedisCluster
+		target.Etcd = source.Etcd
 	}
 	if s.present != nil {
 		target.Spread = s.present.Namespace.Spread

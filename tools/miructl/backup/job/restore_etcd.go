@@ -1,0 +1,55 @@
+package job
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/miruvor/miruvor/internal/level"
+	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// An etcd must never serve a part of its records, or those of two times. So it comes whole into a namespace that does not
+// exist yet, or it replaces another etcd.
+
+// planEtcds refuses the restore of a namespace that would break that rule. A restore of everything leaves out such keys.
+func (r *Restore) planEtcds(ctx context.Context, wanted []*pdpb.Namespace, listed *pdpb.ListNamespacesResponse) error {
+	s := &r.Scope
+	for _, n := range wanted {
+		present := admin.FindNamespace(listed, n.Name).GetNamespace()
+		if !n.Etcd && !present.GetEtcd() {
+			continue
+		}
+		if n.Etcd && r.Cluster.LevelCheck(func(string) {})(ctx, level.Etcd) {
+			return exit.Refusal(fmt.Errorf("nothing was restored: namespace %s is an etcd, which needs feature level %d; see miructl cluster level", n.Name, level.Etcd))
+		}
+		switch err := r.checkEtcd(n, present); {
+		case err == nil || r.NoKeys:
+		case s.partial():
+			return exit.Negative(fmt.Errorf("nothing was restored into namespace %s: %w", n.Name, err))
+		default:
+			r.Options.Selection.Except = append(r.Options.Selection.Except, access.NamespaceOf(n))
+			s.leftOut = append(s.leftOut, backup.Change{What: "keys of namespace " + n.Name, Outcome: backup.NotApplied, Note: err.Error()})
+		}
+	}
+	return nil
+}
+
+// checkEtcd takes the namespace as the restore would create it, and the cluster's namespace of that name, which may be nil.
+func (r *Restore) checkEtcd(n, present *pdpb.Namespace) error {
+	switch {
+	case present != nil && present.Etcd != n.Etcd:
+		return errors.New("only an etcd can replace an etcd; restore it with --namespace and another name in --to-namespace")
+	case r.Scope.Prefix != "" || r.Scope.ToPrefix != "":
+		return errors.New("an etcd is restored with all its keys; leave out --prefix and --to-prefix")
+	case present != nil && !r.Replace:
+		return errors.New("the keys of an etcd cannot be merged; restore it with --namespace and --replace")
+	case r.source.moment().IsZero() && r.attached.Cut() == nil:
+		return errors.New("an etcd needs a backup that is a consistent snapshot; choose another")
+	}
+	return access.CheckEtcd(n)
+}
