@@ -37,7 +37,9 @@ func openLibraries(t *testing.T, authentication bool) libraryScene {
 	s := libraryScene{Fixture: &livetest.Fixture{Cluster: routertest.New(t, 3, 4)}, t: t, tokens: map[string]string{}, audit: filepath.Join(t.TempDir(), "audit")}
 	policy := &pdpb.AccessPolicy{
 		Enabled: authentication, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
-		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1}, {Name: "wiki", Id: 2, Spread: true}, {Name: "gone", Id: 3, Removing: true}},
+		Namespaces: []*pdpb.Namespace{
+			{Name: "shop", Id: 1}, {Name: "wiki", Id: 2, Spread: true}, {Name: "gone", Id: 3, Removing: true, Etcd: true}, {Name: "k8s", Id: 4, Etcd: true},
+		},
 		Users: []*pdpb.User{
 			{Name: "admin", Roles: []string{access.RoleAdmin}},
 			{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}},

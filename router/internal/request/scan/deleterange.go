@@ -6,8 +6,8 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sort"
 
-	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -18,15 +18,14 @@ import (
 )
 
 // DeleteRange deletes keys shard by shard, in steps. It reports its progress with a token, with which
-// any router can resume. It leaves the libraries of functions, as FLUSHALL does.
+// any router can resume. It leaves the libraries of functions, as FLUSHALL does, and the records of etcds.
 func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, report func(*kvpb.DeleteRangeResponse) error) error {
 	if d := cmp.Or(checkRange(r.Prefix, r.Start, r.End), s.calls.CheckServing()); d != nil {
 		return kvpb.Error(d)
 	}
 	start, end := bounds(r.Prefix, r.Start, r.End)
-	caller := guard.From(ctx)
-	keys := guard.Span{Start: start, End: end}
-	if d := caller.AuthorizeSpan("delete_range", access.Admin, keys); d != nil {
+	spared, d := guard.From(ctx).AuthorizeDeletion("delete_range", guard.Span{Start: start, End: end})
+	if d != nil {
 		return kvpb.Error(d)
 	}
 	if r.Session.GetSequence() > math.MaxUint32 {
@@ -46,7 +45,7 @@ func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, r
 		hashes = partition.OfKeys(start, end)
 	}
 	sweep := &deletion{
-		scanner: s, ctx: ctx, report: report, request: r, end: end, spared: caller.SparedLibraries(keys), progress: parts.NewDeletion(hashes, start),
+		scanner: s, ctx: ctx, report: report, request: r, end: end, spared: spared, progress: parts.NewDeletion(hashes, start),
 	}
 	if checkpoint != nil {
 		sweep.progress.Resume(*checkpoint)
@@ -61,7 +60,7 @@ type deletion struct {
 	report   func(*kvpb.DeleteRangeResponse) error // sends the progress to the client
 	request  *kvpb.DeleteRangeRequest
 	end      []byte
-	spared   [][]byte // sorted keys within the range that stay
+	spared   []guard.Span // sorted parts of the range that stay; each lies in one shard
 	progress *parts.Deletion
 	steps    uint64
 }
@@ -119,12 +118,12 @@ func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 		part.RouterWrite = s.calls.Dispatcher.BeginWrite()
 		defer part.RouterWrite.End()
 	}
-	var spared []byte
+	var spared *guard.Span
 	for {
 		route, from := x.progress.Next(s.calls.Routes.Table())
 		page := &kvpb.DeletePageRequest{Start: from, End: x.end, Limit: deleteStep}
 		if spared = x.nextSpared(route, from, spared); spared != nil {
-			page.End = spared
+			page.End = slices.MaxFunc([][]byte{from, spared.Start}, bytes.Compare)
 		}
 		part.Pin = parts.PinOf(route)
 		part.Request = &kvpb.Request{Session: session, Call: &kvpb.Request_DeletePage{DeletePage: page}}
@@ -135,7 +134,7 @@ func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 			response, err := calls.Unwrap(response)
 			deleted := response.GetDeletePage()
 			if err == nil && spared != nil && len(deleted.Next) == 0 {
-				deleted.Next = slices.Concat(spared, []byte{0})
+				deleted.Next = spared.End
 			}
 			return route, deleted, err
 		case <-ctx.Done():
@@ -144,13 +143,13 @@ func (x *deletion) step() (*routes.Route, *kvpb.DeletePageResponse, error) {
 	}
 }
 
-// nextSpared returns the key before which a step in a shard must stop, or nil. A step that is resent after a split may get
-// the response to its earlier request. So it goes no further than that did, even if the key is now in another shard.
-func (x *deletion) nextSpared(route *routes.Route, from, earlier []byte) []byte {
-	first, _ := slices.BinarySearchFunc(x.spared, from, bytes.Compare)
-	for _, key := range x.spared[first:] {
-		if route.Range.Contains(partition.Of(key)) || bytes.Equal(key, earlier) {
-			return key
+// nextSpared returns the span before which a step in a shard must stop, or nil. A step that is resent after a split may get
+// the response to its earlier request. So it goes no further than that did, even if the span is now in another shard.
+func (x *deletion) nextSpared(route *routes.Route, from []byte, earlier *guard.Span) *guard.Span {
+	first := sort.Search(len(x.spared), func(i int) bool { return bytes.Compare(from, x.spared[i].End) < 0 })
+	for i := first; i < len(x.spared); i++ {
+		if s := &x.spared[i]; s == earlier || route.Range.Contains(partition.Of(s.Start)) {
+			return s
 		}
 	}
 	return nil

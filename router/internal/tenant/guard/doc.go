@@ -25,6 +25,8 @@
 //	the namespace that gRPC and HTTP clients select selection.go
 //	what the removal of a namespace waits for       namespace_hold.go
 //	the pause and the gates of a spreading          spread.go; spread_report.go
+//	who may write the records of an etcd            etcd.go
+//	what the deletion of a range leaves             deletion.go
 //	a namespace whose keys a restore replaces       restoring.go
 //	who may view the cluster in the console         standing.go
 //	how long logins are remembered                  logins.go

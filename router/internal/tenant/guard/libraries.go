@@ -1,7 +1,6 @@
 package guard
 
 import (
-	"bytes"
 	"cmp"
 	"slices"
 
@@ -36,14 +35,19 @@ type libraryWrite struct {
 	index int
 }
 
-// libraryWrites covers both branches of a transaction. It allocates only if it finds any.
+// libraryWrites allocates only if it finds any.
 func libraryWrites(r *kvpb.Request) (found []libraryWrite) {
-	visit := func(index int, key []byte) {
+	visitWrites(r, func(index int, key []byte) {
 		if keyspace.Reserved(key) && functionkey.Is(key) {
 			n, _, _ := keyspace.NamespaceOf(key)
 			found = append(found, libraryWrite{n, index})
 		}
-	}
+	})
+	return found
+}
+
+// visitWrites visits the keys that a request may write, in both branches of a transaction. The index is the position in a batch.
+func visitWrites(r *kvpb.Request, visit func(index int, key []byte)) {
 	switch request.KindOf(r) {
 	case request.Write:
 		visit(0, write.Of(r).Key)
@@ -59,7 +63,6 @@ func libraryWrites(r *kvpb.Request) (found []libraryWrite) {
 		}
 	default:
 	}
-	return found
 }
 
 // libraries refuses a request that writes the record of any libraries, unless it is part of a restore. A caller without
@@ -87,35 +90,17 @@ func spanOfNamespace(n keyspace.Namespace) Span {
 	return Span{n.Prefix(), kvpb.PrefixEnd(n.Prefix())}
 }
 
-// SparedLibraries returns the records of libraries that the caller's deletion of a range must leave, in key order. It need
-// not leave those of a namespace that is being removed.
-func (c *Caller) SparedLibraries(s Span) (keys [][]byte) {
-	if c.guard == nil || !c.guard.HasKeyspaces() {
-		return nil
+// sparesLibraries reports whether the deletion of a range must leave the libraries of a namespace. Nil stands for the root.
+func (k check) sparesLibraries(n *pdpb.Namespace) bool {
+	mayRestore := func(u *access.User) bool {
+		return spanOfNamespace(access.NamespaceOf(n)).coveredBy(spansOf(u, access.Write))
 	}
-	v := c.current()
-	for _, record := range namespacesIn(c.guard.Policy(), s) {
-		n := access.NamespaceOf(record)
-		key := functionkey.Of(n)
-		mayRestore := func(u *access.User) bool { return spanOfNamespace(n).coveredBy(spansOf(u, access.Write)) }
-		if keyspace.Range(s).Contains(key) && !record.GetRemoving() && (!c.restores || !v.allows(mayRestore)) {
-			keys = append(keys, key)
-		}
-	}
-	slices.SortFunc(keys, bytes.Compare)
-	return keys
+	return !n.GetRemoving() && (!k.caller.restores || !k.allows(mayRestore))
 }
 
-// namespacesIn returns at least those namespaces that have keys in a span. Nil stands for the root.
-func namespacesIn(p *access.Policy, s Span) []*pdpb.Namespace {
-	first, _, _ := keyspace.NamespaceOf(s.Start)
-	switch {
-	case len(s.Within(spansOfRanges(keyspace.NamespaceRanges()))) == 0:
-		return []*pdpb.Namespace{nil}
-	case !first.IsRoot() && s.coveredBy([]Span{spanOfNamespace(first)}):
-		return []*pdpb.Namespace{p.Namespace(first.Name)}
-	}
-	return append([]*pdpb.Namespace{nil}, p.Record().Namespaces...)
+func spanOfLibraries(n *pdpb.Namespace) Span {
+	key := functionkey.Of(access.NamespaceOf(n))
+	return Span{key, slices.Concat(key, []byte{0})}
 }
 
 // AuditRestore returns a function that passes a request's response on. If the request is part of a restore, that function

@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -25,7 +26,7 @@ func (c *Caller) Authorize(action string, r *kvpb.Request) *kvpb.ErrorDetail {
 func (c *Caller) AuthorizePart(action string, r *kvpb.Request, part Part) *kvpb.ErrorDetail {
 	k := c.begin(action)
 	k.part = part
-	if d := k.libraries(r); d != nil {
+	if d := cmp.Or(k.libraries(r), k.etcdRecords(r)); d != nil {
 		return d
 	}
 	if k.err == nil && k.user == nil && len(k.accounts) == 0 {

@@ -1,0 +1,49 @@
+package guard
+
+import (
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+)
+
+// The records of an etcd refer to each other, so a put or deletion of one would damage it. Apart from etcd's own command, only a
+// restore, a standby and the removal of the namespace may write them.
+
+// protectsEtcd reports whether the namespace, which may be nil, has records that the caller must leave.
+func (c *Caller) protectsEtcd(n *pdpb.Namespace) bool {
+	return n.GetEtcd() && !n.Removing && !c.derivesKeys
+}
+
+// etcdRecords refuses a request that writes a record of an etcd. A caller without access is left to the other checks. So is one
+// whose protocol adds the prefix: no Redis database has such a key, and an etcd's client sends only the command.
+func (k check) etcdRecords(r *kvpb.Request) (d *kvpb.ErrorDetail) {
+	if k.caller.guard == nil || k.caller.addsPrefix() || k.err != nil {
+		return nil
+	}
+	visitWrites(r, func(_ int, key []byte) {
+		if _, _, ok := keyspace.CutEtcd(key); !ok || d != nil {
+			return
+		}
+		if n, _, _ := keyspace.NamespaceOf(key); k.caller.protectsEtcd(k.state.policy.Namespace(n.Name)) {
+			d = k.refuseEtcdRecords(n.Name, describeKey(key))
+		}
+	})
+	return d
+}
+
+func (k check) refuseEtcdRecords(namespace, target string) *kvpb.ErrorDetail {
+	d := kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "the etcd in namespace %s owns %s: change it through etcd's API, "+
+		"or use miructl backup restore --replace or namespace rm", namespace, target)
+	return k.caller.refuse(k.view, causeRights, k.action, target, d)
+}
+
+func spanOfEtcd(name string) Span { return Span(keyspace.WithPrefix(keyspace.EtcdPrefix(name))) }
+
+// etcdSpan refuses the deletion of a range that has nothing but records of an etcd.
+func (k check) etcdSpan(s Span) *kvpb.ErrorDetail {
+	n, _, _ := keyspace.NamespaceOf(s.Start)
+	if k.caller.guard == nil || !n.OneShard() || !s.coveredBy([]Span{spanOfEtcd(n.Name)}) || !k.caller.protectsEtcd(k.state.policy.Namespace(n.Name)) {
+		return nil
+	}
+	return k.refuseEtcdRecords(n.Name, s.String())
+}
