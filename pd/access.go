@@ -38,7 +38,7 @@ func (a *accessService) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdp
 	return &pdpb.GetAccessResponse{
 		Policy: access.Redact(t.policy.Load().Record()), KnowsStorageQuotas: true,
 		KnowsEviction: at >= level.Eviction, KnowsKeyspaceEvents: at >= level.Settings, KnowsRedisCluster: at >= level.Repair,
-		KnowsSpreading: at >= level.Spread,
+		KnowsSpreading: at >= level.Spread, KnowsEtcd: at >= level.Etcd,
 	}, nil
 }
 
@@ -259,6 +259,7 @@ var policyLevels = []struct {
 	{"the Redis mode cluster needs", level.Repair, access.HasRedisCluster},
 	{"spreading a namespace needs", level.Spread, access.HasSpreading},
 	{"restoring a namespace in place needs", level.Spread, access.HasRestoring},
+	{"an etcd needs", level.Etcd, access.HasEtcd},
 }
 
 func checkPolicyLevel(policy *pdpb.AccessPolicy, at level.Level) error {

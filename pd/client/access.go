@@ -107,6 +107,9 @@ func (c *Client) changeAccess(ctx context.Context, local bool, edit func(*pdpb.A
 		if access.HasRedisCluster(policy) && !read.KnowsRedisCluster {
 			return nil, refusal{status.Error(codes.FailedPrecondition, noRedisCluster)}
 		}
+		if access.HasEtcd(policy) && !read.KnowsEtcd {
+			return nil, refusal{status.Error(codes.FailedPrecondition, noEtcd)}
+		}
 		req := &pdpb.SetAccessRequest{Policy: policy, Nonce: rand.Uint64(), KnowsStorageQuotas: true, KnowsNamespaces: true, Local: local}
 		req.KnowsEviction = true
 		resp, err := callAccess(ctx, c, "change users", pdpb.AccessClient.SetAccess, req)
@@ -134,6 +137,8 @@ var noKeyspaceEvents = fmt.Sprintf("a stored notify-keyspace-events needs featur
 	level.Settings)
 
 var noRedisCluster = fmt.Sprintf("the Redis mode cluster needs feature level %d: upgrade all processes, then see miructl cluster level", level.Repair)
+
+var noEtcd = fmt.Sprintf("an etcd needs feature level %d: upgrade all processes, then see miructl cluster level", level.Etcd)
 
 var noNamespaces = fmt.Sprintf("namespaces need feature level %d: upgrade all processes, then see miructl cluster level", level.Namespaces)
 

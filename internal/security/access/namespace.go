@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -71,6 +72,8 @@ func ValidateChange(next, stored *pdpb.AccessPolicy) error {
 			return fmt.Errorf("namespace %q would be lost, and its keys would stay: remove it with miructl namespace rm", old.Name)
 		case n.Spread != old.Spread && !commitsSpread(n, old) && !BeginsRestore(n, old):
 			return fmt.Errorf("the layout of namespace %q cannot change in this way: use miructl namespace spread, or backup restore --replace", old.Name)
+		case n.Etcd != old.Etcd:
+			return fmt.Errorf("only its creation decides whether namespace %q is an etcd: create another namespace", old.Name)
 		case old.Removing && !n.Removing:
 			return fmt.Errorf("namespace %q has lost keys already: finish with miructl namespace rm %[1]s", old.Name)
 		}
@@ -84,7 +87,7 @@ func validateNamespaces(record *pdpb.AccessPolicy) error {
 	}
 	taken, ids := names{}, map[uint64]bool{0: true}
 	for _, n := range record.Namespaces {
-		if err := keyspace.CheckName(n.Name); err != nil {
+		if err := cmp.Or(keyspace.CheckName(n.Name), CheckEtcd(n)); err != nil {
 			return err
 		}
 		if taken[n.Name] || ids[n.Id] {

@@ -57,7 +57,7 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 			result := fmt.Sprintf("imported %s and %s", plural.Of(len(from.Users), "user"), plural.Of(len(from.Roles), "role"))
 			if len(from.Namespaces) > 0 {
 				result += ", with " + plural.Of(len(from.Namespaces), "namespace")
-				if err := e.checkImportedNamespaces(cmd.Context(), from.Namespaces); err != nil {
+				if err := e.prepareImportedNamespaces(cmd.Context(), from.Namespaces); err != nil {
 					return fmt.Errorf("nothing was imported: %w", err)
 				}
 			}
@@ -96,8 +96,8 @@ A grant names its keys with "prefixText": "shop/", or with "all": true.`,
 	}
 }
 
-// checkImportedNamespaces runs the checks of `namespace create` for each imported namespace that the cluster lacks.
-func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Namespace) error {
+// prepareImportedNamespaces takes the first steps of `namespace create` for each imported namespace that the cluster lacks.
+func (e *env) prepareImportedNamespaces(ctx context.Context, imported []*pdpb.Namespace) error {
 	listed, err := e.ListNamespaces(ctx)
 	if err != nil {
 		return err
@@ -113,6 +113,9 @@ func (e *env) checkImportedNamespaces(ctx context.Context, imported []*pdpb.Name
 			continue
 		}
 		if err := e.checkNamespaceUnused(ctx, n); err != nil {
+			return err
+		}
+		if err := e.prepareEtcd(ctx, n, admin.AddNamespace(n)); err != nil {
 			return err
 		}
 	}
@@ -133,7 +136,7 @@ func importNamespaces(p *pdpb.AccessPolicy, imported []*pdpb.Namespace) error {
 			return exit.Negative(admin.BeingRemoved(old))
 		default:
 			old.Spread, old.OrderedPipelines, old.Quota = n.Spread, n.OrderedPipelines, n.Quota
-			old.RedisCluster = n.RedisCluster
+			old.RedisCluster, old.Etcd = n.RedisCluster, old.Etcd || n.Etcd
 			old.KeyspaceEvents = cmp.Or(n.KeyspaceEvents, old.KeyspaceEvents)
 		}
 	}

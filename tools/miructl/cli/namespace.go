@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
@@ -28,25 +30,26 @@ const (
 )
 
 func newNamespace(e *env) *cobra.Command {
-	return group("namespace", "Manage namespaces, each of which replaces one Redis server",
+	return group("namespace", "Manage namespaces, each of which replaces one Redis server or one etcd",
 		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceIsolate(e), newNamespaceSpread(e), newNamespaceRemove(e))
 }
 
 func newNamespaceCreate(e *env) *cobra.Command {
-	var spread, ownShard, withUser bool
+	var spread, ownShard, withUser, isEtcd bool
 	var pipelines, redisMode string
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a namespace with 16 databases and its own channels", Args: cobra.ExactArgs(1),
 		Long: `Create a namespace with 16 databases and its own channels. By default it lives in
 one shard, where commands keep Redis's order and cost least. Its name decides
 which, and with --own-shard no other namespace is there. With --spread it can
-outgrow a shard. miructl namespace spread does that later, while it serves.`,
-		Example: "  miructl namespace create shop --with-user",
+outgrow a shard. miructl namespace spread does that later, while it serves.
+With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
+		Example: "  miructl namespace create shop --with-user\n  miructl namespace create k8s --etcd",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := keyspace.CheckName(args[0]); err != nil {
 				return exit.Misuse(err)
 			}
-			n := &pdpb.Namespace{Name: args[0], Spread: spread}
+			n := &pdpb.Namespace{Name: args[0], Spread: spread, Etcd: isEtcd}
 			if err := setPipelines(n, pipelines); err != nil {
 				return err
 			}
@@ -72,26 +75,36 @@ outgrow a shard. miructl namespace spread does that later, while it serves.`,
 	cmd.Flags().BoolVar(&spread, "spread", false, "spread the keys over all shards")
 	cmd.Flags().BoolVar(&ownShard, "own-shard", false, "first split a shard, so that the namespace shares none with another")
 	cmd.Flags().BoolVar(&withUser, "with-user", false, "add a user of the same name that reads and writes there, and print its token")
+	cmd.Flags().BoolVar(&isEtcd, "etcd", false, "make it an etcd, with its own revisions, watches and leases")
 	cmd.MarkFlagsMutuallyExclusive("spread", "own-shard")
+	cmd.MarkFlagsMutuallyExclusive("spread", "etcd")
 	addPipelinesFlag(cmd, &pipelines)
 	cmd.Flags().StringVar(&redisMode, "redis-mode", redisStandalone, redisModeUsage)
 	return cmd
 }
 
 func (e *env) createNamespace(cmd *cobra.Command, n *pdpb.Namespace, withUser bool, result string) error {
-	if !withUser {
-		return e.editAccess(cmd, result, admin.AddNamespace(n))
+	view, add := changedView{Result: result}, admin.AddNamespace(n)
+	if withUser {
+		token, secret := access.NewToken("first")
+		view, add = changedView{result + ", and user " + n.Name + " with a token", token}, admin.AddNamespaceWithUser(n, secret)
 	}
-	token, secret := access.NewToken("first")
-	return e.editWithSecret(cmd, changedView{result + ", and user " + n.Name + " with a token", token}, admin.AddNamespaceWithUser(n, secret))
+	if err := e.prepareEtcd(cmd.Context(), n, add); err != nil {
+		return err
+	}
+	return e.editWithSecret(cmd, view, add)
 }
 
 func newNamespaceSet(e *env) *cobra.Command {
 	var pipelines, events, redisMode string
+	var history time.Duration
 	cmd := &cobra.Command{
-		Use: "set NAME", Short: "Change a namespace's keyspace events, its Redis mode, or how it runs pipelines", Args: cobra.ExactArgs(1),
+		Use: "set NAME", Short: "Change a namespace's keyspace events, Redis mode or pipelines, or an etcd's history", Args: cobra.ExactArgs(1),
 		Example: "  miructl namespace set shop --keyspace-events KEA",
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("etcd-history") {
+				return e.setEtcdHistory(cmd, args[0], history)
+			}
 			classes := &events
 			if events == "default" {
 				classes = nil
@@ -118,7 +131,11 @@ func newNamespaceSet(e *env) *cobra.Command {
 	cmd.Flags().StringVar(&events, "keyspace-events", "",
 		"the `classes` of Redis's notify-keyspace-events, such as KEA; '' sends none, and default follows the routers' flag")
 	cmd.Flags().StringVar(&redisMode, "redis-mode", "", redisModeUsage)
-	cmd.MarkFlagsOneRequired("pipelines", "keyspace-events", "redis-mode")
+	cmd.Flags().DurationVar(&history, "etcd-history", etcd.DefaultHistoryMs*time.Millisecond, "how long an etcd keeps the revisions that no client has compacted")
+	cmd.MarkFlagsOneRequired("pipelines", "keyspace-events", "redis-mode", "etcd-history")
+	for _, redisFlag := range []string{"pipelines", "keyspace-events", "redis-mode"} {
+		cmd.MarkFlagsMutuallyExclusive("etcd-history", redisFlag)
+	}
 	return cmd
 }
 
@@ -162,9 +179,12 @@ func (e *env) checkNamespaceUnused(ctx context.Context, n *pdpb.Namespace) error
 	}
 	prefix := access.NamespaceOf(n).Prefix()
 	return e.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
-		for record, err := range kv.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true, Limit: 1}) {
+		for record, err := range kv.Scan(ctx, client.Range{Prefix: prefix, KeysOnly: true, Limit: 2}) {
 			if err != nil {
 				return err
+			}
+			if n.Etcd && etcd.IsHead(record.Key) { // An interrupted creation has left it.
+				continue
 			}
 			return exit.Negative(fmt.Errorf("namespace %s would inherit keys such as %.64q: remove them with miructl kv del-range --prefix '%s'",
 				n.Name, record.Key, prefix))

@@ -37,6 +37,10 @@ type namespaceView struct {
 	// the value from its command line.
 	Events *string `json:"keyspace_events,omitempty"`
 
+	IsEtcd bool `json:"etcd"`
+	// Etcd is set only by `namespace show`.
+	Etcd *etcdView `json:"etcd_state,omitempty"`
+
 	// Spreading is set while miructl namespace spread has not finished.
 	Spreading *spreadingView `json:"spreading,omitempty"`
 
@@ -99,6 +103,11 @@ func newNamespaceShow(e *env) *cobra.Command {
 				return err
 			}
 			view := e.recount(cmd, status)
+			if view.IsEtcd && view.State == "serving" {
+				if view.Etcd, err = e.readEtcd(cmd.Context(), view.Name); err != nil {
+					warnf(cmd, "cannot read the state of the etcd: %v", err)
+				}
+			}
 			return e.show(cmd, view, view.show)
 		},
 	}
@@ -135,7 +144,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 	if n.Restoring != 0 {
 		v.State = "restoring"
 	}
-	v.Isolated = s.IsolatedIn != nil
+	v.Isolated, v.IsEtcd = s.IsolatedIn != nil, n.Etcd
 	v.Events = n.KeyspaceEvents
 	v.KeyPrefix = string(access.NamespaceOf(n).Database(0).Prefix())
 	v.RedisMode = redisStandalone
@@ -173,10 +182,14 @@ func (v namespaceView) row() table.Row {
 }
 
 func (v namespaceView) stateText() string {
-	if v.Throttled {
-		return v.State + ", throttled"
+	text := v.State
+	if v.IsEtcd {
+		text += ", etcd"
 	}
-	return v.State
+	if v.Throttled {
+		text += ", throttled"
+	}
+	return text
 }
 
 func (v namespaceView) eventsText() string {
@@ -216,6 +229,9 @@ func (v namespaceView) show(out io.Writer) {
 		{"eviction", v.evictionText()},
 	} {
 		fmt.Fprintf(out, "%-11s %s\n", line[0], line[1])
+	}
+	if v.Etcd != nil {
+		fmt.Fprintf(out, "%-11s %s\n", "etcd", v.Etcd)
 	}
 	if v.Size != nil && len(v.Size.Databases) > 0 {
 		fmt.Fprintln(out)

@@ -64,6 +64,9 @@ type RangeUse struct {
 
 // MakePlan changes nothing. It fails if the namespace cannot be spread now.
 func MakePlan(ctx context.Context, c *admin.Cluster, status *pdpb.NamespaceStatus) (Plan, error) {
+	if err := access.CheckEtcd(&pdpb.Namespace{Name: status.Namespace.Name, Etcd: status.Namespace.Etcd, Spread: true}); err != nil {
+		return Plan{}, exit.Negative(err)
+	}
 	var policy *pdpb.AccessPolicy
 	var shards *pdpb.ListShardsResponse
 	err := c.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) (err error) {
