@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -38,6 +39,8 @@ type Cluster struct {
 	waits map[uint64]context.CancelFunc
 	// messages counts the messages that all stores have received.
 	messages atomic.Int64
+	// ahead is the time.Duration by which Advance has moved the shards' clock.
+	ahead atomic.Int64
 
 	// changed is closed and replaced to make the fake placement driver send the routes to the routers.
 	changed chan struct{}
@@ -82,7 +85,7 @@ func newCluster(stores, shards int, newStore func(*Cluster, ident.StoreID) *Stor
 	}
 	for n, r := range partition.Even(shards) {
 		s := &shard{id: ident.ShardID(n + 1), of: r, term: 1}
-		s.data = fsmtest.NewStore(fsmtest.Options{Shard: s.id, Hashes: r})
+		s.data = fsmtest.NewStore(fsmtest.Options{Shard: s.id, Hashes: r, Now: c.now})
 		s.epoch.Generation, s.epoch.Version = 1, 1
 		s.leader = ident.StoreID(n%stores + 1)
 		c.shards[s.id] = s
@@ -118,6 +121,21 @@ func (c *Cluster) Reshape(id ident.ShardID, generation uint32, version uint64) {
 	s := c.shards[id]
 	s.epoch.Generation, s.epoch.Version = generation, version
 }
+
+// Recover starts a shard's next generation without a loss, and publishes the routes.
+func (c *Cluster) Recover(id ident.ShardID) {
+	defer c.Publish()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := c.shards[id]
+	s.epoch.Generation++
+	s.data.Recover()
+}
+
+// Advance moves the shards' clock forward. The timers of etcds fire at their times, before the next request is served.
+func (c *Cluster) Advance(d time.Duration) { c.ahead.Add(int64(d)) }
+
+func (c *Cluster) now() time.Time { return time.Now().Add(time.Duration(c.ahead.Load())) }
 
 // Hints turns leader hints on or off. With hints on, a follower that refuses a request tells the router which store
 // is the leader.

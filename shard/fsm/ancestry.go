@@ -105,14 +105,24 @@ func (h *History) Lacks(p *kvpb.FeedPosition) bool {
 	return p.Version > h.Version || h.Ancestry.Kinship(p) == Foreign
 }
 
-// Recoveries counts the shard's recoveries since it has reached level.Ancestry, with those of its parents. A recovery
-// counts from the end of the first entry after it, and several without an entry between them count as one. Neither a
+// Recoveries counts the shard's recoveries since it has reached level.Ancestry, with those of its parents. Neither a
 // split nor a raise of the versions changes the count.
+//
+// A recovery adds the generations that have passed since the last entry. So the count also rises above that of any
+// generation whose entries the recovery has lost, which an etcd's jump relies on.
 func (m *Machine) Recoveries() uint64 {
-	if m.feed.Ancestry == nil {
+	return m.feed.Ancestry.recoveriesAt(m.state.Generation, m.state.counter())
+}
+
+// recoveriesAt returns the count for an entry of the given generation that finds the versions at "before".
+func (a *Ancestry) recoveriesAt(generation uint32, before versionCounter) uint64 {
+	switch {
+	case a == nil:
 		return 0
+	case before.base == a.base:
+		return a.recoveries
 	}
-	return m.feed.Ancestry.recoveries
+	return a.recoveries + uint64(generation-a.newest().generation)
 }
 
 // extendAncestry notes the entry that has just been applied, which found the versions at "before". A leader becomes a
@@ -130,9 +140,7 @@ func (m *Machine) extendAncestry(historyID uint32, before versionCounter) {
 		next.writers = []writer{w}
 	case old.newest().generation != w.generation, old.newest() != w && (now != before || old.newest().historyID == 0):
 		next = old.succeededBy(w, old.base+before.sequence)
-		if before.base != old.base {
-			next.recoveries++
-		}
+		next.recoveries = old.recoveriesAt(w.generation, before)
 	case old.base != now.base:
 		next = *old
 	default:

@@ -174,12 +174,18 @@ func TestOnlyRecoveriesAreCountedAndChildrenInheritTheCount(t *testing.T) {
 		func() { h = h.child() },
 		func() { h.reopen(1) },
 		func() { h = h.child(); h.reopen(1) },
+		func() { h.reopen(3) },
 	} {
 		event()
+		h.must(h.machine.Load())
+		first := h.machine.Recoveries()
 		h.lead(1, anyPut)
+		if after := h.machine.Recoveries(); after != first {
+			t.Errorf("the first entry finds the count %d, and leaves %d", first, after)
+		}
 		counts = append(counts, h.machine.Recoveries())
 	}
-	if got := fmt.Sprint(counts); got != "[0 1 1 1 2 3]" {
+	if got := fmt.Sprint(counts); got != "[0 1 1 1 2 4 7]" {
 		t.Errorf("the counts are %s", got)
 	}
 }

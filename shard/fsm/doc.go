@@ -38,5 +38,6 @@
 //	their garbage, and how it is reclaimed        collection_reclaim.go
 //	the counters of namespaces; their writes      counters.go; counters_write.go
 //	the first count of older data; in a split     counters_cursor.go; split_counters.go, split_excess.go
+//	how an etcd's command and timers are applied  etcd.go; package etcd has what they do
 //	version numbers; which history they are of    versions.go; ancestry.go
 package fsm

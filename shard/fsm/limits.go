@@ -189,3 +189,7 @@ const maxDeletedBytes = 1 << 20
 
 // maxFreezes bounds the frozen namespaces of a shard, because each command looks through them. It decides outcomes.
 const maxFreezes = 64
+
+// maxTimerWork is the most work that one timer of an etcd counts for. A batch of Reaps that exceeded command.MaxOutput would
+// be rolled back each time, and a lease with many keys would never end. Changing it needs a new feature level.
+const maxTimerWork = command.MaxOutput / 2

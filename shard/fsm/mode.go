@@ -15,6 +15,8 @@ func (m *Machine) refusalByMode(c *command.Command) effect.Refusal {
 		return 0
 	case mode.Kind == command.Standby:
 		return effect.Standby
+	case c.Kind == command.Etcd: // It is refused at its first write, if it has one.
+		return 0
 	}
 	return effect.ReadOnly
 }

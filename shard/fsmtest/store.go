@@ -48,6 +48,7 @@ type Store struct {
 	batches  map[attempt]storedBatch
 	replayed int
 	history  fsm.History
+	hasEtcd  bool
 	// pins holds a copy of this store for each consistent snapshot of the cluster, by the snapshot's ID.
 	pins map[uint64]pin
 }
@@ -74,6 +75,7 @@ func (s *Store) Do(r *kvpb.Request) *kvpb.Response {
 	if d := s.check(r); d != nil {
 		return kvpb.ErrorResponse(d)
 	}
+	s.fireTimers(r)
 	if r.GetScanPage() != nil {
 		return s.scanPage(r)
 	}

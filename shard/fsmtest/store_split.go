@@ -20,7 +20,7 @@ func (s *Store) Child(id ident.ShardID, hashes partition.Range) *Store {
 	defer s.mu.Unlock()
 	return &Store{
 		now: s.now, shard: s.shard.child(id, hashes), hashes: hashes,
-		seen: maps.Clone(s.seen), batches: maps.Clone(s.batches),
+		seen: maps.Clone(s.seen), batches: maps.Clone(s.batches), hasEtcd: s.hasEtcd,
 	}
 }
 

@@ -1,0 +1,61 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// SetEtcd sends the two commands of an etcd that are an administrator's. It does not consult the access policy, so the head
+// can exist before any client can reach the namespace.
+func (s *service) SetEtcd(ctx context.Context, r *kvpb.SetEtcdRequest) (*kvpb.SetEtcdResponse, error) {
+	if d := cmp.Or(s.calls.CheckServing(), refuseSelection(ctx, "set_etcd"), guard.From(ctx).AuthorizeAdmin("set_etcd")); d != nil {
+		return nil, kvpb.Error(d)
+	}
+	if err := keyspace.CheckName(r.Namespace); err != nil {
+		return nil, kvpb.Error(write.Refusal(err))
+	}
+	var commands []etcd.Command
+	if r.Create {
+		commands = append(commands, etcd.Command{Kind: etcd.Create, HistoryMs: r.HistoryMs})
+	}
+	if r.HistoryMs != 0 { // Create leaves an existing head as it is.
+		commands = append(commands, etcd.Command{Kind: etcd.SetHistory, HistoryMs: r.HistoryMs})
+	}
+	if commands == nil {
+		commands = []etcd.Command{{Kind: etcd.Nothing}}
+	}
+	response := &kvpb.SetEtcdResponse{}
+	for i := range commands {
+		out, err := s.sendToEtcd(ctx, r.Namespace, &commands[i])
+		if err != nil {
+			return nil, err
+		}
+		response.Revision = out.Revision
+	}
+	return response, nil
+}
+
+func (s *service) sendToEtcd(ctx context.Context, namespace string, c *etcd.Command) (etcd.Outcome, error) {
+	if err := c.Validate(); err != nil {
+		return etcd.Outcome{}, kvpb.Error(write.Refusal(err))
+	}
+	head := etcd.Prefix(keyspace.EtcdPrefix(namespace)).Head()
+	response, err := s.calls.Await(guard.Trusted(ctx), write.Etcd(head, c.Encode(), 0))
+	if err != nil {
+		return etcd.Outcome{}, err
+	}
+	out, err := etcd.DecodeOutcome(response.GetGeneric().GetText())
+	switch {
+	case err != nil:
+		return out, kvpb.Error(kvpb.Detail(kvpb.Reason_REASON_FAULT, "the etcd in namespace %s: %v", namespace, err))
+	case out.Refusal != 0:
+		return out, kvpb.Error(write.Refusal(out.Refusal))
+	}
+	return out, nil
+}
