@@ -64,6 +64,9 @@ var neighbours = map[string][]string{
 		"router/internal/request/tracing", "router/internal/request/watch", "pd/client",
 	},
 
+	"router/internal/api/etcd": {
+		"router/internal/api/calls", "router/internal/request/dispatch", "router/internal/tenant/guard", "router/routing/routes",
+	},
 	"router/internal/api/console": {"router/internal/tenant/guard", "router/internal/api/rest", "pd/client"},
 	"router/routing/cut":          {"router/routing/parts", "router/routing/routes"},
 	"router/internal/request/dispatch": {

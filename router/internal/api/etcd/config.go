@@ -1,0 +1,131 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/security/tlsconfig"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/protocol"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// Config configures a [Server]. Cluster, and the port's Calls and Guard, are required.
+type Config struct {
+	calls.Port
+
+	Cluster Cluster
+	// MaxTxnOps bounds the comparisons of a Txn, and the operations of each branch.
+	MaxTxnOps int
+	// MaxRequestBytes bounds an encoded request.
+	MaxRequestBytes int
+	// ProgressInterval is the time between the progress notifications of an idle watch that has asked for them.
+	ProgressInterval time.Duration
+	// MaxWatches bounds the watches of all namespaces.
+	MaxWatches int
+	// EventBytes bounds the recent events that all namespaces keep for their watches.
+	EventBytes int
+	// CacheBytes bounds the cached values of all namespaces.
+	CacheBytes int
+	// MaxReceivingBytes bounds the requests that are being received.
+	MaxReceivingBytes int64
+	// UnreadResponses bounds the large responses that clients have not read yet.
+	UnreadResponses *budget.Budget
+
+	// Ready returns why the router cannot serve, or nil.
+	Ready func() error
+	// AllowsHost reports whether JSON is served under a Host header.
+	AllowsHost func(header string) bool
+	// StorageBytes returns the size of a namespace.
+	StorageBytes func(context.Context, guard.Namespace) uint64
+	// Advertise turns the port's address into the one at which clients reach it.
+	Advertise func(addr string) string
+	TLS       tlsconfig.Files
+
+	Log     *slog.Logger
+	Metrics prometheus.Registerer
+}
+
+// The defaults of the flags. The limits are etcd's, and the interval is the one that kubeadm gives to etcd.
+const (
+	DefaultNamespace        = "etcd"
+	DefaultMaxTxnOps        = 128
+	DefaultMaxRequestBytes  = 3 << 19
+	DefaultProgressInterval = 5 * time.Second
+)
+
+// What the port says about itself.
+const (
+	// version is that of the API. Kubernetes decides by it which calls it uses.
+	version = "3.7.0"
+	// raftTerm never changes. Patroni takes a lower term than the last for a stale member.
+	raftTerm = 1
+)
+
+// The limits of connections (listener.go).
+const (
+	// handshakeTimeout bounds TLS's handshake and the first bytes, and then HTTP/2's preface or HTTP's headers.
+	handshakeTimeout = 10 * time.Second
+	// A full table of open files makes Accept fail until a connection closes.
+	acceptPause = 50 * time.Millisecond
+	// maxStreams bounds the calls of one connection. A client waits beyond it, so the memory of calls is the usual limit.
+	maxStreams = 1 << 16
+	// callWorkers spare most unary calls the growth of a new goroutine's stack.
+	callWorkers = 64
+	// The server pings a silent client, so that the watches and locks of a dead one end.
+	pingInterval, pingTimeout = time.Minute, 20 * time.Second
+	// messageSlackBytes is by how much a message may exceed Config.MaxRequestBytes and still be read, as in etcd.
+	messageSlackBytes = 512 << 10
+)
+
+// The limits of the JSON gateway (gateway.go).
+const (
+	maxHeaderBytes = 32 << 10
+	idleTimeout    = 2 * time.Minute
+	// Each partBytes of a request or a response must pass within partTimeout.
+	partBytes, partTimeout = 64 << 10, 30 * time.Second
+	// objectBytes estimates the memory of one decoded JSON object.
+	objectBytes = 256
+	// maxJSONDepth has room for Txns that are nested far deeper than DefaultMaxTxnOps allows.
+	maxJSONDepth = 1000
+)
+
+func (c Config) withDefaults() Config {
+	c.Protocol = protocol.Etcd
+	c.Namespace = cmp.Or(c.Namespace, DefaultNamespace)
+	c.MaxTxnOps = cmp.Or(c.MaxTxnOps, DefaultMaxTxnOps)
+	c.MaxRequestBytes = cmp.Or(c.MaxRequestBytes, DefaultMaxRequestBytes)
+	c.ProgressInterval = cmp.Or(c.ProgressInterval, DefaultProgressInterval)
+	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
+	c.MaxWatches = cmp.Or(c.MaxWatches, 100_000)
+	c.EventBytes = cmp.Or(c.EventBytes, 32<<20)
+	c.CacheBytes = cmp.Or(c.CacheBytes, 32<<20)
+	c.MaxReceivingBytes = cmp.Or(c.MaxReceivingBytes, 256<<20)
+	if c.UnreadResponses == nil {
+		c.UnreadResponses = &budget.Budget{Max: 256 << 20}
+	}
+	if c.Ready == nil {
+		c.Ready = func() error { return nil }
+	}
+	if c.AllowsHost == nil {
+		c.AllowsHost = func(string) bool { return true }
+	}
+	if c.StorageBytes == nil {
+		c.StorageBytes = func(context.Context, guard.Namespace) uint64 { return 0 }
+	}
+	if c.Advertise == nil {
+		c.Advertise = func(addr string) string { return addr }
+	}
+	if c.Log == nil {
+		c.Log = slog.New(slog.DiscardHandler)
+	}
+	if c.Metrics == nil {
+		c.Metrics = prometheus.NewRegistry()
+	}
+	return c
+}

@@ -1,0 +1,142 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"hash/fnv"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// kv and watch: add your shared state as a field of Server and one line in New. Do NOT write a grpc.ServiceDesc or call
+// pb.Register*. The table in listener_methods.go calls your methods, which have the signatures of pb.KVServer,
+// pb.WatchServer and pb.LeaseServer, on kvService{s}, watchService{s} and leaseService{s}.
+// RangeStream: func (kvService) RangeStream(*pb.RangeRequest, grpc.ServerStream) error.
+// Tests call New(Config{...}) and handlers with guard.With(ctx, s.config.Identify(remote, nil, nil, "")), or use
+// Listen(Config) (*Listener: Addr, Serve, Drain, Close).
+// The listener charges each response to the memory for unread responses and to the caller's quota of bytes, and counts
+// the metrics of calls. Memory: s.config.Memory.EtcdWatches (unit: one watch); s.config.Calls.Held (a budget of bytes for
+// responses that are being assembled; may be nil).
+
+// Server holds what the services of one router share. It is safe for concurrent use.
+type Server struct {
+	config  Config
+	self    member // set before the first call
+	lasting lastingCalls
+	spaces  *spaces
+}
+
+// New returns a server without a port.
+func New(c Config) *Server {
+	c = c.withDefaults()
+	s := &Server{config: c, self: memberAt(c.Addr)}
+	s.spaces = newSpaces(&s.config)
+	return s
+}
+
+// call describes a client's call to [Server.admit].
+type call struct {
+	// name is the method in the audit log and in refusals, such as "range" or "lease_grant".
+	name string
+	// keys and bytes are charged to the caller's rate quotas. Bytes is the size of the encoded request, and is refused
+	// above Config.MaxRequestBytes.
+	keys, bytes int
+	// lasting marks a stream, or a call that waits for other clients. It gets no default deadline, and its context is
+	// canceled when the router stops or the caller loses its etcd. context.Cause then gives the error for the client.
+	lasting bool
+}
+
+func (c call) cost() calls.Cost { return calls.Cost{Requests: c.keys, Bytes: c.bytes} }
+
+// admit is the first step of every handler. It returns the context for the call's work, and the caller's etcd. The
+// handler must call done when it ends. An error is already etcd's.
+func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space, done func(), _ error) {
+	if c.bytes > s.config.MaxRequestBytes {
+		return nil, nil, nil, rpctypes.ErrGRPCRequestTooLarge
+	}
+	caller := guard.From(ctx)
+	namespace, err := s.etcdOf(caller, c.name)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	if from, ok := peer.FromContext(ctx); ok {
+		if d := calls.ClaimConnection(caller, from.Addr); d != nil {
+			return nil, nil, nil, explained(d)
+		}
+	}
+	row := calls.Row[call]{Action: c.name, Cost: call.cost}
+	admitted, d := row.Admit(ctx, s.config.Calls, c)
+	if d != nil {
+		return nil, nil, nil, toEtcd(kvpb.Error(d))
+	}
+	end := func() {}
+	if c.lasting {
+		ctx, end = s.last(ctx, c.name, namespace)
+	} else if _, bounded := ctx.Deadline(); !bounded {
+		ctx, end = context.WithTimeout(ctx, s.config.Calls.DefaultTimeout)
+	}
+	return ctx, s.spaces.get(namespace.Name, namespace.ID), func() { end(); admitted.Done(nil) }, nil
+}
+
+// etcdOf returns the namespace of a caller, if that is an etcd that it may use now.
+func (s *Server) etcdOf(caller *guard.Caller, action string) (guard.Namespace, error) {
+	if err := s.checkLogin(caller, action); err != nil {
+		return guard.Namespace{}, err
+	}
+	namespace, ok := caller.Namespace()
+	switch {
+	case ok && namespace.Etcd:
+		return namespace, nil
+	case ok:
+		return namespace, status.Errorf(codes.FailedPrecondition,
+			"miruvor: namespace %s is no etcd: run miructl namespace create NAME --etcd, and give that name to the router's --etcd-namespace", namespace.Name)
+	case errors.Is(caller.Err(), guard.ErrNoNamespace):
+		return namespace, status.Errorf(codes.FailedPrecondition,
+			"miruvor: the namespace of this router's --etcd-namespace does not exist: run miructl namespace create %s --etcd", s.config.Namespace)
+	}
+	if d := caller.Authenticate(action, ""); d != nil {
+		return namespace, explained(d)
+	}
+	return s.etcdOf(caller, action) // the policy has just changed
+}
+
+// checkLogin is the one place that decides about logins. The port has none, so it serves only an open cluster.
+func (s *Server) checkLogin(caller *guard.Caller, action string) error {
+	if !s.config.Guard.Enabled() {
+		return nil
+	}
+	const cause = "this cluster requires authentication, for which the port of etcd's API has no logins"
+	caller.AuditRefusal(action, cause)
+	return status.Error(codes.PermissionDenied, "miruvor: "+cause+": use a cluster without it, or run miructl auth disable")
+}
+
+// explained keeps the cause and remedy of a refusal for which etcd has no error.
+func explained(d *kvpb.ErrorDetail) error {
+	return status.Error(status.Code(kvpb.Error(d)), "miruvor: "+d.Message)
+}
+
+// member is a router as etcd's clients see it. Routers behind one advertised address are one member.
+type member struct {
+	id   uint64
+	addr string
+}
+
+// memberAt derives the ID from the address, so that all routers agree, and a restart changes nothing.
+func memberAt(addr string) member {
+	h := fnv.New64a()
+	h.Write([]byte(addr))
+	return member{max(1, h.Sum64()), addr}
+}
+
+// header returns the header of a response.
+func (s *Server) header(sp *space, revision int64) *pb.ResponseHeader {
+	return &pb.ResponseHeader{ClusterId: sp.id.id, MemberId: s.self.id, Revision: revision, RaftTerm: raftTerm}
+}
