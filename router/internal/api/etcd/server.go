@@ -16,16 +16,6 @@ import (
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
-// kv and watch: add your shared state as a field of Server and one line in New. Do NOT write a grpc.ServiceDesc or call
-// pb.Register*. The table in listener_methods.go calls your methods, which have the signatures of pb.KVServer,
-// pb.WatchServer and pb.LeaseServer, on kvService{s}, watchService{s} and leaseService{s}.
-// RangeStream: func (kvService) RangeStream(*pb.RangeRequest, grpc.ServerStream) error.
-// Tests call New(Config{...}) and handlers with guard.With(ctx, s.config.Identify(remote, nil, nil, "")), or use
-// Listen(Config) (*Listener: Addr, Serve, Drain, Close).
-// The listener charges each response to the memory for unread responses and to the caller's quota of bytes, and counts
-// the metrics of calls. Memory: s.config.Memory.EtcdWatches (unit: one watch); s.config.Calls.Held (a budget of bytes for
-// responses that are being assembled; may be nil).
-
 // Server holds what the services of one router share. It is safe for concurrent use.
 type Server struct {
 	config  Config

@@ -1,0 +1,74 @@
+package etcd
+
+import (
+	"bytes"
+	"unique"
+
+	core "github.com/miruvor/miruvor/shard/etcd"
+)
+
+// Each page of a list has the exact count of the keys that are left, and only a scan can count them. The pages share
+// their revision and their end. So a router remembers where the next page will start, and how many keys follow. It then
+// counts only the pages that other routers have served meanwhile.
+//
+// A count is remembered before its reader has verified it. That is safe, because every later read with the same era and
+// bound then fails too.
+
+// countKey names the pages of one list.
+type countKey struct {
+	space unique.Handle[spaceID]
+	era   uint64
+	bound core.Position
+	end   string
+}
+
+// count is the number of keys from an entry up to the end of a list.
+type count struct {
+	start []byte
+	keys  int
+}
+
+func (c *cursor) countKey() countKey {
+	return countKey{c.reader.space.handle, c.reader.head.Era, c.bound, string(c.end)}
+}
+
+// total returns the number of keys from "start" on, of which the cursor has passed some.
+func (c *cursor) total(start []byte, passed int) (int, error) {
+	if c.done() {
+		return passed, nil
+	}
+	known, ok := count{}, false
+	if c.prefetched == nil {
+		known, ok = c.reader.space.counts.get(c.countKey())
+	}
+	switch {
+	case !ok:
+		rest, err := c.countBetween(c.start, c.end)
+		return passed + rest, err
+	case bytes.Compare(known.start, start) <= 0:
+		skipped, err := c.countBetween(known.start, start)
+		return known.keys - skipped, err
+	}
+	earlier, err := c.countBetween(start, known.start)
+	return earlier + known.keys, err
+}
+
+func (c *cursor) countBetween(start, end []byte) (keys int, err error) {
+	counter := *c
+	counter.start, counter.end, counter.onlyCounts, counter.pageKeys, counter.page = start, end, true, maxPageKeys, nil
+	for !counter.done() {
+		page, err := counter.next()
+		if err != nil {
+			return 0, err
+		}
+		keys += len(page)
+	}
+	return keys, nil
+}
+
+// rememberCount notes the number of keys from an entry on.
+func (c *cursor) rememberCount(start []byte, keys int) {
+	if s := c.reader.space; keys >= minRememberedCount {
+		s.counts.put(s.id.name, c.countKey(), count{start, keys}, cachedBytes+len(start)+len(c.end))
+	}
+}

@@ -1,0 +1,23 @@
+// Package etcd serves etcd's v3 API. Each etcd is a namespace of one shard, whose records and log command are those of
+// shard/etcd, here called "core". A router keeps only caches, so any router serves any call (docs/internals/etcd.md).
+//
+// A handler first calls [Server.admit], and gets the caller's [space]. It writes by sending the command. It reads the
+// records itself with a [reader], also for the results of a write.
+//
+//	to change                                         edit
+//	a default or a limit of the port                  config.go
+//	who may call; the header of a response            server.go
+//	the requests to the stores                        cluster.go
+//	the head, its stamp; sending a command            space.go
+//	the compaction at a full quota                    space_quota.go
+//	which of etcd's errors a client gets              errors.go
+//	Put, DeleteRange, Compact; their validation       kv.go; kv_check.go
+//	a limit of reads                                  kv_limits.go
+//	Txn                                               txn.go
+//	the options of a Range; RangeStream               range.go; range_stream.go
+//	reading keys at a revision; a reply's memory      range_cursor.go; range_reader.go
+//	the counts of paged lists                         counts.go
+//	fetching values; their cache                      values.go; values_cache.go
+//
+// The package must not import another listener.
+package etcd

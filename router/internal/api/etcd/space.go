@@ -1,0 +1,188 @@
+package etcd
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+	"unique"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	core "github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/shard/write"
+)
+
+// spaces is the registry of the etcds that a router has served lately, with what they share.
+type spaces struct {
+	cluster Cluster
+	now     func() time.Time
+	// replies bounds the replies that are being assembled, together with those that clients have yet to read.
+	replies *budget.Budget
+
+	recent *cache[spaceID, *space]
+	values *cache[valueKey, *change]
+	counts *cache[countKey, count]
+}
+
+func newSpaces(c *Config) *spaces {
+	return &spaces{
+		cluster: c.Cluster, now: time.Now, replies: c.UnreadResponses,
+		recent: newCache[spaceID, *space](maxSpaces),
+		values: newCache[valueKey, *change](c.CacheBytes),
+		counts: newCache[countKey, count](maxCountBytes),
+	}
+}
+
+// get returns the space of a namespace. One that the registry has forgotten keeps working, so there may be two with
+// the same ID.
+func (s *spaces) get(name string, id uint64) *space {
+	sp, ok := s.recent.get(spaceID{name, id})
+	if !ok {
+		prefix := core.Prefix(keyspace.EtcdPrefix(name))
+		sp = &space{spaces: s, id: spaceID{name, id}, keys: prefix, headKey: prefix.Head(), stamping: make(chan struct{}, 1)}
+		sp.handle = unique.Make(sp.id)
+		s.recent.put("", sp.id, sp, 1)
+	}
+	return sp
+}
+
+// spaceID tells a namespace from a removed one that had the same name.
+type spaceID struct {
+	name string
+	id   uint64
+}
+
+// space is one etcd on this router. It is safe for concurrent use.
+//
+// After a restore or a recovery, the stored head may have a revision that clients have already passed. The next command
+// sees that by the head's stamp, and jumps. A read must not be answered before then. The router can compare the stamp's
+// version itself, but it does not know the shard's number of recoveries. So it accepts a head only if a command has run
+// in the route's present generation, and the head is not older than that command. Otherwise it sends the empty command.
+type space struct {
+	*spaces
+
+	id      spaceID
+	handle  unique.Handle[spaceID] // makes the keys of the caches cheap to hash
+	keys    core.Prefix
+	headKey []byte
+
+	stamped atomic.Pointer[stampCheck]
+	// stamping is held while the empty command is under way, so that concurrent reads send only one.
+	stamping chan struct{}
+	// relievedAt is when this router last compacted for a full quota.
+	relievedAt atomic.Pointer[time.Time]
+}
+
+// stampCheck says that a command has run in this formation or a later one, and has left this revision.
+type stampCheck struct {
+	Formation
+
+	revision int64
+}
+
+// head is a head whose stamp has been checked.
+type head struct {
+	core.Head
+
+	// version is that of its record.
+	version uint64
+}
+
+func (s *space) route() Route { return s.cluster.Route(s.headKey) }
+
+// head reads the head linearizably.
+func (s *space) head(ctx context.Context) (head, error) {
+	h, _, err := s.fetch(ctx)
+	return h, err
+}
+
+// fetch reads the head and then some small records, linearizably and in one round trip. The records may be newer than
+// the head. The result's Horizon is from after they were read, so [core.Head.Holds] applies to them.
+func (s *space) fetch(ctx context.Context, keys ...[]byte) (head, []*kvpb.GetResponse, error) {
+	all := append(append(make([][]byte, 0, len(keys)+2), s.headKey), keys...)
+	if len(keys) > 0 {
+		all = append(all, s.headKey)
+	}
+	for range maxReads {
+		records, err := s.fetchRecords(ctx, &kvpb.FetchRequest{Keys: all})
+		if err != nil {
+			return head{}, nil, err
+		}
+		first, last := records[0], records[len(records)-1]
+		if !first.Found || !last.Found {
+			return head{}, nil, toEtcd(core.NoHead)
+		}
+		h, current, err := s.checkHead(ctx, first.Value, first.Version)
+		if err == nil && current && last.Version != first.Version {
+			var later core.Head
+			later, err = core.DecodeHead(last.Value)
+			h.Horizon, current = later.Horizon, later.Era == h.Era && later.Stamp.Version == last.Version
+		}
+		if err != nil || current {
+			return h, records[1 : 1+len(keys)], err
+		}
+	}
+	return head{}, nil, errJumped
+}
+
+func (s *space) fetchRecords(ctx context.Context, ask *kvpb.FetchRequest) ([]*kvpb.GetResponse, error) {
+	response, err := s.cluster.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: ask}})
+	return response.GetFetch().GetRecords(), err
+}
+
+// scan reads one page of records, linearizably. Zero means the store's own limit.
+func (s *space) scan(ctx context.Context, start, end []byte, limit, maxBytes int) (*kvpb.ScanPageResponse, error) {
+	ask := &kvpb.ScanPageRequest{Start: start, End: end, Limit: uint32(limit), MaxBytes: uint32(maxBytes)}
+	response, err := s.cluster.Do(ctx, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
+	return response.GetScanPage(), err
+}
+
+// checkHead decodes the head's record after a linearizable read. If "current" is false, any jump that was due has now
+// happened. The caller must then discard what it has read, and read again.
+func (s *space) checkHead(ctx context.Context, value []byte, version uint64) (h head, current bool, err error) {
+	h.version = version
+	if h.Head, err = core.DecodeHead(value); err != nil {
+		return h, false, err
+	}
+	checked := s.stamped.Load()
+	if h.Stamp.Version == version && checked != nil && checked.Formation == s.route().Formation && h.Revision >= checked.revision {
+		return h, true, nil
+	}
+	select {
+	case s.stamping <- struct{}{}:
+		defer func() { <-s.stamping }()
+	case <-ctx.Done():
+		return h, false, ctx.Err()
+	}
+	if s.stamped.Load() == checked {
+		_, err = s.send(ctx, &core.Command{Kind: core.Nothing})
+	}
+	return h, false, err
+}
+
+// send runs a command. Its error is already etcd's, and includes a refusal in the outcome.
+func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error) {
+	if err := c.Validate(); err != nil {
+		return core.Outcome{}, toEtcd(err)
+	}
+	formation := s.route().Formation
+	response, err := s.cluster.Do(ctx, write.Etcd(s.headKey, c.Encode(), s.addedBytes(c)))
+	if err != nil {
+		if kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_QUOTA_EXCEEDED && c.Kind != core.Compact {
+			s.relieve(ctx)
+		}
+		return core.Outcome{}, toEtcd(err)
+	}
+	out, err := core.DecodeOutcome(response.GetGeneric().GetText())
+	switch {
+	case err != nil:
+		return out, toEtcd(err)
+	case out.Refusal != 0:
+		return out, toEtcd(out.Refusal)
+	}
+	if checked := s.stamped.Load(); checked == nil || checked.Formation != formation || c.Kind == core.Nothing {
+		s.stamped.Store(&stampCheck{formation, out.Revision})
+	}
+	return out, nil
+}
