@@ -2,9 +2,9 @@
 // them and stops them in order.
 //
 //	gRPC (rpc)   ─┐
-//	Redis (resp) ─┼─> calls, scan, watch ─> dispatch ─> backend ─> stores
-//	HTTP (rest)  ─┘                         │      │
-//	                                      guard  routes <─ placement driver
+//	Redis (resp) ─┼─> calls, kv, scan, watch ─> dispatch ─> backend ─> stores
+//	HTTP (rest)  ─┘                             │      │
+//	                                          guard  routes <─ placement driver
 //
 // Goroutines belong to the listeners, to backend and to Router.Run.
 //
@@ -16,9 +16,9 @@
 //	a protocol; its port and settings             package protocol; ports.go
 //	what each listener is given                   grpc.go; redis.go, redis_store.go; http.go
 //	a store in the same process                   local.go
-//	a gRPC call; the gRPC listener                package rpc
+//	a call of gRPC and HTTP; their listeners      package kv; packages rpc and rest
 //	the console in the browser                    console.go, package console
-//	the deadline of a call; what quotas charge    package calls
+//	the admission of a call; its deadline         package calls
 //	the default timeout; the longest              config.go and its flag; package dispatch
 //	scans, range deletions, page tokens           package scan
 //	how these calls go on across a split          package parts

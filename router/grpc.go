@@ -12,10 +12,10 @@ import (
 func (r *Router) openGRPC(port calls.Port, registry *prometheus.Registry) (frontend, error) {
 	driver, _ := r.placement.(*pd.Client)
 	f, err := rpc.Listen(rpc.Config{
-		Port: port, Scanner: r.scanner, Watches: r.watches, Load: r.load, Driver: driver,
-		UnreadResponses: r.unread, Gathered: r.gathered, MaxWatches: r.config.MaxWatches,
+		Port: port, KV: r.kv, Watches: r.watches, Load: r.load, Driver: driver,
+		UnreadResponses: r.unread, MaxWatches: r.config.MaxWatches,
 		MaxInflightBytes: r.config.MaxInflightBytes, MaxInflightPerStream: r.config.MaxInflightPerStream,
-		ScanSendTimeout: r.config.ScanSendTimeout, AdminActions: r.config.AdminActions, TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,
+		ScanSendTimeout: r.config.ScanSendTimeout, AdminActions: r.config.AdminActions, TLS: r.config.TLS, Metrics: registry,
 		Tracer: r.tracer,
 	})
 	if err != nil {

@@ -92,7 +92,7 @@ var kindsOfReads = []struct {
 	{"HGET", setField, "resp.(*conn).serve", readByRedis("hget @ field")},
 	{"GET in a script", setString, "optimistic.(*Runner).serve", readByRedis("eval return(redis.call('get',KEYS[1])) 1 @")},
 	{"HGET in a script", setField, "optimistic.(*Runner).serve", readByRedis("eval return(redis.call('hget',KEYS[1],'field')) 1 @")},
-	{"gRPC", setString, "rpc.(*service).Get", func(t *testing.T, h *combined, key string) string {
+	{"gRPC", setString, "kv.(*Service).Get", func(t *testing.T, h *combined, key string) string {
 		got, err := h.KV.Get(t.Context(), &kvpb.GetRequest{Key: []byte(key)})
 		return fmt.Sprint(string(got.GetValue()), err)
 	}},

@@ -32,7 +32,7 @@ func (r *Router) report(ctx context.Context, self *pdpb.RouterReport) error {
 	return p.ReportRouter(ctx, self, func() (*pdpb.RouterState, <-chan struct{}) {
 		changed := r.guard.Changed() // get the channel before reading the policy, so that no change is missed
 		r.guard.DrainForSwitch()
-		state := &pdpb.RouterState{Instance: instance, Mode: r.grpc.ObservedMode(), Traffic: r.traffic(kernel), Timeouts: r.dispatcher.Timeouts()}
+		state := &pdpb.RouterState{Instance: instance, Mode: r.kv.ObservedMode(), Traffic: r.traffic(kernel), Timeouts: r.dispatcher.Timeouts()}
 		if policy := r.guard.Policy(); policy != nil {
 			state.AccessRevision = r.guard.SettledRevision()
 			r.reportNamespaces(state, policy)

@@ -24,6 +24,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/api/console"
+	"github.com/miruvor/miruvor/router/internal/api/kv"
 	"github.com/miruvor/miruvor/router/internal/api/rpc"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/redis/optimistic"
@@ -67,7 +68,7 @@ type Router struct {
 	evictor    *eviction.Evictor
 	watches    *watch.Hub
 	unread     *budget.Budget // the memory budget for large responses that gRPC clients have not read
-	gathered   *calls.GatherLimiter
+	kv         *kv.Service
 
 	tracer      *tracing.Tracer // nil if disabled
 	recorder    *load.Recorder
@@ -253,15 +254,18 @@ func (r *Router) openCalls(registry *prometheus.Registry) error {
 		Metrics:          registry,
 	})
 	r.calls = &calls.Runner{Dispatcher: r.dispatcher, Routes: r.cache, DefaultTimeout: r.config.DefaultTimeout, Stopping: r.stopping}
-	r.gathered = calls.NewGatherLimiter(r.config.MaxHeldBytes, r.dispatcher)
-	r.gathered.Join(r.accounts.Gathered)
+	gathered := calls.NewGatherLimiter(r.config.MaxHeldBytes, r.dispatcher)
+	gathered.Join(r.accounts.Gathered)
 	r.scanner = scan.New(scan.Config{
-		Calls: r.calls, Gathered: r.gathered, MaxScans: r.config.MaxScans, WindowBytes: r.config.ScanWindowBytes, Account: r.accounts.Scans,
+		Calls: r.calls, Gathered: gathered, MaxScans: r.config.MaxScans, WindowBytes: r.config.ScanWindowBytes, Account: r.accounts.Scans,
 	})
 	r.evictor = eviction.New(r.calls, r.scanner, r.guard, registry)
 	r.watches = watch.NewHub(watch.Config{
-		Dispatcher: r.dispatcher, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry, Account: r.accounts.Watches,
+		Calls: r.calls, Guard: r.guard, Scan: r.scanner.Send, Metrics: registry, Account: r.accounts.Watches,
 		MaxWatches: r.config.MaxWatches, RingBytes: r.config.WatchRingBytes, Timeout: min(r.config.DefaultTimeout, maxWatchTimeout),
+	})
+	r.kv = kv.New(kv.Config{
+		Calls: r.calls, Scanner: r.scanner, Watches: r.watches, Guard: r.guard, Gathered: gathered, Log: r.config.Log, Metrics: registry,
 	})
 	return nil
 }

@@ -58,9 +58,13 @@ var neighbours = map[string][]string{
 		"router/internal/api/calls", "router/routing/cut", "router/internal/request/dispatch", "router/internal/tenant/guard",
 		"router/routing/parts", "router/routing/routes",
 	},
-	"router/internal/api/rpc": {
+	"router/internal/api/kv": {
 		"router/internal/api/calls", "router/routing/cut", "router/internal/request/dispatch", "router/internal/tenant/guard",
-		"router/internal/tenant/load", "router/routing/parts", "router/routing/routes", "router/internal/request/scan",
+		"router/routing/parts", "router/internal/request/scan", "router/internal/request/watch",
+	},
+	"router/internal/api/rpc": {
+		"router/internal/api/calls", "router/internal/api/kv", "router/internal/request/dispatch", "router/internal/tenant/guard",
+		"router/internal/tenant/load", "router/routing/routes", "router/internal/request/scan",
 		"router/internal/request/tracing", "router/internal/request/watch", "pd/client",
 	},
 
@@ -92,7 +96,7 @@ var neighbours = map[string][]string{
 	},
 	"router/routing/retry":          {"router/routing/parts", "router/routing/routes"},
 	"router/routing/transact":       {"router/routing/parts", "router/routing/routes"},
-	"router/internal/request/watch": {"router/internal/request/dispatch", "router/internal/tenant/guard"},
+	"router/internal/request/watch": {"router/internal/api/calls", "router/internal/request/dispatch", "router/internal/tenant/guard"},
 
 	"router/routertest/livetest": {"router"},
 

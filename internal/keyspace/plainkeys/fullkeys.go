@@ -46,6 +46,8 @@ func (c Classifier) HasFullKey(message any) bool {
 		return slices.ContainsFunc(m.GetKeys(), c.IsFull)
 	case [][]byte:
 		return slices.ContainsFunc(m, c.IsFull)
+	case []any:
+		return anyFull(c, m)
 	case []*kvpb.Write:
 		return anyFull(c, m)
 	case []*kvpb.LoadRequest:

@@ -13,6 +13,7 @@ package protocol
 
 import (
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/process/memory"
 )
 
@@ -24,6 +25,9 @@ type Protocol struct {
 	// These flags, without dashes, set the address, the limit on connections, and the namespace of the clients whose
 	// credentials name none. The last may be empty.
 	AddrFlag, ClientsFlag, NamespaceFlag string
+	// Records returns the prefix under which a protocol stores a namespace's keys in records of its own. Grants do not name
+	// them, so the rights are checked on the client's keys (calls.Row.Ranges). It is nil if each key is one record.
+	Records func(namespace string) []byte
 	// Memory picks the protocol's accounts.
 	Memory func(memory.Accounts) Accounts
 }
@@ -69,7 +73,8 @@ var (
 	}
 	Etcd = &Protocol{
 		Name: "etcd", Title: "etcd", Selects: ByLogin, AddrFlag: "etcd-addr", ClientsFlag: "etcd-max-clients", NamespaceFlag: "etcd-namespace",
-		Memory: func(a memory.Accounts) Accounts { return Accounts{Connections: a.EtcdConnections, Calls: a.EtcdHeld} },
+		Records: keyspace.EtcdPrefix,
+		Memory:  func(a memory.Accounts) Accounts { return Accounts{Connections: a.EtcdConnections, Calls: a.EtcdHeld} },
 	}
 	// Console shares the port of HTTP, to which it passes its requests for keys.
 	Console = &Protocol{Name: "console"}

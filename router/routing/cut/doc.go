@@ -3,7 +3,7 @@
 // read, which are cuts with a [Snapshot] (docs/internals/snapshots.md).
 //
 // A pin is the snapshot that one store keeps of one shard for a cut. This package has only the router's side. The
-// gRPC calls are in router/internal/api/rpc, and backups are written by tools/miructl/backup.
+// gRPC calls are in router/internal/api/kv, and backups are written by tools/miructl/backup.
 //
 // A Maker takes responses and returns requests. It has no goroutine, clock or connection, so the simulator runs the
 // same code as a router. It must not import router/internal/request/dispatch.

@@ -15,7 +15,7 @@ import (
 
 // Row describes one kind of call, whose message has the type M. Only Action is required.
 //
-// [Row.Admit] takes these steps, and the first refusal ends it:
+// [Row.Admit] takes these steps, and returns the first refusal:
 //
 //  1. namespace: Scope and Selects
 //  2. the call's own checks: Prepare
@@ -43,9 +43,11 @@ type Row[M any] struct {
 	// Administers demands the right to administer the cluster.
 	Administers bool
 	// Ranges returns the keys that the call needs rights for. With protocol.ByLogin they are the client's keys, and the
-	// grants of database 0 apply. Otherwise they are full keys.
+	// grants of database 0 apply. Otherwise they are full keys. If the protocol has Records, only a row with this function
+	// lets a user reach them.
 	Ranges func(M) []Range
-	// Cost runs only if a quota or a budget applies. Without it, the call is free.
+	// Cost runs only if a quota or a budget applies. The rate also counts a call that steps 2 to 4 have refused, because
+	// that has cost the router as much. Without the function, the call is free.
 	Cost func(M) Cost
 	// Audit describes what the call has done, or returns nil if that needs no line.
 	Audit func(M) *guard.Effect
@@ -134,9 +136,12 @@ func (row *Row[M]) AdmitSelected(c Call, m M) (Call, *kvpb.ErrorDetail) {
 	if row.Audit != nil {
 		c.audit = row.auditor(c.Caller, m)
 	}
-	d := row.check(c, m)
+	d := c.Refusal
 	if d == nil {
-		d = row.charge(&c, m)
+		d = cmp.Or(row.check(c, m), row.charge(c, m))
+	}
+	if d == nil && row.Cost != nil && c.runner.Held != nil {
+		d = c.Hold(row.Cost(m).Bytes)
 	}
 	if d != nil {
 		c.Done(kvpb.Error(d))
@@ -146,9 +151,8 @@ func (row *Row[M]) AdmitSelected(c Call, m M) (Call, *kvpb.ErrorDetail) {
 	return c, nil
 }
 
-func (row *Row[M]) check(c Call, m M) *kvpb.ErrorDetail {
-	d := c.Refusal
-	if d == nil && row.Prepare != nil {
+func (row *Row[M]) check(c Call, m M) (d *kvpb.ErrorDetail) {
+	if row.Prepare != nil {
 		d = row.Prepare(c, m)
 	}
 	if d == nil && !row.WhileStopping {
@@ -165,21 +169,18 @@ func (row *Row[M]) check(c Call, m M) *kvpb.ErrorDetail {
 			return d
 		}
 	}
+	c.Caller.GrantRecords()
 	return nil
 }
 
-func (row *Row[M]) charge(c *Call, m M) *kvpb.ErrorDetail {
+func (row *Row[M]) charge(c Call, m M) *kvpb.ErrorDetail {
 	if row.Cost == nil {
 		return nil
 	}
-	d := c.Caller.Charge(func() (string, int, int) {
+	return c.Caller.Charge(func() (string, int, int) {
 		cost := row.Cost(m)
 		return cmp.Or(cost.Action, row.Action), cost.Requests, cost.Bytes
 	})
-	if d != nil || c.runner.Held == nil {
-		return d
-	}
-	return c.Hold(row.Cost(m).Bytes)
 }
 
 // Hold counts bytes against Runner.Held until [Call.Done], such as those of a response that the call assembles.

@@ -1,7 +1,6 @@
 package calls
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/request"
 )
@@ -28,15 +26,7 @@ type Runner struct {
 	Held *budget.Budget
 }
 
-// Do executes one request and waits for its response.
-func (c *Runner) Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
-	if d := cmp.Or(request.Check(r), c.CheckServing(), Charge(ctx, r)); d != nil {
-		return nil, kvpb.Error(d)
-	}
-	return c.Await(ctx, r)
-}
-
-// Await executes a request that has already been validated and charged to its quotas, and waits for the response.
+// Await executes a request of an admitted call, and waits for the response.
 func (c *Runner) Await(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error) {
 	responses := make(chan *kvpb.Response, 1)
 	c.Dispatcher.Start(ctx, r, c.Deadline(ctx), func(response *kvpb.Response) { responses <- response })
@@ -100,17 +90,11 @@ func (c *Runner) CheckServing() *kvpb.ErrorDetail {
 	}
 }
 
-// Charge counts a request from gRPC or HTTP against the caller's rate quotas. The Redis listener charges whole
-// commands instead.
-func Charge(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
-	return guard.From(ctx).Charge(func() (string, int, int) {
-		_, keys := request.Parts(r)
-		return request.Name(r), keys, r.SizeVT()
-	})
+// CostOf is the cost of a call that is one request. The Redis listener charges whole commands instead.
+func CostOf(r *kvpb.Request) Cost {
+	_, keys := request.Parts(r)
+	return Cost{Requests: keys, Bytes: r.SizeVT(), Action: request.Name(r)}
 }
 
-// ChargeMany counts a multi-key call, such as a batch or a scan, against the user's rate quotas. It returns an error
-// if a quota is used up.
-func ChargeMany(ctx context.Context, name string, keys, bytes int) *kvpb.ErrorDetail {
-	return guard.From(ctx).Charge(func() (string, int, int) { return name, keys, bytes })
-}
+// CostOfMessage is the cost of a call that counts as one request, however many it causes.
+func CostOfMessage[M interface{ SizeVT() int }](m M) Cost { return Cost{Bytes: m.SizeVT()} }

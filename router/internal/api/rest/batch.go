@@ -6,10 +6,9 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 )
 
 // batchResponse has one answer per operation, in their order.
@@ -35,15 +34,15 @@ func (h *handler) batch(w http.ResponseWriter, r *http.Request) {
 	serveOperations(h, w, r, "batch", parseBatch, h.executeBatch)
 }
 
+// wholeBatch selects one namespace for the writes and the reads, and checks the rights for the reads before any write runs.
+// Each of the two parts is then admitted and charged as a call of its own.
+var wholeBatch = calls.Row[*batch]{
+	Action: "batch_get", Prepare: authorizeReads, WhileStopping: true,
+	Selects: func(b *batch) any { return []any{b.writes, b.reads} },
+}
+
 func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *batch) {
-	if guard.From(ctx).SelectsOwn(b.writes) {
-		ctx = guard.SelectOwn(ctx, b.reads)
-	}
-	caller := guard.From(ctx)
-	keys, d := caller.Keyspace(ctx, "batch_get")
-	if d == nil {
-		d = b.authorizeReads(caller, keys) // check the rights for the reads before any write runs
-	}
+	call, d := wholeBatch.Admit(ctx, h.config.Calls, b)
 	if d != nil {
 		refuse(w, d)
 		return
@@ -51,9 +50,9 @@ func (h *handler) executeBatch(ctx context.Context, w http.ResponseWriter, b *ba
 	if !b.hasWithTypes {
 		// Apply the default for the option "with_types": it is on if the caller has selected a namespace or database.
 		// With the option, a get of a collection returns the collection's type instead of failing.
-		b.withTypes = keys != nil
+		b.withTypes = call.Keys != nil
 	}
-	response, err := b.execute(ctx, h.config.KV)
+	response, err := b.execute(call.Context, h.config.KV)
 	if err != nil {
 		refuse(w, detailOf(err))
 		return
@@ -152,12 +151,12 @@ func (b *batch) add(i int, v jsonValue, maxValueBytes int64) *kvpb.ErrorDetail {
 	return nil
 }
 
-func (b *batch) authorizeReads(caller *guard.Caller, keys *plainkeys.Keyspace) *kvpb.ErrorDetail {
-	reads, d := keys.FullKeys(b.reads)
+func authorizeReads(c calls.Call, b *batch) *kvpb.ErrorDetail {
+	reads, d := c.Keys.FullKeys(b.reads)
 	if d != nil {
 		return d
 	}
-	return caller.AuthorizeReads("batch_get", reads)
+	return c.Caller.AuthorizeReads("batch_get", reads)
 }
 
 // execute runs the batch's writes, and then its reads. If the reads fail after writes have run, execute still

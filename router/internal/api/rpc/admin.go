@@ -17,7 +17,6 @@ import (
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
@@ -164,7 +163,7 @@ func (p *adminProxy) authorize(ctx context.Context, method string) error {
 		// used up.
 		return nil
 	}
-	if d := calls.ChargeMany(ctx, action, 1, 0); d != nil {
+	if d := caller.Charge(func() (string, int, int) { return action, 1, 0 }); d != nil {
 		return kvpb.Error(d)
 	}
 	return nil

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"log/slog"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -12,7 +11,7 @@ import (
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	pd "github.com/miruvor/miruvor/pd/client"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
-	"github.com/miruvor/miruvor/router/internal/request/scan"
+	"github.com/miruvor/miruvor/router/internal/api/kv"
 	"github.com/miruvor/miruvor/router/internal/request/tracing"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/router/internal/tenant/load"
@@ -23,7 +22,7 @@ import (
 type Config struct {
 	calls.Port
 
-	Scanner *scan.Scanner
+	KV      *kv.Service
 	Watches *watch.Hub
 	Load    *load.Service
 	// Driver is the placement driver to which the calls of miructl are forwarded. If it is nil, these calls are not
@@ -31,9 +30,6 @@ type Config struct {
 	Driver *pd.Client
 	// UnreadResponses bounds the memory of large responses that clients have not read yet.
 	UnreadResponses *budget.Budget
-	// Gathered bounds the total memory of the values that calls hold while they wait for slower shards. BatchGet
-	// calls and scans share this limit.
-	Gathered *calls.GatherLimiter
 	// Tracer adds the router's spans to the OpenTelemetry traces that clients have started. It may be nil.
 	Tracer *tracing.Tracer
 
@@ -44,7 +40,6 @@ type Config struct {
 	AdminActions         bool
 	TLS                  tlsconfig.Files
 
-	Log     *slog.Logger
 	Metrics prometheus.Registerer
 }
 
@@ -79,25 +74,6 @@ const (
 	maxChangeBytes = 2 << 20
 	maxViewBytes   = 64 << 10
 )
-
-const (
-	// maxCutTime bounds how long CreateCut keeps trying to take a cut. It is long enough to wait out an election or a
-	// split. It also covers several attempts and the mandatory pauses between them.
-	maxCutTime = 30 * time.Second
-	// renewPinsEvery is how often the router tells stores to keep the pins that a client is reading. A pin is a
-	// snapshot of one shard. A store drops a pin after four such intervals without a read or a renewal (B5).
-	renewPinsEvery = 30 * time.Second
-	// renewSnapshotsEvery is the same for a client's snapshot. A store keeps that for 35 s: the 30 s that applications
-	// may rely on, this interval, and the 2 s between a client's renewals (B33).
-	renewSnapshotsEvery = 3 * time.Second
-)
-
-// longSendTimeout replaces Config.ScanSendTimeout for a scan that cannot resume later: that of a cut, of a snapshot, or of
-// a watch's state. The buffers hold thousands of records, so a client that reads steadily can accept no message for minutes.
-const longSendTimeout = 5 * time.Minute
-
-// maxRenewedCuts bounds the cuts that [renewals] remembers. Beyond it, they are renewed more often.
-const maxRenewedCuts = 1 << 14
 
 // maxReceivingBytes returns the size of the memory budget for gRPC requests that are being received. The budget is
 // always large enough to decode one message of the maximum size.

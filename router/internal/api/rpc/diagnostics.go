@@ -63,9 +63,13 @@ func (d *diagnostics) ListKnownStores(ctx context.Context, _ *diagpb.ListKnownSt
 	return resp, nil
 }
 
-func (d *diagnostics) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (*diagpb.GetPageResponse, error) {
+func (d *diagnostics) GetPage(ctx context.Context, req *diagpb.GetPageRequest) (_ *diagpb.GetPageResponse, err error) {
 	if err := d.authorize(ctx, req.Page); err != nil {
 		return nil, err
+	}
+	if req.Page.IsProfile() {
+		target := req.Path() + " of " + cmp.Or(req.Process, "this router")
+		defer func() { guard.From(ctx).Audit("get_page", &guard.Effect{Target: target, Err: err, Always: true}) }()
 	}
 	read := d.own
 	if req.Process != "" {

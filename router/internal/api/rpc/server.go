@@ -16,12 +16,15 @@ import (
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/tap"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/internal/net/listen"
 	"github.com/miruvor/miruvor/internal/net/untrusted"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/api/kv"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -31,18 +34,29 @@ type Server struct {
 	listener net.Listener
 	server   *grpc.Server
 	// services is the registrar for adding gRPC services to the server. It wraps each service to limit the number of
-	// open calls and the memory of their messages (see newGate), and to audit them.
+	// open calls and the memory of their messages (see newGate).
 	services grpc.ServiceRegistrar
 	health   *health.Server
 	kv       *service
 }
 
-// KV is the gRPC KV service, together with two methods that let other listeners use it without a gRPC stream.
-type KV interface {
-	kvpb.KVServer
-	Do(ctx context.Context, r *kvpb.Request) (*kvpb.Response, error)
-	GetRange(ctx context.Context, get *kvpb.GetRequest, first, last int64) (*kvpb.GetResponse, error)
-	Records(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
+// service is the gRPC service KV. It adds the streams to a kv.Service, and bounds the memory that responses take until
+// the client has read them.
+type service struct {
+	*kv.Service
+
+	config    Config
+	calls     *calls.Runner
+	responses *responseLimiter
+	backlog   *budget.Budget // bounds the memory of unanswered requests on all client streams
+}
+
+func newService(c Config) *service {
+	backlog := &budget.Budget{Max: 2 * c.UnreadResponses.Max}
+	return &service{
+		Service: c.KV, config: c, backlog: backlog.Join(c.Memory.GRPCBacklog), calls: c.Calls,
+		responses: &responseLimiter{budget: c.UnreadResponses, dispatcher: c.Calls.Dispatcher},
+	}
 }
 
 // Listen opens the port. Nothing is answered before Serve.
@@ -63,7 +77,7 @@ func Listen(c Config) (*Server, error) {
 	)
 	options = append(options, s.tracingOptions()...)
 	f := &Server{server: grpc.NewServer(options...), health: health.NewServer(), kv: s}
-	f.services = auditingRegistrar{gate.Registrar(f.server)}
+	f.services = gate.Registrar(f.server)
 	kvpb.RegisterKVServer(f.services, s)
 	registerPlainKV(f.services, s)
 	pdpb.RegisterDiscoveryServer(f.services, &discovery{cache: c.Calls.Routes, guard: c.Guard})
@@ -107,9 +121,6 @@ func (s *service) acceptCall(ctx context.Context, call *tap.Info) (context.Conte
 	}
 	return s.identify(ctx, p, call), nil
 }
-
-// KV returns the KV service. The HTTP listener uses it to serve its routes.
-func (f *Server) KV() KV { return f.kv }
 
 // Services returns a registrar for adding gRPC services, which must be added before Serve is called. Their calls
 // count towards the server's limits on open calls and on memory.

@@ -8,7 +8,6 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/budget"
-	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
@@ -34,32 +33,32 @@ func (s *service) Stream(stream grpc.BidiStreamingServer[kvpb.Requests, kvpb.Res
 	return serving.Serve(stream)
 }
 
+var streamed = calls.Row[*kvpb.Request]{
+	Action: "stream", Cost: calls.CostOf,
+	Prepare: func(c calls.Call, r *kvpb.Request) *kvpb.ErrorDetail {
+		return cmp.Or(c.Keys.AddToRequest(r), request.Check(r), checkID(r.Id))
+	},
+}
+
 func (s *service) startAll(ctx context.Context, requests []*kvpb.Request, answers *callstream.Answers) {
 	received := time.Now()
 	unclaimed := claimSlot(ctx)
-	var caller *guard.Caller
-	var keys *plainkeys.Keyspace
-	var refused *kvpb.ErrorDetail
+	var call calls.Call
 	for _, r := range requests {
-		ctx := guard.SelectOwn(ctx, r)
-		if next := guard.From(ctx); next != caller {
-			caller = next
-			keys, refused = caller.Keyspace(ctx, "stream")
-			refused = cmp.Or(refused, unclaimed)
-		}
-		if refused != nil {
+		call = streamed.Select(ctx, s.calls, r, call)
+		switch refused := cmp.Or(call.Refusal, unclaimed); {
+		case refused != nil:
 			answers.Respond(r.SizeVT(), &kvpb.Response{Id: r.Id, Answer: &kvpb.Response_Error{Error: refused}})
-			continue
+		case call.Caller.PredatesSpread(r.Session) && r.Id > 0:
+			go s.answerAfterRecall(call.Context, r, s.deadlineOf(r, received), answers)
+		default:
+			s.start(call, r, received, answers)
 		}
-		if caller.PredatesSpread(r.Session) && r.Id > 0 {
-			go s.answerAfterRecall(ctx, r, s.deadlineOf(r, received), answers)
-			continue
-		}
-		s.start(ctx, r, keys, received, answers)
 	}
 }
 
-func (s *service) start(ctx context.Context, req *kvpb.Request, keys *plainkeys.Keyspace, received time.Time, answers *callstream.Answers) {
+func (s *service) start(call calls.Call, req *kvpb.Request, received time.Time, answers *callstream.Answers) {
+	ctx, keys := call.Context, call.Keys
 	id, size := req.Id, req.SizeVT()
 	span := s.startRequestSpan(ctx, req)
 	respond := func(response *kvpb.Response) {
@@ -70,11 +69,24 @@ func (s *service) start(ctx context.Context, req *kvpb.Request, keys *plainkeys.
 		}
 		answers.Respond(size, s.responses.admit(response))
 	}
-	if d := cmp.Or(keys.AddToRequest(req), request.Check(req), checkID(id), s.calls.CheckServing(), calls.Charge(ctx, req)); d != nil {
+	if _, d := streamed.AdmitSelected(call, req); d != nil {
 		respond(kvpb.ErrorResponse(d))
 		return
 	}
 	s.calls.Dispatcher.Start(tracing.With(ctx, span), req, s.deadlineOf(req, received), respond)
+}
+
+// answerAfterRecall serves a request of a stream that may have taken effect in its namespace's former shard (G9).
+func (s *service) answerAfterRecall(ctx context.Context, r *kvpb.Request, deadline time.Time, answers *callstream.Answers) {
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	id, size := r.Id, r.SizeVT()
+	response, err := s.Do(ctx, r)
+	if err != nil {
+		response = kvpb.ErrorResponse(cmp.Or(kvpb.DetailOf(err), kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "the stream has ended")))
+	}
+	response.Id = id
+	answers.Respond(size, s.responses.admit(response))
 }
 
 func (s *service) deadlineOf(req *kvpb.Request, received time.Time) time.Time {

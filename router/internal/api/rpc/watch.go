@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/net/vtcodec"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/kv"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 )
 
@@ -23,7 +24,7 @@ func (s *service) Watch(r *kvpb.WatchRequest, stream grpc.ServerStreamingServer[
 	}})
 }
 
-// sendState sends some of the current records with which a watch begins. It gives up after longSendTimeout.
+// sendState sends some of the current records with which a watch begins. It gives up after kv.LongSendTimeout.
 //
 // The records come from a scan, and a router runs only a limited number of scans. Without the timeout, clients that
 // stop reading could block all other scans forever.
@@ -34,15 +35,15 @@ func (s *service) sendState(stream grpc.ServerStream, m *kvpb.WatchResponse, cha
 	select {
 	case err := <-taken:
 		return err
-	case <-time.After(longSendTimeout):
-		return watch.UnreadState(longSendTimeout)
+	case <-time.After(kv.LongSendTimeout):
+		return watch.UnreadState(kv.LongSendTimeout)
 	}
 }
 
 // Watches runs the watches that the client starts on one stream, until the client ends that stream.
 func (s *service) Watches(stream grpc.BidiStreamingServer[kvpb.WatchesRequest, kvpb.WatchesResponse]) error {
 	return s.config.Watches.Serve(stream.Context(), watch.Stream{
-		Receive: stream.Recv, Budget: s.responses.budget, StateTimeout: longSendTimeout,
+		Receive: stream.Recv, Budget: s.responses.budget, StateTimeout: kv.LongSendTimeout,
 		Send: func(message []byte, charged int) error {
 			return stream.SendMsg(vtcodec.Charge(encoded(message), s.responses.budget, charged))
 		},

@@ -79,12 +79,13 @@ func (c *conn) limitCommands() {
 }
 
 // admit checks the permissions for a command that the client has sent, and charges it to the user's rate quotas. It
-// returns the error reply or nil.
+// returns the error reply or nil. It stands in for calls.Row, because a login or a MULTI changes what later commands need.
 func (c *conn) admit(cmd *command, args [][]byte) error {
 	if errText := c.permitCommand(cmd); errText != "" {
 		c.quit = c.mustReconnect()
 		return commands.Plain(errText)
 	}
+	c.caller.MarkAdmitted()
 	// Count the connection against its namespace's connection limit. Skip that for commands that need no login, such
 	// as AUTH, because a login may still change the namespace.
 	if !cmd.needs.public {

@@ -59,7 +59,7 @@ func TestOnlyAClientsWriteOfAClaimedKeyWaits(t *testing.T) {
 				Routes: &routes.Cache{}, Stores: &backend.Pool{}, MaxInflight: 8, MaxInflightBytes: 1 << 20, UnreadResponses: &budget.Budget{Max: 1 << 20},
 				QueueOf: func(context.Context) *budget.Budget { return nil }, Log: slog.New(slog.DiscardHandler), Metrics: prometheus.NewRegistry(),
 			})
-			ctx, cancel := context.WithCancel(guard.With(t.Context(), guard.Open().NewCaller(protocol.GRPC, nil)))
+			ctx, cancel := context.WithCancel(admitted(t.Context(), guard.Open().NewCaller(protocol.GRPC, nil)))
 			defer cancel()
 			if scene.own {
 				ctx = guard.Trusted(ctx)

@@ -159,8 +159,8 @@ func New(c Config) *Dispatcher {
 	return d
 }
 
-// Start sends a request to the shards of its keys. The request must have passed request.Check, and ctx must carry a
-// guard.Caller. The callback is called exactly once, possibly before Start returns, and must not block.
+// Start sends a request to the shards of its keys. The request must have passed request.Check, and ctx must be that of
+// an admitted call. The callback is called exactly once, possibly before Start returns, and must not block.
 func (d *Dispatcher) Start(ctx context.Context, req *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 	respond = guard.From(ctx).AuditRestore(req, respond)
 	switch batch := req.GetBatchWrite(); {

@@ -52,13 +52,13 @@ func TestAFullQuotaRefusesOnlyTheCommandsOfAnEtcdThatAddData(t *testing.T) {
 			all[0].Add(0, keys.Amount{Keys: 1, Bytes: 1000})
 			return all
 		}}, slog.New(slog.DiscardHandler))
-		caller := g.NewCaller(protocol.GRPC, &net.TCPAddr{})
+		caller := g.NewCaller(protocol.Etcd, &net.TCPAddr{})
 		caller.SetDefaultNamespace("shop")
 		waittest.Until(t, "the quota is reached", func() bool { return caller.Err() == nil && caller.AtQuota() })
 
 		head, c := etcd.Prefix(keyspace.EtcdPrefix("shop")).Head(), etcd.Command{Kind: etcd.Create}
 		for addedBytes, want := range []kvpb.Reason{0, kvpb.Reason_REASON_QUOTA_EXCEEDED} {
-			if got := h.await(guard.With(t.Context(), caller), write.Etcd(head, c.Encode(), addedBytes)); got.GetError().GetReason() != want {
+			if got := h.await(admitted(t.Context(), caller), write.Etcd(head, c.Encode(), addedBytes)); got.GetError().GetReason() != want {
 				t.Errorf("a command that adds %d bytes got %v", addedBytes, got)
 			}
 		}

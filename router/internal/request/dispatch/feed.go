@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -25,7 +26,7 @@ func (d *Dispatcher) StartFeedPage(ctx context.Context, page *kvpb.FeedPageReque
 		name: request.Name(req), caller: guard.From(ctx), began: time.Now(), attempts: retry.Attempts{Kind: retry.FeedPage},
 	}
 	f.begin()
-	if denied := f.caller.Authorize(f.name, req); denied != nil {
+	if denied := cmp.Or(f.caller.CheckAdmitted(), f.caller.Authorize(f.name, req)); denied != nil {
 		f.fail(denied)
 		return
 	}

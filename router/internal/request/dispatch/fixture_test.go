@@ -157,3 +157,9 @@ func keysOfStores(h *fixture, n int) []string {
 	}
 	return keys
 }
+
+// admitted returns the context of a call that a listener has admitted.
+func admitted(ctx context.Context, caller *guard.Caller) context.Context {
+	caller.MarkAdmitted()
+	return guard.With(ctx, caller)
+}

@@ -20,6 +20,9 @@ import (
 // Nothing is reserved for a resent write that may already have taken effect. Only the store can tell that write's
 // outcome, so a failed reservation must not stop it.
 func (f *flight) authorize(wait *guard.Wait) *kvpb.ErrorDetail {
+	if denied := f.caller.CheckAdmitted(); denied != nil {
+		return denied
+	}
 	denied := f.caller.AuthorizePart(f.name, f.req, guard.Part{Wait: wait})
 	if denied == nil && f.attempts.Writes() && f.attempts.Doubt == nil {
 		f.reservation, denied = f.caller.ReserveFor(f.name, f.req, wait)

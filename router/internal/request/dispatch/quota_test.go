@@ -53,7 +53,7 @@ func TestWritesWaitForACountWithoutBlockingStart(t *testing.T) {
 			if i%2 == 0 {
 				req = &kvpb.Request{Call: &kvpb.Request_BatchWrite{BatchWrite: &kvpb.BatchWriteRequest{Writes: []*kvpb.Write{write.ToBatch(req)}}}}
 			}
-			h.kv.dispatcher.Start(guard.With(t.Context(), caller), req, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
+			h.kv.dispatcher.Start(admitted(t.Context(), caller), req, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
 		}
 		if waiting := h.kv.dispatcher.Inflight(); waiting != writes {
 			t.Errorf("%d writes wait with an admission slot", waiting)

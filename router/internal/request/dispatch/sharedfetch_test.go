@@ -103,7 +103,7 @@ func TestGetsThatShareAFetchAreCheckedAndCountedSingly(t *testing.T) {
 		users.Enforce(&pdpb.AccessPolicy{Enabled: true, Users: []*pdpb.User{
 			{Name: "default", Anonymous: true, Grants: []*pdpb.Grant{{Prefix: []byte("1"), Read: true}}},
 		}})
-		b.ctx = guard.With(t.Context(), users.NewCaller(protocol.Redis, &net.TCPAddr{}))
+		b.ctx = admitted(t.Context(), users.NewCaller(protocol.Redis, &net.TCPAddr{}))
 		if right, fetched := b.getAll(&kvpb.GetRequest{}); right != allowed || fetched == 0 {
 			t.Errorf("%d gets have succeeded, and %d have shared a fetch", right, fetched)
 		}

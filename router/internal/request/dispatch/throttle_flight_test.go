@@ -24,7 +24,7 @@ import (
 func client(quota *pdpb.Quota) context.Context {
 	g := guard.Open()
 	g.Enforce(&pdpb.AccessPolicy{Quota: quota})
-	return guard.With(context.Background(), g.NewCaller(protocol.Redis, &net.TCPAddr{}))
+	return admitted(context.Background(), g.NewCaller(protocol.Redis, &net.TCPAddr{}))
 }
 
 func (h *fixture) start(ctx context.Context, r *kvpb.Request, responses chan *kvpb.Response) {

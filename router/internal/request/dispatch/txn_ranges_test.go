@@ -11,7 +11,6 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
-	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
@@ -76,14 +75,15 @@ func TestARangeIsChargedForEachOfItsShards(t *testing.T) {
 		caller := g.NewCaller(protocol.GRPC, &net.TCPAddr{})
 		caller.SetDefaultNamespace("shop")
 		waittest.Until(t, "the caller has its namespace", func() bool { return caller.Err() == nil })
-		ctx := guard.With(t.Context(), caller)
+		ctx := admitted(t.Context(), caller)
 		for _, c := range []struct {
 			prefix string
 			over   bool
 		}{{"__ns:shop__:0:{a}", false}, {"__ns:shop__:0:b", true}} {
 			r, responses := ifEmpty(c.prefix, c.prefix), make(chan *kvpb.Response, 1)
 			h.kv.dispatcher.Start(ctx, r, time.Now().Add(10*time.Second), func(r *kvpb.Response) { responses <- r })
-			if got := <-responses; !got.GetTxn().GetSucceeded() || (calls.ChargeMany(ctx, "get", 1, 0) != nil) != c.over {
+			get := func() (string, int, int) { return "get", 1, 0 }
+			if got := <-responses; !got.GetTxn().GetSucceeded() || (caller.Charge(get) != nil) != c.over {
 				t.Errorf("%s: %v; the quota should be used up: %v", c.prefix, got, c.over)
 			}
 		}

@@ -8,14 +8,14 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // Config configures a Hub. It has no defaults: router.Config holds and validates them.
 type Config struct {
-	Dispatcher *dispatch.Dispatcher
-	Guard      *guard.Guard
+	Calls *calls.Runner
+	Guard *guard.Guard
 	// Scan passes the records of a range to the callback, on behalf of the guard.Caller in ctx.
 	Scan       func(ctx context.Context, r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error
 	MaxWatches int

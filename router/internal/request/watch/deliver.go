@@ -106,7 +106,7 @@ func (w *watch) reserve(bytes int) (charged int, err error) {
 			return 0, err
 		}
 		if waited > maxRoomWait {
-			return 0, kvpb.Error(w.hub.config.Dispatcher.Reject(dispatch.CauseUnreadResponses, 1000,
+			return 0, kvpb.Error(w.hub.config.Calls.Dispatcher.Reject(dispatch.CauseUnreadResponses, 1000,
 				"clients have not read %d MiB of responses, this router's maximum%s: resume the watch later", b.Limit()>>20, b.Explain()))
 		}
 		pause(w.ctx, wait/2+rand.N(wait))

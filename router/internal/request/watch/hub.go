@@ -150,7 +150,7 @@ func (h *Hub) unlist(c *cursor, evenIfUsed bool) bool {
 
 // shards returns the hash range of each shard that overlaps the given range.
 func (h *Hub) shards(of partition.Range) ([]partition.Range, *kvpb.ErrorDetail) {
-	table, d := h.config.Dispatcher.Routes()
+	table, d := h.config.Calls.Dispatcher.Routes()
 	if d != nil {
 		return nil, d
 	}
@@ -172,7 +172,7 @@ func intersection(a, b partition.Range) partition.Range {
 // ringShare returns the size in bytes of one buffer of changes. The router keeps two such buffers per shard, together
 // called a ring. One holds the newest changes, and the other holds older changes for lagging watches.
 func (h *Hub) ringShare() int {
-	table, d := h.config.Dispatcher.Routes()
+	table, d := h.config.Calls.Dispatcher.Routes()
 	if d != nil {
 		return 0
 	}
@@ -205,7 +205,7 @@ func (h *Hub) fetchUntil(ctx context.Context, hashes partition.Range, r *kvpb.Fe
 	r.MaxBytes, r.WithCommits = uint32(h.pageBytes()), true
 	responses := make(chan *kvpb.Response, 1)
 	for {
-		h.config.Dispatcher.StartFeedPage(ctx, r, deadline, func(response *kvpb.Response) { responses <- response })
+		h.config.Calls.Dispatcher.StartFeedPage(ctx, r, deadline, func(response *kvpb.Response) { responses <- response })
 		select {
 		case response := <-responses:
 			if d := response.GetError(); d.GetReason() != kvpb.Reason_REASON_BUSY || time.Until(deadline) < busyPause {

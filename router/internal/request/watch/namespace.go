@@ -43,7 +43,7 @@ func (h *Hub) Follow(ctx context.Context, n keyspace.Namespace, send func([]*kvp
 			return nil
 		}}, nil)
 		w.keysOnly, w.internal = true, true
-		if d := w.admit(r); d != nil {
+		if d := w.admit(); d != nil {
 			return kvpb.Error(d)
 		}
 		if err := w.run(r); !errors.Is(err, errKeyspacesEnabled) {

@@ -1,10 +1,8 @@
 package watch
 
 import (
-	"context"
-
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
@@ -17,25 +15,25 @@ type Origin struct {
 }
 
 // Prepare makes the shards of the keys that r selects record their changes, with commits and values where their feature
-// level allows. Call it before the snapshot is taken. ctx and r are as for [Hub.Watch].
-func (h *Hub) Prepare(ctx context.Context, r *kvpb.WatchRequest) (*Origin, error) {
-	_, _, selected, d := resolve(ctx, r)
-	if d != nil {
+// level allows. Call it before the snapshot is taken. The keys of r are those of the client.
+func (h *Hub) Prepare(call calls.Call, r *kvpb.WatchRequest) (*Origin, error) {
+	o := &opening{WatchRequest: r}
+	if d := resolve(call, o); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	reading := guard.From(ctx).Reading("watch", selected.span)
+	reading := call.Caller.Reading("watch", o.selected.span)
 	if d := reading.Authorize(); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	table, d := h.config.Dispatcher.Routes()
+	table, d := h.config.Calls.Dispatcher.Routes()
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
-	before, _, err := h.now(ctx, selected.hashes, true)
+	before, _, err := h.now(call.Context, o.selected.hashes, true)
 	if err != nil {
 		return nil, err
 	}
-	return &Origin{selection: selected, issuer: issuer{cluster: table.Cluster, mac: reading.NamespaceMAC()}, before: before}, nil
+	return &Origin{selection: o.selected, issuer: issuer{cluster: table.Cluster, mac: reading.NamespaceMAC()}, before: before}, nil
 }
 
 // Token returns the resume token for the positions of a snapshot, whose ranges ascend and do not overlap. Hashes that

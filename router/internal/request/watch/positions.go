@@ -50,7 +50,7 @@ type survey struct {
 func (h *Hub) now(ctx context.Context, hashes partition.Range, keepValues bool) (marks []mark, marksCommits bool, err error) {
 	of := subject{hashes, keepValues}
 	if hashes != partition.Whole {
-		table, d := h.config.Dispatcher.Routes()
+		table, d := h.config.Calls.Dispatcher.Routes()
 		if d != nil {
 			return nil, false, kvpb.Error(d)
 		}

@@ -2,7 +2,6 @@ package watch
 
 import (
 	"bytes"
-	"context"
 	"encoding/binary"
 	"hash/crc32"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/keys"
@@ -34,15 +34,26 @@ type selection struct {
 	filter *keys.Filter
 }
 
-// resolve returns the caller's keyspace, the request with the keys as they are stored, and what it selects.
-func resolve(ctx context.Context, r *kvpb.WatchRequest) (chosen *plainkeys.Keyspace, full *kvpb.WatchRequest, s selection, d *kvpb.ErrorDetail) {
-	if chosen, d = guard.From(ctx).Keyspace(ctx, "watch"); d == nil {
-		full, d = chosen.FullWatch(r)
-	}
+// opening is a request for a watch. Admission gives it the keys as they are stored, and finds what it selects.
+type opening struct {
+	*kvpb.WatchRequest
+
+	selected selection
+}
+
+// watchKeys has no Ranges, because a watch repeats the check of its rights while it runs.
+var watchKeys = calls.Row[*opening]{
+	Action: "watch", Prepare: resolve, WhileStopping: true, Cost: calls.CostOfMessage[*opening],
+	Selects: func(o *opening) any { return o.WatchRequest },
+}
+
+func resolve(c calls.Call, o *opening) *kvpb.ErrorDetail {
+	full, d := c.Keys.FullWatch(o.WatchRequest)
 	if d == nil {
-		s, d = selectionOf(full, chosen)
+		o.WatchRequest = full
+		o.selected, d = selectionOf(full, c.Keys)
 	}
-	return chosen, full, s, d
+	return d
 }
 
 // selectionOf validates a watch request, and describes which keys it watches. The keys in the request must already

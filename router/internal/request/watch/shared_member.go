@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // member is one of many watches that share a gRPC stream. It is always in one of three states:
@@ -38,7 +37,7 @@ const (
 )
 
 func newMember(s *shared, id uint64, r *kvpb.WatchRequest) (*member, *kvpb.ErrorDetail) {
-	ctx, cancel := context.WithCancel(guard.SelectOwn(s.ctx, r))
+	ctx, cancel := context.WithCancel(s.ctx)
 	w, d := s.hub.open(ctx, r, Sink{Budget: s.stream.Budget, Copies: 1}, s)
 	if d != nil {
 		cancel()

@@ -127,7 +127,7 @@ func (w *watch) readState(send func(*kvpb.ScanResponse) error) error {
 	}
 	responses := make(chan *kvpb.Response, 1)
 	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: s.prefix, OmitValue: w.keysOnly, WithTypes: true}}}
-	c.Dispatcher.Start(w.ctx, get, time.Now().Add(c.Timeout), func(r *kvpb.Response) { responses <- r })
+	c.Calls.Dispatcher.Start(w.ctx, get, time.Now().Add(c.Timeout), func(r *kvpb.Response) { responses <- r })
 	response := <-responses
 	if d := response.GetError(); d != nil {
 		return kvpb.Error(d)

@@ -111,7 +111,7 @@ func (h *Hub) getValue(r *valueRead, e *event, deadline time.Time) {
 	c := &e.change
 	// Set WithTypes, so that the Get does not fail if the key has meanwhile become a collection, such as a hash.
 	get := &kvpb.Request{Call: &kvpb.Request_Get{Get: &kvpb.GetRequest{Key: c.Key, WithTypes: true}}}
-	h.config.Dispatcher.Start(h.trusted, get, deadline, func(response *kvpb.Response) {
+	h.config.Calls.Dispatcher.Start(h.trusted, get, deadline, func(response *kvpb.Response) {
 		r.failure = response.GetError()
 		if r.failure.GetReason() == kvpb.Reason_REASON_BUSY && time.Until(deadline) > busyPause {
 			time.AfterFunc(busyPause, func() { h.getValue(r, e, deadline) })

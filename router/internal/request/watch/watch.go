@@ -108,7 +108,7 @@ type watch struct {
 //
 // Once the sink has received a message with a resume token, the watch misses no later write.
 func (h *Hub) Watch(ctx context.Context, r *kvpb.WatchRequest, sink Sink) error {
-	w, d := h.open(guard.SelectOwn(ctx, r), r, sink, nil)
+	w, d := h.open(ctx, r, sink, nil)
 	if d != nil {
 		return kvpb.Error(d)
 	}
@@ -128,17 +128,18 @@ func (w *watch) run(r *kvpb.WatchRequest) error {
 // open validates and admits a new watch, without waiting. The caller must close the watch. "stream" is nil unless the
 // watch shares a stream with others, in which case sink.Send may be nil.
 func (h *Hub) open(ctx context.Context, r *kvpb.WatchRequest, sink Sink, stream *shared) (*watch, *kvpb.ErrorDetail) {
-	keys, r, selected, d := resolve(ctx, r)
+	o := &opening{WatchRequest: r}
+	call, d := watchKeys.Admit(ctx, h.config.Calls, o)
 	if d != nil {
 		return nil, d
 	}
-	w := h.newWatch(ctx, selected, sink, stream)
-	w.keysOnly, w.wholeCommits, w.keys = r.KeysOnly, r.WholeCommits, keys
-	if d := w.admit(r); d != nil {
+	w := h.newWatch(call.Context, o.selected, sink, stream)
+	w.keysOnly, w.wholeCommits, w.keys = r.KeysOnly, r.WholeCommits, call.Keys
+	if d := w.admit(); d != nil {
 		return nil, d
 	}
 	if r.WholeCommits && len(r.Key) == 0 {
-		w.caller.NoteRange(guard.WholeCommitWatches, selected.span)
+		w.caller.NoteRange(guard.WholeCommitWatches, o.selected.span)
 	}
 	return w, nil
 }
@@ -155,15 +156,12 @@ func (h *Hub) newWatch(ctx context.Context, selected selection, sink Sink, strea
 	return w
 }
 
-func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
+func (w *watch) admit() *kvpb.ErrorDetail {
 	if d := w.reading.Authorize(); d != nil {
 		return d
 	}
-	if d := w.caller.Charge(func() (string, int, int) { return "watch", 1, r.SizeVT() }); d != nil {
-		return d
-	}
 	c := &w.hub.config
-	table, d := c.Dispatcher.Routes()
+	table, d := c.Calls.Dispatcher.Routes()
 	if d != nil {
 		return d
 	}
@@ -174,7 +172,7 @@ func (w *watch) admit(r *kvpb.WatchRequest) *kvpb.ErrorDetail {
 	w.owner = w.caller.Owner()
 	if !w.internal && !w.hub.slots.TryAcquire(w.owner, 1) {
 		w.releaseQuota()
-		return c.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router allows %d watches%s: close some, ask another router, or raise --max-watches",
+		return c.Calls.Dispatcher.Reject(dispatch.CauseWatches, 1000, "this router allows %d watches%s: close some, ask another router, or raise --max-watches",
 			c.Account.Limit(int64(c.MaxWatches)), w.hub.slots.Explain(w.owner, "watches"))
 	}
 	if !w.hub.index.add(w) {

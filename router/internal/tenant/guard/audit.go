@@ -15,7 +15,7 @@ type Effect struct {
 // Audit records an effect under the name of its command or call. A nil effect gets no line.
 //
 // Commands and calls do not call it themselves. Their rows do that for them: see the field audit of resp's commands, and
-// rpc/audit.go.
+// calls.Row.
 func (c *Caller) Audit(action string, e *Effect) {
 	if e == nil || c.guard == nil {
 		return

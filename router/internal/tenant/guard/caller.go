@@ -31,7 +31,6 @@ type Caller struct {
 	guard    *Guard // nil if the caller's permissions do not depend on the policy
 	protocol *protocol.Protocol
 	remote   fmt.Stringer
-	admitted atomic.Bool // see MarkAdmitted
 	view     atomic.Pointer[view]
 	reportTo *atomic.Pointer[access.Login] // set by ReportLoginTo; may be nil
 	// ClaimConnection counts a connection towards its namespace's connection limit. "claimed" is the caller's view at
@@ -48,6 +47,8 @@ type Caller struct {
 	derivesKeys bool
 	// restores says that the client has presented an agent that may write libraries.
 	restores bool
+	// These are set by MarkAdmitted and GrantRecords.
+	admitted, hasRecords atomic.Bool
 	// own is set by SelectOwn at the first request with plain keys.
 	own atomic.Pointer[ownSelection]
 
@@ -92,6 +93,14 @@ func (c *Caller) MarkAdmitted() {
 	if !c.admitted.Load() {
 		c.admitted.Store(true)
 	}
+}
+
+// CheckAdmitted refuses a caller whose listener has skipped the admission of its call.
+func (c *Caller) CheckAdmitted() *kvpb.ErrorDetail {
+	if c.admitted.Load() {
+		return nil
+	}
+	return kvpb.Detail(kvpb.Reason_REASON_PERMISSION_DENIED, "the router did not admit the call of this request: report this as a bug")
 }
 
 // Present records the credentials that a client has presented: its TLS certificate and its Authorization header.

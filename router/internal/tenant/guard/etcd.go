@@ -47,3 +47,12 @@ func (k check) etcdSpan(s Span) *kvpb.ErrorDetail {
 	}
 	return k.refuseEtcdRecords(n.Name, s.String())
 }
+
+// GrantRecords lets a call use the records of its protocol in its namespace. Only calls.Row calls it, once the call has the
+// rights for its keys.
+func (c *Caller) GrantRecords() { c.hasRecords.Store(c.protocol.Records != nil) }
+
+func (k check) ownsRecords(s Span) bool {
+	return k.err == nil && k.namespace != nil && k.caller.hasRecords.Load() &&
+		s.coveredBy([]Span{Span(keyspace.WithPrefix(k.caller.protocol.Records(k.namespace.Name)))})
+}

@@ -254,7 +254,7 @@ func reveals(w *write.Write) bool {
 }
 
 func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
-	if k.allows(func(u *access.User) bool { return u.Key(need, key) }) {
+	if k.allows(func(u *access.User) bool { return u.Key(need, key) }) || k.ownsRecords(Span{key, append(slices.Clip(key), 0)}) {
 		return k.refuseRestoring()
 	}
 	if k.forgotSelection(key) {
@@ -264,7 +264,7 @@ func (k check) key(need access.Right, key []byte) *kvpb.ErrorDetail {
 }
 
 func (k check) span(need access.Right, s Span) *kvpb.ErrorDetail {
-	if k.allows(func(u *access.User) bool { return s.coveredBy(spansOf(u, need)) }) {
+	if k.allows(func(u *access.User) bool { return s.coveredBy(spansOf(u, need)) }) || k.ownsRecords(s) {
 		return k.refuseRestoring()
 	}
 	if hasLeft(k.namespace, s.Start) {

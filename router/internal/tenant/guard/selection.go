@@ -60,9 +60,6 @@ func SelectOwn(ctx context.Context, message any) context.Context {
 	return ctx
 }
 
-// SelectsOwn reports whether [SelectOwn] selects a database for a message.
-func (c *Caller) SelectsOwn(message any) bool { return c.ownFor(message) != nil }
-
 func (c *Caller) ownFor(message any) *Caller {
 	if c.selection != nil || !c.maySelect() {
 		return nil

@@ -88,7 +88,7 @@ var otherTickers = []row{
 	{of: `pd.Server.watchDrivers pd.Server.watchLinks`, why: "They concern only the placement drivers."},
 	{of: `sentinel.Server.followRouters`, why: "It runs once in a router with a Sentinel port, and reads the list of routers."},
 	{
-		of: `transport.receiver.Snapshot rpc.service.renewUntil dispatch.background.awaitIdle rocks.family.compactWithinRoom
+		of: `transport.receiver.Snapshot kv.Service.renewUntil dispatch.background.awaitIdle rocks.family.compactWithinRoom
 			etcd.Config.add etcd.Config.awaitListing optimistic.Runner.keepFreeze`,
 		why: "They end with one operation.",
 	},

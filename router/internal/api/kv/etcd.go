@@ -1,22 +1,31 @@
-package rpc
+package kv
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
+var setEtcd = calls.Row[*kvpb.SetEtcdRequest]{
+	Action: "set_etcd", Scope: calls.WholeCluster, Administers: true,
+	Audit: func(r *kvpb.SetEtcdRequest) *guard.Effect {
+		return &guard.Effect{Target: "the etcd of namespace " + r.Namespace}
+	},
+}
+
 // SetEtcd sends the two commands of an etcd that are an administrator's. It does not consult the access policy, so the head
 // can exist before any client can reach the namespace.
-func (s *service) SetEtcd(ctx context.Context, r *kvpb.SetEtcdRequest) (*kvpb.SetEtcdResponse, error) {
-	if d := cmp.Or(s.calls.CheckServing(), refuseSelection(ctx, "set_etcd"), guard.From(ctx).AuthorizeAdmin("set_etcd")); d != nil {
+func (s *Service) SetEtcd(ctx context.Context, r *kvpb.SetEtcdRequest) (_ *kvpb.SetEtcdResponse, err error) {
+	call, d := setEtcd.Admit(ctx, s.calls, r)
+	if d != nil {
 		return nil, kvpb.Error(d)
 	}
+	defer func() { call.Done(err) }()
 	if err := keyspace.CheckName(r.Namespace); err != nil {
 		return nil, kvpb.Error(write.Refusal(err))
 	}
@@ -41,7 +50,7 @@ func (s *service) SetEtcd(ctx context.Context, r *kvpb.SetEtcdRequest) (*kvpb.Se
 	return response, nil
 }
 
-func (s *service) sendToEtcd(ctx context.Context, namespace string, c *etcd.Command) (etcd.Outcome, error) {
+func (s *Service) sendToEtcd(ctx context.Context, namespace string, c *etcd.Command) (etcd.Outcome, error) {
 	if err := c.Validate(); err != nil {
 		return etcd.Outcome{}, kvpb.Error(write.Refusal(err))
 	}

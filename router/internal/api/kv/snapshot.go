@@ -1,4 +1,4 @@
-package rpc
+package kv
 
 import (
 	"bytes"
@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
@@ -22,17 +21,35 @@ import (
 	"github.com/miruvor/miruvor/shard/partition"
 )
 
+// snapshotCall is a request for a snapshot. Admission finds its ranges, and counts its shards.
+type snapshotCall struct {
+	*kvpb.CreateSnapshotRequest
+
+	service  *Service
+	snapshot *cut.Snapshot
+	shards   int
+}
+
+var createSnapshot = calls.Row[*snapshotCall]{
+	Action: "create_snapshot", Prepare: prepareSnapshot,
+	Cost: func(r *snapshotCall) calls.Cost { return calls.Cost{Requests: r.shards, Bytes: r.SizeVT()} },
+}
+
 // CreateSnapshot fixes the state of a range. It needs the rights of a scan, and is charged for each shard.
-func (s *service) CreateSnapshot(ctx context.Context, r *kvpb.CreateSnapshotRequest) (*kvpb.CreateSnapshotResponse, error) {
-	ctx = guard.SelectOwn(ctx, r)
-	snapshot, err := s.admitSnapshot(ctx, r)
-	if err != nil {
-		return nil, err
+func (s *Service) CreateSnapshot(ctx context.Context, r *kvpb.CreateSnapshotRequest) (*kvpb.CreateSnapshotResponse, error) {
+	admitted := &snapshotCall{CreateSnapshotRequest: r, service: s}
+	call, d := createSnapshot.Admit(ctx, s.calls, admitted)
+	if d != nil {
+		return nil, kvpb.Error(d)
 	}
+	snapshot := admitted.snapshot
+	start, end := snapshot.Bounds()
+	call.Caller.NoteRange(guard.Snapshots, guard.Span{Start: start, End: end})
 	// The shards must record their changes before they are pinned (B34).
 	var origin *watch.Origin
 	if r.WithWatch {
-		if origin, err = s.config.Watches.Prepare(ctx, &kvpb.WatchRequest{Prefix: r.Prefix, Start: r.Start, End: r.End}); err != nil {
+		var err error
+		if origin, err = s.config.Watches.Prepare(call, &kvpb.WatchRequest{Prefix: r.Prefix, Start: r.Start, End: r.End}); err != nil {
 			return nil, err
 		}
 	}
@@ -58,28 +75,20 @@ func (s *service) CreateSnapshot(ctx context.Context, r *kvpb.CreateSnapshotRequ
 	return response, nil
 }
 
-func (s *service) admitSnapshot(ctx context.Context, r *kvpb.CreateSnapshotRequest) (*cut.Snapshot, error) {
-	keys, d := guard.From(ctx).Keyspace(ctx, "create_snapshot")
-	if d = cmp.Or(d, s.calls.CheckServing()); d != nil {
-		return nil, kvpb.Error(d)
-	}
-	ranges, err := scan.RangesOf(ctx, keys, r)
+func prepareSnapshot(c calls.Call, r *snapshotCall) *kvpb.ErrorDetail {
+	ranges, err := scan.RangesOf(c.Context, c.Keys, r.CreateSnapshotRequest)
 	if err != nil {
-		return nil, err
+		return kvpb.DetailOf(err)
 	}
-	table, d := s.calls.Dispatcher.Routes()
+	table, d := r.service.calls.Dispatcher.Routes()
 	if d != nil {
-		return nil, kvpb.Error(d)
+		return d
 	}
-	snapshot := &cut.Snapshot{Keyspace: prefixOf(keys), Ranges: ranges}
-	snapshot.Holder, snapshot.Owner = guard.From(ctx).SnapshotHolder()
-	snapshot.Hashes = partition.OfKeys(snapshot.Bounds())
-	if d := calls.ChargeMany(ctx, "create_snapshot", len(table.Overlapping(snapshot.Hashes)), r.SizeVT()); d != nil {
-		return nil, kvpb.Error(d)
-	}
-	start, end := snapshot.Bounds()
-	guard.From(ctx).NoteRange(guard.Snapshots, guard.Span{Start: start, End: end})
-	return snapshot, nil
+	r.snapshot = &cut.Snapshot{Keyspace: prefixOf(c.Keys), Ranges: ranges}
+	r.snapshot.Holder, r.snapshot.Owner = c.Caller.SnapshotHolder()
+	r.snapshot.Hashes = partition.OfKeys(r.snapshot.Bounds())
+	r.shards = len(table.Overlapping(r.snapshot.Hashes))
+	return nil
 }
 
 // sharedRests is the router's [cut.Rests].
@@ -111,18 +120,26 @@ func prefixOf(keys *plainkeys.Keyspace) []byte {
 	return full[:len(full)-1]
 }
 
+var (
+	getSnapshot     = calls.Row[*kvpb.BatchGetRequest]{Action: batchGet.Action, Prepare: prepareGets, Cost: costOfGets}
+	releaseSnapshot = calls.Row[*kvpb.ReleaseSnapshotRequest]{Action: "release_snapshot", Scope: calls.Anywhere}
+	// A scan is admitted in two steps, because its token decides whether its keys select a namespace.
+	scanSnapshot   = calls.Row[*kvpb.ScanRequest]{Action: scanLive.Action, Scope: calls.Anywhere, Cost: scanLive.Cost}
+	keysOfSnapshot = calls.Row[any]{Action: scanLive.Action}
+)
+
 // GetSnapshot is like BatchGet, but reads from a snapshot. The loss of the snapshot fails the whole call.
-func (s *service) GetSnapshot(ctx context.Context, r *kvpb.GetSnapshotRequest) (*kvpb.BatchGetResponse, error) {
-	ctx = guard.SelectOwn(ctx, r)
+func (s *Service) GetSnapshot(ctx context.Context, r *kvpb.GetSnapshotRequest) (*kvpb.BatchGetResponse, error) {
 	batch := &kvpb.BatchGetRequest{Keys: r.Keys, OmitValues: r.OmitValues, WithTypes: r.WithTypes}
-	if _, d := admitGets(ctx, batch); d != nil {
-		return nil, kvpb.Error(d)
-	}
-	c, d := s.openSnapshotAt(ctx, "batch_get", r.Token, batch.Keys)
+	call, d := getSnapshot.Admit(ctx, s.calls, batch)
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
-	all, err := s.getEach(ctx, batch, func(ctx context.Context, get *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
+	c, d := s.openSnapshotAt(call, r.Token, batch.Keys)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	all, err := s.getEach(call.Context, batch, func(ctx context.Context, get *kvpb.Request, deadline time.Time, respond func(*kvpb.Response)) {
 		pin := c.PinOf(get.GetGet().Key)
 		s.calls.Dispatcher.StartAtStore(ctx, pin.Store, pin.Shard, c.Get(pin, get.GetGet()), deadline, func(r *kvpb.Response) {
 			if got := r.GetPinGet(); got != nil {
@@ -142,92 +159,90 @@ func (s *service) GetSnapshot(ctx context.Context, r *kvpb.GetSnapshotRequest) (
 	return all, err
 }
 
-// ScanSnapshot is like Scan, but reads from a snapshot.
-func (s *service) ScanSnapshot(call *kvpb.ScanSnapshotRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
-	ctx, r := stream.Context(), cmp.Or(call.Scan, &kvpb.ScanRequest{})
+// RecordsOfSnapshot is like Records, but reads from a snapshot.
+func (s *Service) RecordsOfSnapshot(ctx context.Context, of *kvpb.ScanSnapshotRequest, send Sender) error {
+	r := cmp.Or(of.Scan, &kvpb.ScanRequest{})
 	if r.Stale != nil {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a snapshot cannot be stale: only one store has each shard's part")
 	}
-	if d := calls.ChargeMany(ctx, "scan", 1, r.SizeVT()); d != nil {
-		return kvpb.Error(d)
-	}
-	c, d := s.parseSnapshot(ctx, "scan", call.Token)
+	call, d := scanSnapshot.Admit(ctx, s.calls, r)
 	if d != nil {
 		return kvpb.Error(d)
 	}
+	c, d := s.parseSnapshot(call.Caller, of.Token)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	var selecting any
 	unbounded := len(r.Prefix)+len(r.Start)+len(r.End) == 0
 	if !unbounded || len(c.Snapshot.Keyspace) > 0 { // otherwise its bounds are the snapshot's, which are full keys
-		ctx = guard.SelectOwn(ctx, r)
+		selecting = r
 	}
-	keys, d := keyspaceOfSnapshot(ctx, "scan", c)
-	if d != nil {
+	call, d = keysOfSnapshot.Admit(ctx, s.calls, selecting)
+	if d = cmp.Or(d, checkKeyspace(call.Keys, c)); d != nil {
 		return kvpb.Error(d)
 	}
 	if unbounded {
-		r.Start, r.End = keys.PlainRange(c.Snapshot.Bounds())
+		r.Start, r.End = call.Keys.PlainRange(c.Snapshot.Bounds())
 	}
-	return s.streamPinnedScan(stream, c, func(send func(*kvpb.ScanResponse) error) error {
-		return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
-			s.renewIfDue(c) // a scan without records is a read too
-			return s.config.Scanner.SendSnapshot(ctx, c, r, send)
-		})
+	return s.scanPinned(call, c, r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+		s.renewIfDue(c) // a scan without records is a read too
+		return s.config.Scanner.SendSnapshot(call.Context, c, r, send)
 	})
 }
 
 // ReleaseSnapshot succeeds even if the snapshot has ended, and does not wait for stores that are down. No quota
 // refuses it, because it frees an allowance.
-func (s *service) ReleaseSnapshot(ctx context.Context, r *kvpb.ReleaseSnapshotRequest) (*kvpb.ReleaseSnapshotResponse, error) {
-	c, d := s.parseSnapshot(ctx, "release_snapshot", r.Token)
+func (s *Service) ReleaseSnapshot(ctx context.Context, r *kvpb.ReleaseSnapshotRequest) (*kvpb.ReleaseSnapshotResponse, error) {
+	call, d := releaseSnapshot.Admit(ctx, s.calls, r)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	c, d := s.parseSnapshot(call.Caller, r.Token)
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
 	releases := c.Releases(s.calls.StepDeadline(ctx))
-	guard.From(ctx).ChargeMore(len(releases), r.SizeVT())
+	call.Caller.ChargeMore(len(releases), r.SizeVT())
 	s.awaitSteps(releases)
 	return &kvpb.ReleaseSnapshotResponse{}, nil
 }
 
 // openSnapshotAt is parseSnapshot for reads of the given full keys.
-func (s *service) openSnapshotAt(ctx context.Context, action string, token []byte, full [][]byte) (*cut.Cut, *kvpb.ErrorDetail) {
-	c, d := s.parseSnapshot(ctx, action, token)
+func (s *Service) openSnapshotAt(call calls.Call, token []byte, full [][]byte) (*cut.Cut, *kvpb.ErrorDetail) {
+	c, d := s.parseSnapshot(call.Caller, token)
 	if d != nil {
 		return nil, d
 	}
-	keys, d := keyspaceOfSnapshot(ctx, action, c)
-	if d != nil {
+	if d := checkKeyspace(call.Keys, c); d != nil {
 		return nil, d
 	}
 	for _, key := range full {
 		if !c.Snapshot.Covers(key, append(slices.Clip(key), 0)) {
 			return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT,
-				"the key %.64q is outside the snapshot's range: take a wider snapshot", keys.PlainKey(key))
+				"the key %.64q is outside the snapshot's range: take a wider snapshot", call.Keys.PlainKey(key))
 		}
 	}
 	return c, nil
 }
 
-// keyspaceOfSnapshot returns the caller's keyspace, which must be that in which the snapshot was taken.
-func keyspaceOfSnapshot(ctx context.Context, action string, c *cut.Cut) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
-	switch keys, d := guard.From(ctx).Keyspace(ctx, action); {
-	case d != nil:
-		return nil, d
+// checkKeyspace refuses any keyspace but that in which the snapshot was taken.
+func checkKeyspace(keys *plainkeys.Keyspace, c *cut.Cut) *kvpb.ErrorDetail {
+	switch {
 	case bytes.Equal(c.Snapshot.Keyspace, prefixOf(keys)):
-		return keys, nil
+		return nil
 	case keyspace.InNamespace(prefixOf(keys)) && bytes.Equal(c.Snapshot.Keyspace, prefixOf(keys.OtherLayout())):
-		return nil, kvpb.Detail(kvpb.Reason_REASON_CUT_LOST, "the snapshot has ended, because its namespace has changed its layout: take another one")
+		return kvpb.Detail(kvpb.Reason_REASON_CUT_LOST, "the snapshot has ended, because its namespace has changed its layout: take another one")
 	}
-	return nil, kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the snapshot belongs to another database: use the client that took it")
+	return kvpb.Detail(kvpb.Reason_REASON_INVALID_ARGUMENT, "the snapshot belongs to another database: use the client that took it")
 }
 
-func (s *service) parseSnapshot(ctx context.Context, action string, token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
-	if d := cmp.Or(s.calls.CheckServing(), guard.From(ctx).Authenticate(action, "")); d != nil {
-		return nil, d
-	}
+func (s *Service) parseSnapshot(caller *guard.Caller, token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
 	table, d := s.calls.Dispatcher.Routes()
 	if d != nil {
 		return nil, d
 	}
-	holder, owner := guard.From(ctx).SnapshotHolder()
+	holder, owner := caller.SnapshotHolder()
 	switch c, d := cut.ParseSnapshot(token, holder, owner); {
 	case d != nil:
 		return nil, d

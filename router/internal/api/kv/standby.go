@@ -1,7 +1,6 @@
-package rpc
+package kv
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -16,10 +15,27 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
+var (
+	setMode      = calls.Row[*kvpb.SetModeRequest]{Action: "set_mode", Scope: calls.Anywhere, Administers: true, Audit: effectOfSetMode}
+	standbyWrite = calls.Row[*kvpb.StandbyWriteRequest]{Action: "standby_write", Scope: calls.WholeCluster, Administers: true}
+)
+
+// effectOfSetMode leaves out the standby mode, which the process that feeds a standby sets again and again.
+func effectOfSetMode(r *kvpb.SetModeRequest) *guard.Effect {
+	if r.Mode == nil || r.Mode.Kind == kvpb.ModeKind_MODE_KIND_STANDBY {
+		return nil
+	}
+	return &guard.Effect{Target: r.Mode.Kind.String()}
+}
+
 // SetMode sends a cluster mode, such as standby, to all shards (B12). The call is not atomic, and may be repeated.
-func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (*kvpb.SetModeResponse, error) {
-	caller := guard.From(ctx)
-	if d := cmp.Or(s.calls.CheckServing(), caller.AuthorizeAdmin("set_mode"), write.CheckSetMode(r)); d != nil {
+func (s *Service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (_ *kvpb.SetModeResponse, err error) {
+	call, d := setMode.Admit(ctx, s.calls, r)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	defer func() { call.Done(err) }()
+	if d := write.CheckSetMode(r); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	r.WantsLossSigns = true
@@ -33,7 +49,7 @@ func (s *service) SetMode(ctx context.Context, r *kvpb.SetModeRequest) (*kvpb.Se
 
 // askShards sends a SetModeRequest to every shard. Each shard answers with its resulting mode. askShards returns these
 // modes without duplicates. If a shard splits meanwhile, the result is (nil, nil), and the caller must try again.
-func (s *service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadline time.Time) (*kvpb.SetModeResponse, error) {
+func (s *Service) askShards(ctx context.Context, r *kvpb.SetModeRequest, deadline time.Time) (*kvpb.SetModeResponse, error) {
 	table, d := s.calls.Dispatcher.Routes()
 	if d != nil {
 		return nil, kvpb.Error(d)
@@ -72,14 +88,12 @@ func addLossSigns(a, b *kvpb.LossSigns) *kvpb.LossSigns {
 
 // StandbyWrite writes to a standby cluster, which refuses ordinary writes. Shards accept the write only if r.Epoch
 // equals the number that was last set with SetMode. This keeps a delayed write from replacing a newer one (B13).
-func (s *service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest) (*kvpb.StandbyWriteResponse, error) {
-	if d := refuseSelection(ctx, "standby_write"); d != nil {
+func (s *Service) StandbyWrite(ctx context.Context, r *kvpb.StandbyWriteRequest) (*kvpb.StandbyWriteResponse, error) {
+	call, d := standbyWrite.Admit(ctx, s.calls, r)
+	if d != nil {
 		return nil, kvpb.Error(d)
 	}
-	if d := guard.From(ctx).AuthorizeAdmin("standby_write"); d != nil {
-		return nil, kvpb.Error(d)
-	}
-	ctx = guard.ForWriter(ctx, r.Epoch)
+	ctx = guard.ForWriter(call.Context, r.Epoch)
 	switch {
 	case r.Epoch == 0:
 	case r.GetBatchWrite() != nil && !r.GetBatchWrite().Atomic:

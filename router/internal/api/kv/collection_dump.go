@@ -1,4 +1,4 @@
-package rpc
+package kv
 
 import (
 	"cmp"
@@ -8,7 +8,6 @@ import (
 	"github.com/miruvor/miruvor/internal/redislimit"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/cut"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/request"
@@ -22,28 +21,26 @@ import (
 // Small collections can be handled in bulk. Scans and BatchGet can return their elements, and BatchLoad writes many
 // pieces in one call (collection_load.go).
 
+var dump = calls.Row[*kvpb.Request]{Action: "dump", Prepare: prepareRead, Cost: calls.CostOf}
+
 // Dump returns one chunk of a collection's elements. It reads the current data, or a cut or snapshot.
-func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
+func (s *Service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResponse, error) {
 	if len(r.Stretches) > collection.MaxStretches {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump takes at most %d stretches", collection.MaxStretches)
 	}
-	ctx = guard.SelectOwn(ctx, r)
-	key, d := fullKey(ctx, "dump", r.Key)
-	if d != nil {
-		return nil, kvpb.Error(d)
-	}
 	op := collection.DumpOp(r.Offset, r.Stretches...)
-	read := write.OpRead(key, collection.AppendOp(nil, &op))
+	read := write.OpRead(r.Key, collection.AppendOp(nil, &op))
 	read.GetGet().Stale, read.GetGet().NoTouch = r.Stale, r.NoTouch
-	if d := s.admitOwn(ctx, read); d != nil {
+	call, d := dump.Admit(ctx, s.calls, read)
+	if d != nil {
 		return nil, kvpb.Error(d)
 	}
 	var response *kvpb.Response
 	var err error
 	if len(r.CutToken) > 0 {
-		response, err = s.getAtCut(ctx, r.CutToken, read.GetGet())
+		response, err = s.getAtCut(call, r.CutToken, read.GetGet())
 	} else {
-		response, err = s.calls.Await(ctx, read)
+		response, err = s.calls.Await(call.Context, read)
 	}
 	if err != nil {
 		return nil, err
@@ -51,22 +48,23 @@ func (s *service) Dump(ctx context.Context, r *kvpb.DumpRequest) (*kvpb.DumpResp
 	return dumpResponse(response)
 }
 
-// admitOwn validates a request that the router has built for a client's call, and charges it to that client's quotas.
-func (s *service) admitOwn(ctx context.Context, r *kvpb.Request) *kvpb.ErrorDetail {
-	if d := cmp.Or(request.CheckOwn(r), s.calls.CheckServing()); d != nil {
+// prepareRead adds the prefix to the key of a get that the router has built. Its response has no key to remove it from.
+func prepareRead(c calls.Call, read *kvpb.Request) (d *kvpb.ErrorDetail) {
+	get := read.GetGet()
+	if get.Key, d = c.Keys.FullKey(get.Key); d != nil {
 		return d
 	}
-	return calls.Charge(ctx, r)
+	return request.CheckOwn(read)
 }
 
-func (s *service) getAtCut(ctx context.Context, token []byte, get *kvpb.GetRequest) (*kvpb.Response, error) {
+func (s *Service) getAtCut(call calls.Call, token []byte, get *kvpb.GetRequest) (*kvpb.Response, error) {
 	if get.Stale != nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a dump of a cut cannot be stale: only one store has each shard's part")
 	}
 	var c *cut.Cut
 	var d *kvpb.ErrorDetail
 	if cut.IsSnapshot(token) {
-		c, d = s.openSnapshotAt(ctx, "dump", token, [][]byte{get.Key})
+		c, d = s.openSnapshotAt(call, token, [][]byte{get.Key})
 	} else {
 		c, d = s.parseCut(token)
 	}
@@ -74,7 +72,7 @@ func (s *service) getAtCut(ctx context.Context, token []byte, get *kvpb.GetReque
 		return nil, kvpb.Error(d)
 	}
 	pin := c.PinOf(get.Key)
-	return s.readPin(ctx, c, pin, c.Get(pin, get))
+	return s.readPin(call.Context, c, pin, c.Get(pin, get))
 }
 
 func dumpResponse(r *kvpb.Response) (*kvpb.DumpResponse, error) {

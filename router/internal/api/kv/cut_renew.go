@@ -1,12 +1,11 @@
-package rpc
+package kv
 
 import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/routing/cut"
 )
 
@@ -41,7 +40,7 @@ func (c *cuts) renewalsOf(of *cut.Cut) *renewals {
 
 // renewIfDue extends the lifetime of a cut on all shards, unless that was done recently. Without renewals, a long read
 // of one shard would let the cut expire on the other shards.
-func (s *service) renewIfDue(c *cut.Cut) {
+func (s *Service) renewIfDue(c *cut.Cut) {
 	if now := time.Now(); s.cuts.renewalsOf(c).begin(c.ID, now) {
 		for _, step := range c.Renewals(now.Add(s.calls.DefaultTimeout)) {
 			s.startStep(step, func(*kvpb.Response) {})
@@ -49,26 +48,26 @@ func (s *service) renewIfDue(c *cut.Cut) {
 	}
 }
 
-// streamPinnedScan is streamScan for a cut or a snapshot, which it renews while the scan is open (B40).
+// scanPinned runs a scan of a cut or a snapshot, which it renews while the scan is open (B40).
 //
 // The router cannot tell a client that has stopped from one that works through its buffers. If it ended the scan, the
-// pins could expire before the client resumes. So it waits for up to longSendTimeout, unless the pins are gone.
-func (s *service) streamPinnedScan(stream grpc.ServerStream, c *cut.Cut, run func(send func(*kvpb.ScanResponse) error) error) error {
+// pins could expire before the client resumes. So it waits for up to LongSendTimeout, unless the pins are gone.
+func (s *Service) scanPinned(
+	call calls.Call, c *cut.Cut, r *kvpb.ScanRequest, send Sender, scan func(*kvpb.ScanRequest, func(*kvpb.ScanResponse) error) error,
+) error {
 	done := make(chan struct{})
 	defer close(done)
 	go s.renewUntil(c, done)
 	mayWait := func(waited time.Duration) bool {
-		return waited < longSendTimeout && !s.awaitSteps(c.Renewals(time.Now().Add(s.calls.DefaultTimeout)))
+		return waited < LongSendTimeout && !s.awaitSteps(c.Renewals(time.Now().Add(s.calls.DefaultTimeout)))
 	}
-	return s.streamScan(stream, mayWait, func(send func(*kvpb.ScanResponse) error) error {
-		return run(func(m *kvpb.ScanResponse) error {
-			s.renewIfDue(c) // Short scans of one shard must keep the others too.
-			return send(m)
-		})
-	})
+	return call.Keys.Scan(r, func(m *kvpb.ScanResponse) error {
+		s.renewIfDue(c) // Short scans of one shard must keep the others too.
+		return send(m, mayWait)
+	}, scan)
 }
 
-func (s *service) renewUntil(c *cut.Cut, done <-chan struct{}) {
+func (s *Service) renewUntil(c *cut.Cut, done <-chan struct{}) {
 	due := time.NewTicker(s.cuts.renewalsOf(c).period)
 	defer due.Stop()
 	for {

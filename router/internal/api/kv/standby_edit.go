@@ -1,18 +1,19 @@
-package rpc
+package kv
 
 import (
 	"context"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/shard/collection"
+	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
 // edit applies a list of ops to one collection of a standby cluster, as a transaction (B16).
-func (s *service) edit(ctx context.Context, r *kvpb.StandbyEditRequest) (*kvpb.StandbyEditResponse, error) {
+func (s *Service) edit(ctx context.Context, r *kvpb.StandbyEditRequest) (*kvpb.StandbyEditResponse, error) {
 	call, d := requestOfEdit(r)
 	if d == nil {
-		d = s.admitOwn(ctx, call)
+		d = request.CheckOwn(call)
 	}
 	if d != nil {
 		return nil, kvpb.Error(d)

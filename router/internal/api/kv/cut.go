@@ -1,4 +1,4 @@
-package rpc
+package kv
 
 import (
 	"cmp"
@@ -10,7 +10,6 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -53,10 +52,28 @@ func newCuts(registry prometheus.Registerer) cuts {
 	}
 }
 
+var (
+	createCut  = cutRow[*kvpb.CreateCutRequest]("create_cut")
+	releaseCut = cutRow[*kvpb.ReleaseCutRequest]("release_cut")
+)
+
+func cutRow[M interface{ SizeVT() int }](action string) calls.Row[M] {
+	return calls.Row[M]{
+		Action: action, Scope: calls.Anywhere, Cost: calls.CostOfMessage[M],
+		Ranges: func(M) []calls.Range { return []calls.Range{{Right: access.Admin}} },
+		Audit:  func(M) *guard.Effect { return &guard.Effect{Target: guard.Span{}.String()} },
+	}
+}
+
 // CreateCut takes a snapshot of all shards at one moment. It pauses the writes of all users, so it needs admin
 // permission on all keys (B6).
-func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (*kvpb.CreateCutResponse, error) {
-	if d := s.admitCutCall(ctx, "create_cut", r.SizeVT()); d != nil {
+func (s *Service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (_ *kvpb.CreateCutResponse, err error) {
+	call, d := createCut.Admit(ctx, s.calls, r)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	defer func() { call.Done(err) }()
+	if _, d := s.calls.Dispatcher.Routes(); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	select {
@@ -94,21 +111,11 @@ func (s *service) CreateCut(ctx context.Context, r *kvpb.CreateCutRequest) (*kvp
 	}, nil
 }
 
-func (s *service) admitCutCall(ctx context.Context, action string, bytes int) *kvpb.ErrorDetail {
-	if d := cmp.Or(s.calls.CheckServing(), guard.From(ctx).AuthorizeSpan(action, access.Admin, guard.Span{})); d != nil {
-		return d
-	}
-	if _, d := s.calls.Dispatcher.Routes(); d != nil {
-		return d
-	}
-	return calls.ChargeMany(ctx, action, 1, bytes)
-}
-
 // makeCut takes a cut. A cut.Maker decides which requests are needed, and makeCut sends them.
 //
 // Taking a cut may need several attempts, each of which briefly pauses the shards' writes. makeCut always finishes a
 // running attempt, even if ctx ends, so that no shard is left paused.
-func (s *service) makeCut(ctx context.Context, c cut.Config, deadline time.Time) *cut.Result {
+func (s *Service) makeCut(ctx context.Context, c cut.Config, deadline time.Time) *cut.Result {
 	c.Random = rand.Uint64
 	maker := cut.NewMaker(c, deadline)
 	var mu sync.Mutex // guards the variable maker
@@ -157,7 +164,7 @@ func (s *service) makeCut(ctx context.Context, c cut.Config, deadline time.Time)
 //
 // The callback gets the response. The response is nil if the shard has left the routing table, for example after a
 // split.
-func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
+func (s *Service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 	ctx := guard.Trusted(context.Background())
 	if step.Store != 0 {
 		s.calls.Dispatcher.StartAtStore(ctx, step.Store, step.Pin.Shard, step.Request, step.Deadline, respond)
@@ -171,7 +178,7 @@ func (s *service) startStep(step *cut.Step, respond func(*kvpb.Response)) {
 // awaitSteps sends the given steps, and waits for the responses. Each step asks one shard to renew or release its part
 // of a cut. It reports whether a part is lost. Other failures are ignored: at worst that part expires, and the next read
 // of it reports an error.
-func (s *service) awaitSteps(steps []*cut.Step) (isLost bool) {
+func (s *Service) awaitSteps(steps []*cut.Step) (isLost bool) {
 	var open sync.WaitGroup
 	var lost atomic.Bool
 	open.Add(len(steps))
@@ -188,10 +195,12 @@ func (s *service) awaitSteps(steps []*cut.Step) (isLost bool) {
 }
 
 // ReleaseCut tells the stores to drop a cut. It succeeds even if the cut is already gone, or some stores are down.
-func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (*kvpb.ReleaseCutResponse, error) {
-	if d := s.admitCutCall(ctx, "release_cut", r.SizeVT()); d != nil {
+func (s *Service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (_ *kvpb.ReleaseCutResponse, err error) {
+	call, d := releaseCut.Admit(ctx, s.calls, r)
+	if d != nil {
 		return nil, kvpb.Error(d)
 	}
+	defer func() { call.Done(err) }()
 	c, d := s.parseCut(r.Token)
 	if d != nil {
 		return nil, kvpb.Error(d)
@@ -200,7 +209,7 @@ func (s *service) ReleaseCut(ctx context.Context, r *kvpb.ReleaseCutRequest) (*k
 	return &kvpb.ReleaseCutResponse{}, nil
 }
 
-func (s *service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
+func (s *Service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
 	table, d := s.calls.Dispatcher.Routes()
 	if d != nil {
 		return nil, d
@@ -212,25 +221,26 @@ func (s *service) parseCut(token []byte) (*cut.Cut, *kvpb.ErrorDetail) {
 	return c, d
 }
 
-// ScanCut is like Scan, but reads from a cut (B4). The caller needs the same permissions as for Scan: knowing the token
-// that identifies the cut grants no access.
-func (s *service) ScanCut(call *kvpb.ScanCutRequest, stream grpc.ServerStreamingServer[kvpb.ScanResponse]) error {
-	ctx, r := stream.Context(), cmp.Or(call.Scan, &kvpb.ScanRequest{})
-	if r.Stale != nil {
+var scanCut = calls.Row[*kvpb.ScanCutRequest]{
+	Action: "scan", Cost: calls.CostOfMessage[*kvpb.ScanCutRequest], Selects: func(r *kvpb.ScanCutRequest) any { return r.Scan },
+}
+
+// RecordsOfCut is like Records, but reads from a cut (B4). The caller needs the same permissions: knowing the token that
+// identifies the cut grants no access.
+func (s *Service) RecordsOfCut(ctx context.Context, r *kvpb.ScanCutRequest, send Sender) error {
+	r.Scan = cmp.Or(r.Scan, &kvpb.ScanRequest{})
+	if r.Scan.Stale != nil {
 		return kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a scan of a cut cannot be stale: only one store has each shard's part")
 	}
-	ctx = guard.SelectOwn(ctx, r)
-	keys, d := guard.From(ctx).Keyspace(ctx, "scan")
-	if d = cmp.Or(d, calls.ChargeMany(ctx, "scan", 1, call.SizeVT())); d != nil {
-		return kvpb.Error(d)
-	}
-	c, d := s.parseCut(call.Token)
+	call, d := scanCut.Admit(ctx, s.calls, r)
 	if d != nil {
 		return kvpb.Error(d)
 	}
-	return s.streamPinnedScan(stream, c, func(send func(*kvpb.ScanResponse) error) error {
-		return keys.Scan(r, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
-			return s.config.Scanner.Admit(ctx, r, func() error { return s.config.Scanner.SendCut(ctx, c, r, send) })
-		})
+	c, d := s.parseCut(r.Token)
+	if d != nil {
+		return kvpb.Error(d)
+	}
+	return s.scanPinned(call, c, r.Scan, send, func(r *kvpb.ScanRequest, send func(*kvpb.ScanResponse) error) error {
+		return s.config.Scanner.Admit(call.Context, r, func() error { return s.config.Scanner.SendCut(call.Context, c, r, send) })
 	})
 }

@@ -1,11 +1,12 @@
-package rpc
+package kv
 
 import (
-	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
@@ -13,57 +14,69 @@ import (
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/request"
 )
 
+var batchGet = calls.Row[*kvpb.BatchGetRequest]{
+	Action: "batch_get", Prepare: prepareGets, Cost: costOfGets,
+	WhileStopping: true, // The reads of an HTTP batch follow its writes.
+	Selects: func(r *kvpb.BatchGetRequest) any {
+		if len(r.Keys) == 0 { // an empty batch only tests the credentials
+			return nil
+		}
+		return r
+	},
+}
+
 // BatchGet reads all keys concurrently. Reads that go to the same store share messages.
-func (s *service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
+func (s *Service) BatchGet(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
 	if r.OneMoment && r.Stale != nil {
 		return nil, kvpb.Errorf(kvpb.Reason_REASON_INVALID_ARGUMENT, "a read of one moment cannot be stale: give one_moment or stale")
 	}
-	if len(r.Keys) > 0 { // an empty batch only tests the credentials
-		ctx = guard.SelectOwn(ctx, r)
-	}
-	keys, d := admitGets(ctx, r)
+	call, d := batchGet.Admit(ctx, s.calls, r)
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
 	if r.OneMoment {
-		return s.getAtOneMoment(ctx, r)
+		return s.getAtOneMoment(call.Context, r)
 	}
-	if len(r.Keys) == 0 {
-		confirmSelection(ctx, keys)
+	if len(r.Keys) == 0 && call.Keys != nil {
+		// Tell a gRPC client the prefix of its keys. This fails only for a call of another protocol.
+		_ = grpc.SetHeader(ctx, metadata.Pairs(plainkeys.PrefixHeader, call.Keys.Confirmation()))
 	}
-	return s.getEach(ctx, r, s.calls.Dispatcher.Start)
+	return s.getEach(call.Context, r, s.calls.Dispatcher.Start)
 }
 
-// admitGets replaces r.Keys by the full keys, checks those, and charges the batch to the caller's quotas.
-func admitGets(ctx context.Context, r *kvpb.BatchGetRequest) (*plainkeys.Keyspace, *kvpb.ErrorDetail) {
+// prepareGets replaces r.Keys by the full keys, and checks those.
+func prepareGets(c calls.Call, r *kvpb.BatchGetRequest) (d *kvpb.ErrorDetail) {
 	if len(r.Keys) > command.MaxBatch {
-		return nil, redislimit.Request.Detail("the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
+		return redislimit.Request.Detail("the batch has %d keys, at most %d are allowed", len(r.Keys), command.MaxBatch)
 	}
-	keys, d := guard.From(ctx).Keyspace(ctx, "batch_get")
-	if d == nil {
-		r.Keys, d = keys.FullKeys(r.Keys)
-	}
-	if d != nil {
-		return nil, d
+	if r.Keys, d = c.Keys.FullKeys(r.Keys); d != nil {
+		return d
 	}
 	for _, key := range r.Keys {
 		if d := request.CheckKey(key); d != nil {
-			return nil, d
+			return d
 		}
 	}
-	return keys, cmp.Or(guard.From(ctx).AuthorizeReads("batch_get", r.Keys), calls.ChargeMany(ctx, "batch_get", len(r.Keys), r.SizeVT()))
+	return c.Caller.AuthorizeReads("batch_get", r.Keys)
+}
+
+// costOfGets counts a batch with too many keys as one request, so that the mistake does not use up the quota.
+func costOfGets(r *kvpb.BatchGetRequest) calls.Cost {
+	if len(r.Keys) > command.MaxBatch {
+		return calls.Cost{}
+	}
+	return calls.Cost{Requests: len(r.Keys), Bytes: r.SizeVT()}
 }
 
 // startFunc sends a get, as Dispatcher.Start does.
 type startFunc func(ctx context.Context, get *kvpb.Request, deadline time.Time, respond func(*kvpb.Response))
 
 // getEach reads the keys of an admitted batch independently.
-func (s *service) getEach(ctx context.Context, r *kvpb.BatchGetRequest, start startFunc) (*kvpb.BatchGetResponse, error) {
+func (s *Service) getEach(ctx context.Context, r *kvpb.BatchGetRequest, start startFunc) (*kvpb.BatchGetResponse, error) {
 	if len(r.Keys) == 0 {
 		return &kvpb.BatchGetResponse{}, nil
 	}
@@ -158,7 +171,7 @@ func (b *batch) response() *kvpb.BatchGetResponse {
 
 // getAtOneMoment reads the keys of a validated BatchGet as one consistent snapshot, by running the gets in a
 // transaction (X12).
-func (s *service) getAtOneMoment(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
+func (s *Service) getAtOneMoment(ctx context.Context, r *kvpb.BatchGetRequest) (*kvpb.BatchGetResponse, error) {
 	all := &kvpb.BatchGetResponse{OneMoment: true, Answers: make([]*kvpb.BatchGetAnswer, len(r.Keys))}
 	if len(r.Keys) == 0 {
 		return all, nil

@@ -1,4 +1,4 @@
-package rpc
+package kv
 
 import (
 	"sync"
@@ -17,8 +17,8 @@ type modeObserver struct {
 
 // ObservedMode returns the newest cluster mode that shards have reported to this router. It is nil if the router has
 // seen none, or if the mode was never changed. The caller must not modify the result.
-func (f *Server) ObservedMode() *pdpb.ObservedMode {
-	o := &f.kv.mode
+func (s *Service) ObservedMode() *pdpb.ObservedMode {
+	o := &s.mode
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.newest

@@ -1,4 +1,4 @@
-package rpc
+package kv
 
 import (
 	"cmp"
@@ -6,12 +6,10 @@ import (
 	"math"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
-	"github.com/miruvor/miruvor/internal/net/callstream"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -21,23 +19,37 @@ import (
 	"github.com/miruvor/miruvor/shard/write"
 )
 
+var setGate = calls.Row[*kvpb.SetGateRequest]{Action: "set_gate", Scope: calls.WholeCluster, Administers: true, Audit: effectOfSetGate}
+
+// effectOfSetGate leaves out the loading gate, which each round of a copy sets.
+func effectOfSetGate(r *kvpb.SetGateRequest) *guard.Effect {
+	if r.Gate.GetEpoch() == 0 || r.Gate.Kind == kvpb.GateKind_GATE_KIND_LOADING {
+		return nil
+	}
+	return &guard.Effect{Target: r.Gate.Kind.String() + " " + string(r.Gate.Prefix)}
+}
+
 // SetGate sends a gate to the shards of its prefix (G3). The call is not atomic, and may be repeated.
-func (s *service) SetGate(ctx context.Context, r *kvpb.SetGateRequest) (*kvpb.SetGateResponse, error) {
-	caller := guard.From(ctx)
-	if d := cmp.Or(s.calls.CheckServing(), refuseSelection(ctx, "set_gate"), caller.AuthorizeAdmin("set_gate"), write.CheckSetGate(r)); d != nil {
+func (s *Service) SetGate(ctx context.Context, r *kvpb.SetGateRequest) (_ *kvpb.SetGateResponse, err error) {
+	call, d := setGate.Admit(ctx, s.calls, r)
+	if d != nil {
+		return nil, kvpb.Error(d)
+	}
+	defer func() { call.Done(err) }()
+	if d := write.CheckSetGate(r); d != nil {
 		return nil, kvpb.Error(d)
 	}
 	s.config.Guard.NoteSpreadJob(r.Gate.NamespaceId, r.Progress)
 	r.Progress = nil
 	for deadline := s.calls.Deadline(ctx); ; {
-		if set, err := s.setGateOnce(ctx, r, deadline); set != nil || err != nil {
+		if set, err := s.setGateOnce(call.Context, r, deadline); set != nil || err != nil {
 			return set, err
 		}
 	}
 }
 
 // setGateOnce returns (nil, nil) if a shard splits meanwhile.
-func (s *service) setGateOnce(ctx context.Context, r *kvpb.SetGateRequest, deadline time.Time) (*kvpb.SetGateResponse, error) {
+func (s *Service) setGateOnce(ctx context.Context, r *kvpb.SetGateRequest, deadline time.Time) (*kvpb.SetGateResponse, error) {
 	table, d := s.calls.Dispatcher.Routes()
 	if d != nil {
 		return nil, kvpb.Error(d)
@@ -63,31 +75,9 @@ func (s *service) setGateOnce(ctx context.Context, r *kvpb.SetGateRequest, deadl
 	return all, nil
 }
 
-func (s *service) deleteGated(r *kvpb.DeleteRangeRequest, stream grpc.ServerStreamingServer[kvpb.DeleteRangeResponse]) error {
-	ctx := stream.Context()
-	caller := guard.From(ctx)
-	if d := cmp.Or(refuseSelection(ctx, "delete_range"), caller.AuthorizeAdmin("delete_range")); d != nil {
-		return kvpb.Error(d)
-	}
-	return s.config.Scanner.DeleteRange(guard.ForWriter(ctx, r.GateEpoch), r, stream.Send)
-}
-
-// answerAfterRecall serves a request of a stream that needs [service.recall].
-func (s *service) answerAfterRecall(ctx context.Context, r *kvpb.Request, deadline time.Time, answers *callstream.Answers) {
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	id, size := r.Id, r.SizeVT()
-	response, err := s.Do(ctx, r)
-	if err != nil {
-		response = kvpb.ErrorResponse(cmp.Or(kvpb.DetailOf(err), kvpb.Detail(kvpb.Reason_REASON_CONNECTION_LOST, "the stream has ended")))
-	}
-	response.Id = id
-	answers.Respond(size, s.responses.admit(response))
-}
-
 // recall asks a namespace's former shard for the outcome of a write with plain keys (G9). It returns nil if the write
 // has not taken effect there. It then never will, because the gate is closed.
-func (s *service) recall(ctx context.Context, keys *plainkeys.Keyspace, plain *kvpb.Request) *kvpb.Response {
+func (s *Service) recall(ctx context.Context, keys *plainkeys.Keyspace, plain *kvpb.Request) *kvpb.Response {
 	r, former := proto.CloneOf(plain), keys.OtherLayout()
 	anyKey, _ := former.FullKey([]byte{0})
 	// The caller may have got its prefix just before the commit. The write then goes to the former shard anyway.

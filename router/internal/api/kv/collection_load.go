@@ -1,4 +1,4 @@
-package rpc
+package kv
 
 import (
 	"context"
@@ -7,22 +7,34 @@ import (
 
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
-	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/shard/collection"
 	"github.com/miruvor/miruvor/shard/command"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
+// loadCall has the loads of one call. Admission converts them to requests for shards.
+type loadCall struct {
+	loads    []*kvpb.LoadRequest
+	requests []*kvpb.Request
+	cost     calls.Cost
+}
+
+var loadPieces = calls.Row[*loadCall]{
+	Action: "load", Prepare: prepareLoads,
+	Selects: func(l *loadCall) any { return l.loads },
+	Cost:    func(l *loadCall) calls.Cost { return l.cost },
+}
+
 // Load writes one chunk of a collection's elements, as returned by Dump. If the request has an expiry, that is set in
 // the same atomic step.
-func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResponse, error) {
-	ctx = guard.SelectOwn(ctx, r)
-	loads, d := s.admitLoads(ctx, r)
+func (s *Service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResponse, error) {
+	l := &loadCall{loads: []*kvpb.LoadRequest{r}}
+	call, d := loadPieces.Admit(ctx, s.calls, l)
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
-	response, err := s.calls.Await(ctx, loads[0])
+	response, err := s.calls.Await(call.Context, l.requests[0])
 	if err != nil {
 		return nil, err
 	}
@@ -36,24 +48,24 @@ func (s *service) Load(ctx context.Context, r *kvpb.LoadRequest) (*kvpb.LoadResp
 // BatchLoad runs many Load requests. It first sends as many as it can in one batch of writes. It then sends the rest,
 // such as those with an expiry, as separate requests. These run concurrently, so that they can share network messages
 // and Raft log entries.
-func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvpb.BatchLoadResponse, error) {
+func (s *Service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvpb.BatchLoadResponse, error) {
 	if d := write.Refusal(command.CheckBatch(len(r.Loads), r.SizeVT())); d != nil {
 		return nil, kvpb.Error(d)
 	}
-	ctx = guard.SelectOwn(ctx, r.Loads)
-	loads, d := s.admitLoads(ctx, r.Loads...)
+	l := &loadCall{loads: r.Loads}
+	call, d := loadPieces.Admit(ctx, s.calls, l)
 	if d != nil {
 		return nil, kvpb.Error(d)
 	}
 	deadline := s.calls.Deadline(ctx)
-	answers := s.loadTogether(ctx, loads, deadline)
+	answers := s.loadTogether(call.Context, l.requests, deadline)
 	var open sync.WaitGroup
-	for i, load := range loads {
+	for i, load := range l.requests {
 		if answers[i] != nil {
 			continue
 		}
 		open.Add(1)
-		s.calls.Dispatcher.Start(ctx, load, deadline, func(response *kvpb.Response) {
+		s.calls.Dispatcher.Start(call.Context, load, deadline, func(response *kvpb.Response) {
 			answers[i] = loadAnswer(loadResponse(response))
 			open.Done()
 		})
@@ -67,7 +79,7 @@ func (s *service) BatchLoad(ctx context.Context, r *kvpb.BatchLoadRequest) (*kvp
 //   - The request sets an expiry, and so needs a transaction.
 //   - The shard has answered TOO_LARGE, because the batch's result is too large to save for retries (C12). This can
 //     happen if many conditional loads fail, because each failure returns the key's current value.
-func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadline time.Time) []*kvpb.BatchLoadAnswer {
+func (s *Service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadline time.Time) []*kvpb.BatchLoadAnswer {
 	answers, writes := make([]*kvpb.BatchLoadAnswer, len(loads)), &kvpb.BatchWriteRequest{}
 	var places []int
 	for i, load := range loads {
@@ -95,32 +107,24 @@ func (s *service) loadTogether(ctx context.Context, loads []*kvpb.Request, deadl
 	return answers
 }
 
-// admitLoads converts each LoadRequest to a request for a shard, validates it, and charges the caller's quotas. If
-// any of them is refused, the whole call is refused.
-func (s *service) admitLoads(ctx context.Context, loads ...*kvpb.LoadRequest) ([]*kvpb.Request, *kvpb.ErrorDetail) {
-	if d := s.calls.CheckServing(); d != nil {
-		return nil, d
-	}
-	requests := make([]*kvpb.Request, len(loads))
-	writes, bytes := 0, 0
-	for i, load := range loads {
-		key, d := fullKey(ctx, "load", load.Key)
-		if d != nil {
-			return nil, d
+// prepareLoads refuses the whole call if any of its loads is invalid or forbidden.
+func prepareLoads(c calls.Call, l *loadCall) (d *kvpb.ErrorDetail) {
+	for _, load := range l.loads {
+		if load.Key, d = c.Keys.FullKey(load.Key); d != nil {
+			return d
 		}
-		load.Key = key
 		r, d := requestOfLoad(load)
 		if d == nil {
-			d = guard.From(ctx).Authorize("load", r)
+			d = c.Caller.Authorize("load", r)
 		}
 		if d != nil {
-			return nil, d
+			return d
 		}
-		requests[i] = r
-		writes += len(r.GetTxn().ThenOps)
-		bytes += r.SizeVT()
+		l.requests = append(l.requests, r)
+		l.cost.Requests += len(r.GetTxn().ThenOps)
+		l.cost.Bytes += r.SizeVT()
 	}
-	return requests, calls.ChargeMany(ctx, "load", writes, bytes)
+	return nil
 }
 
 // requestOfLoad converts a LoadRequest to a transaction for the shard. The transaction writes the given elements of a
