@@ -8,7 +8,7 @@ import (
 // Records is a shard's state as a command sees it. Reads see all earlier writes, and records that have expired. An error
 // is a fault of the store, and is returned unchanged.
 //
-// The callee may keep the keys and values that it is given for a write. It is never called from within a walk.
+// An implementation may keep the keys and values of writes. No method is called from within a walk.
 type Records interface {
 	// Get returns a record. Its value must stay valid until the command ends.
 	Get(key []byte) (r Record, found bool, err error)
@@ -26,7 +26,7 @@ type Records interface {
 
 	// NextVersion returns the version that the next write will give to its record.
 	NextVersion() uint64
-	// Recoveries returns the number of recoveries of the shard and its ancestors.
+	// Recoveries returns the number of recoveries of the shard and its ancestors, including those whose writes were lost.
 	Recoveries() uint64
 	// Now returns the shard's time, in ms since 1970.
 	Now() uint64
@@ -173,8 +173,7 @@ func (m *machine) create(historyMs uint64) error {
 // the jump must fail.
 func (m *machine) jump() error {
 	h := &m.head
-	byClock := revisionsPerMs * int64(min(max(m.nowMs, originMs)-originMs, maxClockMs))
-	h.Revision = max(h.Revision+minJump, byClock)
+	h.Revision, h.Ahead = h.jumpTarget(m.nowMs, m.records.Recoveries())
 	h.Floor = h.Revision
 	h.moveHorizon(h.Floor)
 	h.Era = m.records.NextVersion()
@@ -184,6 +183,22 @@ func (m *machine) jump() error {
 		return err
 	}
 	return m.schedule(1)
+}
+
+// jumpTarget prefers the clock, which rises faster than any etcd's revision. Every jump to it is thus above all earlier
+// revisions, even those that this head knows nothing of. Adding a constant as well would destroy that order, because two
+// restores of one backup would then meet.
+//
+// A revision that the clock does not cover is raised by a distance instead. It counts once for each recovery, since the
+// lost ones may have jumped too.
+func (h *Head) jumpTarget(nowMs, recoveries uint64) (revision int64, ahead bool) {
+	byClock := revisionsPerMs * int64(min(max(nowMs, originMs)-originMs, maxClockMs))
+	if byClock > h.Revision && !h.Ahead {
+		return byClock, false
+	}
+	missed := min(recoveries-min(recoveries, h.Stamp.Recoveries), maxMissedRecoveries)
+	byDistance := h.Revision + jumpDistance*int64(max(missed, 1))
+	return max(byClock, byDistance), byDistance > byClock
 }
 
 func (m *machine) run(c *Command) (Outcome, error) {
@@ -216,16 +231,6 @@ func (m *machine) spend(work int) error {
 	return nil
 }
 
-// walk is like [Records.Walk]. It also ends at the first error of visit, and returns that.
-func (m *machine) walk(start, end []byte, visit func(key, value []byte) (more bool, err error)) error {
-	var failure error
-	err := m.records.Walk(start, end, func(key, value []byte) (more bool) {
-		more, failure = visit(key, value)
-		return more && failure == nil
-	})
-	return cmp.Or(err, failure)
-}
-
 // entry returns the stored entry of a key, or the zero entry.
 func (m *machine) entry(key []byte) (Entry, error) {
 	r, found, err := m.records.Get(m.prefix.Entry(key))
@@ -251,26 +256,20 @@ func (m *machine) value(e *Entry) ([]byte, error) {
 // visitKeys visits the stored entries of the existing keys in a span, and counts the work. The key is valid only during
 // the visit.
 func (m *machine) visitKeys(s Span, visit func(key []byte, e *Entry) (more bool, err error)) error {
-	if s.IsPoint() {
-		e, err := m.entry(s.Key)
-		if err == nil && e.Exists() {
-			_, err = visit(s.Key, new(e))
-		}
-		return err
-	}
 	if err := m.spend(seekWork); err != nil {
 		return err
 	}
 	var e Entry
+	var failure error
 	start, end := m.prefix.Entries(s)
-	return m.walk(start, end, func(record, value []byte) (more bool, err error) {
-		key := m.prefix.KeyOfEntry(record)
-		if err := m.spend(visitWork + len(key) + len(value)); err != nil {
-			return false, err
+	err := m.records.Walk(start, end, func(record, value []byte) bool {
+		key, more := m.prefix.KeyOfEntry(record), true
+		e, failure = DecodeEntry(value)
+		failure = cmp.Or(failure, m.spend(visitWork+len(key)+len(value)))
+		if failure == nil && e.Exists() {
+			more, failure = visit(key, &e)
 		}
-		if e, err = DecodeEntry(value); err != nil || !e.Exists() {
-			return true, err
-		}
-		return visit(key, &e)
+		return more && failure == nil
 	})
+	return cmp.Or(err, failure)
 }

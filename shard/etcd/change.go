@@ -43,10 +43,7 @@ func (e *Entry) Hop(bound Position) (Position, bool) {
 			return skip, true
 		}
 	}
-	if e.Previous.Before(bound) {
-		return e.Previous, e.Replaces()
-	}
-	return e.Previous, e.Previous != Position{}
+	return e.Previous, e.Replaces() || (e.Previous != Position{} && !e.Previous.Before(bound))
 }
 
 // Existed reports whether the key had a value at a read's bound, if this entry can tell. That spares a count most hops.

@@ -68,10 +68,12 @@ var minStepWork = threshold.Size{Normal: 2 << 20, Tiny: 3 * changeWork}
 const (
 	// MaxRevision keeps sums of revisions from overflowing.
 	MaxRevision = 1 << 62
-	// A jump adds at least minJump. It reaches at least revisionsPerMs for each millisecond since originMs, which is
-	// the start of 2026. A clock counts for at most maxClockMs.
-	minJump        = 1 << 30
+	// A jump reaches revisionsPerMs for each millisecond since originMs, which is the start of 2026. A clock counts for
+	// at most maxClockMs.
 	revisionsPerMs = 100
 	originMs       = 1_767_225_600_000
 	maxClockMs     = 1 << 48
+	// jumpDistance is the number of lost revisions that a jump allows for if it cannot rely on the clock.
+	jumpDistance        = 1 << 30
+	maxMissedRecoveries = 1 << 16
 )

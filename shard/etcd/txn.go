@@ -29,7 +29,9 @@ type transaction struct {
 	revision
 	// ops are the operations of the chosen branches, in order and without the nested Txns themselves.
 	ops []*Op
-	out Outcome
+	// puts are the keys that have been put so far, for the deletions that follow.
+	puts [][]byte
+	out  Outcome
 }
 
 func (x *transaction) choose(t *Txn) (err error) {
@@ -162,6 +164,9 @@ func (x *transaction) executePut(op *Op) error {
 			return err
 		}
 	}
+	if len(x.ops) > 1 {
+		x.puts = append(x.puts, op.Key)
+	}
 	return x.put(op.Key, &was, value, lease)
 }
 
@@ -204,13 +209,14 @@ func (x *transaction) existing(s Span) ([]foundKey, error) {
 		return nil, err
 	}
 	stored := len(found)
-	for i := range x.changes {
-		if c := &x.changes[i]; c.Exists() && s.Contains(c.Key) && x.own(c.Key) == &c.Change {
-			found = append(found, foundKey{c.Key, c.Entry})
+	for _, key := range x.puts {
+		if s.Contains(key) && x.own(key).Exists() {
+			found = append(found, foundKey{key, x.own(key).Entry})
 		}
 	}
 	if len(found) > stored {
 		slices.SortFunc(found, func(a, b foundKey) int { return bytes.Compare(a.key, b.key) })
+		found = slices.CompactFunc(found, func(a, b foundKey) bool { return bytes.Equal(a.key, b.key) })
 	}
-	return found, x.m.spend(len(x.changes))
+	return found, x.m.spend(visitWork * len(x.puts))
 }
