@@ -29,6 +29,7 @@ var joinedBudgets = map[string]string{
 	"calls.budget":       "gathered",
 	"dispatch.bytes":     "requests",
 	"dispatch.keyWaits":  "key_waits",
+	"etcd.bodies":        "etcd_json",
 	"pubsub.queued":      "published",
 	"pubsub.subscribed":  "subscriptions",
 	"resp.budget":        "redis",
@@ -41,25 +42,26 @@ var joinedBudgets = map[string]string{
 	"scan.scans":         "scans",
 	"script.memory":      "scripts",
 	"sentinel.limited":   "sentinel_connections",
-	"untrusted.calls":    "grpc_calls anonymous_calls",
-	"untrusted.messages": "grpc_messages anonymous_messages",
+	"untrusted.calls":    "grpc_calls anonymous_calls etcd_calls",
+	"untrusted.messages": "grpc_messages anonymous_messages etcd_messages",
 	"watch.slots":        "watches",
 }
 
 // exemptBudgets says why each of the others needs no account.
 var exemptBudgets = map[string]string{
-	"watch.unlimited":     "each of the router's own watches holds one message at a time",
-	"router.runner.Held":  "joins the account that its protocol names",
-	"dispatch.requests":   "counts requests, for which their listeners are charged",
-	"dispatch.waiting":    "is a part of dispatch.requests",
-	"rpc.unary":           "is a part of dispatch.requests",
-	"rpc.waiting":         "is a part of dispatch.requests",
-	"resp.lasting":        "is a part of resp.budget",
-	"resp.bytes":          "is a part of resp.budget",
-	"sentinel.none":       "has no room",
-	"fairlru.weights":     "divides a cache",
-	"tracking.prefixRoom": "divides a cache",
-	"tracking.users":      "divides a cache",
+	"watch.unlimited":        "each of the router's own watches holds one message at a time",
+	"router.runner.Held":     "joins the account that its protocol names",
+	"dispatch.requests":      "counts requests, for which their listeners are charged",
+	"dispatch.waiting":       "is a part of dispatch.requests",
+	"rpc.unary":              "is a part of dispatch.requests",
+	"rpc.waiting":            "is a part of dispatch.requests",
+	"resp.lasting":           "is a part of resp.budget",
+	"resp.bytes":             "is a part of resp.budget",
+	"etcd.c.UnreadResponses": "is for tests; a router passes router.r.unread",
+	"sentinel.none":          "has no room",
+	"fairlru.weights":        "divides a cache",
+	"tracking.prefixRoom":    "divides a cache",
+	"tracking.users":         "divides a cache",
 }
 
 func TestEveryBudgetIsUnderTheCeiling(t *testing.T) {
@@ -69,10 +71,10 @@ func TestEveryBudgetIsUnderTheCeiling(t *testing.T) {
 			t.Errorf("the budget %s is new: give it an account in internal/process/memory/router.go, join that, and list it here", name)
 		}
 	}
-	c := router.Config{SentinelAddr: "127.0.0.1:0"}
+	c := router.Config{SentinelAddr: "127.0.0.1:0", EtcdAddr: "127.0.0.1:0"}
 	c.DivideMemory(512 * plans.MiB)
 	_, metrics := livetest.StatusPage(t, livetest.Open(t, 1, c), "/metrics")
-	if joined, all := strings.Count(metrics, "memory_used_bytes{"), reflect.TypeFor[plans.Accounts]().NumField()-6; joined != all {
+	if joined, all := strings.Count(metrics, "memory_used_bytes{"), reflect.TypeFor[plans.Accounts]().NumField()-1; joined != all {
 		t.Errorf("budgets have joined %d of %d accounts", joined, all)
 	}
 	manual, _ := os.ReadFile("../docs/reference/memory.md")

@@ -22,6 +22,7 @@ import (
 	"github.com/miruvor/miruvor/internal/process/telemetry"
 	"github.com/miruvor/miruvor/internal/security/tlsconfig"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/api/etcd"
 	"github.com/miruvor/miruvor/router/internal/redis/resp"
 	"github.com/miruvor/miruvor/router/routing/routes"
 )
@@ -131,6 +132,16 @@ type Config struct {
 	// HTTPHosts lists the names that HTTP requests may have in their Host header. IP addresses, localhost and the
 	// names in ConsoleHosts need not be listed. An empty list allows every name.
 	HTTPHosts []string
+	// EtcdAddr serves etcd's v3 API, as gRPC and JSON. The default is Off.
+	EtcdAddr string
+	// EtcdNamespace is the etcd that EtcdAddr serves. Default "etcd".
+	EtcdNamespace string
+	// EtcdMaxClients bounds the connections of etcd's clients. Default: derived from --memory, or 10,000.
+	EtcdMaxClients int
+	// EtcdMaxTxnOps and EtcdMaxRequestBytes are etcd's limits of the same names, with its defaults.
+	EtcdMaxTxnOps, EtcdMaxRequestBytes int
+	// EtcdProgressInterval is the time between the progress notifications of an idle watch. Default 5 s.
+	EtcdProgressInterval time.Duration
 	// NoConsole turns off the console, which the HTTP listener otherwise serves at /console/.
 	NoConsole bool
 	// ConsoleHosts lets browsers on other machines use the web console without a login. The host name in the
@@ -241,6 +252,10 @@ func (c Config) withDefaults() Config {
 	c.RedisPipelines = cmp.Or(c.RedisPipelines, resp.PipelinesConcurrent)
 	c.SentinelMasterAddr = cmp.Or(c.SentinelMasterAddr, Off)
 	c.SentinelReplicaAddr = cmp.Or(c.SentinelReplicaAddr, Off)
+	c.EtcdNamespace = cmp.Or(c.EtcdNamespace, etcd.DefaultNamespace)
+	c.EtcdMaxTxnOps = cmp.Or(c.EtcdMaxTxnOps, etcd.DefaultMaxTxnOps)
+	c.EtcdMaxRequestBytes = cmp.Or(c.EtcdMaxRequestBytes, etcd.DefaultMaxRequestBytes)
+	c.EtcdProgressInterval = cmp.Or(c.EtcdProgressInterval, etcd.DefaultProgressInterval)
 	c.MetricsAddr = cmp.Or(c.MetricsAddr, "127.0.0.1:7403")
 	if len(c.PD) == 0 {
 		c.PD = []string{"127.0.0.1:7510"}
@@ -273,6 +288,7 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 		Redis: memory.Size(c.RedisMaxHeldBytes), HTTP: memory.Size(c.HTTPMaxBodyBytes),
 		ScanWindow: memory.Size(c.ScanWindowBytes), WatchRing: memory.Size(c.WatchRingBytes),
 		GRPCClients: c.MaxClients, RedisClients: c.RedisMaxClients, HTTPClients: c.HTTPMaxClients,
+		EtcdClients: c.EtcdMaxClients, Etcd: c.withDefaults().EtcdAddr != Off,
 		Watches: c.MaxWatches, Scans: c.withDefaults().MaxScans, OpenFiles: openFiles(), Cores: runtime.GOMAXPROCS(0),
 	}
 	plan := m.Divide(total)
@@ -280,7 +296,7 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 	c.RedisMaxHeldBytes, c.HTTPMaxBodyBytes = int64(m.Redis), int64(m.HTTP)
 	c.ScanWindowBytes, c.WatchRingBytes = int(m.ScanWindow), int(m.WatchRing)
 	c.MaxClients, c.RedisMaxClients, c.HTTPMaxClients = m.GRPCClients, m.RedisClients, m.HTTPClients
-	c.MaxWatches, c.Memory = m.Watches, m
+	c.EtcdMaxClients, c.MaxWatches, c.Memory = m.EtcdClients, m.Watches, m
 	return plan
 }
 
@@ -365,7 +381,7 @@ func (c Config) validate() error {
 			return errors.New("--label has an empty name: write name=value")
 		}
 	}
-	if err := c.checkHosts(); err != nil {
+	if err := cmp.Or(c.checkHosts(), c.checkEtcd()); err != nil {
 		return err
 	}
 	if c.RedisAddr == Off && c.SentinelAddr != Off {

@@ -20,7 +20,7 @@ func Daemon(c *Config) daemon.Daemon {
 		Name: "miruvor-router", Short: "Run the stateless proxy that directs each request to its shard's leader",
 		Flags: c.flags,
 		Essential: []string{
-			"pd", "addr", "advertise-addr", "redis-addr", "http-addr", "sentinel-addr", "sentinel-master-addr", "metrics-addr",
+			"pd", "addr", "advertise-addr", "redis-addr", "http-addr", "etcd-addr", "sentinel-addr", "sentinel-master-addr", "metrics-addr",
 			"redis-namespace", "redis-pipelines", "admin-actions",
 		},
 		Addresses: daemon.Addresses{

@@ -13,7 +13,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 	f.StringVar(&c.HTTPAddr, "http-addr", defaults.HTTPAddr, "serve HTTP/JSON on this `address`, or \"off\"")
 	f.IntVar(&c.HTTPMaxClients, "http-max-clients", 0, "maximum HTTP client `connections`"+clientsDefault)
 	f.StringSliceVar(&c.HTTPHosts, "http-hosts", nil,
-		"serve HTTP only under these comma-separated host `names`, localhost and IP addresses, which stops DNS rebinding (default any name)")
+		"serve HTTP, also on --etcd-addr, only under these comma-separated host `names`, localhost and IP addresses, which stops DNS rebinding (default any name)")
 	f.BoolVar(&c.NoConsole, "no-console", false, "do not serve the console at /console/ of --http-addr")
 	f.BoolVar(&c.AdminActions, "admin-actions", false,
 		"let administrators change the cluster in the console; without users, let every client of this router administer "+
@@ -44,6 +44,13 @@ func (c *Config) flags(f *pflag.FlagSet) {
 		"serve Redis clients that ask Sentinel for a replica on this `address`, such as 127.0.0.1:7405, or \"off\"")
 	f.BoolVar(&c.SentinelNoPassword, "sentinel-no-password", false,
 		"answer Sentinel clients without credentials too; they learn the names of namespaces and the addresses of routers")
+	f.StringVar(&c.EtcdAddr, "etcd-addr", defaults.EtcdAddr, "serve etcd's v3 API, as gRPC and JSON, on this `address`, such as 127.0.0.1:2379, or \"off\"")
+	f.StringVar(&c.EtcdNamespace, "etcd-namespace", defaults.EtcdNamespace, "`namespace` that --etcd-addr serves; create it with miructl namespace create NAME --etcd")
+	f.IntVar(&c.EtcdMaxClients, "etcd-max-clients", 0, "maximum `connections` of etcd's clients (default 4 per MiB of --memory)")
+	f.IntVar(&c.EtcdMaxTxnOps, "etcd-max-txn-ops", defaults.EtcdMaxTxnOps, "maximum `operations` in one branch of an etcd transaction")
+	f.IntVar(&c.EtcdMaxRequestBytes, "etcd-max-request-bytes", defaults.EtcdMaxRequestBytes, "maximum `bytes` of a request to etcd's API")
+	f.DurationVar(&c.EtcdProgressInterval, "etcd-progress-interval", defaults.EtcdProgressInterval,
+		"`time` between the progress notifications of an idle etcd watch that asks for them")
 	f.StringVar(&c.MetricsAddr, "metrics-addr", defaults.MetricsAddr,
 		"serve /metrics, /healthz, /readyz and /debug/pprof on this `address`; if not set, also on the host of --addr")
 	f.StringVar(&c.OTLPEndpoint, "otlp-endpoint", "",

@@ -3,7 +3,8 @@
 //
 //	gRPC (rpc)   ─┐
 //	Redis (resp) ─┼─> calls, kv, scan, watch ─> dispatch ─> backend ─> stores
-//	HTTP (rest)  ─┘                             │      │
+//	HTTP (rest)  ─┤                             │      │
+//	etcd         ─┘                             │      │
 //	                                          guard  routes <─ placement driver
 //
 // Goroutines belong to the listeners, to backend and to Router.Run.
@@ -14,9 +15,10 @@
 //	the memory ceiling: its metrics and warning   ceiling.go
 //	the order of start and stop; readiness        router.go; readiness.go
 //	a protocol; its port and settings             package protocol; ports.go
-//	what each listener is given                   grpc.go; redis.go, redis_store.go; http.go
+//	what each listener is given                   grpc.go; redis.go, redis_store.go; http.go; etcd.go
 //	a store in the same process                   local.go
 //	a call of gRPC and HTTP; their listeners      package kv; packages rpc and rest
+//	etcd's API                                    package etcd
 //	the console in the browser                    console.go, package console
 //	the admission of a call; its deadline         package calls
 //	the default timeout; the longest              config.go and its flag; package dispatch

@@ -29,6 +29,7 @@ func (c *Config) ports() []port {
 		{protocol.Redis, &c.RedisAddr, "127.0.0.1:7401", &c.RedisMaxClients, c.RedisNamespace, (*Router).openRedis},
 		{protocol.Sentinel, &c.SentinelAddr, Off, &c.RedisMaxClients, c.RedisNamespace, (*Router).openSentinel},
 		{protocol.HTTP, &c.HTTPAddr, "127.0.0.1:7402", &c.HTTPMaxClients, "", (*Router).openHTTP},
+		{protocol.Etcd, &c.EtcdAddr, Off, &c.EtcdMaxClients, c.EtcdNamespace, (*Router).openEtcd},
 	}
 }
 

@@ -18,11 +18,15 @@ func (r *Router) Ready() error {
 	return r.cache.Ready(r.placement)
 }
 
-// publishReadiness makes the gRPC health check agree with Ready.
+// publishReadiness makes the gRPC health checks agree with Ready.
 func (r *Router) publishReadiness() {
 	r.publishing.Lock()
 	defer r.publishing.Unlock()
-	r.grpc.SetReady(r.Ready() == nil)
+	ready := r.Ready() == nil
+	r.grpc.SetReady(ready)
+	if r.etcd != nil {
+		r.etcd.SetReady(ready)
+	}
 }
 
 // followSuspensions shows in the log and in the gRPC health check when the guard refuses all clients, until ctx ends.

@@ -24,6 +24,7 @@ import (
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/api/console"
+	"github.com/miruvor/miruvor/router/internal/api/etcd"
 	"github.com/miruvor/miruvor/router/internal/api/kv"
 	"github.com/miruvor/miruvor/router/internal/api/rpc"
 	"github.com/miruvor/miruvor/router/internal/protocol"
@@ -80,6 +81,7 @@ type Router struct {
 	claims     optimistic.Claims // the keys that scripts of any router have claimed
 	grpc       *rpc.Server
 	redis      *redis           // nil if disabled
+	etcd       *etcd.Listener   // nil if disabled
 	console    *console.Console // nil if disabled
 	frontends  []frontend       // all frontends that are enabled
 	addrs      map[*protocol.Protocol]string
@@ -186,7 +188,8 @@ func (r *Router) Run(ctx context.Context) error {
 		r.stop(context.Cause(ctx))
 		return nil
 	})
-	r.config.Log.Info("router started", "addr", r.Addr(), "redis", r.RedisAddr(), "http", r.HTTPAddr(), "metrics", r.MetricsAddr(), "pd", r.config.PD)
+	r.config.Log.Info("router started", "addr", r.Addr(), "redis", r.RedisAddr(), "http", r.HTTPAddr(), "etcd", r.EtcdAddr(),
+		"metrics", r.MetricsAddr(), "pd", r.config.PD)
 	return g.Wait()
 }
 
@@ -315,6 +318,9 @@ func (r *Router) attach(ctx context.Context) error {
 		RedisAddr: r.advertised(r.RedisAddr()), HttpAddr: r.advertised(r.HTTPAddr()),
 	}
 	self.KnowsStorageQuotas = true
+	if r.etcd != nil {
+		self.EtcdAddr, self.EtcdNamespace = r.etcd.Advertised(), r.config.EtcdNamespace
+	}
 	self.PeerAddr = r.config.peerAddr(ctx, r.Addr())
 	r.load.SetAddr(self.PeerAddr)
 	self.PeerId = r.mesh.ID()
@@ -352,6 +358,7 @@ func (r *Router) stop(cause error) {
 	r.config.Log.Info("router stopping", "inflight", r.dispatcher.Inflight())
 	r.grpc.SetLeaving()
 	close(r.leaving)
+	r.publishReadiness()
 	// Keep serving for LeaveDelay, so that clients can move to other routers. Skip that if the router runs inside a
 	// store's process and the store has failed, because the process must then restart soon.
 	if !errors.Is(cause, daemon.ErrHostEnded) {

@@ -22,7 +22,7 @@ var (
 		redis-pipelines tls-client-auth wal-sync wal-sync-interval`)
 	// publicAddresses lists the flags that hold addresses. The public page /flags shows such a value only if it
 	// matches plainAddresses. A URL does not match, because it could contain a password.
-	publicAddresses = strings.Fields(`addr advertise-addr advertise-peer-addr etcd-client-addr etcd-peer-addr http-addr initial-cluster
+	publicAddresses = strings.Fields(`addr advertise-addr advertise-peer-addr etcd-addr etcd-client-addr etcd-peer-addr http-addr initial-cluster
 		join metrics-addr name pd redis-addr sentinel-addr sentinel-master-addr sentinel-replica-addr`)
 	// plainAddresses matches a list of host:port addresses. It does not match a URL, whose credentials, path or query
 	// could hold a secret.

@@ -81,7 +81,7 @@ var (
 )
 
 // All lists the protocols that have a port of their own.
-var All = []*Protocol{GRPC, Redis, Sentinel, HTTP}
+var All = []*Protocol{GRPC, Redis, Sentinel, HTTP, Etcd}
 
 // NamesWithKeys returns the names of the protocols that read and write keys.
 func NamesWithKeys() (names []string) {

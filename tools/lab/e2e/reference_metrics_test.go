@@ -26,7 +26,7 @@ var metricHelpInSource = regexp.MustCompile(`\bHelp: +"([^"\\]+)"`)
 
 func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 	c := planCluster(t, 3, 3, fewReplicas)
-	c.router.spec.Args = append(c.router.spec.Args, "--sentinel-addr=127.0.0.1:0")
+	c.router.spec.Args = append(c.router.spec.Args, "--sentinel-addr=127.0.0.1:0", "--etcd-addr=127.0.0.1:0")
 	c.begin()
 	// Some metrics appear with the first operation or HTTP request.
 	c.rotateLeaders(0)

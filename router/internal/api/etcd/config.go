@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
 // Config configures a [Server]. Cluster, and the port's Calls and Guard, are required.
@@ -57,6 +58,12 @@ const (
 	DefaultMaxTxnOps        = 128
 	DefaultMaxRequestBytes  = 3 << 19
 	DefaultProgressInterval = 5 * time.Second
+)
+
+// The highest values of the flags. A request must fit a command, whose encoding can be a little longer than etcd's.
+const (
+	MostTxnOps       = core.MaxOps
+	MostRequestBytes = core.MaxValue
 )
 
 // What the port says about itself.

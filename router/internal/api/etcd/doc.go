@@ -7,6 +7,12 @@
 //	to change                                         edit
 //	a default or a limit of the port                  config.go
 //	who may call; the header of a response            server.go
+//	when streams and waiting calls end                server_lasting.go
+//	a method, its JSON path, or its refusal           listener_methods.go
+//	the port and TLS; gRPC's limits                   listener.go; listener_grpc.go
+//	JSON and the pages for probes; its streams        gateway.go; gateway_exchange.go
+//	Status, members, alarms; Lock and Election        status.go; lock.go
+//	the metrics of calls                              metrics.go
 //	the requests to the stores                        cluster.go
 //	the head, its stamp; sending a command            space.go
 //	the compaction at a full quota                    space_quota.go

@@ -34,9 +34,9 @@ func (h Hosts) Has(name string) bool {
 	return slices.ContainsFunc(h, func(listed string) bool { return strings.EqualFold(listed, name) })
 }
 
-// allow reports whether a request with the given Host header may be served. IP addresses, localhost and the names in
+// Allow reports whether a request with the given Host header may be served. IP addresses, localhost and the names in
 // h are allowed. If h is empty, every host is allowed.
-func (h Hosts) allow(header string) bool {
+func (h Hosts) Allow(header string) bool {
 	// Allow a request without a Host header. Host names are restricted only to stop DNS rebinding. That attack needs
 	// a browser, and browsers always send the header.
 	if len(h) == 0 || header == "" {

@@ -1,0 +1,53 @@
+package router
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/api/etcd"
+	"github.com/miruvor/miruvor/router/internal/protocol"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (frontend, error) {
+	c := etcd.Config{
+		Port: port, Cluster: etcd.Dispatched{Calls: port.Calls},
+		MaxTxnOps: r.config.EtcdMaxTxnOps, MaxRequestBytes: r.config.EtcdMaxRequestBytes, ProgressInterval: r.config.EtcdProgressInterval,
+		MaxWatches: r.config.MaxWatches, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
+		Ready: r.Ready, AllowsHost: r.config.servedHosts().Allow, StorageBytes: r.storageBytes, Advertise: r.dialable,
+		TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,
+	}
+	if plan := r.config.Memory; plan != nil {
+		c.EventBytes, c.CacheBytes = int(plan.EtcdCache), int(plan.EtcdCache)
+	}
+	l, err := etcd.Listen(c)
+	if err != nil {
+		return nil, err
+	}
+	r.etcd = l
+	return l, nil
+}
+
+func (r *Router) storageBytes(ctx context.Context, n guard.Namespace) uint64 {
+	size := r.keyCounts.Size(ctx, n)
+	return size.Total().Bytes
+}
+
+// EtcdAddr returns the address of the listener for etcd's API, or "" if that listener is off.
+func (r *Router) EtcdAddr() string { return r.addrs[protocol.Etcd] }
+
+func (c Config) checkEtcd() error {
+	switch {
+	case c.EtcdMaxTxnOps < 1 || c.EtcdMaxTxnOps > etcd.MostTxnOps:
+		return fmt.Errorf("--etcd-max-txn-ops is %d: give 1 to %d", c.EtcdMaxTxnOps, etcd.MostTxnOps)
+	case c.EtcdMaxRequestBytes < 1<<10 || c.EtcdMaxRequestBytes > etcd.MostRequestBytes:
+		return fmt.Errorf("--etcd-max-request-bytes is %d: give 1024 to %d", c.EtcdMaxRequestBytes, etcd.MostRequestBytes)
+	case c.EtcdProgressInterval < 100*time.Millisecond:
+		return fmt.Errorf("--etcd-progress-interval is %v: give at least 100ms", c.EtcdProgressInterval)
+	}
+	return nil
+}

@@ -1,0 +1,204 @@
+package etcd
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/protoadapt"
+
+	"github.com/miruvor/miruvor/internal/budget"
+)
+
+// exchange is one JSON request and its response. For a streaming method it is the grpc.ServerStream: the body has the
+// requests one after another, and each response is a line {"result": ...}.
+//
+// A handler's goroutines may outlive it, but must then not touch the response. So sending holds a lock, and fails once
+// the exchange is closed.
+type exchange struct {
+	gateway *gateway
+	ctx     context.Context
+	end     context.CancelFunc
+
+	// These belong to the receiver.
+	requests  *json.Decoder
+	heldBytes int
+
+	mu      sync.Mutex
+	w       http.ResponseWriter
+	control *http.ResponseController
+	begun   bool // the status has been sent
+	closed  bool
+	// watches counts those that were requested and not canceled. The response ends with the last one, because the client
+	// cannot ask for another, and Patroni 3.0 would wait for ever.
+	watches              int
+	allReceived, allDone bool
+}
+
+// readBody reads the whole body. Its memory is charged as it arrives, together with that of the decoded messages.
+func (x *exchange) readBody(r *http.Request) error {
+	limit := 2 * (x.gateway.config.MaxRequestBytes + messageSlackBytes)
+	if r.ContentLength > int64(limit) {
+		return rpctypes.ErrGRPCRequestTooLarge
+	}
+	var body bytes.Buffer
+	for size, more := 0, r.Body != http.NoBody; more; {
+		_ = x.control.SetReadDeadline(time.Now().Add(partTimeout)) // fails only if the connection is closed
+		n, err := io.CopyN(&body, r.Body, partBytes)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return status.Errorf(codes.InvalidArgument, "miruvor: the request did not arrive whole: %v", err)
+		}
+		if body.Len() > limit {
+			return rpctypes.ErrGRPCRequestTooLarge
+		}
+		// The body is held as it came, by the decoder, and decoded. A list can also have millions of empty objects.
+		size += 4*int(n) + objectBytes*bytes.Count(body.Bytes()[body.Len()-int(n):], []byte("{"))
+		if x.gateway.bodies.Exceeds(size) {
+			return rpctypes.ErrGRPCRequestTooLarge
+		}
+		if !x.gateway.bodies.TryAcquireSparing(budget.Cost(size) - x.heldBytes) {
+			return rpctypes.ErrGRPCRequestTooManyRequests
+		}
+		x.heldBytes, more = budget.Cost(size), err == nil
+	}
+	// From here on net/http reads only to notice that the client has left, and a deadline would cancel the call.
+	_ = x.control.SetReadDeadline(time.Time{})
+	x.requests = json.NewDecoder(&body)
+	return nil
+}
+
+// receiveOnly decodes the request of a unary call. An empty body is an empty request.
+func (x *exchange) receiveOnly(request any) error {
+	if err := x.decode(request); !errors.Is(err, io.EOF) {
+		return err
+	}
+	return nil
+}
+
+func (x *exchange) decode(request any) error {
+	var text json.RawMessage
+	err := x.requests.Decode(&text)
+	if err == nil {
+		err = protojson.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: maxJSONDepth}.Unmarshal(text, protoadapt.MessageV2Of(request.(protoadapt.MessageV1)))
+	}
+	if err != nil && !errors.Is(err, io.EOF) {
+		return status.Errorf(codes.InvalidArgument, "%.500v", err)
+	}
+	return err
+}
+
+// RecvMsg returns the next request. After the last one of a watch, it waits for the end of the response.
+func (x *exchange) RecvMsg(request any) error {
+	err := x.decode(request)
+	watch, isWatch := request.(*pb.WatchRequest)
+	if !isWatch {
+		return err
+	}
+	x.mu.Lock()
+	if watch.GetCreateRequest() != nil {
+		x.watches++
+	}
+	x.allReceived = errors.Is(err, io.EOF)
+	x.endAfterLastWatch()
+	x.mu.Unlock()
+	if errors.Is(err, io.EOF) {
+		<-x.ctx.Done()
+		return x.ctx.Err()
+	}
+	return err
+}
+
+func (x *exchange) SendMsg(response any) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.closed {
+		return context.Canceled
+	}
+	if err := x.send(`{"result":`, response, "}\n", false); err != nil {
+		return err
+	}
+	if watch, ok := response.(*pb.WatchResponse); ok && watch.Canceled {
+		x.watches--
+		x.endAfterLastWatch()
+	}
+	return x.control.Flush()
+}
+
+func (x *exchange) endAfterLastWatch() {
+	if x.allReceived && x.watches <= 0 && x.begun {
+		x.allDone = true
+		x.end()
+	}
+}
+
+// respond sends the response of a unary call. It returns an error only if nothing was sent.
+func (x *exchange) respond(response any, mayRefuse bool) error {
+	if err := x.send("", response, "", mayRefuse); !x.begun {
+		return err
+	}
+	return nil
+}
+
+// send writes a message in one piece, because some clients take each chunk of HTTP for a whole message.
+func (x *exchange) send(before string, response any, after string, mayRefuse bool) error {
+	// Base64 and the names of fields make the text about twice as large.
+	cost, err := x.gateway.reserve(x.ctx, 2*response.(gogoMessage).Size(), mayRefuse)
+	if err != nil {
+		return err
+	}
+	defer x.gateway.config.UnreadResponses.Release(cost)
+	text, err := protojson.MarshalOptions{UseProtoNames: true}.MarshalAppend([]byte(before), protoadapt.MessageV2Of(response.(protoadapt.MessageV1)))
+	if err != nil {
+		return err
+	}
+	x.begun = true
+	_ = x.control.SetWriteDeadline(time.Now().Add(partTimeout + time.Duration(len(text)/partBytes)*time.Second))
+	_, err = x.w.Write(append(text, after...))
+	return err
+}
+
+func (x *exchange) extendDeadline() { _ = x.control.SetWriteDeadline(time.Now().Add(partTimeout)) }
+
+// outcome closes a stream whose handler has returned, and returns the error that the client must get.
+func (x *exchange) outcome(err error) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	x.closed = true
+	if x.allDone || errors.Is(err, io.EOF) {
+		return nil
+	}
+	return err
+}
+
+// finishStream sends the error of a stream, with the fields of both new and old gateways.
+func (x *exchange) finishStream(err error) {
+	x.extendDeadline()
+	if err == nil {
+		return
+	}
+	s := statusOf(err)
+	if !x.begun {
+		x.w.WriteHeader(httpStatus(s.Code()))
+	}
+	_ = json.NewEncoder(x.w).Encode(map[string]any{"error": map[string]any{
+		"code": s.Code(), "message": s.Message(), "grpc_code": s.Code(), "http_code": httpStatus(s.Code()),
+	}})
+}
+
+func (x *exchange) close() { x.gateway.bodies.Release(x.heldBytes) }
+
+func (x *exchange) Context() context.Context   { return x.ctx }
+func (*exchange) SetHeader(metadata.MD) error  { return nil }
+func (*exchange) SendHeader(metadata.MD) error { return nil }
+func (*exchange) SetTrailer(metadata.MD)       {}

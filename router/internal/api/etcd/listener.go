@@ -1,0 +1,216 @@
+package etcd
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/miruvor/miruvor/internal/net/listen"
+)
+
+// Listener serves gRPC and JSON on one port. It looks at the beginning of each connection, and then gives it to gRPC's
+// own server or to net/http's, because gRPC within net/http costs more and lacks keepalives.
+type Listener struct {
+	port       *listen.Limited
+	advertised string
+	encryption *tls.Config // nil for plain connections
+	grpc       *grpc.Server
+	http       *http.Server
+	health     *health.Server
+	// toGRPC and toHTTP are the listeners of the two servers.
+	toGRPC, toHTTP *handover
+
+	// open ends when the port closes, and with it the connections that neither server has yet.
+	open  context.Context
+	close context.CancelFunc
+}
+
+// Listen opens the port. Nothing is answered before Serve.
+func Listen(c Config) (*Listener, error) {
+	// A client that offers both is not one of gRPC, so HTTP/2 can stand for gRPC.
+	encryption, err := c.TLS.ServerConfig("http/1.1", "h2")
+	if err != nil {
+		return nil, err
+	}
+	s := New(c)
+	port, err := s.config.Open()
+	if err != nil {
+		return nil, err
+	}
+	s.self = memberAt(s.config.Advertise(port.Addr().String()))
+	l := &Listener{
+		port: port, advertised: s.self.addr, encryption: encryption, health: health.NewServer(), toGRPC: newHandover(port), toHTTP: newHandover(port),
+	}
+	l.open, l.close = context.WithCancel(context.Background())
+	l.SetReady(s.config.Ready() == nil)
+	meter := newMeter(s.config.Metrics, port)
+	methods := s.methods()
+	l.grpc = s.newGRPC(methods, meter, l.health)
+	l.http = s.newHTTP(methods, meter)
+	return l, nil
+}
+
+// Addr returns the address on which the port listens.
+func (l *Listener) Addr() string { return l.port.Addr().String() }
+
+// Advertised returns the address that the list of members has for this router.
+func (l *Listener) Advertised() string { return l.advertised }
+
+// SetReady makes gRPC's health checks succeed or fail.
+func (l *Listener) SetReady(ready bool) {
+	state := healthpb.HealthCheckResponse_NOT_SERVING
+	if ready {
+		state = healthpb.HealthCheckResponse_SERVING
+	}
+	l.health.SetServingStatus("", state)
+}
+
+// Serve answers calls until Drain is called.
+func (l *Listener) Serve() error {
+	var running sync.WaitGroup
+	defer running.Wait()
+	// Both return only when their listener closes.
+	running.Go(func() { _ = l.grpc.Serve(l.toGRPC) })
+	running.Go(func() { _ = l.http.Serve(l.toHTTP) })
+	for {
+		conn, err := l.port.Accept()
+		switch {
+		case err == nil:
+			running.Go(func() { l.route(conn) })
+		case l.open.Err() != nil:
+			return nil
+		case errors.Is(err, net.ErrClosed):
+			l.Close()
+			return err
+		default:
+			<-time.After(acceptPause)
+		}
+	}
+}
+
+func (l *Listener) route(conn net.Conn) {
+	keep := context.AfterFunc(l.open, func() { _ = conn.Close() })
+	defer keep()
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails only if the connection is closed
+	begun, to, err := l.begin(conn)
+	if err != nil || conn.SetDeadline(time.Time{}) != nil || !keep() || !to.give(begun) {
+		_ = conn.Close()
+	}
+}
+
+// begin finds the server for a connection. HTTP/2 begins with "PRI", which is no method of HTTP/1.
+func (l *Listener) begin(conn net.Conn) (net.Conn, *handover, error) {
+	if l.encryption != nil {
+		secured := tls.Server(conn, l.encryption)
+		if err := secured.Handshake(); err != nil {
+			var plain tls.RecordHeaderError
+			if errors.As(err, &plain) && plain.Conn != nil {
+				_, _ = io.WriteString(conn, "HTTP/1.0 400 Bad Request\r\n\r\nThis port needs TLS: use https.\n")
+			}
+			return nil, nil, err
+		}
+		if secured.ConnectionState().NegotiatedProtocol == "h2" {
+			return secured, l.toGRPC, nil
+		}
+		return secured, l.toHTTP, nil
+	}
+	begun := &begunConn{conn, make([]byte, len("PRI"))}
+	_, err := io.ReadFull(conn, begun.first)
+	if string(begun.first) == "PRI" {
+		return begun, l.toGRPC, err
+	}
+	return begun, l.toHTTP, err
+}
+
+// Drain stops accepting connections, and waits for the running calls. When ctx ends, it aborts the rest. Streams end
+// by themselves, because the router is stopping.
+func (l *Listener) Drain(ctx context.Context) {
+	l.Close()
+	l.health.Shutdown()
+	var drained sync.WaitGroup
+	drained.Go(func() {
+		if l.http.Shutdown(ctx) != nil {
+			_ = l.http.Close()
+		}
+	})
+	cut := context.AfterFunc(ctx, l.grpc.Stop)
+	l.grpc.GracefulStop()
+	cut()
+	drained.Wait()
+}
+
+// Close releases the port.
+func (l *Listener) Close() {
+	l.close()
+	_ = errors.Join(l.port.Close(), l.toGRPC.Close(), l.toHTTP.Close())
+}
+
+// begunConn is a connection whose first bytes have been read, and are read again.
+type begunConn struct {
+	net.Conn
+
+	first []byte
+}
+
+func (c *begunConn) Read(to []byte) (int, error) {
+	if len(c.first) == 0 {
+		return c.Conn.Read(to)
+	}
+	n := copy(to, c.first)
+	c.first = c.first[n:]
+	return n, nil
+}
+
+// CloseWrite lets net/http deliver a refusal to a client that is still sending.
+func (c *begunConn) CloseWrite() error {
+	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+		return half.CloseWrite()
+	}
+	return nil
+}
+
+// handover is a net.Listener that accepts the connections that it is given.
+type handover struct {
+	addr   net.Addr
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func newHandover(port net.Listener) *handover {
+	return &handover{addr: port.Addr(), conns: make(chan net.Conn), closed: make(chan struct{})}
+}
+
+func (h *handover) give(conn net.Conn) bool {
+	select {
+	case h.conns <- conn:
+		return true
+	case <-h.closed:
+		return false
+	}
+}
+
+func (h *handover) Accept() (net.Conn, error) {
+	select {
+	case conn := <-h.conns:
+		return conn, nil
+	case <-h.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (h *handover) Close() error {
+	h.once.Do(func() { close(h.closed) })
+	return nil
+}
+
+func (h *handover) Addr() net.Addr { return h.addr }

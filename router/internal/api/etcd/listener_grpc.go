@@ -1,0 +1,162 @@
+package etcd
+
+import (
+	"context"
+	"crypto/tls"
+	"math"
+	"net"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/tap"
+
+	"github.com/miruvor/miruvor/internal/net/callstream"
+	"github.com/miruvor/miruvor/internal/net/untrusted"
+	"github.com/miruvor/miruvor/internal/net/vtcodec"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthServer) *grpc.Server {
+	gate := untrusted.NewGate(untrusted.Config{
+		Trust:    func(context.Context) untrusted.Trust { return untrusted.User }, // see checkLogin
+		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + s.config.MaxReceivingBytes/untrusted.CallBytes,
+		MaxBytes: s.config.MaxReceivingBytes, MaxMessageBytes: s.config.MaxRequestBytes + messageSlackBytes,
+		Refuse: func(d *kvpb.ErrorDetail) error { return toEtcd(kvpb.Error(d)) },
+	})
+	gate.Join(untrusted.User, s.config.Memory.EtcdCalls, s.config.Memory.EtcdMessages)
+	// The common options let a client ping every 5 s, as etcd does. A response has no limit, because a Range has no pages.
+	server := grpc.NewServer(append(callstream.ServerOptions(),
+		grpc.MaxSendMsgSize(math.MaxInt32), grpc.Creds(afterHandshake{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTimeout),
+		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers), grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
+		grpc.InTapHandle(s.acceptCall), grpc.StreamInterceptor(gate.InterceptStream),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
+	)...)
+	services := map[string]*grpc.ServiceDesc{}
+	for _, m := range methods {
+		if services[m.service] == nil {
+			services[m.service] = &grpc.ServiceDesc{ServiceName: m.service}
+		}
+		s.describe(services[m.service], m, meter)
+	}
+	for _, service := range services {
+		gate.Registrar(server).RegisterService(service, nil)
+	}
+	healthpb.RegisterHealthServer(gate.Registrar(server), health)
+	return server
+}
+
+// acceptCall runs on the goroutine that reads the connection, so it must not block.
+func (s *Server) acceptCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
+	from, _ := peer.FromContext(ctx)
+	return s.identify(ctx, from)
+}
+
+// identify adds the caller to the context of a gRPC or JSON call. It reads no credentials: see checkLogin.
+func (s *Server) identify(ctx context.Context, from *peer.Peer) (context.Context, error) {
+	if d := s.config.RefuseSurplus(from.Addr); d != nil {
+		return nil, explained(d)
+	}
+	return guard.With(ctx, s.config.Identify(from.Addr, from.LocalAddr, nil, "")), nil
+}
+
+func (s *Server) describe(service *grpc.ServiceDesc, m method, meter *meter) {
+	if m.stream != nil {
+		service.Streams = append(service.Streams, grpc.StreamDesc{
+			StreamName: m.name, ServerStreams: true, ClientStreams: m.manyRequests,
+			Handler: func(_ any, stream grpc.ServerStream) error {
+				return meter.countStream(m, m.stream(chargedStream{stream, s}))
+			},
+		})
+		return
+	}
+	service.Methods = append(service.Methods, grpc.MethodDesc{
+		MethodName: m.name,
+		Handler: func(_ any, ctx context.Context, receive func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			began := time.Now()
+			response, err := m.unary(ctx, receive)
+			if err == nil {
+				response, err = s.charged(ctx, response, m.readsOnly)
+			}
+			return response, meter.count(m, began, err)
+		},
+	})
+}
+
+// charged counts a response against the caller's quota, and against the router's memory until gRPC has written it.
+func (s *Server) charged(ctx context.Context, response any, mayRefuse bool) (any, error) {
+	m, ok := response.(gogoMessage)
+	if !ok {
+		return response, nil
+	}
+	size := m.Size()
+	cost, err := s.reserve(ctx, size, mayRefuse)
+	if err != nil {
+		return nil, err
+	}
+	return vtcodec.Charge(sizedMessage{m, size}, s.config.UnreadResponses, cost), nil
+}
+
+// reserve acquires the memory of a response, and returns what must be released. The response of a write or of a stream
+// cannot be refused, and overdraws the budget. The dispatcher then refuses further work.
+func (s *Server) reserve(ctx context.Context, size int, mayRefuse bool) (cost int, err error) {
+	cost, unread := calls.ValueCost(size), s.config.UnreadResponses
+	switch {
+	case cost == 0:
+	case !mayRefuse:
+		unread.ForceAcquire(cost)
+	case !calls.AcquireValues(unread, cost) && !unread.TryAcquireAlone(cost):
+		return 0, rpctypes.ErrGRPCRequestTooManyRequests
+	}
+	guard.From(ctx).ChargeResponse(size)
+	return cost, nil
+}
+
+// chargedStream charges each message that it sends. Flow control then holds the next one back until the client reads.
+type chargedStream struct {
+	grpc.ServerStream
+
+	server *Server
+}
+
+func (c chargedStream) SendMsg(message any) error {
+	message, _ = c.server.charged(c.Context(), message, false)
+	return c.ServerStream.SendMsg(message)
+}
+
+// gogoMessage has the methods that gogo/protobuf has generated for etcd's messages.
+type gogoMessage interface {
+	Size() int
+	MarshalToSizedBuffer(to []byte) (int, error)
+}
+
+// sizedMessage is a vtcodec.Message, so that it is encoded into a pooled buffer.
+type sizedMessage struct {
+	gogoMessage
+
+	size int
+}
+
+func (m sizedMessage) SizeVT() int { return m.size }
+func (m sizedMessage) MarshalToSizedBufferVT(to []byte) (int, error) {
+	return m.MarshalToSizedBuffer(to)
+}
+
+// afterHandshake gives gRPC the state of a connection whose TLS handshake the [Listener] has already done.
+type afterHandshake struct {
+	credentials.TransportCredentials
+}
+
+func (a afterHandshake) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	if secured, ok := conn.(*tls.Conn); ok {
+		return conn, credentials.TLSInfo{State: secured.ConnectionState()}, nil
+	}
+	return a.TransportCredentials.ServerHandshake(conn)
+}

@@ -1,0 +1,118 @@
+package etcd
+
+import (
+	"context"
+	"strings"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// method is one call of etcd's API. Both gRPC and the JSON gateway serve the table of [Server.methods].
+type method struct {
+	service, name string
+	// paths are those of the JSON gateway, below /v3/.
+	paths []string
+	handler
+}
+
+// handler has either unary or stream.
+type handler struct {
+	unary  func(ctx context.Context, receive func(any) error) (any, error)
+	stream func(grpc.ServerStream) error
+	// manyRequests says that the client's side is a stream too.
+	manyRequests bool
+	// readsOnly allows a refusal in place of the response.
+	readsOnly bool
+}
+
+func (s *Server) methods() (all []method) {
+	var service string
+	add := func(name, paths string, h handler) {
+		all = append(all, method{service, name, strings.Fields(paths), h})
+	}
+	kv, about := kvService{s}, statusService{s}
+
+	service = "etcdserverpb.KV"
+	add("Range", "kv/range", read(kv.Range))
+	add("RangeStream", "", streamOut(kv.RangeStream))
+	add("Put", "kv/put", unary(kv.Put))
+	add("DeleteRange", "kv/deleterange", unary(kv.DeleteRange))
+	add("Txn", "kv/txn", unary(kv.Txn))
+	add("Compact", "kv/compaction", unary(kv.Compact))
+
+	service = "etcdserverpb.Cluster"
+	add("MemberList", "cluster/member/list", read(about.MemberList))
+	for _, change := range []string{"Add", "Remove", "Update", "Promote"} {
+		add("Member"+change, "cluster/member/"+strings.ToLower(change),
+			refused("the members are the routers that have --etcd-addr: start or stop those, and see miructl store --help for the machines with data"))
+	}
+
+	service = "etcdserverpb.Maintenance"
+	add("Status", "maintenance/status", read(about.Status))
+	add("Alarm", "maintenance/alarm", read(about.Alarm))
+	add("Defragment", "maintenance/defragment", read(about.Defragment))
+	hashes := refused("all members read the same replicas: compare those with miructl cluster verify")
+	add("Hash", "maintenance/hash", hashes)
+	add("HashKV", "maintenance/hashkv", hashes)
+	add("Snapshot", "maintenance/snapshot", handler{stream: func(grpc.ServerStream) error {
+		return unserved("there is no database file: use miructl backup create")
+	}})
+	add("MoveLeader", "maintenance/transfer-leadership", refused("stores lead the shards, and members do not: use miructl shard transfer-leader"))
+	add("Downgrade", "maintenance/downgrade", refused("the cluster has a feature level in place of etcd's version: see miructl cluster level --help"))
+
+	service = "etcdserverpb.Auth"
+	add("AuthStatus", "auth/status", read(about.AuthStatus))
+	add("Authenticate", "auth/authenticate", read(about.Authenticate))
+	for command, names := range map[string]string{
+		"auth": "AuthEnable=enable AuthDisable=disable",
+		"user": "UserAdd=user/add UserGet=user/get UserList=user/list UserDelete=user/delete UserChangePassword=user/changepw " +
+			"UserGrantRole=user/grant UserRevokeRole=user/revoke",
+		"role": "RoleAdd=role/add RoleGet=role/get RoleList=role/list RoleDelete=role/delete RoleGrantPermission=role/grant RoleRevokePermission=role/revoke",
+	} {
+		for pair := range strings.FieldsSeq(names) {
+			name, path, _ := strings.Cut(pair, "=")
+			add(name, "auth/"+path, refused("users and roles belong to the whole cluster: see miructl "+command+" --help"))
+		}
+	}
+	return all
+}
+
+func unary[Request, Response any](handle func(context.Context, *Request) (*Response, error)) handler {
+	return handler{unary: func(ctx context.Context, receive func(any) error) (any, error) {
+		request := new(Request)
+		if err := receive(request); err != nil {
+			return nil, err
+		}
+		return handle(ctx, request)
+	}}
+}
+
+func read[Request, Response any](handle func(context.Context, *Request) (*Response, error)) handler {
+	h := unary(handle)
+	h.readsOnly = true
+	return h
+}
+
+func streamOut[Request any](handle func(*Request, grpc.ServerStream) error) handler {
+	return handler{stream: func(stream grpc.ServerStream) error {
+		request := new(Request)
+		if err := stream.RecvMsg(request); err != nil {
+			return err
+		}
+		return handle(request, stream)
+	}}
+}
+
+func streamBoth(handle func(grpc.ServerStream) error) handler {
+	return handler{stream: handle, manyRequests: true}
+}
+
+func refused(remedy string) handler {
+	return handler{unary: func(context.Context, func(any) error) (any, error) { return nil, unserved(remedy) }}
+}
+
+func unserved(remedy string) error {
+	return status.Error(codes.Unimplemented, "miruvor: this call is not served, because "+remedy)
+}

@@ -1,0 +1,127 @@
+package etcd
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+)
+
+// statusService answers what clients ask about the cluster itself.
+type statusService struct{ *Server }
+
+// members lists this router and the others with the same default namespace, ordered by ID.
+func (s *Server) members() []member {
+	all := []member{s.self}
+	if table := s.config.Calls.Routes.Table(); table != nil {
+		for _, r := range table.Routers {
+			// A client on another machine would take a loopback address for its own.
+			if r.EtcdAddr != "" && r.EtcdNamespace == s.config.Namespace && (isLoopback(s.self.addr) || !isLoopback(r.EtcdAddr)) {
+				all = append(all, memberAt(r.EtcdAddr))
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b member) int { return cmp.Compare(a.id, b.id) })
+	return slices.Compact(all)
+}
+
+func isLoopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr)
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+// MemberList asks no store, so clients find the other routers during an outage too.
+func (s statusService) MemberList(ctx context.Context, _ *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	_, sp, done, err := s.admit(ctx, call{name: "member_list"})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	scheme := "http://"
+	if s.config.TLS.Enabled() {
+		scheme = "https://"
+	}
+	response := &pb.MemberListResponse{Header: s.header(sp, 0)}
+	for _, m := range s.members() {
+		response.Members = append(response.Members, &pb.Member{ID: m.id, Name: m.addr, ClientURLs: []string{scheme + m.addr}})
+	}
+	return response, nil
+}
+
+// Status names the first member as the leader, because clients expect one among the members. The revision stands for
+// the index of the log.
+func (s statusService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusResponse, error) {
+	ctx, sp, done, err := s.admit(ctx, call{name: "status"})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	header, err := s.currentHeader(ctx, sp)
+	if err != nil {
+		return nil, err
+	}
+	namespace := s.config.Guard.Policy().Namespace(sp.id.name)
+	if namespace == nil {
+		return nil, rpctypes.ErrGRPCStopped
+	}
+	size, index := int64(s.config.StorageBytes(ctx, guard.NamespaceOf(namespace))), uint64(header.Revision)
+	return &pb.StatusResponse{
+		Header: header, Version: version, StorageVersion: version, DowngradeInfo: &pb.DowngradeInfo{},
+		Leader: s.members()[0].id, RaftTerm: raftTerm, RaftIndex: index, RaftAppliedIndex: index,
+		DbSize: size, DbSizeInUse: size, DbSizeQuota: int64(namespace.GetQuota().GetStorageBytes()),
+	}, nil
+}
+
+// Alarm finds none, and so has none to clear.
+func (s statusService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
+	if r.Action == pb.AlarmRequest_ACTIVATE {
+		return nil, unserved("the cluster raises its own issues: see miructl cluster status")
+	}
+	header, err := s.probe(ctx, "alarm")
+	return &pb.AlarmResponse{Header: header}, err
+}
+
+// Defragment does nothing, because stores free the space of trimmed history by themselves.
+func (s statusService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) (*pb.DefragmentResponse, error) {
+	header, err := s.probe(ctx, "defragment")
+	return &pb.DefragmentResponse{Header: header}, err
+}
+
+// AuthStatus is reached only while authentication is off: see checkLogin.
+func (s statusService) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
+	header, err := s.probe(ctx, "auth_status")
+	return &pb.AuthStatusResponse{Header: header, AuthRevision: 1}, err
+}
+
+// Authenticate gives the error with which clients go on without a token.
+func (s statusService) Authenticate(ctx context.Context, _ *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
+	_, _, done, err := s.admit(ctx, call{name: "authenticate"})
+	if err != nil {
+		return nil, err
+	}
+	done()
+	return nil, rpctypes.ErrGRPCAuthNotEnabled
+}
+
+// probe is a whole call that only reads the revision.
+func (s *Server) probe(ctx context.Context, name string) (*pb.ResponseHeader, error) {
+	ctx, sp, done, err := s.admit(ctx, call{name: name})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	return s.currentHeader(ctx, sp)
+}
+
+func (s *Server) currentHeader(ctx context.Context, sp *space) (*pb.ResponseHeader, error) {
+	head, err := sp.head(ctx)
+	if err != nil {
+		return nil, toEtcd(err)
+	}
+	return s.header(sp, int64(head.Revision)), nil
+}
