@@ -41,7 +41,7 @@ type ReadyRouter struct {
 	PID   int    `json:"pid"`
 
 	Sentinel string `json:"sentinel,omitempty"`
-	Etcd     string `json:"etcd"`
+	Etcd     string `json:"etcd,omitempty"`
 	Command  string `json:"command"`
 }
 

@@ -30,6 +30,7 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  Redis protocol     %s", p.plan.router.redis())
 	p.say("  HTTP               http://%s/v1/kv/{key} (see /v1/openapi.json)", p.plan.router.http())
 	p.say("  Redis Sentinel     %s (master mymaster)", p.plan.router.sentinel())
+	p.say("  etcd v3 API        %s (namespace %s)", p.plan.router.etcd(), etcdName)
 	p.say("  placement driver   %s", p.plan.pd.addr)
 	for i, s := range p.ready.Stores {
 		p.say("  store %-12d %s (pid %d)", s.ID, s.Addr, s.PID)
@@ -42,7 +43,7 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  Raft logs          %s", filepath.Dir(p.plan.stores[0].raftLogDir))
 	p.say("  logs               %s\n", p.plan.logDir())
 	if p.config.Listen.IsUnspecified() {
-		p.say("Other machines reach the ports for gRPC, Redis, Sentinel and HTTP too, without encryption.")
+		p.say("Other machines reach the ports for gRPC, Redis, Sentinel, HTTP and etcd too, without encryption.")
 	}
 	if p.config.AdminPassword != "" {
 		p.say("Log in as admin: add --user admin to miructl and curl, and --askpass to redis-cli.")
@@ -64,6 +65,9 @@ func (p *Playground) banner(took time.Duration) {
 		p.say("      OK, in the namespace %s: it has its own keys, and pipelines keep Redis's order there", demoName)
 	}
 	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.router.http())
+	if p.hasEtcd {
+		p.say("  etcdctl --endpoints %s put greeting hello\n      OK", p.plan.router.etcd())
+	}
 	p.say("  %s cluster status", ctl)
 	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
 	if len(p.plan.stores) >= 3 {

@@ -388,7 +388,7 @@ func freeBase(t *testing.T) string {
 		base := 20_000 + 10*rand.IntN(900)
 		var ports []int
 		// These are the ports of the router, the placement driver and three stores.
-		for _, offset := range []int{0, 1, 2, 3, 4, 5, 6, 110, 111, 112, 113, 210, 211, 220, 221, 230, 231} {
+		for _, offset := range []int{0, 1, 2, 3, 4, 5, 6, 7, 110, 111, 112, 113, 210, 211, 220, 221, 230, 231} {
 			ports = append(ports, base+offset)
 		}
 		if listen.Reserve(ports...) {

@@ -81,6 +81,7 @@ func (p plan) routerNode(c Config, ports *planner, offset int) node {
 	if c.Listen.IsLoopback() {
 		router.SentinelMasterAddr = ports.at(offset + 6).NewAddr()
 	}
+	router.EtcdAddr = ports.at(offset + 7).NewAddr()
 	flags := []string{"--redis-allow-flush", "--admin-actions"}
 	n := p.node(c, "router", "router", router, append(flags, c.memoryFlag(memory.MinRouter))...)
 	// If the router runs inside a store's process, give the router a timeout for stopping. Otherwise it could use up
@@ -111,7 +112,9 @@ func (p plan) node(c Config, name, file string, d launch.Daemon, flags ...string
 	n := node{addr: c.dialable(d.Addr), dataDir: d.DataDir, raftLogDir: d.RaftLogDir}
 	n.spec = d.Spec(name, filepath.Join(p.logDir(), file+".log"), append(flags, "--insecure", launch.CoresFlag(c.Stores), mark)...)
 	n.spec.Mark = mark
-	for _, addr := range []string{d.Addr, d.EtcdClientAddr, d.EtcdPeerAddr, d.RedisAddr, d.HTTPAddr, d.SentinelAddr, d.SentinelMasterAddr, d.MetricsAddr} {
+	for _, addr := range []string{
+		d.Addr, d.EtcdClientAddr, d.EtcdPeerAddr, d.RedisAddr, d.HTTPAddr, d.SentinelAddr, d.SentinelMasterAddr, d.EtcdAddr, d.MetricsAddr,
+	} {
 		if addr != "" {
 			n.ports = append(n.ports, c.dialable(addr))
 		}
@@ -132,6 +135,8 @@ func (n node) http() string { return n.ports[2] }
 func (n node) redis() string { return n.ports[1] }
 
 func (n node) sentinel() string { return n.ports[3] }
+
+func (n node) etcd() string { return n.ports[len(n.ports)-2] }
 
 func (n node) metrics() string { return n.ports[len(n.ports)-1] }
 

@@ -13,8 +13,8 @@ import (
 
 func TestPortsFollowThePortBase(t *testing.T) {
 	for base, want := range map[int]string{
-		7400: "7510 7511 7512 7513 | 7610 7611 | 7620 7621 | 7630 7631 | 7400 7401 7402 7404 7406 7403",
-		9000: "9110 9111 9112 9113 | 9210 9211 | 9220 9221 | 9230 9231 | 9000 9001 9002 9004 9006 9003",
+		7400: "7510 7511 7512 7513 | 7610 7611 | 7620 7621 | 7630 7631 | 7400 7401 7402 7404 7406 7407 7403",
+		9000: "9110 9111 9112 9113 | 9210 9211 | 9220 9221 | 9230 9231 | 9000 9001 9002 9004 9006 9007 9003",
 	} {
 		p := planOf(t, Config{PortBase: base})
 		var all []string
@@ -38,6 +38,7 @@ func TestOnlyTheClientsPortsLeaveLoopback(t *testing.T) {
 	}
 	if want := []string{
 		"router --addr=0.0.0.0:7400", "router --redis-addr=0.0.0.0:7401", "router --http-addr=0.0.0.0:7402", "router --sentinel-addr=0.0.0.0:7404",
+		"router --etcd-addr=0.0.0.0:7407",
 	}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
@@ -68,7 +69,7 @@ func TestEphemeralPortsAreDistinct(t *testing.T) {
 		}
 	}
 	slices.Sort(all)
-	if n := len(slices.Compact(all)); n != 6+4+5*2 {
+	if n := len(slices.Compact(all)); n != 7+4+5*2 {
 		t.Errorf("%d ports", n)
 	}
 }

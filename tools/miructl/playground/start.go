@@ -53,6 +53,9 @@ func (p *Playground) startCluster(ctx context.Context) error {
 	if err := p.prepareDemo(ctx, pd); err != nil {
 		p.say("There is no namespace %s: %v", demoName, err)
 	}
+	if err := p.prepareEtcd(ctx, pd); err != nil {
+		p.say("The port for etcd's API has no namespace: %v", err)
+	}
 	err = p.await(ctx, func() (bool, stage) {
 		list, err := pd.ListStores(ctx)
 		if err != nil {
@@ -185,7 +188,7 @@ func (p *Playground) readiness(known []*pdpb.StoreStatus) launch.Ready {
 
 func (p *Playground) readyRouter(router, process node) launch.ReadyRouter {
 	return launch.ReadyRouter{
-		GRPC: router.addr, Redis: router.redis(), HTTP: router.http(), Sentinel: router.sentinel(),
+		GRPC: router.addr, Redis: router.redis(), HTTP: router.http(), Sentinel: router.sentinel(), Etcd: router.etcd(),
 		PID: p.pid(process), Command: process.spec.Command(),
 	}
 }
