@@ -34,6 +34,7 @@ require (
 	github.com/yuin/gopher-lua v1.1.2
 	github.com/zeebo/xxh3 v1.1.0
 	go.etcd.io/etcd/client/v3 v3.6.18
+	go.etcd.io/etcd/pkg/v3 v3.6.18
 	go.etcd.io/etcd/server/v3 v3.6.18
 	go.etcd.io/raft/v3 v3.6.0
 	go.opentelemetry.io/otel v1.47.0
@@ -143,7 +144,6 @@ require (
 	go.etcd.io/bbolt v1.4.4
 	go.etcd.io/etcd/api/v3 v3.6.18
 	go.etcd.io/etcd/client/pkg/v3 v3.6.18
-	go.etcd.io/etcd/pkg/v3 v3.6.18 // indirect
 	go.opentelemetry.io/auto/sdk v1.2.1 // indirect
 	go.opentelemetry.io/contrib/instrumentation/google.golang.org/grpc/otelgrpc v0.70.0 // indirect
 	go.opentelemetry.io/otel/metric v1.47.0 // indirect

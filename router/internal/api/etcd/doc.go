@@ -24,6 +24,12 @@
 //	reading keys at a revision; a reply's memory      range_cursor.go; range_reader.go
 //	the counts of paged lists                         counts.go
 //	fetching values; their cache                      values.go; values_cache.go
+//	a limit of watches; retries within streams        watch.go
+//	the requests of a watch stream; progress          watch_stream.go
+//	what a response of events holds; its memory       watch_delivery.go
+//	when changes are read; the check for a leader     watch_follower.go
+//	reading and keeping events; finding watches       watch_events.go; watch_index.go
+//	the calls on leases                               lease.go
 //
 // The package must not import another listener.
 package etcd

@@ -22,6 +22,7 @@ type Server struct {
 	self    member // set before the first call
 	lasting lastingCalls
 	spaces  *spaces
+	watches *watchHub
 }
 
 // New returns a server without a port.
@@ -29,6 +30,7 @@ func New(c Config) *Server {
 	c = c.withDefaults()
 	s := &Server{config: c, self: memberAt(c.Addr)}
 	s.spaces = newSpaces(&s.config)
+	s.watches = newWatchHub(c)
 	return s
 }
 

@@ -1,0 +1,212 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"io"
+	"math"
+	"math/rand/v2"
+	"slices"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	core "github.com/miruvor/miruvor/shard/etcd"
+)
+
+const (
+	// maxRenewals bounds the renewals that one stream has under way. Each is a write, and concurrent ones share a log entry.
+	maxRenewals = 128
+	// listedBytes is the memory of an item in a list, apart from its key.
+	listedBytes = 64
+)
+
+// leaseService serves etcd's service Lease. The shard has all state of leases, and expires them.
+type leaseService struct{ server *Server }
+
+// LeaseGrant chooses a random ID if the client has chosen none.
+func (l leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_grant", keys: 1, bytes: r.Size()})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	id := r.ID
+	if id == 0 {
+		id = 1 + rand.Int64N(math.MaxInt64)
+	}
+	out, err := sp.send(ctx, &core.Command{Kind: core.Grant, Lease: id, TTL: max(r.TTL, 0)})
+	if err != nil {
+		return nil, toEtcd(err)
+	}
+	return &pb.LeaseGrantResponse{Header: l.server.header(sp, out.Revision), ID: id, TTL: out.TTL}, nil
+}
+
+// LeaseRevoke deletes a lease and its keys.
+func (l leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_revoke", keys: 1, bytes: r.Size()})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	out, err := sp.send(ctx, &core.Command{Kind: core.Revoke, Lease: r.ID})
+	if err != nil {
+		return nil, toEtcd(err)
+	}
+	return &pb.LeaseRevokeResponse{Header: l.server.header(sp, out.Revision)}, nil
+}
+
+// LeaseKeepAlive renews leases concurrently, and answers in the order of the requests.
+func (l leaseService) LeaseKeepAlive(wire pb.Lease_LeaseKeepAliveServer) error {
+	ctx, _, done, err := l.server.admit(wire.Context(), call{name: "lease_keep_alive", lasting: true})
+	if err != nil {
+		return err
+	}
+	defer done()
+	renewals := make(chan *renewal, maxRenewals)
+	go l.receiveRenewals(ctx, wire, renewals)
+	for {
+		var r *renewal
+		select {
+		case r = <-renewals:
+			<-r.done
+		case <-ctx.Done():
+		}
+		switch {
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case errors.Is(r.err, io.EOF):
+			return nil
+		case r.err != nil:
+			return r.err
+		}
+		if err := wire.Send(r.response); err != nil {
+			return err
+		}
+	}
+}
+
+// renewal has a response or an error once it is done.
+type renewal struct {
+	done     chan struct{}
+	response *pb.LeaseKeepAliveResponse
+	err      error
+}
+
+func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKeepAliveServer, renewals chan<- *renewal) {
+	for {
+		request, err := wire.Recv()
+		r := &renewal{done: make(chan struct{}), err: err}
+		select {
+		case renewals <- r:
+		case <-ctx.Done():
+			return
+		}
+		if err != nil {
+			close(r.done)
+			return
+		}
+		go func() {
+			defer close(r.done)
+			r.response, r.err = l.renew(ctx, request)
+		}()
+	}
+}
+
+// renew waits out an election or an overload, because a failure would end the stream of all the client's leases. A repeated
+// renewal is harmless. An unknown lease has a TTL of zero.
+func (l leaseService) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
+	response := &pb.LeaseKeepAliveResponse{ID: r.ID}
+	err := l.server.persist(ctx, call{name: "lease_keep_alive", keys: 1, bytes: r.Size()}, func(ctx context.Context, sp *space) error {
+		out, err := sp.send(ctx, &core.Command{Kind: core.Renew, Lease: r.ID})
+		response.Header, response.TTL = l.server.header(sp, out.Revision), out.TTL
+		if errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
+			return nil
+		}
+		return err
+	})
+	return response, err
+}
+
+// LeaseTimeToLive reports a TTL of -1 for an unknown lease.
+func (l leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_time_to_live", keys: 1, bytes: r.Size()})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	// The keys come first, so that a lease which ends meanwhile is reported as unknown, and not with a part of its keys.
+	var keys [][]byte
+	if r.Keys {
+		start, end := sp.keys.Attachments(r.ID)
+		reply := reader{ctx: ctx, space: sp}
+		defer reply.release()
+		if err := reply.list(start, end, func(record []byte) { keys = append(keys, sp.keys.KeyOfAttachment(record)) }); err != nil {
+			return nil, toEtcd(err)
+		}
+	}
+	h, records, err := sp.fetch(ctx, sp.keys.Lease(r.ID), sp.keys.Timer(r.ID))
+	if err != nil {
+		return nil, toEtcd(err)
+	}
+	response := &pb.LeaseTimeToLiveResponse{Header: l.server.header(sp, h.Revision), ID: r.ID, TTL: -1}
+	if !records[0].Found {
+		return response, nil
+	}
+	lease, err := core.DecodeLease(records[0].Value)
+	if err != nil {
+		return nil, toEtcd(err)
+	}
+	// etcd rounds down, and some time has always passed there, so a new lease has one second less than it was granted.
+	response.TTL, response.GrantedTTL, response.Keys = min(int64(records[1].TtlMs/1000), lease.TTL-1), lease.TTL, keys
+	return response, nil
+}
+
+// LeaseLeases lists the leases in the order of their IDs.
+func (l leaseService) LeaseLeases(ctx context.Context, r *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_leases", keys: 1, bytes: r.Size()})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	response := &pb.LeaseLeasesResponse{}
+	start, end := sp.keys.Leases()
+	reply := reader{ctx: ctx, space: sp}
+	defer reply.release()
+	err = reply.list(start, end, func(record []byte) {
+		if id, ok := sp.keys.LeaseOf(record); ok {
+			response.Leases = append(response.Leases, &pb.LeaseStatus{ID: id})
+		}
+	})
+	if err != nil {
+		return nil, toEtcd(err)
+	}
+	h, err := sp.head(ctx)
+	if err != nil {
+		return nil, toEtcd(err)
+	}
+	response.Header = l.server.header(sp, h.Revision)
+	return response, nil
+}
+
+// list visits the keys of the records in a range, and counts them as a part of the reply.
+func (r *reader) list(start, end []byte, visit func(record []byte)) error {
+	for {
+		page, err := r.space.scan(r.ctx, start, end, maxPageKeys, maxPageBytes)
+		if err != nil {
+			return err
+		}
+		last := page.Last
+		for _, record := range page.Records {
+			if err := r.hold(listedBytes + len(record.Key)); err != nil {
+				return err
+			}
+			visit(record.Key)
+			last = record.Key
+		}
+		if !page.More {
+			return nil
+		}
+		start = append(slices.Clip(last), 0)
+	}
+}

@@ -1,0 +1,220 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/miruvor/miruvor/internal/budget"
+	core "github.com/miruvor/miruvor/shard/etcd"
+)
+
+// delivery assembles the next response of one watch. It has whole revisions, and reserves their memory as it grows.
+type delivery struct {
+	follower *follower
+	watch    *watch
+	// The watch has no events outside [next, end) up to "revision". Assembling moves "next" past the events.
+	next, end core.Position
+	revision  int64
+
+	changes []*change
+	head    head // of the era of the changes
+	events  []*mvccpb.Event
+	// bytes is an upper bound of the events' size. "reserved" is the part of it that counts as unread responses.
+	bytes, reserved int
+
+	// compacted, if not zero, ends the watch. It is the first revision at which another watch can start.
+	compacted int64
+	reason    string
+}
+
+// kvOverhead bounds the encoding of an event or a previous value, apart from key and value.
+const kvOverhead = 64
+
+var (
+	errNotRecent   = errors.New("the events are not in memory")
+	errNoEventRoom = rpctypes.ErrGRPCRequestTooManyRequests
+)
+
+// deliveryTo needs f.mu.
+func (f *follower) deliveryTo(w *watch) delivery {
+	return delivery{follower: f, watch: w, next: w.next, end: earlier(w.end, core.After(f.revision())), revision: f.revision()}
+}
+
+// assemble fills d.events. Unless mayRead is set, it uses only the changes that are in memory. After an error, the
+// delivery is empty.
+func (d *delivery) assemble(ctx context.Context, mayRead bool) error {
+	empty := *d
+	err := d.collect(ctx, mayRead)
+	if err == nil && d.compacted == 0 {
+		err = d.makeEvents(ctx)
+	}
+	if err != nil || d.compacted != 0 {
+		d.release()
+	}
+	if err != nil {
+		*d = empty
+	}
+	return err
+}
+
+// collect takes the changes of one page after another. It stops after a page that it had to read, so that watches which
+// are behind take turns.
+func (d *delivery) collect(ctx context.Context, mayRead bool) error {
+	for first := true; d.next.Before(d.end); first = false {
+		isWhole := len(d.changes) == 0 || d.changes[len(d.changes)-1].At.Revision < d.next.Revision
+		page, err := d.follower.page(ctx, d.next, mayRead && (first || !isWhole))
+		switch {
+		case errors.Is(err, errEventsGone):
+			d.compacted = page.head.Floor
+			return nil
+		case err != nil:
+			return err
+		case page == nil && !first && (isWhole || d.dropLastRevision()):
+			return nil
+		case page == nil:
+			return errNotRecent
+		}
+		d.head = page.head
+		if full, err := d.take(page); full || err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (d *delivery) take(page *eventPage) (full bool, err error) {
+	w, limit := d.watch, eventResponseBytes
+	if d.unread().Scarce() {
+		limit = budget.FreeBytes / 8
+	}
+	for _, c := range page.since(d.next) {
+		if !c.At.Before(d.end) {
+			break
+		}
+		if !w.keys.contains(c.Key) || w.filtersOut(c) {
+			continue
+		}
+		if d.bytes >= limit && d.changes[len(d.changes)-1].At.Revision < c.At.Revision {
+			d.next = c.At
+			return true, nil
+		}
+		d.changes = append(d.changes, c)
+		d.bytes += kvOverhead + len(c.Key) + len(c.Value)
+		if w.needsPrevious(c) {
+			d.bytes += kvOverhead + len(c.Key) + c.PreviousSize
+		}
+		switch {
+		case d.reserve():
+		case d.dropLastRevision():
+			return true, nil
+		case !d.unread().Exceeds(d.bytes):
+			return false, errNoEventRoom
+		default: // Every client reads its keys again after a compaction, which gets it past this revision.
+			d.compacted = c.At.Revision + 1
+			d.reason = fmt.Sprintf("miruvor: the events of revision %d exceed the %d MiB that this router has for responses: "+
+				"read the keys again and watch from there, or raise its --memory", c.At.Revision, d.unread().Largest()>>20)
+			return true, nil
+		}
+	}
+	d.next = earlier(page.to, d.end)
+	return false, nil
+}
+
+// dropLastRevision leaves the last revision to the next response. It returns false if there is no other.
+func (d *delivery) dropLastRevision() bool {
+	last := d.changes[len(d.changes)-1].At.Revision
+	for i := len(d.changes) - 1; i > 0; i-- {
+		if d.changes[i-1].At.Revision < last {
+			d.changes, d.next = d.changes[:i], d.changes[i].At
+			return true
+		}
+	}
+	return false
+}
+
+func (d *delivery) unread() *budget.Budget { return d.watch.stream.server.config.UnreadResponses }
+
+// reserve lets a small response pass even if others fill the budget.
+func (d *delivery) reserve() bool {
+	if d.bytes <= budget.FreeBytes {
+		return true
+	}
+	if !d.unread().TryAcquireSparing(d.bytes - d.reserved) {
+		return false
+	}
+	d.reserved = d.bytes
+	return true
+}
+
+func (d *delivery) release() {
+	d.unread().Release(d.reserved)
+	d.reserved = 0
+}
+
+// makeEvents adds the previous values.
+func (d *delivery) makeEvents(ctx context.Context) error {
+	var positions []core.Position
+	for _, c := range d.changes {
+		if d.watch.needsPrevious(c) {
+			positions = append(positions, c.Previous)
+		}
+	}
+	var previous []*change
+	if len(positions) > 0 {
+		var err error
+		switch previous, err = d.follower.space.changes(ctx, d.head, positions); {
+		case errors.Is(err, errJumped):
+			previous = make([]*change, len(positions))
+		case err != nil:
+			return err
+		}
+	}
+	events := make([]mvccpb.Event, len(d.changes))
+	d.events = make([]*mvccpb.Event, len(d.changes))
+	var floor int64
+	for i, c := range d.changes {
+		d.events[i], events[i].Kv = &events[i], &c.kv
+		if !c.Exists() {
+			events[i].Type = mvccpb.DELETE
+		}
+		if !d.watch.needsPrevious(c) {
+			continue
+		}
+		was := previous[0]
+		previous = previous[1:]
+		if was != nil {
+			events[i].PrevKv = &was.kv
+			continue
+		}
+		if floor == 0 {
+			h, err := d.follower.space.head(ctx)
+			if err != nil {
+				return err
+			}
+			floor = h.Floor
+		}
+		switch {
+		case c.At.Revision > floor:
+			return toEtcd(core.Damaged)
+		case c.At.Revision < floor:
+			d.compacted = floor
+			return nil
+		}
+	}
+	return nil
+}
+
+// eventsWithin returns how many events take less than a limit in a response, but at least one.
+func eventsWithin(events []*mvccpb.Event, limit int) int {
+	for i, e := range events {
+		if limit -= 1 + protowire.SizeBytes(e.Size()); limit <= 0 {
+			return max(i, 1)
+		}
+	}
+	return len(events)
+}

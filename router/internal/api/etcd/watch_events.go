@@ -1,0 +1,187 @@
+package etcd
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	core "github.com/miruvor/miruvor/shard/etcd"
+)
+
+// eventPage has all changes of one etcd in [from, to). It never changes, and may begin and end within a revision.
+type eventPage struct {
+	from, to core.Position
+	changes  []*change
+	// head was read after the changes, and has vouched for them.
+	head head
+}
+
+// The memory of a page and of a change, apart from keys and values.
+const (
+	eventPageOverhead = 384
+	eventOverhead     = 320
+)
+
+var (
+	// errEventsGone says that trimming or a jump has passed a position.
+	errEventsGone = errors.New("the events have been compacted")
+	errReplaced   = status.Error(codes.FailedPrecondition, "miruvor: the namespace was removed and created again: read its keys, and watch from there")
+)
+
+// readEvents reads the next changes from a position on, and before "to" unless that is zero. With errEventsGone, the page
+// has only a head.
+func (s *space) readEvents(ctx context.Context, from, to core.Position) (*eventPage, error) {
+	start, end := s.keys.Changes(from)
+	if to != (core.Position{}) {
+		end = s.keys.Change(to)
+	}
+	scanned, err := s.scan(ctx, start, end, eventPageRecords, eventPageBytes)
+	if err != nil {
+		return nil, err
+	}
+	page, records := &eventPage{from: from, to: from}, scanned.Records
+	if last := len(records) - 1; last >= 0 && s.keys.IsHead(records[last].Key) {
+		var current bool
+		if page.head, current, err = s.checkHead(ctx, records[last].Value, records[last].Version); err == nil && !current {
+			return nil, errJumped
+		}
+		page.to, records = core.After(page.head.Revision), records[:last]
+	} else {
+		page.head, err = s.head(ctx)
+		passed := scanned.Last
+		if last >= 0 {
+			passed = records[last].Key
+		}
+		if at, ok := s.keys.PositionOf(passed); ok {
+			page.to = at.Next()
+		}
+		if !scanned.More && to != (core.Position{}) {
+			page.to = to
+		}
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case core.After(page.head.Revision).Before(from):
+		return nil, errReplaced
+	case !page.head.HoldsEvents(from.Revision):
+		return page, errEventsGone
+	}
+	page.changes = make([]*change, len(records))
+	for i, r := range records {
+		if page.changes[i], err = s.remember(page.head, r.Value); err != nil {
+			return nil, err
+		}
+	}
+	return page, nil
+}
+
+// since returns the changes from a position on.
+func (p *eventPage) since(from core.Position) []*change {
+	i, _ := slices.BinarySearchFunc(p.changes, from, func(c *change, at core.Position) int { return c.At.Compare(at) })
+	return p.changes[i:]
+}
+
+func (p *eventPage) bytes() int {
+	n := eventPageOverhead
+	for _, c := range p.changes {
+		n += eventOverhead + len(c.Key) + len(c.Value)
+	}
+	return n
+}
+
+// recentEvents keeps the pages that were read last, within one budget for all namespaces. Those are new changes, and old
+// ones that a watch has needed: after the loss of a router, its watches come here together, and share their reads.
+type recentEvents struct {
+	maxBytes int
+
+	mu    sync.Mutex // also guards each keptEvents
+	bytes int
+	order list.List // of *keptPage, the next to be dropped first
+}
+
+// keptEvents has the pages of one follower. They are sorted and do not overlap, but may have gaps between them.
+type keptEvents struct {
+	pages     []*keptPage
+	forgotten bool
+}
+
+type keptPage struct {
+	*eventPage
+
+	owner   *keptEvents
+	element *list.Element
+	size    int
+}
+
+func (r *recentEvents) add(to *keptEvents, page *eventPage) {
+	kept := &keptPage{eventPage: page, owner: to, size: page.bytes()}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if to.forgotten || page.from == page.to {
+		return
+	}
+	to.pages = slices.Insert(to.pages, to.search(page.from), kept)
+	kept.element = r.order.PushBack(kept)
+	r.bytes += kept.size
+	for r.bytes > r.maxBytes {
+		oldest := r.order.Front().Value.(*keptPage)
+		r.drop(oldest)
+		oldest.owner.remove(oldest)
+	}
+}
+
+// find returns the page that has a position. If there is none, it returns where the gap ends, but at most "limit".
+func (r *recentEvents) find(in *keptEvents, at, limit core.Position) (_ *eventPage, gapEnd core.Position) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	i := in.search(at)
+	switch {
+	case i == len(in.pages) || !in.pages[i].from.Before(limit):
+		return nil, limit
+	case at.Before(in.pages[i].from):
+		return nil, in.pages[i].from
+	}
+	return in.pages[i].eventPage, core.Position{}
+}
+
+// forget drops all pages of a follower, and those that are still being read.
+func (r *recentEvents) forget(all *keptEvents) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, page := range all.pages {
+		r.drop(page)
+	}
+	*all = keptEvents{forgotten: true}
+}
+
+func (r *recentEvents) drop(page *keptPage) {
+	r.order.Remove(page.element)
+	r.bytes -= page.size
+}
+
+// search returns the index of the first page that ends after a position.
+func (k *keptEvents) search(at core.Position) int {
+	i, _ := slices.BinarySearchFunc(k.pages, at, func(page *keptPage, at core.Position) int {
+		if at.Before(page.to) {
+			return 1
+		}
+		return -1
+	})
+	return i
+}
+
+// remove moves the earlier pages, of which there are usually none.
+func (k *keptEvents) remove(page *keptPage) {
+	i := k.search(page.from)
+	copy(k.pages[1:], k.pages[:i])
+	k.pages[0] = nil
+	if k.pages = k.pages[1:]; len(k.pages) == 0 {
+		k.pages = nil
+	}
+}

@@ -1,0 +1,401 @@
+package etcd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	core "github.com/miruvor/miruvor/shard/etcd"
+)
+
+// watchStream is one call of Watch. Its goroutine sends all responses. A second one receives the requests, and reads the
+// head for new watches. A third one runs while a watch is behind, so that the others need not wait for the store.
+type watchStream struct {
+	server         *Server
+	space          *space
+	wire           pb.Watch_WatchServer
+	end            context.CancelCauseFunc
+	requiresLeader bool
+	woken          chan struct{}
+	caughtUp       chan *delivery
+
+	// The follower's lock guards these fields.
+	marked      []*watch // pending watches for the next turn
+	progressDue bool
+
+	// The stream's goroutine owns the other fields.
+	follower *follower // nil without watches
+	watches  map[int64]*watch
+	nextID   int64
+	// newest is the highest revision of any response so far. Progress is never reported below it.
+	newest int64
+	// behind has the pending watches that need the store or more memory. The first is being served.
+	behind []*watch
+	// owing counts the watches with owesEvents.
+	owing int
+	// ticker is nil until a watch asks for periodic progress.
+	ticker  *time.Ticker
+	ticks   <-chan time.Time
+	tickDue bool
+	turn    []delivery // reused
+}
+
+// noWatch is the ID in a refused creation, and in progress that concerns all watches.
+const noWatch = -1
+
+// watchRequest is a client's request. A creation comes with a head that was read after its arrival, or with a refusal.
+type watchRequest struct {
+	*pb.WatchRequest
+
+	head    head
+	refusal error
+}
+
+func (s *watchStream) serve(ctx context.Context) (err error) {
+	defer s.close()
+	requests := make(chan watchRequest)
+	go func() {
+		if err := s.receive(ctx, requests); !errors.Is(err, io.EOF) {
+			s.end(err)
+		}
+	}()
+	for err == nil {
+		select {
+		case r := <-requests:
+			err = s.handle(r)
+		case d := <-s.caughtUp:
+			err = s.finishCatchingUp(ctx, d)
+		case <-s.ticks:
+			s.tickDue = true
+			err = s.takeTurn(ctx)
+		case <-s.woken:
+			err = s.takeTurn(ctx)
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
+	}
+	return err
+}
+
+func (s *watchStream) close() {
+	for _, w := range s.watches {
+		s.remove(w)
+	}
+	if s.ticker != nil {
+		s.ticker.Stop()
+	}
+}
+
+func (s *watchStream) receive(ctx context.Context, requests chan<- watchRequest) error {
+	for {
+		received, err := s.wire.Recv()
+		if err != nil {
+			return err
+		}
+		r := watchRequest{WatchRequest: received}
+		if r.GetCreateRequest() != nil {
+			r.refusal = s.server.persist(ctx, call{name: "watch", keys: 1, bytes: r.Size()}, func(ctx context.Context, _ *space) (err error) {
+				r.head, err = s.space.head(ctx)
+				return err
+			})
+		}
+		if r.refusal != nil && !errors.Is(r.refusal, rpctypes.ErrGRPCRequestTooLarge) {
+			return r.refusal
+		}
+		select {
+		case requests <- r:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// handle ignores an unknown request, and the cancellation of an unknown watch, as etcd does.
+func (s *watchStream) handle(r watchRequest) error {
+	switch {
+	case r.refusal != nil:
+		return s.refuse(r.refusal.Error())
+	case r.GetCreateRequest() != nil:
+		return s.create(r.GetCreateRequest(), r.head)
+	case r.GetCancelRequest() != nil && s.watches[r.GetCancelRequest().WatchId] != nil:
+		w := s.watches[r.GetCancelRequest().WatchId]
+		s.follower.mu.Lock()
+		revision := max(s.newest, s.follower.revision())
+		s.follower.mu.Unlock()
+		s.remove(w)
+		return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, revision), WatchId: w.id, Canceled: true})
+	case r.GetProgressRequest() != nil && s.follower != nil:
+		s.follower.requestProgress(s)
+	}
+	return nil
+}
+
+func (s *watchStream) create(r *pb.WatchCreateRequest, h head) error {
+	s.newest = max(s.newest, h.Revision)
+	keys, valid := watchedKeysOf(r.Key, r.RangeEnd)
+	hub, owner := s.server.watches, s.space.id.name
+	switch {
+	case r.StartRevision < 0:
+		return s.refuse(rpctypes.ErrCompacted.Error())
+	case !valid:
+		return s.refuse("mvcc: watcher range is empty")
+	case r.WatchId != 0 && s.watches[r.WatchId] != nil:
+		return s.refuse("mvcc: duplicate watch ID provided on the WatchStream")
+	case len(s.watches) == maxStreamWatches:
+		return s.refuse(fmt.Sprintf("miruvor: a stream can have at most %d watches: use several streams, or watch a prefix", maxStreamWatches))
+	case !hub.count.TryAcquire(owner, 1):
+		return s.refuse("miruvor: this router has as many watches as it allows" + hub.count.Explain(owner, "watches") +
+			": watch prefixes, add routers, or raise --max-watches")
+	}
+	w := &watch{
+		stream: s, id: s.chooseID(r.WatchId), keys: keys, floor: h.Floor, withPrevious: r.PrevKv, fragments: r.Fragment, wantsProgress: r.ProgressNotify,
+		noPut: slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
+		next: core.After(h.Revision), firstProgress: r.StartRevision,
+	}
+	if r.StartRevision != 0 {
+		w.next = core.Position{Revision: r.StartRevision}
+	}
+	if s.follower == nil {
+		s.follower = hub.join(s, h)
+	}
+	if w.wantsProgress && s.ticker == nil {
+		s.ticker = time.NewTicker(s.server.config.ProgressInterval)
+		s.ticks = s.ticker.C
+	}
+	s.watches[w.id] = w
+	s.follower.add(w, h.Revision)
+	if err := s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, h.Revision), WatchId: w.id, Created: true}); err != nil {
+		return err
+	}
+	if r.StartRevision != 0 && r.StartRevision < h.Floor {
+		return s.cancelCompacted(w, h.Floor, "")
+	}
+	return nil
+}
+
+func (s *watchStream) chooseID(wish int64) int64 {
+	if wish != 0 {
+		return wish
+	}
+	for s.watches[s.nextID] != nil {
+		s.nextID++
+	}
+	s.nextID++
+	return s.nextID - 1
+}
+
+func (s *watchStream) refuse(reason string) error {
+	return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, s.newest), WatchId: noWatch, Created: true, Canceled: true, CancelReason: reason})
+}
+
+// cancelCompacted ends a watch that cannot get its next event. As in etcd, the header has no revision.
+func (s *watchStream) cancelCompacted(w *watch, floor int64, reason string) error {
+	s.remove(w)
+	return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, 0), WatchId: w.id, Canceled: true, CompactRevision: floor, CancelReason: reason})
+}
+
+// remove leaves the watch in the stream's queues, which skip it.
+func (s *watchStream) remove(w *watch) {
+	w.removed = true
+	s.setOwing(w, false)
+	delete(s.watches, w.id)
+	s.follower.remove(w)
+	s.server.watches.count.Release(s.space.id.name, 1)
+	if len(s.watches) == 0 {
+		s.server.watches.leave(s, s.follower)
+		s.follower = nil
+	}
+	signal(s.woken) // It may have held back progress.
+}
+
+func (s *watchStream) setOwing(w *watch, owes bool) {
+	switch {
+	case owes && !w.owesEvents:
+		s.owing++
+	case !owes && w.owesEvents:
+		s.owing--
+	}
+	w.owesEvents = owes
+}
+
+// takeTurn sends one response to each marked watch, with events up to the follower's present revision. Then it reports
+// that revision as progress, where that is due and no event up to there is left.
+func (s *watchStream) takeTurn(ctx context.Context) error {
+	f := s.follower
+	if f == nil {
+		return nil
+	}
+	f.mu.Lock()
+	revision, progressDue, turn := f.revision(), s.progressDue, s.turn[:0]
+	s.progressDue = false
+	for _, w := range s.marked {
+		turn = append(turn, f.deliveryTo(w))
+	}
+	clear(s.marked)
+	s.marked = s.marked[:0]
+	f.mu.Unlock()
+	s.turn = turn
+	defer clear(turn)
+
+	for i := range turn {
+		d := &turn[i]
+		if d.watch.removed {
+			continue
+		}
+		if d.assemble(ctx, false) != nil {
+			s.putBehind(ctx, d.watch)
+		} else if err := s.deliver(d); err != nil {
+			return err
+		}
+		*d = delivery{}
+	}
+	if s.follower == nil {
+		return nil
+	}
+	return s.reportProgress(revision, progressDue)
+}
+
+func (s *watchStream) putBehind(ctx context.Context, w *watch) {
+	s.setOwing(w, true)
+	s.behind = append(s.behind, w)
+	if len(s.behind) == 1 {
+		s.startCatchingUp(ctx)
+	}
+}
+
+// startCatchingUp assembles the next response of the first watch that is behind. After a failure, the response is empty.
+func (s *watchStream) startCatchingUp(ctx context.Context) {
+	s.follower.mu.Lock()
+	d := s.follower.deliveryTo(s.behind[0])
+	s.follower.mu.Unlock()
+	go func() {
+		if err := d.assemble(ctx, true); err != nil {
+			if !mayPass(err) {
+				s.end(toEtcd(err))
+			}
+			pause(ctx, watchRetryPause)
+		}
+		select {
+		case s.caughtUp <- &d:
+		case <-ctx.Done():
+			d.release()
+		}
+	}()
+}
+
+func (s *watchStream) finishCatchingUp(ctx context.Context, d *delivery) error {
+	defer d.release()
+	if !d.watch.removed {
+		if err := s.deliver(d); err != nil {
+			return err
+		}
+	}
+	for served := true; len(s.behind) > 0 && (served || s.behind[0].removed); served = false {
+		s.behind[0], s.behind = nil, s.behind[1:]
+	}
+	if len(s.behind) > 0 {
+		s.startCatchingUp(ctx)
+	}
+	signal(s.woken)
+	return nil
+}
+
+// deliver sends what has been assembled, and moves the watch past it.
+func (s *watchStream) deliver(d *delivery) error {
+	w, f := d.watch, s.follower
+	if d.compacted != 0 {
+		return s.cancelCompacted(w, d.compacted, d.reason)
+	}
+	complete := !d.next.Before(d.end)
+	if len(d.events) > 0 {
+		revision := d.next.Revision - 1
+		if complete {
+			revision = d.revision
+		}
+		w.sentEvents, s.newest = true, max(s.newest, revision)
+		if err := s.sendEvents(d, s.server.header(s.space, revision)); err != nil {
+			return err
+		}
+	}
+	s.setOwing(w, !complete)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	w.next, w.pending = d.next, d.next.Before(w.end)
+	if w.pending {
+		s.marked = append(s.marked, w)
+		if w.next.Revision <= f.revision() {
+			signal(s.woken)
+		}
+	}
+	return nil
+}
+
+// sendEvents divides a response into fragments if the watch has asked for that. They have etcd's size.
+func (s *watchStream) sendEvents(d *delivery, header *pb.ResponseHeader) error {
+	defer d.release()
+	for events := d.events; len(events) > 0; {
+		n := len(events)
+		if limit := s.server.config.MaxRequestBytes + messageSlackBytes; d.watch.fragments && d.bytes >= limit {
+			n = eventsWithin(events, limit-(&pb.WatchResponse{Header: header, WatchId: d.watch.id, Fragment: true}).Size())
+		}
+		if n == len(events) {
+			d.release() // The listener charges what it is given.
+		}
+		if err := s.wire.Send(&pb.WatchResponse{Header: header, WatchId: d.watch.id, Events: events[:n], Fragment: n < len(events)}); err != nil {
+			return err
+		}
+		events = events[n:]
+	}
+	return nil
+}
+
+// reportProgress follows a turn that has served the marked watches up to a revision.
+func (s *watchStream) reportProgress(revision int64, requested bool) error {
+	switch {
+	case !requested:
+	case revision < s.newest: // A watch that was created since the request is ahead of the follower.
+		s.follower.requestProgress(s)
+	case s.owing > 0:
+		s.follower.mu.Lock()
+		s.progressDue = true
+		s.follower.mu.Unlock()
+	case !s.awaitsFuture(revision):
+		if err := s.sendProgress(noWatch, revision); err != nil {
+			return err
+		}
+	}
+	if !s.tickDue || revision < s.newest {
+		return nil
+	}
+	s.tickDue = false
+	for _, w := range s.watches {
+		if w.wantsProgress && !w.sentEvents && !w.owesEvents && revision >= w.firstProgress {
+			if err := s.sendProgress(w.id, revision); err != nil {
+				return err
+			}
+		}
+		w.sentEvents = false
+	}
+	return nil
+}
+
+// awaitsFuture reports whether a watch starts after the revision. etcd then ignores a request for progress.
+func (s *watchStream) awaitsFuture(revision int64) bool {
+	for _, w := range s.watches {
+		if revision < w.firstProgress {
+			return true
+		}
+	}
+	return false
+}
+
+func (s *watchStream) sendProgress(id, revision int64) error {
+	s.newest = revision
+	return s.wire.Send(&pb.WatchResponse{Header: s.server.header(s.space, revision), WatchId: id})
+}
