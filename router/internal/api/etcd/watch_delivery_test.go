@@ -26,8 +26,8 @@ func revisionsOf(responses []*pb.WatchResponse) (revisions []int64) {
 	return revisions
 }
 
-// fill puts n keys that begin with "k", in as few revisions as possible.
-func (f *fixture) fill(n, valueBytes int) {
+// putMany puts n keys that begin with "k", in as few revisions as possible.
+func (f *fixture) putMany(n, valueBytes int) {
 	f.t.Helper()
 	txn := &pb.TxnRequest{}
 	for i := range n {
@@ -95,7 +95,7 @@ func TestACompactionDoesNotEndAWatchThatKeepsUp(t *testing.T) {
 func TestOldWatchesShareTheirReads(t *testing.T) {
 	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
 		const keys = 3 * eventPageRecords
-		f.fill(keys, 1)
+		f.putMany(keys, 1)
 		_, scanned := f.shard.cost(func() {
 			var streams []testWatches
 			for i := range 20 {
@@ -117,7 +117,7 @@ func TestARevisionIsDividedOnlyIntoRequestedFragments(t *testing.T) {
 	for _, eventBytes := range []int{0, 1} {
 		inBubble(t, Config{EventBytes: eventBytes}, func(t *testing.T, f *fixture) {
 			const keys = 2*eventPageRecords + 7
-			f.fill(keys, 2<<10)
+			f.putMany(keys, 2<<10)
 			whole := f.watch(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true})
 			divided := f.watch(&pb.WatchCreateRequest{Key: []byte("k"), RangeEnd: []byte("l"), PrevKv: true, Fragment: true})
 			first := f.watch(keysFrom("k000000", "", 0))
@@ -141,7 +141,7 @@ func TestARevisionIsDividedOnlyIntoRequestedFragments(t *testing.T) {
 func TestLargeResponsesWaitForMemoryAndSmallOnesPass(t *testing.T) {
 	unread := &budget.Budget{Max: 2 << 20}
 	inBubble(t, Config{UnreadResponses: unread}, func(t *testing.T, f *fixture) {
-		f.fill(3, 1<<20)
+		f.putMany(3, 1<<20)
 		s := f.watch(keysFrom("large", "", 0))
 		s.start(keysFrom("small", "", 0))
 		unread.ForceAcquire(2 << 20)
