@@ -136,6 +136,8 @@ type Config struct {
 	EtcdAddr string
 	// EtcdNamespace is the etcd that EtcdAddr serves. Default "etcd".
 	EtcdNamespace string
+	// EtcdCreateNamespace makes the first call create EtcdNamespace, if it does not exist.
+	EtcdCreateNamespace bool
 	// EtcdMaxClients bounds the connections of etcd's clients. Default: derived from --memory, or 10,000.
 	EtcdMaxClients int
 	// EtcdMaxTxnOps and EtcdMaxRequestBytes are etcd's limits of the same names, with its defaults.

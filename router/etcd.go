@@ -24,6 +24,9 @@ func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (front
 	if plan := r.config.Memory; plan != nil {
 		c.EventBytes, c.CacheBytes = int(plan.EtcdCache), int(plan.EtcdCache)
 	}
+	if r.config.EtcdCreateNamespace {
+		r.creatingEtcd, c.CreateNamespace = make(chan struct{}, 1), r.createEtcd
+	}
 	l, err := etcd.Listen(c)
 	if err != nil {
 		return nil, err

@@ -70,6 +70,8 @@ type Router struct {
 	watches    *watch.Hub
 	unread     *budget.Budget // the memory budget for large responses that gRPC clients have not read
 	kv         *kv.Service
+	// creatingEtcd has an element while a call creates the default etcd.
+	creatingEtcd chan struct{}
 
 	tracer      *tracing.Tracer // nil if disabled
 	recorder    *load.Recorder

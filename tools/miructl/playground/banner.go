@@ -30,7 +30,7 @@ func (p *Playground) banner(took time.Duration) {
 	p.say("  Redis protocol     %s", p.plan.router.redis())
 	p.say("  HTTP               http://%s/v1/kv/{key} (see /v1/openapi.json)", p.plan.router.http())
 	p.say("  Redis Sentinel     %s (master mymaster)", p.plan.router.sentinel())
-	p.say("  etcd v3 API        %s (namespace %s)", p.plan.router.etcd(), etcdName)
+	p.say("  etcd v3 API        %s (the first call creates the namespace etcd)", p.plan.router.etcd())
 	p.say("  placement driver   %s", p.plan.pd.addr)
 	for i, s := range p.ready.Stores {
 		p.say("  store %-12d %s (pid %d)", s.ID, s.Addr, s.PID)
@@ -65,7 +65,7 @@ func (p *Playground) banner(took time.Duration) {
 		p.say("      OK, in the namespace %s: it has its own keys, and pipelines keep Redis's order there", demoName)
 	}
 	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.router.http())
-	if p.hasEtcd {
+	if p.config.AdminPassword == "" {
 		p.say("  etcdctl --endpoints %s put greeting hello\n      OK", p.plan.router.etcd())
 	}
 	p.say("  %s cluster status", ctl)

@@ -20,7 +20,7 @@
 //	what is printed at the start; the ready file  banner.go, progress.go; tools/internal/launch/readyfile.go
 //	waiting for the start; for a stop             start.go; stop.go
 //	a process that has died; its restart          watch.go; restart.go
-//	the sample keys; the sample namespaces        firstkeys.go; demo.go, etcd.go
+//	the sample keys; the sample namespace         firstkeys.go; demo.go
 //	the administrator's password                  protect.go
 //	where Raft logs are kept                      raftlogs.go
 package playground

@@ -82,7 +82,7 @@ func (p plan) routerNode(c Config, ports *planner, offset int) node {
 		router.SentinelMasterAddr = ports.at(offset + 6).NewAddr()
 	}
 	router.EtcdAddr = ports.at(offset + 7).NewAddr()
-	flags := []string{"--redis-allow-flush", "--admin-actions"}
+	flags := []string{"--redis-allow-flush", "--admin-actions", "--etcd-create-namespace"}
 	n := p.node(c, "router", "router", router, append(flags, c.memoryFlag(memory.MinRouter))...)
 	// If the router runs inside a store's process, give the router a timeout for stopping. Otherwise it could use up
 	// the process's whole grace period, and the store would be killed during its own shutdown.

@@ -27,7 +27,6 @@ type Playground struct {
 	// hasDemo is true if the playground's sample namespace exists, and a valid access token for it is saved in a
 	// file.
 	hasDemo  bool
-	hasEtcd  bool // the port for etcd's API has its namespace
 	stopLogs func()
 
 	stage  atomic.Pointer[stage] // how far the start has come

@@ -53,9 +53,6 @@ func (p *Playground) startCluster(ctx context.Context) error {
 	if err := p.prepareDemo(ctx, pd); err != nil {
 		p.say("There is no namespace %s: %v", demoName, err)
 	}
-	if err := p.prepareEtcd(ctx, pd); err != nil {
-		p.say("The port for etcd's API has no namespace: %v", err)
-	}
 	err = p.await(ctx, func() (bool, stage) {
 		list, err := pd.ListStores(ctx)
 		if err != nil {

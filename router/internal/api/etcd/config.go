@@ -38,6 +38,8 @@ type Config struct {
 	// UnreadResponses bounds the large responses that clients have not read yet.
 	UnreadResponses *budget.Budget
 
+	// CreateNamespace, if set, is called for a client whose default namespace does not exist.
+	CreateNamespace func(context.Context) error
 	// Ready returns why the router cannot serve, or nil.
 	Ready func() error
 	// AllowsHost reports whether JSON is served under a Host header.

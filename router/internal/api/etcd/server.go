@@ -55,6 +55,11 @@ func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space
 		return nil, nil, nil, rpctypes.ErrGRPCRequestTooLarge
 	}
 	caller := guard.From(ctx)
+	if create := s.config.CreateNamespace; create != nil && errors.Is(caller.Err(), guard.ErrNoNamespace) && !s.config.Guard.Enabled() {
+		if err := create(ctx); err != nil {
+			return nil, nil, nil, status.Errorf(codes.Unavailable, "miruvor: cannot create namespace %s: %v", s.config.Namespace, err)
+		}
+	}
 	namespace, err := s.etcdOf(caller, c.name)
 	if err != nil {
 		return nil, nil, nil, err
