@@ -30,6 +30,7 @@ var joinedBudgets = map[string]string{
 	"dispatch.bytes":     "requests",
 	"dispatch.keyWaits":  "key_waits",
 	"etcd.bodies":        "etcd_json",
+	"etcd.count":         "etcd_watches",
 	"pubsub.queued":      "published",
 	"pubsub.subscribed":  "subscriptions",
 	"resp.budget":        "redis",
@@ -74,7 +75,7 @@ func TestEveryBudgetIsUnderTheCeiling(t *testing.T) {
 	c := router.Config{SentinelAddr: "127.0.0.1:0", EtcdAddr: "127.0.0.1:0"}
 	c.DivideMemory(512 * plans.MiB)
 	_, metrics := livetest.StatusPage(t, livetest.Open(t, 1, c), "/metrics")
-	if joined, all := strings.Count(metrics, "memory_used_bytes{"), reflect.TypeFor[plans.Accounts]().NumField()-1; joined != all {
+	if joined, all := strings.Count(metrics, "memory_used_bytes{"), reflect.TypeFor[plans.Accounts]().NumField(); joined != all {
 		t.Errorf("budgets have joined %d of %d accounts", joined, all)
 	}
 	manual, _ := os.ReadFile("../docs/reference/memory.md")

@@ -4,6 +4,11 @@ import (
 	"context"
 	"strings"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -32,7 +37,7 @@ func (s *Server) methods() (all []method) {
 	add := func(name, paths string, h handler) {
 		all = append(all, method{service, name, strings.Fields(paths), h})
 	}
-	kv, about := kvService{s}, statusService{s}
+	kv, watches, leases, about := kvService{s}, watchService{s}, leaseService{s}, statusService{s}
 
 	service = "etcdserverpb.KV"
 	add("Range", "kv/range", read(kv.Range))
@@ -41,6 +46,32 @@ func (s *Server) methods() (all []method) {
 	add("DeleteRange", "kv/deleterange", unary(kv.DeleteRange))
 	add("Txn", "kv/txn", unary(kv.Txn))
 	add("Compact", "kv/compaction", unary(kv.Compact))
+
+	service = "etcdserverpb.Watch"
+	add("Watch", "watch", streamBoth(func(stream grpc.ServerStream) error {
+		return watches.Watch(&grpc.GenericServerStream[pb.WatchRequest, pb.WatchResponse]{ServerStream: stream})
+	}))
+
+	service = "etcdserverpb.Lease"
+	add("LeaseGrant", "lease/grant", unary(leases.LeaseGrant))
+	add("LeaseRevoke", "lease/revoke kv/lease/revoke", unary(leases.LeaseRevoke))
+	add("LeaseTimeToLive", "lease/timetolive kv/lease/timetolive", read(leases.LeaseTimeToLive))
+	add("LeaseLeases", "lease/leases kv/lease/leases", read(leases.LeaseLeases))
+	add("LeaseKeepAlive", "lease/keepalive", streamBoth(func(stream grpc.ServerStream) error {
+		return leases.LeaseKeepAlive(&grpc.GenericServerStream[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]{ServerStream: stream})
+	}))
+
+	service = "v3lockpb.Lock"
+	add("Lock", "lock/lock", unary(overClient(s, "lock", v3lock.NewLockServer, v3lockpb.LockServer.Lock)))
+	add("Unlock", "lock/unlock", unary(overClient(s, "unlock", v3lock.NewLockServer, v3lockpb.LockServer.Unlock)))
+
+	service = "v3electionpb.Election"
+	election := v3election.NewElectionServer
+	add("Campaign", "election/campaign", unary(overClient(s, "campaign", election, v3electionpb.ElectionServer.Campaign)))
+	add("Proclaim", "election/proclaim", unary(overClient(s, "proclaim", election, v3electionpb.ElectionServer.Proclaim)))
+	add("Leader", "election/leader", read(overClient(s, "leader", election, v3electionpb.ElectionServer.Leader)))
+	add("Resign", "election/resign", unary(overClient(s, "resign", election, v3electionpb.ElectionServer.Resign)))
+	add("Observe", "election/observe", streamOut(s.observe))
 
 	service = "etcdserverpb.Cluster"
 	add("MemberList", "cluster/member/list", read(about.MemberList))

@@ -1,6 +1,7 @@
 package etcd_test
 
 import (
+	"context"
 	"crypto/tls"
 	"io"
 	"net/http"
@@ -13,6 +14,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 
@@ -141,6 +144,28 @@ func TestOnePortServesGRPCAndJSONOverTLS(t *testing.T) {
 	}
 }
 
+func TestANamespaceThatCannotServeGetsARemedyAndEndsItsStreams(t *testing.T) {
+	protected := policyWith(theEtcd())
+	protected.Enabled = true
+	for remedy, policy := range map[string]*pdpb.AccessPolicy{
+		"miructl namespace create etcd --etcd": policyWith(),
+		"namespace etcd is no etcd":            policyWith(&pdpb.Namespace{Name: "etcd", Id: 8}),
+		"miructl auth disable":                 protected,
+	} {
+		p := openPort(t, router.Config{})
+		stream := p.watch(p.conn, "k")
+		p.policies <- policy
+		_, ended := stream.Recv()
+		_, page := p.http(http.MethodPost, "/v3/kv/range", `{"key":"aw=="}`)
+		_, health := p.http(http.MethodGet, "/health", "")
+		for _, got := range []string{status.Convert(ended).Message(), status.Convert(p.put("k", "v")).Message(), page, health} {
+			if !strings.Contains(got, remedy) {
+				t.Errorf("got %q, want %q", got, remedy)
+			}
+		}
+	}
+}
+
 func TestRequestsAndConnectionsAreBounded(t *testing.T) {
 	p := openPort(t, router.Config{EtcdMaxRequestBytes: 4096, EtcdMaxClients: 1})
 	p.must(p.put("k", strings.Repeat("v", 4000)))
@@ -175,4 +200,42 @@ func TestUnknownAndMalformedCallsAreRefused(t *testing.T) {
 		t.Errorf("a Txn of 60,000 levels got %v", err)
 	}
 	p.must(p.put("k", "v"))
+}
+
+func TestASilentConnectionIsClosedAndAPingingOneIsKept(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		p := openPort(t, router.Config{})
+		silent, err := nettest.Dial(t.Context(), p.Router.EtcdAddr())
+		p.must(err)
+		defer silent.Close()
+		if _, err := io.ReadAll(silent); err != nil {
+			t.Errorf("a silent connection ended with %v", err)
+		}
+		stream := p.watch(p.dial(tlsconfig.Files{}, grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: time.Second, PermitWithoutStream: true})), "k")
+		time.Sleep(5 * time.Minute) // in virtual time
+		p.must(p.put("k", "v"))
+		if events, err := stream.Recv(); err != nil || len(events.Events) != 1 {
+			t.Errorf("after five minutes of pings the watch got %v, %v", events, err)
+		}
+	})
+}
+
+func TestAStoppingRouterEndsStreamsAndWaitsForNone(t *testing.T) {
+	p := openPort(t, router.Config{StopTimeout: time.Hour})
+	if health, err := healthpb.NewHealthClient(p.conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); health.GetStatus() != healthpb.HealthCheckResponse_SERVING {
+		t.Errorf("the health is %v, %v", health, err)
+	}
+	stream := p.watch(p.conn, "k")
+	lines := p.stream("/v3/watch", `{"create_request":{"key":"aw=="}}`)
+	lines()
+	silent, err := nettest.Dial(context.Background(), p.Router.EtcdAddr())
+	p.must(err)
+	defer silent.Close()
+
+	p.must(p.Stop())
+	_, err = stream.Recv()
+	p.wantStatus(err, codes.Unavailable, "etcdserver")
+	if line := lines(); !strings.Contains(line, `"grpc_code":14`) {
+		t.Errorf("the JSON watch ended with %s", line)
+	}
 }
