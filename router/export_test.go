@@ -3,7 +3,9 @@ package router
 import (
 	"context"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/request/watch"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -29,3 +31,19 @@ func (r *Router) Watches() *watch.Hub { return r.watches }
 
 // HoldResponses stands in for gRPC clients that do not read.
 func (r *Router) HoldResponses(bytes int) { r.unread.ForceAcquire(bytes) }
+
+// AddrOf returns the address of a protocol's listener, or "" if it has none.
+func (r *Router) AddrOf(p *protocol.Protocol) string { return r.addrs[p] }
+
+// AccountsOf returns a protocol's accounts, and that of the dispatcher's requests.
+func (r *Router) AccountsOf(p *protocol.Protocol) (own protocol.Accounts, requests *budget.Account) {
+	return p.Memory(r.accounts), r.accounts.Requests
+}
+
+// Protocols returns the protocols for which a router can open a port.
+func Protocols() (all []*protocol.Protocol) {
+	for _, p := range (&Config{}).ports() {
+		all = append(all, p.Protocol)
+	}
+	return all
+}

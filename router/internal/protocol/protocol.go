@@ -6,7 +6,7 @@
 //  1. a value here, in [All], and its accounts in internal/process/memory/router.go;
 //  2. a row in router/ports.go, which gives its listener a calls.Port;
 //  3. a calls.Row for each of its calls;
-//  4. a driver in the tests of package router, so that the tests of borders, quotas, memory and audit cover it.
+//  4. a driver in router/protocols_drivers_test.go, so that the tests of borders, quotas, memory and audit cover it.
 //
 // The package has no state, and must not import another package of the router.
 package protocol
