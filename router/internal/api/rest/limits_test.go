@@ -175,3 +175,9 @@ func TestARefusalArrivesDuringAnUpload(t *testing.T) {
 		}
 	}
 }
+
+func TestALongDefaultTimeoutRefusesNoRequest(t *testing.T) {
+	h := open(t, Config{DefaultTimeout: 2 * maxTimeout})
+	h.do("PUT", "/v1/kv/k", "v").want(t, http.StatusOK)
+	h.do("PUT", "/v1/kv/k?timeout=11m", "v").want(t, http.StatusBadRequest)
+}

@@ -187,7 +187,7 @@ const maxTimeout = 10 * time.Minute
 // withTimeout returns the request's context with a timeout. The duration comes from the URL parameter "timeout", and
 // defaults to the given duration.
 func (q *query) withTimeout(r *http.Request, otherwise time.Duration) (context.Context, context.CancelFunc) {
-	d := cmp.Or(q.duration("timeout"), otherwise)
+	d := cmp.Or(q.duration("timeout"), min(otherwise, maxTimeout))
 	if d > maxTimeout {
 		q.fail(invalid("the parameter timeout is %v, at most %v is allowed", d, maxTimeout))
 	}
