@@ -34,7 +34,8 @@ func (s *study) reads(ctx context.Context) (table result.Table, _ error) {
 		}
 	}
 	table = result.Table{Title: "Reads", Numbers: 2, Intro: fmt.Sprintf(
-		"Linearizable reads of %s keys. Gets come from %d clients, and the others from one for each endpoint.", report.Count(float64(s.Keys)), getters)}
+		"Linearizable reads of %s keys. Gets come from %d clients, and the others from one for each endpoint. "+
+			"Each list and count includes a put of another key.", report.Count(float64(s.Keys)), getters)}
 	for _, request := range []struct {
 		name    string
 		callers int
@@ -43,9 +44,9 @@ func (s *study) reads(ctx context.Context) (table result.Table, _ error) {
 		keys int
 	}{
 		{"get", getters, s.get, 1},
-		{"list", 3, list, s.Keys},
-		{fmt.Sprint("list in pages of ", pageKeys), 3, listInPages, s.Keys},
-		{"count", 3, count, s.Keys},
+		{"list", 3, afterPut(list), s.Keys},
+		{fmt.Sprint("list in pages of ", pageKeys), 3, afterPut(listInPages), s.Keys},
+		{"count", 3, afterPut(count), s.Keys},
 	} {
 		var loads []*runner.Load
 		for _, sys := range systems {
@@ -85,6 +86,16 @@ func (s *study) get(ctx context.Context, c *clientv3.Client) (int, error) {
 		return 0, err
 	}
 	return len(got.Kvs), nil
+}
+
+// afterPut moves the revision before each read, as a cluster in use does. A router would otherwise remember the count.
+func afterPut(read func(context.Context, *clientv3.Client) (int, error)) func(context.Context, *clientv3.Client) (int, error) {
+	return func(ctx context.Context, c *clientv3.Client) (int, error) {
+		if _, err := c.Put(ctx, "/registry/other", ""); err != nil {
+			return 0, err
+		}
+		return read(ctx, c)
+	}
 }
 
 func list(ctx context.Context, c *clientv3.Client) (int, error) {
