@@ -27,8 +27,10 @@ type Campaign struct {
 	// Schedulers limits the simulator to runs with the real schedulers. Such runs have their own range of seeds, which
 	// begins at SchedulerSeeds. Campaign.From is then an offset into that range.
 	Schedulers bool
-	Dir        string
-	Out        io.Writer
+	// Etcd limits the simulator to runs with an etcd, whose range of seeds begins at EtcdSeeds.
+	Etcd bool
+	Dir  string
+	Out  io.Writer
 }
 
 // The simulator does one run for each seed that the user asks for, plus some extra runs and checks. These constants
@@ -39,7 +41,7 @@ const (
 	// One in extraEvery seeds gets two additional runs: one with shard splits, and one with transactions over several
 	// shards.
 	extraEvery = 4
-	// One in collectionsEvery seeds gets an additional run that tests collections, and one with the real schedulers.
+	// One in collectionsEvery seeds gets additional runs with collections, with the real schedulers, and with an etcd.
 	collectionsEvery = 8
 	// porcupineBudget is how long Porcupine may spend on one key.
 	porcupineBudget = 20 * time.Millisecond
@@ -87,12 +89,12 @@ func (c *Campaign) run(simulate func(uint64, Options) Result) error {
 		"%d shards recovered, both in %d runs, %d splits and %d given up, "+
 		"%d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, "+
 		"%d scanned ranges held and %d had changed, %d snapshots of ranges (%d held writes back), %d reached by changes with %d commits, "+
-		"%d ops on collections, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+		"%d ops on collections, %d revisions of etcds with %d jumps, %d expired leases and %d gates, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
 		sum.LocalReads, sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
 		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains,
 		sum.RangeCommits, sum.RangeConflicts, sum.RangeSnapshots, sum.HeldSnapshots, sum.CatchUps, sum.CommitEnds,
-		sum.Ops, float64(sum.Length)/float64(second), sum.Undecided)
+		sum.Ops, sum.Revisions, sum.Jumps, sum.ExpiredLeases, sum.Gates, float64(sum.Length)/float64(second), sum.Undecided)
 	return nil
 }
 
@@ -105,6 +107,8 @@ func (c *Campaign) seeds() (all []uint64) {
 		from |= TransactionSeeds
 	case c.Collections:
 		from |= CollectionSeeds
+	case c.Etcd:
+		from |= EtcdSeeds
 	case c.Schedulers:
 		from |= SchedulerSeeds
 	}
@@ -114,7 +118,7 @@ func (c *Campaign) seeds() (all []uint64) {
 			all = append(all, SplitSeeds+from+i, TransactionSeeds+from+i)
 		}
 		if from < SchedulerSeeds && (i+1)%collectionsEvery == 0 {
-			all = append(all, CollectionSeeds+(from+i)%(SplitSeeds-CollectionSeeds), SchedulerSeeds+from+i)
+			all = append(all, CollectionSeeds+(from+i)%(SplitSeeds-CollectionSeeds), SchedulerSeeds+from+i, EtcdSeeds+from+i)
 		}
 	}
 	return all
@@ -163,6 +167,7 @@ func (r *Result) add(o *Result) {
 	r.CatchUps += o.CatchUps
 	r.CommitEnds += o.CommitEnds
 	r.CollectionCounts.add(o.CollectionCounts)
+	r.EtcdCounts.add(o.EtcdCounts)
 	r.Length += o.Length
 	r.Undecided += o.Undecided
 }

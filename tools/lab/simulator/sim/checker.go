@@ -51,6 +51,8 @@ type history struct {
 	// In this generation, a write's version is versionBase plus the write's sequence number. The field is nil until a
 	// replica has begun the generation.
 	versionBase *uint64
+	// recoveries counts those of the shard and its ancestors, up to this generation.
+	recoveries int
 }
 
 // mark summarizes a replica's state at one applied index. All replicas must have the same mark at that index.
@@ -255,7 +257,7 @@ func (x *Checker) checkState(n *node, id ident.ShardID, s fsm.State) {
 		x.versionBases[id] = map[uint64]bool{}
 	}
 	x.versionBases[id][s.VersionBase] = true
-	if s.Applied.Index > 0 {
+	if s.Applied.Index > 0 && x.world.etcd == nil { // gates change the base in a run with an etcd
 		if h.versionBase = cmp.Or(h.versionBase, &s.VersionBase); *h.versionBase != s.VersionBase {
 			x.world.fail("shard %v: store %v counts versions from %d, another from %d", id, n.id, s.VersionBase, *h.versionBase)
 		}
@@ -293,6 +295,8 @@ func (x *Checker) checkEffect(n *node, p *progress, e *effect, at fsm.State) {
 	switch {
 	case isCollectionKey(e.key):
 		x.world.collections.replay(h.newest(e.key), e)
+	case isEtcdKey(e.key):
+		x.world.etcd.checkWrite(h, p, e)
 	// Skip the keys of the "bank" workload. They are checked at the end of the run.
 	case !isBankKey(e.key):
 		x.attribute(h, p, e, at.Time)

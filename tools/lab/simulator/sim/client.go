@@ -69,6 +69,9 @@ func (c *client) next() {
 
 func (c *client) draw() *operation {
 	w := c.world
+	if w.etcd != nil && c.number <= etcdClients {
+		return w.etcd.draw()
+	}
 	o := &operation{shard: ident.ShardID(1 + w.rng.IntN(w.shape.shards))}
 	if c.hotKey {
 		o.shard, o.key = targetShard, fmt.Sprintf("%d/0", targetShard)
@@ -252,7 +255,7 @@ func (a *attempt) retry(d *kvpb.ErrorDetail) {
 	if d.GetReason() == kvpb.Reason_REASON_NOT_AN_INTEGER {
 		w.fail("%v: %s", o, d.Message)
 	}
-	lacksLevel := d.GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED && o.call != nil
+	lacksLevel := d.GetReason() == kvpb.Reason_REASON_UNIMPLEMENTED && (o.call != nil || o.built != nil)
 	if w.now-o.began > o.retryTimeout() || c.stopped || lacksLevel || (o.kind == scan && !w.pd.records[a.to-1].Serves()) {
 		if a.open {
 			a.end(unknown)

@@ -23,14 +23,16 @@ func (n *node) setClock(skew int64) {
 	n.world.leastSkew, n.world.mostSkew = min(n.world.leastSkew, skew), max(n.world.mostSkew, skew)
 }
 
-func (w *World) clock() uint64        { return clockAt(w.now) }
+func (w *World) clock() uint64        { return clockAt(w.clockOffset + w.now) }
 func (w *World) fastestClock() uint64 { return uint64(int64(w.clock()) + w.mostSkew) }
 
 func clockAt(t Time) uint64 { return 1_700_000_000_000 + uint64(t/millisecond) }
 
 // slowestAt returns a lower bound on what any simulated store's clock has shown since the true time t. Clocks can be
 // set back. So it assumes that a clock was as far behind as any clock has been in this run.
-func (w *World) slowestAt(t Time) uint64 { return uint64(int64(clockAt(t)) + w.leastSkew) }
+func (w *World) slowestAt(t Time) uint64 {
+	return uint64(int64(clockAt(w.clockOffset+t)) + w.leastSkew)
+}
 
 // useExpiringKey turns o into a random get, put or delete of a special key. Each simulated shard has one such key,
 // which clients write with TTLs.

@@ -177,7 +177,7 @@ const mixEvery = 11
 // mixCollections adds operations on collections to the plain key-value workload, for some seeds. The operations begin
 // at the same time as the random faults. Call mixCollections before the simulated stores start.
 func (w *World) mixCollections(p scenario) scenario {
-	if w.shape.bank || !p.chaos || w.seed%mixEvery != 2 || directedSplitOf(w.seed) != nil {
+	if w.shape.bank || w.etcd != nil || !p.chaos || w.seed%mixEvery != 2 || directedSplitOf(w.seed) != nil {
 		return p
 	}
 	w.collections = newCollections(w, underOneTag(w.seed))

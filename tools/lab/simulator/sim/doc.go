@@ -5,7 +5,7 @@
 // shards, injects faults, ends them, and expects every shard to become available.
 // The Checker compares each batch and response with the log order as it happens.
 // Porcupine then checks the clients' history without the log. Runs with transactions over
-// shards have other clients, and routers: see bank (txn.go). For collections see collection.go.
+// shards have other clients, and routers: see bank (txn.go). For collections see collection.go, and for an etcd etcd.go.
 // The command and the tests call threshold.UseTiny, so that small data takes the paths of large data.
 //
 // Where to add
@@ -17,6 +17,7 @@
 //	a use of a range   txn_ranges.go, txn_snapshots.go
 //	a scheduler        causes.causeOf (schedulers_causes.go)
 //	an op              collection_calls.go
+//	a call of an etcd  etcd.go; its rules are in etcd_checker.go
 //	a run parameter    shape.go
 //	a kind of request  operation.go, client.draw, and the model in porcupine.go
 //	a check of watches feed.go

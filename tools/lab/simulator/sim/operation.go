@@ -6,6 +6,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/shard/etcd"
 )
 
 // operation is one client call with all its retries. The checker can tell which operation made a write: a put writes
@@ -27,6 +28,9 @@ type operation struct {
 	transfer *transfer // transfer is set if the operation is a money transfer, which is a transaction over two accounts.
 	// call is set if this operation is a wrapper for a call on collections. The request is then built from that call.
 	call *bankCall
+	// built is the request of an etcd's command or of a gate. The key is then the etcd's head.
+	built *kvpb.Request
+	etcd  *etcd.Command
 
 	session *kvpb.Session // nil if the operation is not retried after an unknown outcome
 
@@ -114,6 +118,10 @@ func (o *operation) request(target *kvpb.Target) *kvpb.Request {
 		r.Call = o.call.request().Call
 		return r
 	}
+	if o.built != nil {
+		r.Call = o.built.Call
+		return r
+	}
 	if o.transfer != nil {
 		r.Call = &kvpb.Request_Txn{Txn: o.txn()}
 		return r
@@ -166,6 +174,8 @@ func (o *operation) observed() observation {
 		s := found(a.Delete.Previous)
 		s.effect = a.Delete.Applied && a.Delete.Existed
 		return s
+	case *kvpb.Response_Generic:
+		return observation{version: a.Generic.Version}
 	case *kvpb.Response_Txn:
 		return observedTransfer(a.Txn)
 	case *kvpb.Response_Increment:

@@ -178,7 +178,7 @@ var driverTiming = cluster.Timing{
 
 // wallTime returns the virtual time as a time.Time, which cluster.View needs.
 func (w *World) wallTime() time.Time {
-	return time.Unix(1_700_000_000, 0).Add(time.Duration(w.now) * time.Microsecond)
+	return time.Unix(1_700_000_000, 0).Add(time.Duration(w.clockOffset+w.now) * time.Microsecond)
 }
 
 // replace writes a shard's record to the simulated etcd if the stored record still has the given revision. During a

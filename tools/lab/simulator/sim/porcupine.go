@@ -20,7 +20,7 @@ func (w *World) checkWithPorcupine(budget time.Duration) (undecided int) {
 		if lossAllowed[o.key] {
 			continue
 		}
-		if o.outcome == refused || o.call != nil || o.kind == scan || isExpiringKey(o.key) || (o.kind == get && o.outcome != answered) {
+		if o.outcome == refused || o.call != nil || o.kind == scan || isEtcdKey(o.key) || isExpiringKey(o.key) || (o.kind == get && o.outcome != answered) {
 			continue
 		}
 		if byKey[o.key] == nil {

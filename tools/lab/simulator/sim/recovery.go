@@ -92,6 +92,7 @@ func (x *Checker) recovered(id ident.ShardID, f *metapb.Formation) {
 		x.world.fail("shard %v has lost what a store had returned, and its recovery reports no loss", id)
 	}
 	next := h.until(end, f.BaseIndex)
+	next.recoveries = newest.recoveries + 1
 	// Append the new history to the shard's list, which has one element per generation. That takes a loop, because a
 	// recovery that abandons a split may skip a generation number: the one that the split's children had.
 	for len(x.histories[id]) < int(f.Generation) {

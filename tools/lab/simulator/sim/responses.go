@@ -37,6 +37,10 @@ func (x *Checker) checkEnd(o *operation) {
 			x.checkScan(o)
 			return
 		}
+		if o.built != nil {
+			x.world.etcd.checkAnswer(o)
+			return
+		}
 		x.checkObserved(o, o.observed())
 	case pending, unknown: // the operation may or may not have taken effect
 	}

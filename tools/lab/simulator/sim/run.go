@@ -41,6 +41,7 @@ type Result struct {
 
 	TransactionCounts
 	CollectionCounts
+	EtcdCounts
 }
 
 // Run runs one seed. Runs must not overlap: they would share Raft's random source.
@@ -153,6 +154,9 @@ func (w *World) healAndCheck() {
 	for _, id := range w.shardIDs() {
 		w.mustWrite(id, availableTimeout)
 	}
+	if w.etcd != nil {
+		w.etcd.settle()
+	}
 	if w.bank != nil {
 		w.bank.settle()
 		w.bank.checkCalls()
@@ -263,6 +267,9 @@ func (w *World) result(scenario string) Result {
 		for _, c := range w.bank.calls {
 			r.count(c.outcome)
 		}
+	}
+	if w.etcd != nil {
+		r.EtcdCounts = w.etcd.counts
 	}
 	if x := w.collections; x != nil {
 		r.CollectionCounts = x.counts

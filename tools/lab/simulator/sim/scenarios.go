@@ -30,7 +30,7 @@ func (w *World) scenario() scenario {
 		return d.scenario(w)
 	}
 	if w.shape.splits {
-		return pick(w, splitScenarios()...)
+		return w.etcd.addTo(pick(w, splitScenarios()...))
 	}
 	p := pick(w,
 		scenario{}, scenario{}, scenario{},

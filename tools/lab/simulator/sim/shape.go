@@ -118,6 +118,9 @@ func drawShape(w *World) shape {
 	if w.seed >= SplitSeeds {
 		s.drawSplits(w)
 	}
+	if w.seed >= EtcdSeeds {
+		s.drawEtcd(w)
+	}
 	if p := bankScenarioOf(w.seed); p != nil {
 		s.drawBank(w, p)
 	}

@@ -92,7 +92,7 @@ func (x *Checker) checkEnded(n *node, id ident.ShardID, state fsm.State, end *fs
 // inherit fills the history of a split's child shard with the parent's writes. A write to a key outside the child's
 // hash range becomes an empty placeholder, so that the other writes keep their sequence numbers.
 func (h *history) inherit(o *origin) {
-	h.effects = slices.Clone(o.from.effects)
+	h.effects, h.recoveries = slices.Clone(o.from.effects), max(h.recoveries, o.from.recoveries)
 	for i := range h.effects {
 		if e := &h.effects[i]; e.foreign || !inRange(o.record.Range, e.key) {
 			*e = effect{foreign: true}

@@ -56,7 +56,7 @@ func directedSplits() []directedSplit {
 func directedSplitOf(seed uint64) *directedSplit {
 	all := directedSplits()
 	slot := (seed - SplitSeeds) % uint64(2*len(all)+1)
-	if seed < SplitSeeds || slot%2 == 0 {
+	if seed < SplitSeeds || seed >= EtcdSeeds || slot%2 == 0 {
 		return nil
 	}
 	return &all[slot/2]

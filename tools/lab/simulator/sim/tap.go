@@ -55,6 +55,8 @@ type effect struct {
 	// reaped is set if the shard may have deleted the key by itself, because the key had expired. For any other
 	// deletion, the checker demands that some client has requested it.
 	reaped bool
+	// recoveries is that of the history in which a record of an etcd was written.
+	recoveries int
 
 	// These fields are set for a write to a key of the collection workload. They hold the value's type, the op that
 	// made the write, and the resulting contents. If the type is a collection, effect.value holds only the encoded

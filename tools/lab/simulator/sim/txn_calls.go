@@ -306,4 +306,6 @@ func isBankKey(key string) bool {
 
 // isCheckedAtTheEnd reports whether the calls on a key are checked only at the end of the run, instead of when each
 // call returns.
-func isCheckedAtTheEnd(key string) bool { return isBankKey(key) || isCollectionKey(key) }
+func isCheckedAtTheEnd(key string) bool {
+	return isBankKey(key) || isCollectionKey(key) || isEtcdKey(key)
+}

@@ -15,6 +15,8 @@ type World struct {
 	seed uint64
 	rng  *rand.Rand
 	now  Time
+	// clockOffset is added to all wall clocks, which otherwise start in 2023.
+	clockOffset Time
 
 	events  queue
 	planned uint64 // the number of events scheduled so far
@@ -30,8 +32,9 @@ type World struct {
 	checker        *Checker
 	kept           keptChecker
 	membership     *membership
-	bank           *bank        // the workload for cross-shard transactions; nil in other runs
-	collections    *collections // nil in a run without collections
+	bank           *bank         // the workload for cross-shard transactions; nil in other runs
+	collections    *collections  // nil in a run without collections
+	etcd           *etcdWorkload // nil in a run without an etcd
 
 	// observer records the run, so that it can be checked against the protocol's formal model in tools/lab/model. It
 	// is nil in runs without that check.
@@ -90,6 +93,9 @@ func newWorld(seed uint64, dir string, trace io.Writer) *World {
 	}
 	if w.shape.bank && seed >= CollectionSeeds {
 		w.collections = newCollections(w, overShards(seed, w.rng.IntN(1000)))
+	}
+	if seed >= EtcdSeeds {
+		w.etcd = newEtcdWorkload(w)
 	}
 	for id := 1; id <= w.shape.stores; id++ {
 		w.nodes = append(w.nodes, newNode(w, id, dir))
