@@ -249,7 +249,8 @@ func TestEveryProtocolCountsAndBoundsItsConnections(t *testing.T) {
 	const maxClients = 32
 	forEachProtocol(t, portOptions{maxClients: maxClients, ceiling: true}, func(t *testing.T, s *portScene) {
 		own, _ := s.Router.AccountsOf(s.protocol)
-		before, served := own.Connections.UsedBytes(), 0
+		used := `miruvor_router_memory_used_bytes{budget="` + own.Connections.Name() + `"}`
+		before, served := s.Metric(t, used), 0
 		for range 2 * maxClients {
 			if _, err := s.as(s.owner).get("k"); err != nil {
 				s.wantRefusal(err, "connection_share", "--"+s.protocol.ClientsFlag)
@@ -260,7 +261,7 @@ func TestEveryProtocolCountsAndBoundsItsConnections(t *testing.T) {
 		if served == 0 || served >= maxClients {
 			t.Errorf("one of two namespaces gets %d of %d connections", served, maxClients)
 		}
-		if own.Connections.UsedBytes() <= before {
+		if s.Metric(t, used) <= before {
 			t.Errorf("the account %s does not count the connections", own.Connections.Name())
 		}
 	})

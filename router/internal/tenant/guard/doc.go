@@ -7,7 +7,7 @@
 //
 // A Guard holds the last policy that the placement driver sent. A listener creates a Caller for each connection or
 // call, and puts it into the requests' context. Every request must pass Caller.Authorize before it goes to a store. A
-// request is refused if it has no Caller, or if rights.go does not list its kind.
+// request is refused if it has no Caller, if package calls has not admitted its call, or if rights.go does not list its kind.
 //
 // Each check looks for a new policy, so changes apply to existing connections. Checks take no lock while the policy
 // stays the same.
