@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
@@ -20,6 +19,7 @@ import (
 	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
+	"github.com/miruvor/miruvor/router/routertest/livetest"
 )
 
 // driver lets the tests of protocols_test.go speak a protocol.
@@ -75,19 +75,9 @@ func connectGRPC(t *testing.T, addr, token string) protocolClient {
 
 func connectEtcd(t *testing.T, addr, token string) protocolClient {
 	conn, ctx := dialWithHeader(t, addr, "token", "", token)
-	kv := pb.NewKVClient(conn)
 	return protocolClient{
-		get: func(key string) (string, error) {
-			got, err := kv.Range(ctx, &pb.RangeRequest{Key: []byte(key)})
-			if len(got.GetKvs()) == 0 {
-				return "", err
-			}
-			return string(got.Kvs[0].Value), err
-		},
-		put: func(key, value string) error {
-			_, err := kv.Put(ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
-			return err
-		},
+		get: func(key string) (string, error) { return livetest.EtcdGet(ctx, conn, key) },
+		put: func(key, value string) error { return livetest.EtcdPut(ctx, conn, key, value) },
 	}
 }
 

@@ -1,11 +1,15 @@
 package livetest
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"strconv"
 	"strings"
 	"testing"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"google.golang.org/grpc"
 
 	"github.com/miruvor/miruvor/internal/net/dial"
 	"github.com/miruvor/miruvor/internal/testutil/nettest"
@@ -92,4 +96,19 @@ func (h *Fixture) Client(t *testing.T, o client.Options) *client.Client {
 	}
 	t.Cleanup(func() { c.Close() })
 	return c
+}
+
+// EtcdGet reads a key through a connection to the port of etcd's API. It returns "" for a missing key.
+func EtcdGet(ctx context.Context, conn *grpc.ClientConn, key string) (string, error) {
+	got, err := pb.NewKVClient(conn).Range(ctx, &pb.RangeRequest{Key: []byte(key)})
+	if len(got.GetKvs()) == 0 {
+		return "", err
+	}
+	return string(got.Kvs[0].Value), err
+}
+
+// EtcdPut writes a key through a connection to the port of etcd's API.
+func EtcdPut(ctx context.Context, conn *grpc.ClientConn, key, value string) error {
+	_, err := pb.NewKVClient(conn).Put(ctx, &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
+	return err
 }
