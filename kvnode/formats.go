@@ -6,6 +6,7 @@ import (
 	"github.com/miruvor/miruvor/kvnode/pdcopy"
 	"github.com/miruvor/miruvor/kvnode/segment"
 	"github.com/miruvor/miruvor/shard/command"
+	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/shard/fsm"
 )
 
@@ -18,6 +19,7 @@ func Formats() []version.Format {
 		{Name: "store records", Version: localspace.Format},
 		{Name: "applied state", Version: fsm.StateFormat},
 		{Name: "ancestries", Version: fsm.AncestryFormat},
+		{Name: "etcd namespaces", Version: etcd.Format},
 		{Name: "driver records", Version: pdcopy.Format},
 		{Name: "directory summary", Version: summaryFormat},
 	}

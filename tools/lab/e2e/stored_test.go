@@ -65,6 +65,9 @@ func TestEndToEndStoredDataOpens(t *testing.T) {
 			if strings.Contains(c.ctl("namespace", "ls"), "stored-cache") {
 				c.expectStoredCache()
 			}
+			if strings.Contains(c.ctl("namespace", "ls"), storedEtcd) {
+				c.expectStoredEtcd()
+			}
 		})
 	}
 }

@@ -70,6 +70,9 @@ func storeData(t *testing.T, target, raftLog string) {
 		create = append(create, "--exclude-namespace", "stored-cache")
 	}
 	c.ctl(create...)
+	if strings.Contains(c.ctl("namespace", "create", "--help"), "--etcd") {
+		c.storeEtcd()
+	}
 	records, err := json.Marshal(c.samples())
 	if err != nil {
 		t.Fatal(err)
