@@ -141,9 +141,15 @@ func TestAFaultOfTheStoreIsReturnedAndTheWorkResumes(t *testing.T) {
 	compared := transact(put("a", nil, 2), etcd.Op{Kind: etcd.Delete, Span: etcd.Span{Key: []byte("b"), End: []byte("d")}})
 	compared.Txn.If = []etcd.Compare{{Span: allKeys, Target: etcd.TargetValue}}
 	for _, c := range []etcd.Command{
-		{Kind: etcd.Grant, Lease: 1}, {Kind: etcd.Grant, Lease: 2}, {Kind: etcd.Grant, Lease: 3},
+		{Kind: etcd.Grant, Lease: 1},
+		{Kind: etcd.Grant, Lease: 2},
+		{Kind: etcd.Grant, Lease: 3},
 		transact(put("a", nil, 1), put("b", nil, 1), put("c", nil, 0), put("d", nil, 3)), compared,
-		{Kind: etcd.Revoke, Lease: 3}, {Kind: etcd.Grant, Lease: 4}, transact(put("e", nil, 0)), {Kind: etcd.Compact, Revision: 5}, {},
+		{Kind: etcd.Revoke, Lease: 3},
+		{Kind: etcd.Grant, Lease: 4},
+		transact(put("e", nil, 0)),
+		{Kind: etcd.Compact, Revision: 5},
+		{},
 	} {
 		if c.Kind == etcd.Nothing {
 			s.recoveries++
@@ -203,6 +209,9 @@ func (s *shard) expectRefusal(c etcd.Command, want etcd.Refusal) {
 }
 
 func TestADeletionAndALeaseHaveBoundedKeys(t *testing.T) {
+	if testing.Short() {
+		t.Skip("writes 100,000 keys")
+	}
 	for _, size := range []struct{ keys, keyBytes int }{{etcd.MaxKeys, 6}, {etcd.MaxKeyBytes / 2048, 2048}} {
 		s := newEtcd(t)
 		s.must(etcd.Command{Kind: etcd.Grant, Lease: 1, TTL: 60})
