@@ -122,7 +122,9 @@ func TestOnlyALeaderAnswersAnUnconfirmedReadAndNeedsNoFollower(t *testing.T) {
 			c.ask(1, putCall("k", "v"))
 			leader = c.leader()
 			c.isolate(leader)
-			return c.call(leader, 1, unconfirmedGetCall("k")).GetGet() != nil
+			page := pageCall("k", "l")
+			page.GetScanPage().Unconfirmed = true
+			return c.call(leader, 1, unconfirmedGetCall("k")).GetGet() != nil && c.call(leader, 1, page).GetScanPage() != nil
 		})
 		c.eventually("it refuses once it has stepped down", func() bool {
 			return c.call(leader, 1, unconfirmedGetCall("k")).GetError().GetReason() == kvpb.Reason_REASON_NOT_LEADER

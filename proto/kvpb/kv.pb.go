@@ -7198,7 +7198,9 @@ type ScanPageRequest struct {
 	// Further shards whose records the store may merge into the page. It may also ignore them.
 	Others *Targets `protobuf:"bytes,81,opt,name=others,proto3" json:"others,omitempty"`
 	// Set Record.size. An older store ignores this.
-	WithSizes     bool `protobuf:"varint,90,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
+	WithSizes bool `protobuf:"varint,90,opt,name=with_sizes,json=withSizes,proto3" json:"with_sizes,omitempty"`
+	// As in a get, for a page without others. An older store ignores this.
+	Unconfirmed   bool `protobuf:"varint,91,opt,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7313,6 +7315,13 @@ func (x *ScanPageRequest) GetOthers() *Targets {
 func (x *ScanPageRequest) GetWithSizes() bool {
 	if x != nil {
 		return x.WithSizes
+	}
+	return false
+}
+
+func (x *ScanPageRequest) GetUnconfirmed() bool {
+	if x != nil {
+		return x.Unconfirmed
 	}
 	return false
 }
@@ -13752,7 +13761,7 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"gate_epoch\x18\x14 \x01(\x04R\tgateEpoch\"W\n" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xfe\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xa0\x03\n" +
 	"\x0fScanPageRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
@@ -13769,7 +13778,8 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"firstOfAll\x12.\n" +
 	"\x06others\x18Q \x01(\v2\x16.miruvor.kv.v1.TargetsR\x06others\x12\x1d\n" +
 	"\n" +
-	"with_sizes\x18Z \x01(\bR\twithSizes\"_\n" +
+	"with_sizes\x18Z \x01(\bR\twithSizes\x12 \n" +
+	"\vunconfirmed\x18[ \x01(\bR\vunconfirmed\"_\n" +
 	"\aTargets\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\x04R\x06shards\x12 \n" +
 	"\vgenerations\x18\x02 \x03(\rR\vgenerations\x12\x1a\n" +

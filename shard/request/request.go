@@ -83,7 +83,7 @@ func Stale(r *kvpb.Request) *kvpb.Stale { return kinds[KindOf(r)].stale(r) }
 
 // Unconfirmed reports whether a leader may answer a read without asking its followers (X23).
 func Unconfirmed(r *kvpb.Request) bool {
-	return r.GetGet().GetUnconfirmed() || r.GetFetch().GetUnconfirmed()
+	return r.GetGet().GetUnconfirmed() || r.GetFetch().GetUnconfirmed() || r.GetScanPage().GetUnconfirmed()
 }
 
 // Parts counts the operations and comparisons in a batch or transaction. The first result counts all of them. The

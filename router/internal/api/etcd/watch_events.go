@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/proto/kvpb"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -35,15 +36,20 @@ var (
 
 // readEvents reads the next changes from a position on, and before "to" unless that is zero. With errEventsGone, the page
 // has only a head.
-func (s *space) readEvents(ctx context.Context, from, to core.Position) (*eventPage, error) {
-	start, end := s.keys.Changes(from)
+//
+// Changes are only appended, so a deposed leader has a correct page that ends early. Hence a read without "to" need not be
+// confirmed, but only a confirmed one has all changes, or an error that can be trusted.
+func (s *space) readEvents(ctx context.Context, from, to core.Position, confirmed bool) (*eventPage, error) {
+	ask := &kvpb.ScanPageRequest{Limit: eventPageRecords, MaxBytes: eventPageBytes, Unconfirmed: !confirmed}
+	ask.Start, ask.End = s.keys.Changes(from)
 	if to != (core.Position{}) {
-		end = s.keys.Change(to)
+		ask.End = s.keys.Change(to)
 	}
-	scanned, err := s.scan(ctx, start, end, eventPageRecords, eventPageBytes)
+	response, err := s.cluster.Do(ctx, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
 	if err != nil {
 		return nil, err
 	}
+	scanned := response.GetScanPage()
 	page, records := &eventPage{from: from, to: from}, scanned.Records
 	if last := len(records) - 1; last >= 0 && s.keys.IsHead(records[last].Key) {
 		var current bool

@@ -3,6 +3,8 @@ package etcd
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,7 +16,7 @@ import (
 )
 
 // follower reads the changes of one etcd for all its watches on this router. It alternates a Wait on the head with a
-// scan of the new changes. Each scan is confirmed, so it also serves all requests for progress that came before it.
+// scan of the new changes. A scan that is urged is confirmed, and serves all requests for progress that came before it.
 type follower struct {
 	hub    *watchHub
 	space  *space
@@ -32,8 +34,9 @@ type follower struct {
 	streams map[*watchStream]struct{}
 	// needLeader counts the streams that require a leader.
 	needLeader int
-	// asking has the streams whose request for progress awaits the next scan.
-	asking map[*watchStream]struct{}
+	// needsConfirmed is set if the next scan must be confirmed, and asking has the streams whose progress awaits it.
+	needsConfirmed bool
+	asking         map[*watchStream]struct{}
 }
 
 func startFollower(hub *watchHub, sp *space, at head) *follower {
@@ -52,16 +55,19 @@ func (f *follower) follow(ctx context.Context, from core.Position, seen uint64) 
 	var (
 		wait    = headWait{space: f.space, ended: make(chan uint64, 1)}
 		pace    followPace
-		asking  []*watchStream
+		round   scanRound
 		scanNow bool
 	)
 	for scanNow || wait.until(ctx, seen, f.urged) {
-		asking = f.takeRequests(asking)
-		page, err := f.space.readEvents(ctx, from, core.Position{})
+		f.beginRound(&round)
+		page, err := f.space.readEvents(ctx, from, core.Position{}, round.confirmed)
 		switch {
 		case errors.Is(err, errEventsGone):
 			page.to = core.After(page.head.Revision)
 			f.skip(page.to)
+		case err != nil && !round.confirmed:
+			round.confirmed, scanNow = true, true
+			continue
 		case err != nil && mayPass(err):
 			scanNow = pause(ctx, watchRetryPause)
 			continue
@@ -77,7 +83,7 @@ func (f *follower) follow(ctx context.Context, from core.Position, seen uint64) 
 		if scanNow = from.Before(core.After(page.head.Revision)); scanNow {
 			continue
 		}
-		asking = f.answerRequests(asking)
+		f.endRound(&round)
 		if length := pace.pauseAfterScan(time.Now()); length > 0 {
 			// Under such a load there will be further changes by then, so a Wait would be a needless round trip.
 			scanNow = pause(ctx, length) && len(page.changes) > 0
@@ -192,7 +198,7 @@ func (f *follower) add(w *watch, latest int64) {
 		f.mark(w, w.next, f.next)
 	}
 	if f.revision() < latest {
-		signal(f.urged) // The Wait may be at a leader that has been replaced.
+		f.urge() // The Wait may be at a leader that has been replaced.
 	}
 }
 
@@ -210,13 +216,25 @@ func (f *follower) requestProgress(s *watchStream) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.asking[s] = struct{}{}
+	f.urge()
+}
+
+// urge needs f.mu.
+func (f *follower) urge() {
+	f.needsConfirmed = true
 	signal(f.urged)
 }
 
-// takeRequests adds the streams that the next scan serves. Earlier ones go first, so that their number stays bounded.
-func (f *follower) takeRequests(asking []*watchStream) []*watchStream {
-	if len(asking) > 0 {
-		return asking
+// scanRound is the scans up to one that reaches the head.
+type scanRound struct {
+	confirmed bool
+	asking    []*watchStream
+}
+
+// beginRound takes what has been urged, unless a confirmed round is under way.
+func (f *follower) beginRound(r *scanRound) {
+	if r.confirmed {
+		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -224,24 +242,21 @@ func (f *follower) takeRequests(asking []*watchStream) []*watchStream {
 	case <-f.urged:
 	default:
 	}
-	for s := range f.asking {
-		asking = append(asking, s)
-	}
+	r.confirmed, r.asking = f.needsConfirmed, slices.Collect(maps.Keys(f.asking))
+	f.needsConfirmed = false
 	clear(f.asking)
-	return asking
 }
 
-func (f *follower) answerRequests(asking []*watchStream) (none []*watchStream) {
+func (f *follower) endRound(r *scanRound) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, s := range asking {
+	for _, s := range r.asking {
 		if _, joined := f.streams[s]; joined {
 			s.progressDue = true
 			signal(s.woken)
 		}
 	}
-	clear(asking)
-	return asking[:0]
+	*r = scanRound{}
 }
 
 // page returns the page that has a position which the follower has passed. Unless mayRead is set, it returns nil in
@@ -267,7 +282,7 @@ func (f *follower) page(ctx context.Context, at core.Position, mayRead bool) (*e
 	defer func() { <-f.hub.oldReads }()
 	ctx, cancel := context.WithTimeout(ctx, oldReadTimeout) // A client's own deadline could hold the place for hours.
 	defer cancel()
-	page, err := f.space.readEvents(ctx, at, gapEnd)
+	page, err := f.space.readEvents(ctx, at, gapEnd, true)
 	if err == nil {
 		f.hub.recent.add(&f.events, page)
 	}

@@ -117,7 +117,7 @@ func TestAWatchAheadOfItsRouterGetsNothingEarlier(t *testing.T) {
 		f.put("a", "1")
 		s := f.watch(&pb.WatchCreateRequest{Key: []byte("a"), ProgressNotify: true})
 		s.requestProgress()
-		time.Sleep(time.Second)
+		time.Sleep(time.Second) // virtual time
 		s.want()
 		f.put("a", "2")
 		release()
@@ -168,16 +168,38 @@ func TestProgressIsLinearizableAndRequestsShareScans(t *testing.T) {
 	})
 }
 
+func TestADeposedLeaderDelaysEventsOnlyUntilProgressIsRequested(t *testing.T) {
+	inBubble(t, Config{}, func(_ *testing.T, f *fixture) {
+		f.put("a", "1")
+		s := f.watch(keysFrom("a", "", 0))
+		key := f.server.spaces.get(DefaultNamespace, 7).headKey
+		head := f.shard.store.Get(string(key))
+		outdated := &kvpb.ScanPageResponse{Records: []*kvpb.Record{{Key: key, Value: head.Value, Version: head.Version}}}
+		f.shard.intercept(func(r *kvpb.Request, apply func() *kvpb.Response) *kvpb.Response {
+			if r.GetScanPage().GetUnconfirmed() {
+				return &kvpb.Response{Answer: &kvpb.Response_ScanPage{ScanPage: outdated}}
+			}
+			return apply()
+		})
+		f.put("a", "2")
+		s.want()
+		s.requestProgress()
+		s.want("0: a=2@2.3.2", "-1: progress 3")
+		f.put("a", "3") // The deposed leader is now behind the follower, which notices that.
+		s.want("0: a=3@2.4.3")
+	})
+}
+
 func TestPeriodicProgressGoesToIdleWatches(t *testing.T) {
 	inBubble(t, Config{}, func(_ *testing.T, f *fixture) {
 		s := f.watch(&pb.WatchCreateRequest{Key: []byte("a"), ProgressNotify: true})
 		s.start(keysFrom("b", "", 0))
 		f.put("a", "v")
 		s.want("0: a=v@2.2.1")
-		time.Sleep(DefaultProgressInterval)
+		time.Sleep(DefaultProgressInterval) // virtual time
 		s.want()
 		f.put("c", "v")
-		time.Sleep(DefaultProgressInterval)
+		time.Sleep(DefaultProgressInterval) // virtual time
 		s.want("0: progress 3")
 	})
 }
@@ -213,7 +235,7 @@ func TestABusyEtcdIsReadInBatches(t *testing.T) {
 			go func() {
 				for range updates {
 					f.put("a", "v")
-					time.Sleep(followInterval / 20)
+					time.Sleep(followInterval / 20) // virtual time
 				}
 			}()
 			if got := revisionsOf(s.drain()); len(got) != updates {

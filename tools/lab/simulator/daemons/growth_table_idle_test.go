@@ -86,6 +86,7 @@ var otherTickers = []row{
 		why: "They run at most a few times in a process, and send nothing.",
 	},
 	{of: `pd.Server.watchDrivers pd.Server.watchLinks`, why: "They concern only the placement drivers."},
+	{of: `etcd.watchStream.create`, why: "It runs for a stream that has asked for periodic progress, and sends only to that client."},
 	{of: `sentinel.Server.followRouters`, why: "It runs once in a router with a Sentinel port, and reads the list of routers."},
 	{
 		of: `transport.receiver.Snapshot kv.Service.renewUntil dispatch.background.awaitIdle rocks.family.compactWithinRoom
