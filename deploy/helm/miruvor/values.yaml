@@ -86,7 +86,7 @@ pd:
   cpu: 100m
   memory: 512Mi
   storage: {size: 4Gi, className: ""}
-  join: false # only for images of 0.5 and older (CHANGELOG.md)
+  join: false # only for images of 0.5 and older
   config: {}
 
 store:
