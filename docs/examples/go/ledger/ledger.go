@@ -40,9 +40,17 @@ func open(ctx context.Context, kv *client.Client, a account, balance int) error 
 
 func transfer(ctx context.Context, kv *client.Client, id string, from, to account, amount int) error {
 	receipt := []byte("transfer/" + id)
+	text := fmt.Appendf(nil, "%s: %d from %s to %s", id, amount, from, to)
 	return kv.Transact(ctx, func(tx *client.Tx) error {
-		if _, done, err := tx.Get(receipt); err != nil || done {
+		earlier, done, err := tx.Get(receipt)
+		if err != nil {
 			return err
+		}
+		if done && !bytes.Equal(earlier.Value, text) {
+			return fmt.Errorf("the ID is taken by %s", earlier.Value)
+		}
+		if done {
+			return nil
 		}
 		if err := add(tx, from, -amount); err != nil {
 			return err
@@ -50,7 +58,7 @@ func transfer(ctx context.Context, kv *client.Client, id string, from, to accoun
 		if err := add(tx, to, amount); err != nil {
 			return err
 		}
-		tx.Put(receipt, fmt.Appendf(nil, "%s: %d from %s to %s", id, amount, from, to))
+		tx.Put(receipt, text)
 		tx.Put(append(historyOf(from.customer()), id...), receipt)
 		tx.Put(append(historyOf(to.customer()), id...), receipt)
 		return nil

@@ -20,7 +20,7 @@ const usage = `usage: ledger open CUSTOMER/NAME BALANCE
        ledger follow CUSTOMER`
 
 // commands matches the valid arguments. A name has no slash or brace, so it cannot reach the keys of another customer.
-var commands = regexp.MustCompile(`^(open \w+/\w+ \d{1,9}|transfer \w+ \w+/\w+ \w+/\w+ \d{1,9}|history \w+( \w+)?|audit|follow \w+)$`)
+var commands = regexp.MustCompile(`^(open \w+/\w+ \d{1,9}|transfer [\w-]+ \w+/\w+ \w+/\w+ \d{1,9}|history \w+( [\w-]+)?|audit|follow \w+)$`)
 
 func main() {
 	if err := run(context.Background(), strings.Join(os.Args[1:], " ")); err != nil {
