@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/codes"
@@ -111,6 +112,7 @@ type watchHub struct {
 	recent   recentEvents
 	count    budget.Shared // watches, by namespace
 	oldReads chan struct{} // has one element for each read of a watch that is behind
+	oldPages prometheus.Counter
 
 	mu        sync.Mutex
 	followers map[spaceID]*follower
@@ -122,6 +124,12 @@ func newWatchHub(c Config) *watchHub {
 		oldReads: make(chan struct{}, maxOldReads), followers: map[spaceID]*follower{},
 	}
 	h.count.Join(c.Memory.EtcdWatches)
+	h.oldPages = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "miruvor_router_etcd_watch_old_pages_total", Help: "Pages of events that slow or resumed watches of etcd's API have read from the stores.",
+	})
+	c.Metrics.MustRegister(h.oldPages, prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "miruvor_router_etcd_watches", Help: "Open watches of etcd's API.",
+	}, func() float64 { return float64(h.count.Used()) }))
 	return h
 }
 

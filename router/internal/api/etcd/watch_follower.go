@@ -284,6 +284,7 @@ func (f *follower) page(ctx context.Context, at core.Position, mayRead bool) (*e
 	defer cancel()
 	page, err := f.space.readEvents(ctx, at, gapEnd, true)
 	if err == nil {
+		f.hub.oldPages.Inc()
 		f.hub.recent.add(&f.events, page)
 	}
 	return page, err

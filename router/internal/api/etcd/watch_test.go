@@ -209,7 +209,7 @@ func TestAnIdleNamespaceCostsNothingAndTheLastWatchFreesEverything(t *testing.T)
 		canceled, left := f.watch(keysFrom("a", "b", 0)), f.watch(keysFrom("a", "b", 0))
 		f.put("a", "v")
 		canceled.want("0: a=v@2.2.1")
-		if requests, _ := f.shard.cost(func() { time.Sleep(time.Hour) }); requests != 0 {
+		if requests, _ := f.shard.cost(func() { time.Sleep(time.Hour) }); requests != 0 { // virtual time
 			t.Errorf("an idle hour took %d requests", requests)
 		}
 		left.leave()
