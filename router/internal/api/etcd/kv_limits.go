@@ -8,6 +8,8 @@ const (
 	maxSpaces = 16 << 10
 	// cachedBytes is the memory of an item in a cache, apart from its keys and value.
 	cachedBytes = 512
+	// A full cache takes only one in bulkValuesPerCached of the values of a read that has at least minBulkValues.
+	minBulkValues, bulkValuesPerCached = 64, 16
 	// maxCountBytes bounds the remembered counts, and minRememberedCount is the count below which one saves too little.
 	maxCountBytes      = 1 << 20
 	minRememberedCount = 64

@@ -166,10 +166,10 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 	if err := c.Validate(); err != nil {
 		return core.Outcome{}, toEtcd(err)
 	}
-	formation := s.route().Formation
-	response, err := s.cluster.Do(ctx, write.Etcd(s.headKey, c.Encode(), s.addedBytes(c)))
+	formation, added := s.route().Formation, s.addedBytes(c)
+	response, err := s.cluster.Do(ctx, write.Etcd(s.headKey, c.Encode(), added))
 	if err != nil {
-		if kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_QUOTA_EXCEEDED && c.Kind != core.Compact {
+		if kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_QUOTA_EXCEEDED && added > 0 {
 			s.relieve(ctx)
 		}
 		return core.Outcome{}, toEtcd(err)

@@ -143,3 +143,23 @@ func TestValuesOfUnknownSizeArriveInBoundedResponses(t *testing.T) {
 		t.Errorf("got %d keys, in responses of up to %d bytes", len(r.Kvs), largest)
 	}
 }
+
+func TestAListThatExceedsTheCacheStillFindsMostValuesThere(t *testing.T) {
+	const keys, limit = 1500, 100
+	f := open(t, Config{CacheBytes: 1000 * (cachedBytes + 32)})
+	f.fill(keys, "v")
+	var fetched int
+	f.shard.intercept(func(r *kvpb.Request, apply func() *kvpb.Response) *kvpb.Response {
+		fetched += len(r.GetFetch().GetKeys())
+		return apply()
+	})
+	for range 2 {
+		fetched = 0
+		for first := 0; first < keys; first += limit {
+			f.get(&pb.RangeRequest{Key: fmt.Appendf(nil, "k%05d", first), RangeEnd: []byte("l"), Limit: limit})
+		}
+	}
+	if fetched > keys*2/3 {
+		t.Errorf("the second list fetches %d records", fetched)
+	}
+}

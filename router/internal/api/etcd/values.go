@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"math/rand/v2"
 	"unique"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -124,15 +125,33 @@ func (f *valueFetch) accept(i int, r *kvpb.GetResponse) error {
 	if !r.Found {
 		return f.visit(i, nil)
 	}
-	c, err := f.space.remember(f.head, r.Value)
+	c, err := decodeChange(r.Value)
 	if err != nil {
 		return err
+	}
+	// A list that is larger than the cache would evict each value before it is needed again, and all others too.
+	if weight := weightOf(r.Value); len(f.all) < minBulkValues || !f.space.values.isFull(weight) || rand.IntN(bulkValuesPerCached) == 0 {
+		f.space.cacheChange(f.head, c, weight)
 	}
 	return f.visit(i, c)
 }
 
 // remember decodes and caches the value of an `r` record that was read in h's era. It keeps the bytes.
 func (s *space) remember(h head, record []byte) (*change, error) {
+	c, err := decodeChange(record)
+	if err == nil {
+		s.cacheChange(h, c, weightOf(record))
+	}
+	return c, err
+}
+
+func (s *space) cacheChange(h head, c *change, weight int) {
+	s.values.put(s.id.name, valueKey{s.handle, h.Era, c.At}, c, weight)
+}
+
+func weightOf(record []byte) int { return cap(record) + cachedBytes }
+
+func decodeChange(record []byte) (*change, error) {
 	decoded, err := core.DecodeChange(record)
 	if err != nil {
 		return nil, err
@@ -142,7 +161,6 @@ func (s *space) remember(h head, record []byte) (*change, error) {
 	if len(c.Value) > 0 {
 		c.kv.Value = c.Value
 	}
-	s.values.put(s.id.name, valueKey{s.handle, h.Era, c.At}, c, cap(record)+cachedBytes)
 	return c, nil
 }
 

@@ -46,10 +46,13 @@ func (c *cache[K, V]) put(owner string, key K, value V, weight int) {
 	if item := c.items[key]; item != nil {
 		c.order.Remove(item)
 	}
-	for c.order.Weight()+weight > c.maxWeight {
+	for c.isFull(weight) {
 		victim := c.order.Victim()
 		c.order.Remove(victim)
 		delete(c.items, victim.Value.key)
 	}
 	c.items[key] = c.order.Push(owner, cached[K, V]{key, value}, weight)
 }
+
+// isFull reports whether an item of this weight would evict another.
+func (c *cache[K, V]) isFull(weight int) bool { return c.order.Weight()+weight > c.maxWeight }
