@@ -22,7 +22,7 @@ func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (front
 		TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,
 	}
 	if plan := r.config.Memory; plan != nil {
-		c.EventBytes, c.CacheBytes = int(plan.EtcdCache), int(plan.EtcdCache)
+		c.EventBytes, c.CacheBytes = int(plan.EtcdEvents), int(plan.EtcdValues)
 	}
 	if r.config.EtcdCreateNamespace {
 		r.creatingEtcd, c.CreateNamespace = make(chan struct{}, 1), r.createEtcd

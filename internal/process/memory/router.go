@@ -19,10 +19,10 @@ type Router struct {
 	// These fields limit the number of concurrent clients, watches and scans. The caller must set Scans. For the
 	// other fields, zero lets Router.Divide choose a default.
 	GRPCClients, RedisClients, HTTPClients, EtcdClients, Watches, Scans int
-	// Etcd says that the router serves etcd's API. Otherwise that has neither reserves nor caches. EtcdCache is the size
-	// of each of its two caches, of values and of recent events.
-	Etcd      bool
-	EtcdCache Size
+	// Etcd says that the router serves etcd's API. Otherwise that has neither reserves nor caches. EtcdValues and EtcdEvents
+	// are the sizes of its caches of values and of recent events.
+	Etcd                   bool
+	EtcdValues, EtcdEvents Size
 	// StoreHeap is the Go heap memory that is set aside for a store, if the router runs in that store's process.
 	StoreHeap Size
 	// OpenFiles is how many files the process may open, and Cores how many it may use. Zero means few.
@@ -59,14 +59,16 @@ func (r *Router) Divide(total Size) Plan {
 	// One API server of Kubernetes holds about 200 connections, so 10,000 would be few.
 	r.EtcdClients = cmp.Or(r.EtcdClients, max(r.defaultClients(total), min(int(total/4/connectionBytes), r.OpenFiles/4)))
 	if r.Etcd {
-		r.EtcdCache = fraction(total-128*MiB, 32, 4, 256)
+		// A listed value that the cache lacks costs the router and its store more than twice the CPU.
+		r.EtcdValues = fraction(total-256*MiB, 12, 4, 1024)
+		r.EtcdEvents = fraction(total-128*MiB, 32, 4, 256)
 	}
 
 	p := GoOnly(total)
 	p.Go = max(p.Go, buffers)
 	r.total, r.goLimit = total, p.Go
 	caches := RedisCachesOf(int64(r.Redis)).total()
-	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing - 2*r.EtcdCache)
+	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing - r.EtcdValues - r.EtcdEvents)
 	// Set the ceiling. It is normally "room", the heap that is left after the runtime and the caches.
 	//
 	// But the ceiling must cover the largest budget, plus every budget's guaranteed minimum. If flags make that sum
@@ -87,7 +89,7 @@ func (r *Router) Divide(total Size) Plan {
 		{"redis_caches", wholeMiB(caches)},
 	}
 	if r.Etcd {
-		p.Within = append(p.Within, Part{"etcd_caches", 2 * r.EtcdCache})
+		p.Within = append(p.Within, Part{"etcd_caches", r.EtcdValues + r.EtcdEvents})
 	}
 	return p
 }
