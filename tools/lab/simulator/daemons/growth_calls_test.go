@@ -133,6 +133,10 @@ func (x *conversation) say(step string) (err error) {
 		s.connect(s.router, x.as).Close()
 	case verb == "elsewhere":
 		s.connect(s.routers[1], x.as, "hello 3", rest)
+	case verb == "etcd":
+		path, body, _ := strings.Cut(words.Replace(rest), " ")
+		x.reply, err = s.callEtcd(x.ctx, path, body)
+		return err
 	case strings.Contains(verb, "/"):
 		response, err := s.callGRPC(x.ctx, x.as, verb, words.Replace(rest))
 		if created, ok := strings.CutPrefix(verb, "KV/Create"); ok {
@@ -245,7 +249,7 @@ func (s *scene) checkEveryCallIsIn(calls []call) {
 			served = append(served, strings.ToUpper(strings.ReplaceAll(name, "|", " ")))
 		}
 	}
-	served = slices.Concat(served, slices.Collect(maps.Keys(grpcMethods())), s.httpRoutes("rest", ""), s.httpRoutes("console", "/console/api/"))
+	served = slices.Concat(served, slices.Collect(maps.Keys(grpcMethods())), s.httpRoutes("rest", ""), s.httpRoutes("console", "/console/api/"), s.etcdCalls())
 	for _, name := range served {
 		// A wildcard of a route stands for one segment.
 		form := regexp.MustCompile(`(?i)^` + regexp.MustCompile(`\{.*?\}`).ReplaceAllString(strings.TrimSuffix(name, "{$}"), `[^/ ]+`) + `([ ?]|$)`)

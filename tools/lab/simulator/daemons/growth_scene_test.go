@@ -44,9 +44,9 @@ type scene struct {
 	admin  *pdclient.Client
 	tokens map[tenant]string
 
-	toRouter, toDriver *grpc.ClientConn
-	http               *http.Client
-	serial             int // the value of $new
+	toRouter, toDriver, toEtcd *grpc.ClientConn
+	http                       *http.Client
+	serial                     int // the value of $new
 }
 
 // startScene returns once the cluster is at rest. Without latency, virtual time does not pass during most calls, so
@@ -67,6 +67,7 @@ func startScene(t *testing.T, l layout, quotas int) *scene {
 	s.must(err)
 	t.Cleanup(func() { s.admin.Close() })
 	s.createTenants(quotas)
+	s.createEtcd()
 	s.awaitRest()
 	return s
 }

@@ -22,6 +22,7 @@ func idleMessages() []row {
 		{of: `Peers/Deliver:keepalive Peers/Deliver:heartbeat`, grows: by{stores: messages | squared}, why: "Each store checks its links to the others."},
 		{of: `Relay/Forward`, grows: by{routers: messages | rare}, why: "Each router probes the others, at a fixed rate in all."},
 		{of: `Shards/Serve:feed_page`, grows: by{routers: messages}, why: "Each router with a caching client follows the shard of that client's namespace."},
+		{of: `Shards/Serve:wait`, why: "A router with watches of an etcd waits for the next change of its head."},
 		{of: `Shards/Serve:counters`, grows: by{stores: messages}, why: "Two routers ask each store for the sizes of all namespaces."},
 		{of: `Peers/Deliver:term_check`, grows: by{stores: messages}, why: "Each store confirms those counts with the stores that share its shards."},
 	}
@@ -36,7 +37,7 @@ func idleTasks() []row {
 		{
 			of: `router.Router.Run router.Router.attach router.Router.followSuspensions router.Router.measureQuotas router.redis.Serve
 				rest.Server.Serve rpc.Server.Serve console.Console.Run routes.Cache.Watch watch.Hub.Run guard.Guard.ShareQuotas
-				keycount.Counter.Run load.Recorder.Run client.discardAcks pd.term.receiveRouter`,
+				keycount.Counter.Run load.Recorder.Run client.discardAcks pd.term.receiveRouter etcd.Listener.Serve etcd.handover.Accept`,
 			grows: by{routers: goroutines}, why: "They run once for each router.",
 		},
 		{
@@ -71,6 +72,11 @@ func idleTasks() []row {
 			of:    `resp.follower.follow resp.follower.tick watch.cursor.run`,
 			grows: by{routers: goroutines}, why: "They run for the namespaces that listen on a router, and for their shards.",
 		},
+		{
+			of:  `etcd.begunConn.Read etcd.Server.followLasting etcd.follower.follow etcd.follower.checkLeader`,
+			why: "They run for a connection of etcd's API, for a router with streams, and for each etcd that it watches.",
+		},
+		{of: `etcd.watchStream.receive`, grows: by{watches: goroutines}, why: "It runs for each stream of etcd's watches."},
 		{of: `guard.counting.repeat`, grows: by{routers: goroutines, quotas: goroutines}, why: "It waits for the next count of a quota, on each router."},
 	}
 }
@@ -85,6 +91,7 @@ var otherTickers = []row{
 		of:  `tlsconfig.Files.Watch guard.Guard.LimitAge pd.Server.watchDisk rocks.Engine.every rocks.Engine.gcLoop etcd.Server.AwaitRestart`,
 		why: "They run at most a few times in a process, and send nothing.",
 	},
+	{of: `etcd.watchStream.create`, why: "It runs within a stream of watches that ask for progress, and sends only to that client."},
 	{of: `pd.Server.watchDrivers pd.Server.watchLinks`, why: "They concern only the placement drivers."},
 	{of: `etcd.watchStream.create`, why: "It runs for a stream that has asked for periodic progress, and sends only to that client."},
 	{of: `sentinel.Server.followRouters`, why: "It runs once in a router with a Sentinel port, and reads the list of routers."},

@@ -9,6 +9,7 @@ type row struct {
 	//	GET k                    a Redis command
 	//	KV/Get key:"k"           a gRPC call; $reply is the token of an earlier response
 	//	PUT /v1/kv/k value       an HTTP request
+	//	etcd kv/put {...}        a call of etcd's API
 	//	connect                  opens a Redis connection, logs in, and closes it
 	//	elsewhere subscribe c    a Redis command on another router, whose connection stays open
 	//
@@ -75,7 +76,7 @@ const (
 
 // callRows is the table of calls. A Redis command on data needs no row if it is flat and has a case in costs_cases_test.go.
 func callRows() []row {
-	return slices.Concat(flatRows(), rowsOverShards(), rowsOverRouters(), administrativeRows())
+	return slices.Concat(flatRows(), rowsOverShards(), rowsOverRouters(), administrativeRows(), etcdRows())
 }
 
 func flatRows() []row {
@@ -176,4 +177,5 @@ var unmeasured = []row{
 		why: "The console passes them on to calls that are listed here.",
 	},
 	{of: `POST /console/api/session | DELETE /console/api/session | Diagnostics/GetPage | Load/KillClients`, why: "They need authentication."},
+	{of: `etcd election/observe`, why: "It is a range and a watch, by etcd's client, whose global channel would stop the virtual time."},
 }

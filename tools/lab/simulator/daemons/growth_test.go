@@ -117,6 +117,7 @@ func takeCensus(t *testing.T, grown dimension, base *census) *census {
 		s := startScene(t, layout{routers: size[routers], stores: size[stores], shards: size[shards]}, size[quotas])
 		s.listenEverywhere(oneShardNeighbour)
 		s.crowd(oneShardNeighbour, size)
+		s.watchEtcd(size[watches])
 		c.idle = s.idle()
 		s.listenEverywhere(spreadNeighbour)
 		calls := allCalls()

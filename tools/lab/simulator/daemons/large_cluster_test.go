@@ -58,6 +58,7 @@ func startCluster(t *testing.T, site *Site, l layout) *cluster {
 func (c *cluster) addRouter() *machine {
 	m := c.addMachine(&c.routers, "router")
 	m.newDaemon, m.layout.redisAddr, m.layout.httpAddr = m.newRouter, m.host+":3", m.host+":4"
+	m.layout.etcdAddr = m.host + ":5"
 	c.must(m.Start(false))
 	return m
 }

@@ -62,8 +62,8 @@ type layout struct {
 	raftLog string
 	// importTakes, if set, replaces the constant of that name.
 	importTakes time.Duration
-	// redisAddr and httpAddr are those of this machine's router.
-	redisAddr, httpAddr string
+	// These are the addresses of this machine's router.
+	redisAddr, httpAddr, etcdAddr string
 }
 
 type daemon interface{ Run(context.Context) error }
@@ -115,6 +115,7 @@ func (m *machine) newRouter(life context.Context, _ bool) (daemon, error) {
 	return router.New(router.Config{
 		Addr: m.Addr(), MetricsAddr: m.host + ":2", RedisAddr: m.layout.redisAddr, HTTPAddr: cmp.Or(m.layout.httpAddr, router.Off),
 		PD: m.driverAddrs, Labels: m.labels, Log: m.log, StopTimeout: stopTimeout, Listen: network.listen, Dial: network.dial,
+		EtcdAddr: m.layout.etcdAddr,
 	})
 }
 
