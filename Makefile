@@ -436,7 +436,7 @@ chart-test: build $(HELM) ## Check the Helm chart; as root, also run its pods an
 ##@ Inject faults
 # tools/miruchaos/cli/suite.go lists their faults.
 SUITES := bank backup-faults pipelines queues combined-faults split-faults link-faults power-cuts disk-faults
-.PHONY: router-seeds backup-seeds hundred model model-large sim soak mutants chaos chaos-mutants skewclock $(SUITES) bad-disks pairs real-pairs
+.PHONY: router-seeds backup-seeds etcd-seeds hundred model model-large sim soak mutants chaos chaos-mutants skewclock $(SUITES) bad-disks pairs real-pairs
 
 sim: ## Run the deterministic simulator over SEEDS seeds (200).
 	$(GO) run ./tools/lab/simulator -seeds $(SEEDS)
@@ -454,6 +454,10 @@ backup-seeds: SEEDS = 200
 backup-seeds: ## Cross faults of a primary with faults of its backups' bucket, for SEEDS (200) fresh seeds, or those from FROM on.
 	$(GO) test -count=1 -timeout 0 -run '^TestARestoreOrPromotionGivesTheStateThatItPrints$$' ./tools/lab/simulator/daemons \
 		-backup-seeds $(SEEDS) $(if $(FROM),-from $(FROM),-fresh)
+
+etcd-seeds: SEEDS = 200
+etcd-seeds: ## Compare etcd's API with the embedded etcd, and run it through faults, for SEEDS (200) fresh seeds, or those from FROM on.
+	$(GO) test -count=1 -timeout 0 -run '^TestEtcdAPI' ./tools/lab/simulator/daemons -etcd-seeds $(SEEDS) $(if $(FROM),-from $(FROM),-fresh)
 
 hundred: MACHINES = 10,100
 hundred: ## Run whole clusters of MACHINES (10,100) stores and routers through faults and growth, in virtual time; needs 12 GiB.
