@@ -185,10 +185,16 @@ func (d *delivery) makeEvents(ctx context.Context) error {
 		if !d.watch.needsPrevious(c) {
 			continue
 		}
-		was := previous[0]
+		was, existed, err := d.before(ctx, c.At.Revision, previous[0])
 		previous = previous[1:]
-		if was != nil {
+		switch {
+		case err != nil:
+			return err
+		case !existed:
+			continue
+		case was != nil:
 			events[i].PrevKv = &was.kv
+			d.bytes += max(0, len(was.Value)-c.PreviousSize)
 			continue
 		}
 		if floor == 0 {
@@ -207,6 +213,25 @@ func (d *delivery) makeEvents(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// before rewinds a key's change to the value that the key had before a revision, which is what etcd calls previous. That
+// matters only if a Txn has put a key and deleted it. The result is nil if the value has been trimmed.
+func (d *delivery) before(ctx context.Context, revision int64, c *change) (_ *change, existed bool, _ error) {
+	for c != nil && c.At.Revision == revision {
+		if !c.Replaces() && c.Previous.Revision != revision {
+			return nil, false, nil
+		}
+		earlier, err := d.follower.space.changes(ctx, d.head, []core.Position{c.Previous})
+		switch {
+		case errors.Is(err, errJumped):
+			return nil, true, nil
+		case err != nil:
+			return nil, false, err
+		}
+		c = earlier[0]
+	}
+	return c, true, nil
 }
 
 // eventsWithin returns how many events take less than a limit in a response, but at least one.
