@@ -56,7 +56,7 @@ call('xtrim', 'stream:10', 'maxlen', 0)
 call('xgroup', 'create', 'empty', 'ahead', '5-5', 'mkstream')
 return 1`
 
-// The steps are those of docs/start/from-redis-and-etcd.md. Both servers are the redis-server on PATH, which
+// The steps are those of docs/operations/import-export.md. Both servers are the redis-server on PATH, which
 // may be Valkey's. MIRUVOR_EXPORT_KEYS sets the size.
 func TestEndToEndKeysMoveFromRedisAndBack(t *testing.T) {
 	keys := numberInEnv(t, "MIRUVOR_EXPORT_KEYS", 1000)

@@ -21,7 +21,7 @@ import (
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
 
-// The steps and RedisShake's configuration are those of docs/start/from-redis-and-etcd.md. The source
+// The steps and RedisShake's configuration are those of docs/operations/import-export.md. The source
 // is the redis-server on PATH. MIRUVOR_MOVE_KEYS sets its size, MIRUVOR_MOVE_RATE the steps per second
 // of its application, and MIRUVOR_MOVE_SCENE selects one move.
 func TestEndToEndARunningRedisMovesThroughRedisShake(t *testing.T) {
@@ -107,7 +107,7 @@ func prepareMove(c console, ca, namespace, flags string) *move {
 }
 
 func (m *move) startShake(program string) {
-	page, err := os.ReadFile("../../../docs/start/from-redis-and-etcd.md")
+	page, err := os.ReadFile("../../../docs/operations/import-export.md")
 	if err != nil {
 		m.t.Fatal(err)
 	}
