@@ -347,7 +347,7 @@ func (u *upgrade) oldCtl(args ...string) string {
 	return output(u.t, filepath.Join(u.oldBin, "miructl"), append(args, "--endpoints", u.router.addr, "--timeout", "1m")...)
 }
 
-// show logs what an operator sees; docs/operations/upgrade.md quotes it.
+// show logs what an operator sees.
 func (u *upgrade) show(args ...string) answer {
 	u.t.Helper()
 	got := miructl(u.t, "", u.pd.addr, args...)
