@@ -91,6 +91,9 @@ func (s *Server) etcdOf(caller *guard.Caller, action string) (guard.Namespace, e
 	namespace, ok := caller.Namespace()
 	switch {
 	case ok && namespace.Etcd:
+		if d := caller.CheckRestoring(); d != nil {
+			return namespace, explained(d)
+		}
 		return namespace, nil
 	case ok:
 		return namespace, status.Errorf(codes.FailedPrecondition,

@@ -318,6 +318,21 @@ func TestFailedReadsLoseNoEvent(t *testing.T) {
 	})
 }
 
+// A restore deletes the head for a while, which would cancel the watches for good. Clients resume at Unavailable, and
+// then learn of the jump.
+func TestARestoreEndsStreamsSoThatClientsResume(t *testing.T) {
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		s := f.watch(keysFrom("a", "", 0))
+		f.server.config.Guard.Enforce(&pdpb.AccessPolicy{
+			Revision: 2, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED,
+			Namespaces: []*pdpb.Namespace{{Name: DefaultNamespace, Id: 7, Etcd: true, Restoring: 2}},
+		})
+		if err := s.end(); status.Code(err) != codes.Unavailable {
+			t.Errorf("the start of a restore ended a stream with %v, at which clients do not resume", err)
+		}
+	})
+}
+
 func TestStreamsEndWithTheRouterOrTheNamespace(t *testing.T) {
 	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
 		stopping, other := make(chan struct{}), attach(t, f.shard, Config{})

@@ -15,6 +15,10 @@ func (v *view) refuseRestoring() *kvpb.ErrorDetail {
 	return nil
 }
 
+// CheckRestoring refuses while a restore replaces the caller's namespace. It is for streams, whose reads are not
+// authorized one by one.
+func (c *Caller) CheckRestoring() *kvpb.ErrorDetail { return c.current().refuseRestoring() }
+
 func beingRestored(namespace string) *kvpb.ErrorDetail {
 	return kvpb.Detail(kvpb.Reason_REASON_NOT_READY, "namespace %s is being restored: try again later", namespace)
 }
