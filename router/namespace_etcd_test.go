@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
+	"github.com/miruvor/miruvor/internal/testutil/redistest"
 	"github.com/miruvor/miruvor/internal/testutil/waittest"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
@@ -13,11 +14,49 @@ import (
 
 const recordOfEtcd = "{__ns:k8s__}ekpod"
 
+// plant writes keys straight into their shard, because no client may.
+func (s libraryScene) plant(keys ...string) {
+	for _, key := range keys {
+		put := &kvpb.Request{Call: &kvpb.Request_Put{Put: &kvpb.PutRequest{Key: []byte(key), Value: []byte("1")}}}
+		if d := s.Cluster.Inspect(s.Cluster.ShardOf(key), put).GetError(); d != nil {
+			s.t.Fatal(d)
+		}
+	}
+}
+
+func TestFlushAllLeavesAnEtcd(t *testing.T) {
+	for _, commands := range [][][]string{{{"flushall"}}, {{"multi"}, {"flushall"}, {"exec"}}, {{"eval", "redis.call('flushall')", "0"}}} {
+		s := openLibraries(t, true)
+		plain := "{__ns:k8s__}0:plain"
+		s.plant(recordOfEtcd, plain)
+		conn := redistest.Dial(t, s.Router.RedisAddr())
+		replies := conn.Do("auth", "apiserver", s.tokens["apiserver"])
+		for _, c := range commands {
+			replies += conn.Do(c...)
+		}
+		if record, key := s.version(recordOfEtcd), s.version(plain); record == 0 || key != 0 {
+			t.Errorf("after %q, the record has version %d, and the plain key %d: %q", commands, record, key, replies)
+		}
+	}
+}
+
+// A backup without a list of namespaces does not tell miructl which of its keys are an etcd's.
+func TestNoRestoreMergesRecordsIntoAnEtcd(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		s := openLibraries(t, true)
+		s.restore("{__ns:new__}ekpod") // A new namespace follows its keys.
+		_, err := s.tool.KV.Put(s.as("admin"), &kvpb.PutRequest{Key: []byte(recordOfEtcd)})
+		if kvpb.DetailOf(err).GetReason() != kvpb.Reason_REASON_PERMISSION_DENIED || s.version(recordOfEtcd) != 0 {
+			t.Errorf("the put of a record has ended with %v", err)
+		}
+	})
+}
+
 func TestNoCallOrRouteChangesTheRecordsOfAnEtcd(t *testing.T) {
 	for _, authentication := range []bool{true, false} {
 		waittest.InVirtualTime(t, func(t *testing.T) {
 			s := openLibraries(t, authentication)
-			s.restore(recordOfEtcd)
+			s.plant(recordOfEtcd)
 			before, loader := s.version(recordOfEtcd), s.As(t, plainkeys.LoadAgent)
 			for _, call := range libraryCalls() {
 				request := strings.ReplaceAll(call[1], "KEY", recordOfEtcd)
@@ -40,7 +79,7 @@ func TestARangeDeletionLeavesAnEtcdUnlessARestoreOrRemovalAsks(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		s := openLibraries(t, true)
 		records := []string{"{__ns:k8s__}e", recordOfEtcd, "{__ns:k8s__}e\xff"}
-		s.restore(records...)
+		s.plant(records...)
 		admin := s.Client(t, client.Options{Token: s.tokens["admin"]})
 		// Only an etcd's records are protected, so a client may write these.
 		others := []string{"{__ns:k8s__}0:plain", "{__ns:k8s__}d\xff", "{__ns:k8s__}f", "{__ns:shop__}ekpod", "{__ns:gone__}ekpod"}

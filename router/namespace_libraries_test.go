@@ -43,6 +43,7 @@ func openLibraries(t *testing.T, authentication bool) libraryScene {
 		Users: []*pdpb.User{
 			{Name: "admin", Roles: []string{access.RoleAdmin}},
 			{Name: "tenant", Namespace: "shop", Roles: []string{access.RoleAdmin}},
+			{Name: "apiserver", Namespace: "k8s", Roles: []string{access.RoleAdmin}},
 			{Name: "databases", Grants: []*pdpb.Grant{{Prefix: []byte("__db:"), Read: true, Write: true, Admin: true}}},
 		},
 	}

@@ -23,7 +23,8 @@ func runFlushAll(l *listing, w *wire.Writer, args [][]byte) {
 	l.flush(w, args, flushed{l.database.Namespace.Prefix(), functionkey.OtherKeys(l.database.Namespace)})
 }
 
-// flushed is the target of FLUSHDB or FLUSHALL: a database, or a namespace without its libraries.
+// flushed is the target of FLUSHDB or FLUSHALL: a database, or a namespace without its libraries. [listing.permitFlush] also
+// leaves out its etcd.
 type flushed struct {
 	prefix []byte
 	ranges []keyspace.Range
@@ -85,7 +86,7 @@ func (l *listing) permitFlush(what flushed) (spans []guard.Span, errText string)
 	for _, r := range what.ranges {
 		spans = append(spans, guard.Span(r))
 	}
-	return spans, ""
+	return l.conn.caller.WithoutEtcd(spans), ""
 }
 
 func prefixSpan(prefix []byte) guard.Span {

@@ -7,11 +7,23 @@ import (
 )
 
 // The records of an etcd refer to each other, so a put or deletion of one would damage it. Apart from etcd's own command, only a
-// restore, a standby and the removal of the namespace may write them.
+// restore, a standby and the removal of the namespace may write them. A restore needs no exception: it writes before the
+// namespace exists, or through a gate.
 
-// protectsEtcd reports whether the namespace, which may be nil, has records that the caller must leave.
-func (c *Caller) protectsEtcd(n *pdpb.Namespace) bool {
-	return n.GetEtcd() && !n.Removing && !c.derivesKeys
+func servesEtcd(n *pdpb.Namespace) bool { return n.GetEtcd() && !n.Removing }
+
+// protectsEtcd reports whether the namespace, which may be nil, has records that the caller's deletion of a range must leave.
+// That of miructl takes them, because this router may not know yet that the namespace is being removed.
+func (c *Caller) protectsEtcd(n *pdpb.Namespace) bool { return servesEtcd(n) && !c.derivesKeys }
+
+// WithoutEtcd cuts the records of the caller's etcd, if it has one, out of spans.
+func (c *Caller) WithoutEtcd(spans []Span) []Span {
+	n, _ := c.Namespace()
+	if !n.Etcd {
+		return spans
+	}
+	records := spanOfEtcd(n.Name)
+	return append(Span{End: records.Start}.Within(spans), Span{Start: records.End}.Within(spans)...)
 }
 
 // etcdRecords refuses a request that writes a record of an etcd. A caller without access is left to the other checks. So is one
@@ -24,7 +36,7 @@ func (k check) etcdRecords(r *kvpb.Request) (d *kvpb.ErrorDetail) {
 		if _, _, ok := keyspace.CutEtcd(key); !ok || d != nil {
 			return
 		}
-		if n, _, _ := keyspace.NamespaceOf(key); k.caller.protectsEtcd(k.state.policy.Namespace(n.Name)) {
+		if n, _, _ := keyspace.NamespaceOf(key); servesEtcd(k.state.policy.Namespace(n.Name)) {
 			d = k.refuseEtcdRecords(n.Name, describeKey(key))
 		}
 	})
