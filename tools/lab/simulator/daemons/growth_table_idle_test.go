@@ -93,7 +93,6 @@ var otherTickers = []row{
 	},
 	{of: `etcd.watchStream.create`, why: "It runs within a stream of watches that ask for progress, and sends only to that client."},
 	{of: `pd.Server.watchDrivers pd.Server.watchLinks`, why: "They concern only the placement drivers."},
-	{of: `etcd.watchStream.create`, why: "It runs for a stream that has asked for periodic progress, and sends only to that client."},
 	{of: `sentinel.Server.followRouters`, why: "It runs once in a router with a Sentinel port, and reads the list of routers."},
 	{
 		of: `transport.receiver.Snapshot kv.Service.renewUntil dispatch.background.awaitIdle rocks.family.compactWithinRoom
