@@ -40,7 +40,8 @@ func (s *Server) newHTTP(methods []method, meter *meter) *http.Server {
 	g.bodies.Join(s.config.Memory.EtcdJSON)
 	for _, m := range methods {
 		for _, path := range m.paths {
-			g.methods["/v3/"+path], g.methods["/v3beta/"+path] = m, m
+			// Patroni begins with the second prefix, and etcd3gw has the third as its default.
+			g.methods["/v3/"+path], g.methods["/v3beta/"+path], g.methods["/v3alpha/"+path] = m, m, m
 		}
 	}
 	return &http.Server{

@@ -77,7 +77,7 @@ func TestTheGatewayAnswersAsEtcdDoes(t *testing.T) {
 			200, `"succeeded":true,"responses":[{"response_range":{"header":{"revision":"2"},"count":"1"}}]}`,
 		},
 		{"POST /v3/lease/keepalive", `{"ID":5}`, 200, `{"result":{"header":{"revision":"2"},"ID":"5","TTL":"900"}}`},
-		{"POST /v3/kv/lease/leases", "", 200, `"leases":[{"ID":"5"}]`},
+		{"POST /v3alpha/kv/lease/leases", "", 200, `"leases":[{"ID":"5"}]`},
 		{
 			"POST /v3/kv/put", `{"key":"aw==","lease":6}`,
 			404, `{"error":"etcdserver: requested lease not found","code":5,"message":"etcdserver: requested lease not found"}`,
