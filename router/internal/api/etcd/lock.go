@@ -1,14 +1,22 @@
 package etcd
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"time"
 
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
 	"go.etcd.io/etcd/server/v3/proxy/grpcproxy/adapter"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // Lock and Election are etcd's own services, which need only a client. Each call gets a client of its own, which calls
@@ -33,27 +41,44 @@ func (s *Server) observe(r *v3electionpb.LeaderRequest, stream grpc.ServerStream
 		if err := v3election.NewElectionServer(client).Observe(r, out); err != nil {
 			return err
 		}
-		return ctx.Err()
+		return status.Error(codes.Unavailable, "miruvor: the watch of the election has ended: observe it again")
 	})
 }
 
 func (s *Server) withClient(ctx context.Context, name string, use func(context.Context, *clientv3.Client) error) error {
-	ctx, _, done, err := s.admit(ctx, call{name: name, lasting: true})
+	ctx, sp, done, err := s.admit(ctx, call{name: name, lasting: true})
 	if err != nil {
 		return err
 	}
 	defer done()
 	// The client's own context outlives the call, because a waiter that gives up deletes its key with it.
 	client := clientv3.NewCtxClient(context.WithoutCancel(ctx))
-	client.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(kvService{s}), client)
+	client.KV = clientv3.NewKVFromKVClient(adapter.KvServerToKvClient(wholeTxns{kvService{s}}), client)
 	client.Watcher = clientv3.NewWatchFromWatchClient(adapter.WatchServerToWatchClient(watchService{s}), client)
 	client.Lease = unrenewed{clientv3.NewLeaseFromLeaseClient(adapter.LeaseServerToLeaseClient(leaseService{s}), client, time.Second)}
 	defer client.Close()
-	err = use(ctx, client)
-	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx)
+	if err := use(ctx, client); err != nil {
+		// An inner call can be ended before the outer one, and the services then report only that they have lost it.
+		return cmp.Or(context.Cause(ctx), s.checkStillServed(guard.From(ctx), name, sp.id.id), withCode(err))
+	}
+	return nil
+}
+
+// withCode restores the code, which the client has removed, of an error that a retry can cure. All others have the code
+// Unknown, as in etcd.
+func withCode(err error) error {
+	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok && mayPass(status.Error(known.Code(), "")) {
+		return status.Error(known.Code(), known.Error())
 	}
 	return err
+}
+
+// wholeTxns finishes a Txn although its caller has left. The services delete a waiter's key only if they have seen the
+// Txn that puts it succeed, and a forgotten key would hold the lock until its lease ends.
+type wholeTxns struct{ kvService }
+
+func (w wholeTxns) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, error) {
+	return w.kvService.Txn(context.WithoutCancel(ctx), r)
 }
 
 // unrenewed leaves the renewal of a lease to its owner. The services start a renewal and stop it at once, which would

@@ -69,10 +69,15 @@ func (s *Server) followLasting(changed, none <-chan struct{}) {
 }
 
 func (s *Server) recheck(c *lastingCall) {
-	switch namespace, err := s.etcdOf(c.caller, c.name); {
-	case err != nil:
+	if err := s.checkStillServed(c.caller, c.name, c.namespace); err != nil {
 		c.cancel(err)
-	case namespace.ID != c.namespace, s.config.Calls.CheckServing() != nil:
-		c.cancel(rpctypes.ErrGRPCStopped)
 	}
+}
+
+func (s *Server) checkStillServed(caller *guard.Caller, action string, namespace uint64) error {
+	now, err := s.etcdOf(caller, action)
+	if err == nil && (now.ID != namespace || s.config.Calls.CheckServing() != nil) {
+		return rpctypes.ErrGRPCStopped
+	}
+	return err
 }
