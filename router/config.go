@@ -290,7 +290,7 @@ func (c *Config) DivideMemory(total memory.Size) memory.Plan {
 		Redis: memory.Size(c.RedisMaxHeldBytes), HTTP: memory.Size(c.HTTPMaxBodyBytes),
 		ScanWindow: memory.Size(c.ScanWindowBytes), WatchRing: memory.Size(c.WatchRingBytes),
 		GRPCClients: c.MaxClients, RedisClients: c.RedisMaxClients, HTTPClients: c.HTTPMaxClients,
-		EtcdClients: c.EtcdMaxClients, Etcd: c.withDefaults().EtcdAddr != Off,
+		EtcdClients: c.EtcdMaxClients, Etcd: c.withDefaults().EtcdAddr != Off, EtcdOvercommits: c.EtcdCreateNamespace,
 		Watches: c.MaxWatches, Scans: c.withDefaults().MaxScans, OpenFiles: openFiles(), Cores: runtime.GOMAXPROCS(0),
 	}
 	plan := m.Divide(total)

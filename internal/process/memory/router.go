@@ -23,6 +23,8 @@ type Router struct {
 	// are the sizes of its caches of values and of recent events.
 	Etcd                   bool
 	EtcdValues, EtcdEvents Size
+	// EtcdOvercommits leaves the default of Redis as it is without that API, for a port that may never be used.
+	EtcdOvercommits bool
 	// StoreHeap is the Go heap memory that is set aside for a store, if the router runs in that store's process.
 	StoreHeap Size
 	// OpenFiles is how many files the process may open, and Cores how many it may use. Zero means few.
@@ -41,15 +43,8 @@ const (
 
 // Divide distributes a router's total memory. It gives defaults to the limits in r that are still zero, except Scans.
 func (r *Router) Divide(total Size) Plan {
-	// A Redis command that moves 64 MiB needs up to eight times that, so this budget grows faster than the others. A
-	// router of up to 512 MiB has no room for more than their share.
-	r.Redis = cmp.Or(r.Redis, max(fraction(total, 8, 32, 256), fraction(total-320*MiB, 3, 0, 512)))
-	var buffers, largest Size
-	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
-		*b = cmp.Or(*b, fraction(total, 8, 32, 256))
-		buffers += *b
-		largest = max(largest, *b)
-	}
+	p := GoOnly(total)
+	r.total = total
 	r.ScanWindow = cmp.Or(r.ScanWindow, fraction(total, 256, 1, 8))
 	r.WatchRing = cmp.Or(r.WatchRing, fraction(total, 32, 8, 64))
 	r.Watches = cmp.Or(r.Watches, int(min(total/4/watchBytes, 100_000)))
@@ -64,11 +59,18 @@ func (r *Router) Divide(total Size) Plan {
 		r.EtcdEvents = fraction(total-128*MiB, 32, 4, 256)
 	}
 
-	p := GoOnly(total)
+	r.Redis = cmp.Or(r.Redis, r.defaultRedis(p.Go))
+	var buffers, largest Size
+	for _, b := range []*Size{&r.Requests, &r.Responses, &r.Redis, &r.HTTP} {
+		*b = cmp.Or(*b, fraction(total, 8, 32, 256))
+		buffers += *b
+		largest = max(largest, *b)
+	}
+
 	p.Go = max(p.Go, buffers)
-	r.total, r.goLimit = total, p.Go
+	r.goLimit = p.Go
 	caches := RedisCachesOf(int64(r.Redis)).total()
-	room := wholeMiB(p.Go - p.Go/8 - caches - r.WatchRing - r.EtcdValues - r.EtcdEvents)
+	room := wholeMiB(r.besideCaches(p.Go) - caches)
 	// Set the ceiling. It is normally "room", the heap that is left after the runtime and the caches.
 	//
 	// But the ceiling must cover the largest budget, plus every budget's guaranteed minimum. If flags make that sum
@@ -92,6 +94,21 @@ func (r *Router) Divide(total Size) Plan {
 		p.Within = append(p.Within, Part{"etcd_caches", r.EtcdValues + r.EtcdEvents})
 	}
 	return p
+}
+
+// besideCaches returns what the runtime and all caches but those of Redis leave of Go's limit.
+func (r *Router) besideCaches(goLimit Size) Size {
+	return goLimit - goLimit/8 - r.WatchRing - r.EtcdValues - r.EtcdEvents
+}
+
+// defaultRedis grows faster than the other budgets, because a Redis command that moves 64 MiB needs up to eight times
+// that. A router of up to 512 MiB has no room for more than their share, and etcd's API takes some of that room.
+func (r *Router) defaultRedis(goLimit Size) Size {
+	size := fraction(r.total-320*MiB, 3, 0, 512)
+	if r.Etcd && !r.EtcdOvercommits {
+		size = min(size, wholeMiB((r.besideCaches(goLimit)-r.reserved()-MiB)/7*4)) // its caches add three quarters
+	}
+	return max(size, fraction(r.total, 8, 32, 256))
 }
 
 // defaultClients returns how many connections each protocol accepts. Up to 10,000 of them may take a quarter of the

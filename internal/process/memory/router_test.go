@@ -16,6 +16,17 @@ func TestARoutersCeilingAndCachesFitItsMemory(t *testing.T) {
 	}
 }
 
+func TestEtcdsAPITakesItsMemoryFromRedisUnlessItOvercommits(t *testing.T) {
+	for total := MinRouter; total < 1<<40; total += total / 37 {
+		off, on, over := Router{}, Router{Etcd: true}, Router{Etcd: true, EtcdOvercommits: true}
+		off.Divide(total)
+		over.Divide(total)
+		if p := on.Divide(total); p.Total() > total || over.Redis != off.Redis {
+			t.Fatalf("%v are divided into %+v; Redis has %v, and %v without the port", total, p, over.Redis, off.Redis)
+		}
+	}
+}
+
 func TestTheFlagsOfARouterWinOverItsCeiling(t *testing.T) {
 	const total = 512 * MiB
 	r := Router{Redis: 400 * MiB}

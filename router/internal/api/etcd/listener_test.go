@@ -222,7 +222,8 @@ func TestASilentConnectionIsClosedAndAPingingOneIsKept(t *testing.T) {
 
 func TestAStoppingRouterEndsStreamsAndWaitsForNone(t *testing.T) {
 	p := openPort(t, router.Config{StopTimeout: time.Hour})
-	if health, err := healthpb.NewHealthClient(p.conn).Check(t.Context(), &healthpb.HealthCheckRequest{}); health.GetStatus() != healthpb.HealthCheckResponse_SERVING {
+	health, err := healthpb.NewHealthClient(p.conn).Check(t.Context(), &healthpb.HealthCheckRequest{})
+	if health.GetStatus() != healthpb.HealthCheckResponse_SERVING {
 		t.Errorf("the health is %v, %v", health, err)
 	}
 	stream := p.watch(p.conn, "k")
