@@ -11,8 +11,8 @@ import (
 // their revision and their end. So a router remembers where the next page will start, and how many keys follow. It then
 // counts only the pages that other routers have served meanwhile.
 //
-// A count is remembered before its reader has verified it. That is safe, because every later read with the same era and
-// bound then fails too.
+// A count is remembered only after its reader has been verified, because a read that uses it may scan nothing, and then
+// verifies nothing.
 
 // countKey names the pages of one list.
 type countKey struct {
@@ -66,9 +66,15 @@ func (c *cursor) countBetween(start, end []byte) (keys int, err error) {
 	return keys, nil
 }
 
-// rememberCount notes the number of keys from an entry on.
+// rememberCount notes the number of keys from an entry on, for [reader.shareCounts].
 func (c *cursor) rememberCount(start []byte, keys int) {
-	if s := c.reader.space; keys >= minRememberedCount {
-		s.counts.put(s.id.name, c.countKey(), count{start, keys}, cachedBytes+len(start)+len(c.end))
+	if r := c.reader; keys >= minRememberedCount {
+		r.counted = append(r.counted, cached[countKey, count]{c.countKey(), count{start, keys}})
+	}
+}
+
+func (r *reader) shareCounts() {
+	for _, c := range r.counted {
+		r.space.counts.put(r.space.id.name, c.key, c.value, cachedBytes+len(c.value.start)+len(c.key.end))
 	}
 }

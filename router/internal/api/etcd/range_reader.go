@@ -35,6 +35,8 @@ type reader struct {
 	// lowest is the lowest bound so far, or zero.
 	lowest  core.Position
 	scanned bool
+	// counted has the counts that other reads may use once this one has been verified.
+	counted []cached[countKey, count]
 
 	// values are those that the replies lack, and places say where each belongs.
 	values []wanted
@@ -124,7 +126,11 @@ func (r *reader) finish() error {
 	if err := r.loadValues(); err != nil || !r.scanned {
 		return err
 	}
-	return r.verify()
+	if err := r.verify(); err != nil {
+		return err
+	}
+	r.shareCounts()
+	return nil
 }
 
 func (r *reader) loadValues() error {
