@@ -11,7 +11,7 @@
 //	a method, its JSON path, or its refusal           listener_methods.go
 //	the port and TLS; gRPC's limits                   listener.go; listener_grpc.go
 //	JSON and the pages for probes; its streams        gateway.go; gateway_exchange.go
-//	Status, members, alarms; Lock and Election        status.go; lock.go
+//	Status, members, alarms; Lock and Election        status.go; lock.go, lock_observe.go
 //	the metrics of calls                              metrics.go
 //	the requests to the stores                        cluster.go
 //	the head, its stamp; sending a command            space.go

@@ -37,6 +37,7 @@ func overClient[Service, Request, Response any](
 
 func (s *Server) observe(r *v3electionpb.LeaderRequest, stream grpc.ServerStream) error {
 	return s.withClient(stream.Context(), "observe", func(ctx context.Context, client *clientv3.Client) error {
+		client.Watcher = pacedWatcher{client.Watcher, watchService{s}}
 		out := &grpc.GenericServerStream[v3electionpb.LeaderRequest, v3electionpb.LeaderResponse]{ServerStream: streamWith{stream, ctx}}
 		if err := v3election.NewElectionServer(client).Observe(r, out); err != nil {
 			return err
