@@ -7,6 +7,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -67,6 +68,45 @@ func TestPlannedRebootKeepsReplicaIDs(t *testing.T) {
 			}
 			c.expect(40)
 		}
+	})
+}
+
+// A replica with a new ID acknowledges writes before it has applied the change that made it a voter.
+func TestPlannedRebootKeepsTheLogOfARejoiningReplica(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newClusterWith(t, 1, func(c *cluster) {
+			c.config = func(s *Config) { s.Raft.ElectionTicks = 200 } // the leader must stay
+		})
+		c.write(5)
+		leader := c.leader()
+		victim, other := leader%3+1, (leader+1)%3+1
+		c.mu.Lock()
+		c.cut = map[ident.StoreID]uint64{victim: 0} // it must not apply its admission
+		c.mu.Unlock()
+		c.loseLog(victim)
+		renamed := c.stores[victim].Report()[0].Peer
+		c.eventually("the leader to admit the new ID", func() bool {
+			peers := c.stores[leader].Report()[0].Peers
+			return len(peers) == 3 && slices.ContainsFunc(peers, func(p *metapb.Peer) bool { return p.Id == renamed })
+		})
+		c.isolate(other) // so that the next write needs the victim
+		c.ask(1, putCall("later", "v"))
+		committed := c.stores[leader].Report()[0].Commit
+		if len(c.stores[victim].Rejoining()) == 0 {
+			t.Fatal("the replica has rejoined too early for the test")
+		}
+
+		c.isolate(victim)
+		c.reboot(victim)
+		if r := c.stores[victim].Report()[0]; r.Peer != renamed || r.LastIndex < committed {
+			t.Fatalf("%v had the entries up to %d, and starts as %v with those up to %d", ident.PeerID(renamed), committed, ident.PeerID(r.Peer), r.LastIndex)
+		}
+		c.mu.Lock()
+		c.cut = nil
+		c.mu.Unlock()
+		c.isolate(0)
+		c.awaitVoters()
+		c.expect(5)
 	})
 }
 

@@ -84,11 +84,13 @@ func (s *Store) handleFinished() {
 // saveTail adds the unapplied entries of one replica's log to b, and returns their size. It skips a replica in these
 // cases:
 //
-//   - The replica is still rejoining its group under a new ID. No quorum depends on its log yet.
 //   - The replica is installing a snapshot. Its log does not match its data until the installation ends.
 //   - The entries exceed maxTailBytes or "room".
+//
+// A replica that is still rejoining is saved like any other. Its new ID counts in quorums as soon as the leader has
+// applied the change that admits it, which may be long before the replica knows (R7).
 func (s *Store) saveTail(b engine.Batch, h *replicaHandle, room int) int {
-	if h.rejoinReason != "" || h.raft.Switching() {
+	if h.raft.Switching() {
 		return 0
 	}
 	id, state := h.raft.Identity(), h.machine.State()

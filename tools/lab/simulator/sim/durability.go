@@ -75,7 +75,7 @@ func (n *node) stop(reboot bool, then func()) {
 // store's machine.
 func (n *node) stopNow(reboot bool) {
 	w := n.world
-	is := n.raftState()
+	is, rejoining := n.raftState(), n.rejoining() // a closed store reports nothing
 	n.dropLocalRead()
 	err := n.store.Close()
 	switch {
@@ -88,6 +88,7 @@ func (n *node) stopNow(reboot bool) {
 	// lose them.
 	reboot = reboot && err == nil
 	n.crash()
+	n.rejoiningAtCrash = rejoining
 	w.tracef("store %v has stopped; its machine reboots: %v", n.id, reboot)
 	if !reboot {
 		return

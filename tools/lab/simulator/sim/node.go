@@ -52,9 +52,9 @@ type node struct {
 	rows map[ident.ShardID]*localpb.Replica
 	// leftAt holds the time at which each of the store's replicas applied its own removal from its shard.
 	leftAt map[ident.PeerID]Time
-	// rejoiningAtCrash lists the shards that the store was still rejoining with new replica IDs when it crashed.
-	// After a restart with an intact log, the run fails if the store has to rejoin any other shard.
-	rejoiningAtCrash []uint64
+	// rejoiningAtCrash lists the replicas that were still rejoining with new IDs when the store crashed or stopped.
+	// After a restart with an intact log, the run fails if the store has to rejoin under any other ID.
+	rejoiningAtCrash []ident.PeerID
 	replicaIDs       map[ident.PeerID]bool // the IDs of the store's replicas since the last start
 	badBlocks        map[engine.Space]badBlocks
 	smallDisk        smallDisk
@@ -155,7 +155,7 @@ func (n *node) start() {
 	}
 	n.world.mark('S', uint64(n.id), uint64(n.incarnation))
 	n.world.tracef("store %v starts incarnation %d", n.id, n.incarnation)
-	isNew := func(shard uint64) bool { return !slices.Contains(n.rejoiningAtCrash, shard) }
+	isNew := func(peer ident.PeerID) bool { return !slices.Contains(n.rejoiningAtCrash, peer) }
 	if slices.ContainsFunc(n.rejoining(), isNew) && !n.lost && !n.world.sealedEver() && !n.world.shape.splits && !n.world.shape.schedulers {
 		n.world.fail("store %v kept its log and cannot resume from it: %v", n.id, n.store.Rejoining())
 	}
@@ -274,15 +274,15 @@ func (n *node) crash() {
 	}
 }
 
-// A replica that has lost its Raft log gets a new ID, and must join its shard again. rejoining returns the shards in
-// which this store's replica is still waiting to join.
-func (n *node) rejoining() (shards []uint64) {
+// A replica that has lost its Raft log gets a new ID, and must join its shard again. rejoining returns the IDs of
+// this store's replicas that are still waiting to join.
+func (n *node) rejoining() (peers []ident.PeerID) {
 	for _, r := range n.store.Report() {
 		if r.State == pdpb.ReplicaState_REPLICA_STATE_JOINING {
-			shards = append(shards, r.Shard)
+			peers = append(peers, ident.PeerID(r.Peer))
 		}
 	}
-	return shards
+	return peers
 }
 
 // tear appends a torn write to the newest non-empty segment.

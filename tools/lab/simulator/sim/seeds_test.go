@@ -6,7 +6,9 @@ import (
 
 	"go.etcd.io/raft/v3/raftpb"
 
+	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/kvnode/transport"
+	"github.com/miruvor/miruvor/proto/metapb"
 )
 
 // Campaigns reach these situations about once in ten thousand seeds, and a seed that does so stops
@@ -22,6 +24,7 @@ func TestSeedsOfRareSituations(t *testing.T) {
 		{"a skewed leader looks for a successor at each quorum check", func(s *shape) bool { return !s.moves }, successorSoughtAtQuorumChecks},
 		{"a store stops while committed entries wait for its vote's record", func(s *shape) bool { return !s.moves }, stopBeforeTheVoteIsRecorded},
 		{"a store stops while committed entries wait for its applier", func(s *shape) bool { return !s.moves }, stopWithAStalledApplier},
+		{"a machine reboots before its replica has applied its admission", func(s *shape) bool { return !s.moves && !s.disk }, rebootWhileRejoining},
 	} {
 		t.Run(c.situation, func(t *testing.T) {
 			w := newWorld(1, memoryDir(t), nil)
@@ -131,6 +134,36 @@ func stopBeforeTheVoteIsRecorded(w *World) bool {
 func stopWithAStalledApplier(w *World) bool {
 	before, after := restartBehindCommit(w, applierLoop)
 	return after == before && before > 0
+}
+
+// rebootWhileRejoining lets the leader admit a follower's new ID, and hides from the follower that the change is
+// committed. The follower is a voter, so a clean stop and a reboot must keep its log and its ID (R9).
+func rebootWhileRejoining(w *World) bool {
+	w.advance(100 * millisecond)
+	leader, followers := w.roles()
+	follower := followers[0]
+	w.network.filter = func(l link, e *transport.Envelope) verdict {
+		if e.Shard == targetShard && l.to == follower.id {
+			e.Message.Commit = 0
+		}
+		return deliver
+	}
+	follower.crash()
+	follower.loseLog()
+	follower.start()
+	renamed := follower.reportOf(targetShard).GetPeer()
+	admitted := w.until(3*second, func() bool {
+		peers := leader.reportOf(targetShard).GetPeers()
+		return len(peers) == 3 && slices.ContainsFunc(peers, func(p *metapb.Peer) bool { return p.Id == renamed })
+	})
+	if !admitted || !slices.Contains(follower.rejoining(), ident.PeerID(renamed)) {
+		return false
+	}
+	follower.stopNow(true)
+	follower.lost = false // the earlier loss does not excuse another new ID
+	follower.start()
+	follower.lost = true
+	return true
 }
 
 // restartBehindCommit pauses a loop of a follower, and lets it learn that a new leader's entries are
