@@ -103,7 +103,7 @@ type etcdLoad struct {
 
 func startEtcdLoad(s *etcdScene, seed uint64) *etcdLoad {
 	l := &etcdLoad{etcdScene: s}
-	s.requestsProgress = true
+	s.progressEvery = loadInterval + 3*time.Millisecond // so that it falls on different steps of the calls
 	for _, routers := range [][]*machine{s.routers, s.routers[:1], s.routers[1:]} {
 		l.startWatcher(s.newClient(routers...), "", 2)
 	}

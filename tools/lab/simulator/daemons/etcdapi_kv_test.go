@@ -74,6 +74,28 @@ func TestEtcdTxnReadsOneSnapshotAndItsEarlierWrites(t *testing.T) {
 	})
 }
 
+// A deposed leader serves for too short a time for the test of faults to meet it.
+func TestEtcdReadsConfirmTheLeader(t *testing.T) {
+	var wire *wiretap
+	withEtcd(t, 3, func(s *etcdScene) {
+		s.put("k", "")
+		s.get("k") // The router has now checked the stamp, and cached the value.
+		for name, read := range map[string]clientv3.Op{
+			"get":          clientv3.OpGet("k"),
+			"serializable": clientv3.OpGet("k", clientv3.WithSerializable()),
+			"Txn":          clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet("k")}, nil),
+		} {
+			time.Sleep(time.Minute) // in virtual time, until the shard is quiesced and sends no heartbeats
+			wire.take()
+			_, err := s.b.Do(s.ctx, read)
+			s.must(err)
+			if sent := wire.take(); sent[termCheck]+sent[raftMessage] == 0 {
+				s.t.Errorf("%s: the leader has asked no follower", name)
+			}
+		}
+	}, func(t *testing.T, site *Site) { wire = tapNetwork(t, site) })
+}
+
 func TestEtcdStatusReportsAVersionOfEtcd(t *testing.T) {
 	withEtcd(t, 1, func(s *etcdScene) {
 		status, err := s.a.Status(s.ctx, s.routers[0].layout.etcdAddr)
@@ -86,8 +108,8 @@ func TestEtcdStatusReportsAVersionOfEtcd(t *testing.T) {
 func TestEtcdLimitedRangeCountsAllItsKeys(t *testing.T) {
 	withEtcd(t, 1, func(s *etcdScene) {
 		revision := s.fill(2500)
-		s.commit(clientv3.OpDelete("k/01", clientv3.WithPrefix()))
-		for at, want := range map[int64]int64{revision: 2500, 0: 1500} {
+		s.commit(clientv3.OpDelete("k/02", clientv3.WithPrefix()))
+		for at, want := range map[int64]int64{revision: 2500, 0: 2000} {
 			for key, left := "k/", want; left > 0; left -= 700 {
 				r := s.get(key, clientv3.WithRange("k0"), clientv3.WithLimit(700), clientv3.WithRev(at))
 				if r.Count != left || r.More != (left > 700) {

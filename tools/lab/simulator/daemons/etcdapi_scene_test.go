@@ -37,8 +37,8 @@ type etcdScene struct {
 	admin *pdclient.Client
 	// a and b are clients of one router each.
 	a, b *clientv3.Client
-	// requestsProgress makes new watches do that twice a second.
-	requestsProgress bool
+	// progressEvery, if set, is how often new watches request progress.
+	progressEvery time.Duration
 }
 
 // withEtcd runs a test in virtual time. Each function in "prepare" may change the site before the cluster starts.

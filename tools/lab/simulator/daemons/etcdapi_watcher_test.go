@@ -10,23 +10,30 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // watch follows the keys with a prefix, and their previous values, until the client is closed. It returns once the watch is created.
 // Without a revision, it begins after the present one.
 //
-// The watches of clientv3 wait on a global channel, which stops virtual time. This one resumes as they do: after the latest event or
-// progress notification, so an early notification loses events.
+// The watches of clientv3 wait on a global channel, which stops virtual time. This one resumes as they do: only after "unavailable",
+// and after the latest event or progress notification, so an early notification loses events.
 func (s *etcdScene) watch(c *clientv3.Client, prefix string, from int64) <-chan *pb.WatchResponse {
 	s.t.Helper()
 	all := clientv3.OpGet(prefix, clientv3.WithPrefix())
 	w := &resumingWatch{
 		request:   pb.WatchCreateRequest{Key: all.KeyBytes(), RangeEnd: all.RangeBytes(), StartRevision: from, PrevKv: true},
-		responses: make(chan *pb.WatchResponse, 1000), withProgress: s.requestsProgress,
+		responses: make(chan *pb.WatchResponse, 1000), progressEvery: s.progressEvery,
 	}
 	go func() {
 		defer close(w.responses)
-		for s.ctx.Err() == nil && w.follow(s.ctx, c.ActiveConnection()) != nil && pause(c.Ctx(), 100*time.Millisecond) == nil {
+		err := w.follow(s.ctx, c.ActiveConnection())
+		for status.Code(err) == codes.Unavailable && pause(c.Ctx(), 100*time.Millisecond) == nil {
+			err = w.follow(s.ctx, c.ActiveConnection())
+		}
+		if err != nil && status.Code(err) != codes.Canceled && c.Ctx().Err() == nil {
+			w.responses <- &pb.WatchResponse{Canceled: true, CancelReason: err.Error()}
 		}
 	}()
 	if r := <-w.responses; !r.GetCreated() || r.Canceled {
@@ -36,10 +43,10 @@ func (s *etcdScene) watch(c *clientv3.Client, prefix string, from int64) <-chan 
 }
 
 type resumingWatch struct {
-	request      pb.WatchCreateRequest
-	responses    chan *pb.WatchResponse
-	withProgress bool
-	created      bool
+	request       pb.WatchCreateRequest
+	responses     chan *pb.WatchResponse
+	progressEvery time.Duration
+	created       bool
 }
 
 // follow returns nil if the server has canceled the watch.
@@ -52,7 +59,7 @@ func (w *resumingWatch) follow(ctx context.Context, conn *grpc.ClientConn) error
 	}
 	_ = stream.Send(createRequest(&w.request)) // Recv returns the stream's error.
 	go func() {
-		for w.withProgress && pause(ctx, loadInterval+3*time.Millisecond) == nil {
+		for w.progressEvery > 0 && pause(ctx, w.progressEvery) == nil {
 			_ = stream.Send(progressRequest())
 		}
 	}()
