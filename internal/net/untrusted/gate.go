@@ -54,6 +54,8 @@ type Config struct {
 	MaxMessageBytes int
 	// Refuse, if not nil, words the Gate's refusals for a protocol with errors of its own.
 	Refuse func(*kvpb.ErrorDetail) error
+	// Inspect, if not nil, can refuse an encoded message before it is measured and decoded into the request.
+	Inspect func(wire []byte, request any) error
 	// Timeout bounds the wait for the next 64 KiB of a message. Default 30 s.
 	Timeout time.Duration
 	// OnBusy, if not nil, is invoked whenever a gRPC call is refused because open calls or their messages use too

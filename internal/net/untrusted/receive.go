@@ -203,6 +203,11 @@ func (c *call) decompress(frames mem.BufferSlice) error {
 // memory.
 func (c *call) decode(request any) error {
 	wire, size := c.rest, c.message.Len()
+	if inspect := c.gate.config.Inspect; inspect != nil {
+		if err := inspect(wire, request); err != nil {
+			return err
+		}
+	}
 	if c.trust == Unknown || size > unmeasuredBytes {
 		if len(wire) == size {
 			c.overhead = 0

@@ -90,6 +90,8 @@ const (
 	pingInterval, pingTimeout = time.Minute, 20 * time.Second
 	// messageSlackBytes is by how much a message may exceed Config.MaxRequestBytes and still be read, as in etcd.
 	messageSlackBytes = 512 << 10
+	// While others need the memory of its responses, a call must read paceBytes in each paceInterval (listener_pace.go).
+	paceBytes, paceInterval = 256 << 10, 3 * time.Second
 )
 
 // The limits of the JSON gateway (gateway.go).

@@ -99,10 +99,11 @@ func (g *gateway) accept(r *http.Request) (context.Context, error) {
 }
 
 func (g *gateway) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, m method) {
-	ctx, cancel := context.WithCancel(ctx)
+	p := g.newPace(ctx)
+	ctx, cancel := context.WithCancel(context.WithValue(ctx, paceKey{}, p))
 	defer cancel()
 	began := time.Now()
-	x := &exchange{gateway: g, ctx: ctx, end: cancel, w: w, control: http.NewResponseController(w)}
+	x := &exchange{gateway: g, ctx: ctx, end: cancel, pace: p, w: w, control: http.NewResponseController(w)}
 	defer x.close()
 	err := x.readBody(r)
 	if m.stream != nil {

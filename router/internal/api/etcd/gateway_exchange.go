@@ -30,6 +30,7 @@ type exchange struct {
 	gateway *gateway
 	ctx     context.Context
 	end     context.CancelFunc
+	pace    *pace
 
 	// These belong to the receiver.
 	requests  *json.Decoder
@@ -157,7 +158,13 @@ func (x *exchange) send(before string, response any, after string, mayRefuse boo
 	if err != nil {
 		return err
 	}
-	defer x.gateway.config.UnreadResponses.Release(cost)
+	if cost > 0 {
+		x.pace.hold(cost)
+		defer x.pace.release(cost)
+	}
+	if conn := x.pace.conn; conn != nil {
+		conn.writer.Store(x.pace)
+	}
 	text, err := protojson.MarshalOptions{UseProtoNames: true}.MarshalAppend([]byte(before), protoadapt.MessageV2Of(response.(protoadapt.MessageV1)))
 	if err != nil {
 		return err

@@ -5,6 +5,11 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/encoding/protowire"
+
+	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
 // The checks in this file need no data. Their order decides which of several errors a client gets, and is etcd's.
@@ -36,6 +41,41 @@ func checkPut(r *pb.PutRequest) error {
 func checkDelete(r *pb.DeleteRangeRequest) error {
 	if len(r.GetKey()) == 0 {
 		return rpctypes.ErrGRPCEmptyKey
+	}
+	return nil
+}
+
+// checkDepth sees a gRPC request before it is decoded, because the decoder recurses without a limit. Only a Txn can nest.
+func checkDepth(wire []byte, request any) error {
+	if _, nests := request.(*pb.TxnRequest); !nests {
+		return nil
+	}
+	return checkLevel(wire, 0)
+}
+
+// checkLevel walks a TxnRequest at an even level, and a RequestOp at an odd one.
+func checkLevel(wire []byte, level int) error {
+	const success, failure, requestTxn = 2, 3, 4 // the numbers of the fields
+	if level == 2*core.MaxDepth {
+		return rpctypes.ErrGRPCTooManyOps
+	}
+	for len(wire) > 0 {
+		number, kind, tagSize := protowire.ConsumeTag(wire)
+		size := -1
+		if tagSize > 0 && kind != protowire.StartGroupType { // Groups nest too, and proto3 has none.
+			size = protowire.ConsumeFieldValue(number, kind, wire[tagSize:])
+		}
+		if size < 0 {
+			return status.Error(codes.InvalidArgument, "miruvor: the request is malformed: send a TxnRequest")
+		}
+		inTxn := level%2 == 0
+		if kind == protowire.BytesType && ((inTxn && (number == success || number == failure)) || (!inTxn && number == requestTxn)) {
+			nested, _ := protowire.ConsumeBytes(wire[tagSize:])
+			if err := checkLevel(nested, level+1); err != nil {
+				return err
+			}
+		}
+		wire = wire[tagSize+size:]
 	}
 	return nil
 }

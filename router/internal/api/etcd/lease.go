@@ -17,6 +17,8 @@ import (
 const (
 	// maxRenewals bounds the renewals that one stream has under way. Each is a write, and concurrent ones share a log entry.
 	maxRenewals = 128
+	// renewalBytes estimates the memory of a renewal that is under way, most of which is its goroutine.
+	renewalBytes = 16 << 10
 	// listedBytes is the memory of an item in a list, apart from its key.
 	listedBytes = 64
 )
@@ -94,6 +96,7 @@ type renewal struct {
 }
 
 func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKeepAliveServer, renewals chan<- *renewal) {
+	held := l.server.config.Calls.Held
 	for {
 		request, err := wire.Recv()
 		r := &renewal{done: make(chan struct{}), err: err}
@@ -106,10 +109,20 @@ func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKe
 			close(r.done)
 			return
 		}
-		go func() {
-			defer close(r.done)
+		run := func(charged int) {
 			r.response, r.err = l.renew(ctx, request)
-		}()
+			held.Release(charged)
+			close(r.done)
+		}
+		// Half of the budget stays for calls, which would be refused. A renewal instead runs here, as a part of its stream.
+		switch {
+		case held == nil: // The router has no plan of its memory.
+			go run(0)
+		case !held.Scarce() && held.TryAcquire(renewalBytes):
+			go run(renewalBytes)
+		default:
+			run(0)
+		}
 	}
 }
 

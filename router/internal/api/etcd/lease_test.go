@@ -11,6 +11,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
+	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
@@ -112,6 +113,39 @@ func TestRenewalsAreConcurrentAndOutlastAnElection(t *testing.T) {
 		s.requests <- &pb.LeaseKeepAliveRequest{ID: 1}
 		if err := s.end(); !errors.Is(err, rpctypes.ErrGRPCTimeout) {
 			t.Errorf("a lasting overload ended the stream with %v", err)
+		}
+	})
+}
+
+func TestRenewalsBeyondTheirMemoryRunInTurn(t *testing.T) {
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		held := &budget.Budget{Max: 8 * 16 << 10}
+		f.server.config.Calls.Held = held
+		f.grant(1, 10)
+		s, elected := f.keepAlive(), make(chan struct{})
+		var attempts atomic.Int64
+		f.shard.intercept(func(_ *kvpb.Request, apply func() *kvpb.Response) *kvpb.Response {
+			attempts.Add(1)
+			<-elected
+			return apply()
+		})
+		go func() {
+			for range maxRenewals {
+				s.requests <- &pb.LeaseKeepAliveRequest{ID: 1}
+			}
+		}()
+		synctest.Wait()
+		if attempts.Load() != 6 {
+			t.Errorf("%d renewals are under way, want five with memory and the stream's own", attempts.Load())
+		}
+		close(elected)
+		for range maxRenewals {
+			if r := s.next(); r == nil || r.TTL != 10 {
+				t.Fatalf("a renewal gave %v", r)
+			}
+		}
+		if held.Used() != 0 {
+			t.Errorf("%d bytes are still held", held.Used())
 		}
 	})
 }

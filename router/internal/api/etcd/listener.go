@@ -20,6 +20,7 @@ import (
 // Listener serves gRPC and JSON on one port. It looks at the beginning of each connection, and then gives it to gRPC's
 // own server or to net/http's, because gRPC within net/http costs more and lacks keepalives.
 type Listener struct {
+	server     *Server
 	port       *listen.Limited
 	advertised string
 	encryption *tls.Config // nil for plain connections
@@ -48,7 +49,8 @@ func Listen(c Config) (*Listener, error) {
 	}
 	s.self = memberAt(s.config.Advertise(port.Addr().String()))
 	l := &Listener{
-		port: port, advertised: s.self.addr, encryption: encryption, health: health.NewServer(), toGRPC: newHandover(port), toHTTP: newHandover(port),
+		server: s, port: port, advertised: s.self.addr, encryption: encryption, health: health.NewServer(),
+		toGRPC: newHandover(port), toHTTP: newHandover(port),
 	}
 	l.open, l.close = context.WithCancel(context.Background())
 	l.SetReady(s.config.Ready() == nil)
@@ -85,7 +87,7 @@ func (l *Listener) Serve() error {
 		conn, err := l.port.Accept()
 		switch {
 		case err == nil:
-			running.Go(func() { l.route(conn) })
+			running.Go(func() { l.route(l.server.register(conn)) })
 		case l.open.Err() != nil:
 			return nil
 		case errors.Is(err, net.ErrClosed):
@@ -171,8 +173,10 @@ func (c *begunConn) Read(to []byte) (int, error) {
 }
 
 // CloseWrite lets net/http deliver a refusal to a client that is still sending.
-func (c *begunConn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+func (c *begunConn) CloseWrite() error { return closeWrite(c.Conn) }
+
+func closeWrite(conn net.Conn) error {
+	if half, ok := conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil

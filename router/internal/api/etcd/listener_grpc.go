@@ -7,7 +7,6 @@ import (
 	"net"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -29,14 +28,15 @@ func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthS
 		Trust:    func(context.Context) untrusted.Trust { return untrusted.User }, // see checkLogin
 		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + s.config.MaxReceivingBytes/untrusted.CallBytes,
 		MaxBytes: s.config.MaxReceivingBytes, MaxMessageBytes: s.config.MaxRequestBytes + messageSlackBytes,
-		Refuse: func(d *kvpb.ErrorDetail) error { return toEtcd(kvpb.Error(d)) },
+		Inspect: checkDepth,
+		Refuse:  func(d *kvpb.ErrorDetail) error { return toEtcd(kvpb.Error(d)) },
 	})
 	gate.Join(untrusted.User, s.config.Memory.EtcdCalls, s.config.Memory.EtcdMessages)
 	// The common options let a client ping every 5 s, as etcd does. A response has no limit, because a Range has no pages.
 	server := grpc.NewServer(append(callstream.ServerOptions(),
 		grpc.MaxSendMsgSize(math.MaxInt32), grpc.Creds(afterHandshake{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers), grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
-		grpc.InTapHandle(s.acceptCall), grpc.StreamInterceptor(gate.InterceptStream),
+		grpc.ForceServerCodecV2(pacedCodec{vtcodec.New()}), grpc.InTapHandle(s.acceptCall), grpc.StreamInterceptor(gate.InterceptStream),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
 	)...)
 	services := map[string]*grpc.ServiceDesc{}
@@ -72,7 +72,8 @@ func (s *Server) describe(service *grpc.ServiceDesc, m method, meter *meter) {
 		service.Streams = append(service.Streams, grpc.StreamDesc{
 			StreamName: m.name, ServerStreams: true, ClientStreams: m.manyRequests,
 			Handler: func(_ any, stream grpc.ServerStream) error {
-				return meter.countStream(m, m.stream(chargedStream{stream, s}))
+				p := s.newPace(stream.Context())
+				return meter.countStream(m, m.stream(chargedStream{stream, context.WithValue(stream.Context(), paceKey{}, p), p}))
 			},
 		})
 		return
@@ -83,7 +84,7 @@ func (s *Server) describe(service *grpc.ServiceDesc, m method, meter *meter) {
 			began := time.Now()
 			response, err := m.unary(ctx, receive)
 			if err == nil {
-				response, err = s.charged(ctx, response, m.readsOnly)
+				response, err = s.charged(ctx, nil, response, m.readsOnly)
 			}
 			return response, meter.count(m, began, err)
 		},
@@ -91,17 +92,26 @@ func (s *Server) describe(service *grpc.ServiceDesc, m method, meter *meter) {
 }
 
 // charged counts a response against the caller's quota, and against the router's memory until gRPC has written it.
-func (s *Server) charged(ctx context.Context, response any, mayRefuse bool) (any, error) {
+// A unary call has no pace yet.
+func (s *Server) charged(ctx context.Context, p *pace, response any, mayRefuse bool) (any, error) {
 	m, ok := response.(gogoMessage)
 	if !ok {
 		return response, nil
 	}
 	size := m.Size()
 	cost, err := s.reserve(ctx, size, mayRefuse)
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, err
+	case cost == 0:
+		if p != nil {
+			p.taken.Add(int64(size)) // Flow control stops a stream's sends after 64 KiB.
+		}
+		return sizedMessage{m, size}, nil
+	case p == nil:
+		p = s.newPace(ctx)
 	}
-	return vtcodec.Charge(sizedMessage{m, size}, s.config.UnreadResponses, cost), nil
+	return &pacedMessage{sizedMessage{m, size}, p, cost}, nil
 }
 
 // reserve acquires the memory of a response, and returns what must be released. The response of a write or of a stream
@@ -113,7 +123,7 @@ func (s *Server) reserve(ctx context.Context, size int, mayRefuse bool) (cost in
 	case !mayRefuse:
 		unread.ForceAcquire(cost)
 	case !calls.AcquireValues(unread, cost) && !unread.TryAcquireAlone(cost):
-		return 0, rpctypes.ErrGRPCRequestTooManyRequests
+		return 0, s.spaces.noRoom()
 	}
 	guard.From(ctx).ChargeResponse(size)
 	return cost, nil
@@ -123,11 +133,14 @@ func (s *Server) reserve(ctx context.Context, size int, mayRefuse bool) (cost in
 type chargedStream struct {
 	grpc.ServerStream
 
-	server *Server
+	ctx  context.Context
+	pace *pace
 }
 
+func (c chargedStream) Context() context.Context { return c.ctx }
+
 func (c chargedStream) SendMsg(message any) error {
-	message, _ = c.server.charged(c.Context(), message, false)
+	message, _ = c.pace.server.charged(c.ctx, c.pace, message, false)
 	return c.ServerStream.SendMsg(message)
 }
 

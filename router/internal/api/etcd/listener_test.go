@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"io"
 	"net/http"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -187,19 +188,28 @@ func TestUnknownAndMalformedCallsAreRefused(t *testing.T) {
 	p.wantStatus(p.conn.Invoke(t.Context(), "/etcdserverpb.KV/Guess", &pb.RangeRequest{}, &pb.RangeResponse{}), codes.Unimplemented, "unknown method")
 	// The first field of this message is a number, and that of a put is its key.
 	p.wantStatus(p.conn.Invoke(t.Context(), "/etcdserverpb.KV/Put", &pb.LeaseGrantRequest{TTL: 1}, &pb.PutResponse{}), codes.InvalidArgument, "malformed")
+}
 
-	// etcd's encoder needs quadratic time for this, so the test writes the fields from the inside out.
-	var reversed []byte
-	for level := range 2 * 60_000 {
-		field := protowire.AppendVarint(protowire.AppendTag(nil, protowire.Number(4-2*(level%2)), protowire.BytesType), uint64(len(reversed)))
-		slices.Reverse(field)
-		reversed = append(reversed, field...)
+func TestADeepTxnIsRefusedBeforeItIsDecoded(t *testing.T) {
+	p := openPort(t, router.Config{EtcdMaxTxnOps: 1000})
+	send := func(depth int) error {
+		// etcd's encoder needs quadratic time for this, so the test writes the fields from the inside out.
+		var reversed []byte
+		for level := range 2 * (depth - 1) {
+			number := []protowire.Number{4, 2, 4, 3}[level%4]
+			field := protowire.AppendVarint(protowire.AppendTag(nil, number, protowire.BytesType), uint64(len(reversed)))
+			slices.Reverse(field)
+			reversed = append(reversed, field...)
+		}
+		slices.Reverse(reversed)
+		_, err := p.kv.Txn(t.Context(), &pb.TxnRequest{XXX_unrecognized: reversed})
+		return err
 	}
-	slices.Reverse(reversed)
-	if _, err := p.kv.Txn(t.Context(), &pb.TxnRequest{XXX_unrecognized: reversed}); status.Code(err) != codes.InvalidArgument {
-		t.Errorf("a Txn of 60,000 levels got %v", err)
+	p.must(send(256))
+	defer debug.SetMaxStack(debug.SetMaxStack(4 << 20)) // A larger stack ends the process.
+	for _, depth := range []int{257, 30_000, 60_000} {
+		p.wantStatus(send(depth), codes.InvalidArgument, rpctypes.ErrTooManyOps.Error())
 	}
-	p.must(p.put("k", "v"))
 }
 
 func TestASilentConnectionIsClosedAndAPingingOneIsKept(t *testing.T) {

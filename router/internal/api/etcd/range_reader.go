@@ -181,7 +181,7 @@ func (r *reader) hold(bytes int) error {
 		r.heldBytes += lacking
 		return nil
 	}
-	return rpctypes.ErrGRPCRequestTooManyRequests
+	return r.space.noRoom()
 }
 
 func (r *reader) release() {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"hash/fnv"
+	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -23,6 +24,7 @@ type Server struct {
 	lasting lastingCalls
 	spaces  *spaces
 	watches *watchHub
+	conns   sync.Map // of *clientConn, by remote address
 }
 
 // New returns a server without a port.

@@ -19,6 +19,8 @@ type spaces struct {
 	now     func() time.Time
 	// replies bounds the replies that are being assembled, together with those that clients have yet to read.
 	replies *budget.Budget
+	// refusals counts the responses that have found no room there.
+	refusals atomic.Int64
 
 	recent *cache[spaceID, *space]
 	values *cache[valueKey, *change]

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/miruvor/miruvor/internal/budget"
@@ -35,10 +34,7 @@ type delivery struct {
 // kvOverhead bounds the encoding of an event or a previous value, apart from key and value.
 const kvOverhead = 64
 
-var (
-	errNotRecent   = errors.New("the events are not in memory")
-	errNoEventRoom = rpctypes.ErrGRPCRequestTooManyRequests
-)
+var errNotRecent = errors.New("the events are not in memory")
 
 // deliveryTo needs f.mu.
 func (f *follower) deliveryTo(w *watch) delivery {
@@ -113,7 +109,7 @@ func (d *delivery) take(page *eventPage) (full bool, err error) {
 		case d.dropLastRevision():
 			return true, nil
 		case !d.unread().Exceeds(d.bytes):
-			return false, errNoEventRoom
+			return false, d.follower.space.noRoom()
 		default: // Every client reads its keys again after a compaction, which gets it past this revision.
 			d.compacted = c.At.Revision + 1
 			d.reason = fmt.Sprintf("miruvor: the events of revision %d exceed the %d MiB that this router has for responses: "+

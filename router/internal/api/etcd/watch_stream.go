@@ -281,6 +281,9 @@ func (s *watchStream) startCatchingUp(ctx context.Context) {
 			}
 			pause(ctx, watchRetryPause)
 		}
+		if d.reserved > 0 {
+			defer awaitClient(ctx)()
+		}
 		select {
 		case s.caughtUp <- &d:
 		case <-ctx.Done():

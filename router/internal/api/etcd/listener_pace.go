@@ -1,0 +1,218 @@
+package etcd
+
+import (
+	"context"
+	"net"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/encoding"
+	"google.golang.org/grpc/mem"
+	"google.golang.org/grpc/peer"
+
+	"github.com/miruvor/miruvor/internal/net/vtcodec"
+)
+
+// pace follows a call's client while responses hold memory for it. If the client takes less than paceBytes in a
+// paceInterval while others need that memory, its connection is closed. Ending only the call would free nothing, because
+// gRPC sends the status after the queued responses.
+type pace struct {
+	server *Server
+	taken  atomic.Int64 // bytes since the interval began
+
+	mu        sync.Mutex
+	conn      *clientConn // nil if it was closed before the call began
+	timer     *time.Timer
+	responses int
+	bytes     int   // of Config.UnreadResponses
+	refusals  int64 // when the interval began
+}
+
+type paceKey struct{}
+
+func (s *Server) newPace(ctx context.Context) *pace {
+	p := &pace{server: s}
+	if from, ok := peer.FromContext(ctx); ok {
+		conn, _ := s.conns.Load(from.Addr)
+		p.conn, _ = conn.(*clientConn)
+	}
+	return p
+}
+
+// awaitClient counts a response that waits for its stream with memory of its own, until done is called.
+func awaitClient(ctx context.Context) (done func()) {
+	p, ok := ctx.Value(paceKey{}).(*pace)
+	if !ok {
+		return func() {}
+	}
+	p.hold(0)
+	return func() { p.release(0) }
+}
+
+// hold takes over the acquired bytes of a response.
+func (p *pace) hold(bytes int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.bytes += bytes
+	if p.responses++; p.responses == 1 || p.closed() {
+		p.beginInterval()
+	}
+}
+
+func (p *pace) release(bytes int) {
+	p.forget(bytes)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.responses == 0 {
+		p.timer.Stop()
+	}
+}
+
+// forget is release for the garbage collector, which must not touch a timer in a test's virtual time.
+func (p *pace) forget(bytes int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.free(min(bytes, p.bytes))
+	p.responses--
+}
+
+func (p *pace) free(bytes int) {
+	p.bytes -= bytes
+	p.server.config.UnreadResponses.Release(bytes)
+}
+
+func (p *pace) closed() bool { return p.conn == nil || p.conn.closed.Load() }
+
+func (p *pace) beginInterval() {
+	p.taken.Store(0)
+	p.refusals = p.server.spaces.refusals.Load()
+	if p.timer == nil {
+		p.timer = time.AfterFunc(paceInterval, p.check)
+	} else {
+		p.timer.Reset(paceInterval)
+	}
+}
+
+func (p *pace) check() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	needed := p.server.config.UnreadResponses.Scarce() || p.server.spaces.refusals.Load() != p.refusals
+	switch {
+	case p.responses == 0:
+	case p.closed(): // gRPC does not free the buffers of a closed connection.
+		p.free(p.bytes)
+	case needed && p.taken.Load() < paceBytes:
+		p.server.config.Log.Warn("closing a connection to etcd's API, because its client does not read responses whose memory others need",
+			"client", p.conn.RemoteAddr().String(), "bytes", p.bytes)
+		_ = p.conn.Close()
+		p.free(p.bytes)
+	default:
+		p.beginInterval()
+	}
+}
+
+// noRoom refuses a response for lack of memory, which also tells each [pace] that memory is needed.
+func (s *spaces) noRoom() error {
+	s.refusals.Add(1)
+	return rpctypes.ErrGRPCRequestTooManyRequests
+}
+
+// clientConn is a connection that its calls can find by the remote address.
+type clientConn struct {
+	net.Conn
+
+	server *Server
+	closed atomic.Bool
+	// writer is the pace of the latest JSON call. HTTP/1 has one at a time.
+	writer atomic.Pointer[pace]
+}
+
+func (s *Server) register(conn net.Conn) net.Conn {
+	c := &clientConn{Conn: conn, server: s}
+	s.conns.Store(c.RemoteAddr(), c)
+	return c
+}
+
+func (c *clientConn) Write(data []byte) (written int, _ error) {
+	p := c.writer.Load()
+	if p == nil {
+		return c.Conn.Write(data)
+	}
+	for part := range slices.Chunk(data, partBytes) {
+		n, err := c.Conn.Write(part)
+		p.taken.Add(int64(n))
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
+}
+
+func (c *clientConn) Close() error {
+	c.closed.Store(true)
+	c.server.conns.Delete(c.RemoteAddr())
+	return c.Conn.Close()
+}
+
+func (c *clientConn) CloseWrite() error { return closeWrite(c.Conn) }
+
+// pacedMessage is a response whose cost has been acquired. It must be sent exactly once.
+type pacedMessage struct {
+	sizedMessage
+
+	pace *pace
+	cost int
+}
+
+// pacedCodec gives gRPC a pacedMessage in parts. gRPC frees each when it has written it, which shows the client's pace.
+type pacedCodec struct{ encoding.CodecV2 }
+
+func (c pacedCodec) Marshal(message any) (mem.BufferSlice, error) {
+	m, ok := message.(*pacedMessage)
+	if !ok {
+		return c.CodecV2.Marshal(message)
+	}
+	p, cost := m.pace, m.cost
+	p.hold(cost)
+	pool := &partPool{BufferPool: vtcodec.Buffers, whole: vtcodec.Buffers.Get(m.size), pace: p, cost: cost}
+	if _, err := m.MarshalToSizedBuffer(*pool.whole); err != nil {
+		p.release(cost)
+		return nil, err
+	}
+	// gRPC drops a message without freeing it if its stream has just been reset.
+	pool.dropped = runtime.AddCleanup(pool, p.forget, cost)
+	parts := make(mem.BufferSlice, max(1, m.size/partBytes))
+	pool.left.Store(int64(len(parts)))
+	for i := range parts {
+		part := (*pool.whole)[i*partBytes:]
+		if i < len(parts)-1 { // The last part takes the remainder, because gRPC does not return tiny buffers.
+			part = part[:partBytes]
+		}
+		parts[i] = mem.NewBuffer(&part, pool)
+	}
+	return parts, nil
+}
+
+// partPool takes back the parts of one encoded response.
+type partPool struct {
+	mem.BufferPool
+
+	whole   *[]byte
+	left    atomic.Int64
+	pace    *pace
+	cost    int
+	dropped runtime.Cleanup
+}
+
+func (p *partPool) Put(part *[]byte) {
+	p.pace.taken.Add(int64(len(*part)))
+	if p.left.Add(-1) == 0 {
+		p.dropped.Stop()
+		p.pace.release(p.cost)
+		p.BufferPool.Put(p.whole)
+	}
+}
