@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -150,7 +151,10 @@ func serveLayouts(t *testing.T, shards int) *livetest.Fixture {
 		}
 	}
 	h := &livetest.Fixture{Cluster: routertest.New(t, 3, shards)}
-	h.Serve(t, router.Config{RedisAllowFlush: true, Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy}})
+	h.Serve(t, router.Config{
+		RedisAllowFlush: true, Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: h.Cluster}, Policy: policy},
+		DefaultTimeout: time.Minute, // The largest cases take seconds on busy cores.
+	})
 	waittest.Until(t, "the router is ready", func() bool { return h.Router.Ready() == nil })
 	return h
 }
