@@ -179,10 +179,11 @@ func (s *etcdScene) placementOf(route *pdpb.Route, stores []*pdpb.StoreStatus) p
 	return p
 }
 
-// operate repeats a command on the etcd's shard until it succeeds, because a scheduler may be at work there.
+// operate repeats a command on the etcd's shard until it succeeds, because a scheduler may be at work there. After
+// several faults, the placement driver also waits until the stores are stable.
 func (s *etcdScene) operate(command func(placement) string) {
 	s.t.Helper()
-	s.await(time.Second, func() error { return s.miructl(s.ctx, "shard "+command(s.locate())+" --wait") })
+	s.await(4*time.Second, func() error { return s.miructl(s.ctx, "shard "+command(s.locate())+" --wait") })
 }
 
 func (s *etcdScene) transferLeader() {
