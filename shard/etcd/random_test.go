@@ -198,7 +198,7 @@ func (w *world) raceWithTrimming() {
 	})
 	head, want := w.head(), keys.describe(allKeys)
 	holds := head.Holds(etcd.After(revision))
-	if (revision >= head.Floor && !holds) || (holds && !(intact && slices.Equal(got, want))) {
+	if (revision >= head.Floor && !holds) || (holds && (!intact || !slices.Equal(got, want))) {
 		w.t.Fatalf("a read at %d with the head %+v\n got: %v %v\nwant: %v", revision, head, got, intact, want)
 	}
 }

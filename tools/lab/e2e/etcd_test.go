@@ -165,7 +165,7 @@ func (p *etcdPlayground) post(path, body, want string) {
 	request, err := http.NewRequestWithContext(p.ctx, http.MethodPost, fmt.Sprint("http://", p.ready.Routers[0].Etcd, path), strings.NewReader(body))
 	p.must(err)
 	request.Close = true
-	response, err := http.DefaultClient.Do(request)
+	response, err := new(http.Client).Do(request)
 	p.must(err)
 	defer response.Body.Close()
 	got, err := io.ReadAll(response.Body)

@@ -123,5 +123,5 @@ func (s *Server) currentHeader(ctx context.Context, sp *space) (*pb.ResponseHead
 	if err != nil {
 		return nil, toEtcd(err)
 	}
-	return s.header(sp, int64(head.Revision)), nil
+	return s.header(sp, head.Revision), nil
 }

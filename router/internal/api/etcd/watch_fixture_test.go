@@ -6,12 +6,13 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+
+	"github.com/miruvor/miruvor/internal/testutil/waittest"
 )
 
 // testStream is both ends of a stream without buffers, so a client that does not read stalls the handler.
@@ -80,7 +81,7 @@ func (s *testStream[Request, Response]) end() error {
 // inBubble runs a test with a new etcd in virtual time. It fails if a goroutine is left.
 func inBubble(t *testing.T, c Config, test func(t *testing.T, f *fixture)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { test(t, open(t, c)) })
+	waittest.InVirtualTime(t, func(t *testing.T) { test(t, open(t, c)) })
 }
 
 type testWatches struct {

@@ -112,7 +112,8 @@ func TestEtcdPreviousValuesAreFromBeforeTheRevision(t *testing.T) {
 		s.commit(clientv3.OpPut("k/a", "1"), clientv3.OpPut("k/c", "1"))
 		responses, deleteAll := s.watch(s.b, "k", 0), clientv3.OpDelete("k", clientv3.WithFromKey())
 		s.commit(clientv3.OpPut("k/a", "2"), clientv3.OpPut("k/b", "2"), deleteAll, clientv3.OpPut("k/c", "2"), deleteAll)
-		s.wantEvents(responses, "3 PUT k/a=2 was 1", "3 PUT k/b=2", "3 DELETE k/a= was 1", "3 DELETE k/b=", "3 DELETE k/c= was 1", "3 PUT k/c=2", "3 DELETE k/c= was 1")
+		s.wantEvents(responses,
+			"3 PUT k/a=2 was 1", "3 PUT k/b=2", "3 DELETE k/a= was 1", "3 DELETE k/b=", "3 DELETE k/c= was 1", "3 PUT k/c=2", "3 DELETE k/c= was 1")
 	})
 }
 

@@ -59,7 +59,13 @@ func (g *generator) generate(steps int) {
 		{44, func() { g.get(g.rangeRequest()) }},
 		{8, func() { g.deleteRange(g.deleteRequest()) }},
 		{56, func() { g.txn(g.txnRequest()) }},
-		{6, g.rangeStream}, {10, g.nextPage}, {2, g.changeList}, {3, g.compact}, {20, g.useLease}, {10, g.watch}, {2, g.collect},
+		{6, g.rangeStream},
+		{10, g.nextPage},
+		{2, g.changeList},
+		{3, g.compact},
+		{20, g.useLease},
+		{10, g.watch},
+		{2, g.collect},
 	} {
 		choices = append(choices, slices.Repeat([]func(){c.do}, c.weight)...)
 	}

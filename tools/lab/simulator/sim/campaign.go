@@ -89,7 +89,8 @@ func (c *Campaign) run(simulate func(uint64, Options) Result) error {
 		"%d shards recovered, both in %d runs, %d splits and %d given up, "+
 		"%d transactions decided, %d resolved and %d adopted, %d cuts, %d deltas with %d edits, %d ended chains, "+
 		"%d scanned ranges held and %d had changed, %d snapshots of ranges (%d held writes back), %d reached by changes with %d commits, "+
-		"%d ops on collections, %d revisions of etcds with %d jumps, %d expired leases and %d gates, %.0f s of virtual time; porcupine left %d keys open; nothing found\n",
+		"%d ops on collections, %d revisions of etcds with %d jumps, %d expired leases and %d gates, "+
+		"%.0f s of virtual time; porcupine left %d keys open; nothing found\n",
 		plural.Of(len(seeds), "seed"), took.Seconds(), float64(len(seeds))/took.Seconds(), sum.Answered, sum.Unknown, sum.Refused,
 		sum.LocalReads, sum.Effects, sum.Crashes, sum.Snapshots, sum.Failed, sum.Departed, sum.Recovered, sum.Both, sum.Splits, sum.VoidSplits,
 		sum.Decided, sum.Resolved, sum.Adopted, sum.Cuts, sum.Deltas, sum.Edits, sum.Chains,
