@@ -196,22 +196,31 @@ func TestEtcdLargeRepliesStarveNoWatch(t *testing.T) {
 		for i := range 8 {
 			s.put(fmt.Sprint("large/", i), strings.Repeat("v", 1_000_000))
 		}
-		// The lists share the watch's connection, and never read their replies.
+		// The lists share the first watch's connection, and never read their replies.
 		conn := s.dialEtcd(s.routers[1], s.site.Dial())
-		stream, err := pb.NewWatchClient(conn).Watch(s.ctx)
-		s.must(err)
-		s.must(stream.Send(createRequest(&pb.WatchCreateRequest{Key: []byte("k")})))
-		s.receive(stream)
+		var streams []pb.Watch_WatchClient
+		for _, c := range []*grpc.ClientConn{conn, s.dialEtcd(s.routers[1], s.site.Dial())} {
+			stream, err := pb.NewWatchClient(c).Watch(s.ctx)
+			s.must(err)
+			s.must(stream.Send(createRequest(&pb.WatchCreateRequest{Key: []byte("k")})))
+			s.receive(stream)
+			streams = append(streams, stream)
+		}
 		for range 40 {
 			list, err := conn.NewStream(s.ctx, &grpc.StreamDesc{}, "/etcdserverpb.KV/Range")
 			s.must(err)
 			s.must(list.SendMsg(&pb.RangeRequest{Key: []byte("large/"), RangeEnd: []byte("large0")}))
 		}
-		for range 5 {
-			time.Sleep(time.Second) // in virtual time
+		for round := range 12 {
+			if round == 5 { // After 3 s, the router closes the connection that hoards its memory.
+				streams = streams[1:]
+			}
+			time.Sleep(500 * time.Millisecond) // in virtual time
 			revision, written := s.put("k", strings.Repeat("v", 200_000)), time.Now()
-			if r := s.receive(stream); len(r.Events) != 1 || r.Events[0].Kv.ModRevision != revision || time.Since(written) > time.Second {
-				s.t.Fatalf("after %v come %d events", time.Since(written), len(r.Events))
+			for _, stream := range streams {
+				if r := s.receive(stream); len(r.Events) != 1 || r.Events[0].Kv.ModRevision != revision || time.Since(written) > time.Second {
+					s.t.Fatalf("after %v come %d events", time.Since(written), len(r.Events))
+				}
 			}
 		}
 	})
