@@ -31,6 +31,7 @@ revisions are removed. Fails if a list lacks a key, or a watch misses an event.`
 			runner.Numbers(f, &s.Writers, "writers", []int{1, 8, 64}, "concurrent clients that update")
 			runner.Number(f, &s.Keys, "keys", 10_000, "keys in a list")
 			runner.Number(f, &s.ValueBytes, "value-size", 2048, "`bytes` of a value").AtMost(1 << 20)
+			runner.Number(f, &s.ValueBytes, "value-bytes", 2048, "`bytes` of a value; another name of --value-size")
 			runner.Number(f, &s.Window, "window", 2500*time.Millisecond, "time of each measurement")
 			runner.Number(f, &s.Rounds, "rounds", 3, "measurements of each load")
 			runner.Number(f, &s.WarmUp, "warm-up", 70*time.Second, "time of updates before the table trimming is measured; Miruvor trims after a minute")
