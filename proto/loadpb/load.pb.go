@@ -9,6 +9,7 @@
 package loadpb
 
 import (
+	pdpb "github.com/miruvor/miruvor/proto/pdpb"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
@@ -604,7 +605,9 @@ type Key struct {
 	// Of the whole key.
 	Length uint32 `protobuf:"varint,2,opt,name=length,proto3" json:"length,omitempty"`
 	// Tells apart long keys with one prefix.
-	Checksum      uint32 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	Checksum uint32 `protobuf:"fixed32,3,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	// If set, this is a key of the etcd in that namespace, as its clients name it.
+	Etcd          string `protobuf:"bytes,4,opt,name=etcd,proto3" json:"etcd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -658,6 +661,13 @@ func (x *Key) GetChecksum() uint32 {
 		return x.Checksum
 	}
 	return 0
+}
+
+func (x *Key) GetEtcd() string {
+	if x != nil {
+		return x.Etcd
+	}
+	return ""
 }
 
 type KeyLoad struct {
@@ -1132,7 +1142,7 @@ func (x *SlowRequest) GetTokenName() string {
 type ClientFilter struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Router string                 `protobuf:"bytes,1,opt,name=router,proto3" json:"router,omitempty"`
-	// "grpc", "redis" or "http".
+	// "grpc", "redis", "http" or "etcd".
 	Protocol string `protobuf:"bytes,2,opt,name=protocol,proto3" json:"protocol,omitempty"`
 	// The client's IP address, with or without a port.
 	Addr string `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
@@ -1638,8 +1648,10 @@ type CountNamespaceResponse struct {
 	Databases []*DatabaseSize `protobuf:"bytes,3,rep,name=databases,proto3" json:"databases,omitempty"`
 	// Of all keys under the namespace's prefix, also those of no database. Below feature level 9, a
 	// spread namespace with more than a million keys is estimated from one shard.
-	Keys          uint64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
-	StorageBytes  uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	Keys         uint64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
+	StorageBytes uint64 `protobuf:"varint,5,opt,name=storage_bytes,json=storageBytes,proto3" json:"storage_bytes,omitempty"`
+	// Of an etcd, unless no read of it has succeeded.
+	Etcd          *pdpb.EtcdState `protobuf:"bytes,6,opt,name=etcd,proto3" json:"etcd,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1707,6 +1719,13 @@ func (x *CountNamespaceResponse) GetStorageBytes() uint64 {
 		return x.StorageBytes
 	}
 	return 0
+}
+
+func (x *CountNamespaceResponse) GetEtcd() *pdpb.EtcdState {
+	if x != nil {
+		return x.Etcd
+	}
+	return nil
 }
 
 type DatabaseSize struct {
@@ -1783,7 +1802,7 @@ var File_loadpb_load_proto protoreflect.FileDescriptor
 
 const file_loadpb_load_proto_rawDesc = "" +
 	"\n" +
-	"\x11loadpb/load.proto\x12\x0fmiruvor.load.v1\"<\n" +
+	"\x11loadpb/load.proto\x12\x0fmiruvor.load.v1\x1a\x11pdpb/access.proto\"<\n" +
 	"\x0eGetLoadRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05local\x18\x02 \x01(\bR\x05local\"\xb2\x03\n" +
@@ -1822,11 +1841,12 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\tShardLoad\x12\x14\n" +
 	"\x05shard\x18\x01 \x01(\x04R\x05shard\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x122\n" +
-	"\atraffic\x18\x03 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"Q\n" +
+	"\atraffic\x18\x03 \x01(\v2\x18.miruvor.load.v1.TrafficR\atraffic\"e\n" +
 	"\x03Key\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x16\n" +
 	"\x06length\x18\x02 \x01(\rR\x06length\x12\x1a\n" +
-	"\bchecksum\x18\x03 \x01(\aR\bchecksum\"\xab\x01\n" +
+	"\bchecksum\x18\x03 \x01(\aR\bchecksum\x12\x12\n" +
+	"\x04etcd\x18\x04 \x01(\tR\x04etcd\"\xab\x01\n" +
 	"\aKeyLoad\x12&\n" +
 	"\x03key\x18\x01 \x01(\v2\x14.miruvor.load.v1.KeyR\x03key\x12\x14\n" +
 	"\x05shard\x18\x02 \x01(\x04R\x05shard\x122\n" +
@@ -1910,13 +1930,14 @@ const file_loadpb_load_proto_rawDesc = "" +
 	"\bcoverage\x18\x01 \x01(\v2\x19.miruvor.load.v1.CoverageR\bcoverage\x12\x16\n" +
 	"\x06killed\x18\x02 \x01(\rR\x06killed\"+\n" +
 	"\x15CountNamespaceRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xce\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xfc\x01\n" +
 	"\x16CountNamespaceResponse\x12\x18\n" +
 	"\acounted\x18\x01 \x01(\bR\acounted\x12$\n" +
 	"\x0ecounted_ms_ago\x18\x02 \x01(\x04R\fcountedMsAgo\x12;\n" +
 	"\tdatabases\x18\x03 \x03(\v2\x1d.miruvor.load.v1.DatabaseSizeR\tdatabases\x12\x12\n" +
 	"\x04keys\x18\x04 \x01(\x04R\x04keys\x12#\n" +
-	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\"\x88\x01\n" +
+	"\rstorage_bytes\x18\x05 \x01(\x04R\fstorageBytes\x12,\n" +
+	"\x04etcd\x18\x06 \x01(\v2\x18.miruvor.pd.v1.EtcdStateR\x04etcd\"\x88\x01\n" +
 	"\fDatabaseSize\x12\x1a\n" +
 	"\bdatabase\x18\x01 \x01(\rR\bdatabase\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12#\n" +
@@ -1966,6 +1987,7 @@ var file_loadpb_load_proto_goTypes = []any{
 	(*CountNamespaceRequest)(nil),  // 21: miruvor.load.v1.CountNamespaceRequest
 	(*CountNamespaceResponse)(nil), // 22: miruvor.load.v1.CountNamespaceResponse
 	(*DatabaseSize)(nil),           // 23: miruvor.load.v1.DatabaseSize
+	(*pdpb.EtcdState)(nil),         // 24: miruvor.pd.v1.EtcdState
 }
 var file_loadpb_load_proto_depIdxs = []int32{
 	2,  // 0: miruvor.load.v1.GetLoadResponse.coverage:type_name -> miruvor.load.v1.Coverage
@@ -1993,19 +2015,20 @@ var file_loadpb_load_proto_depIdxs = []int32{
 	15, // 22: miruvor.load.v1.KillClientsRequest.filter:type_name -> miruvor.load.v1.ClientFilter
 	2,  // 23: miruvor.load.v1.KillClientsResponse.coverage:type_name -> miruvor.load.v1.Coverage
 	23, // 24: miruvor.load.v1.CountNamespaceResponse.databases:type_name -> miruvor.load.v1.DatabaseSize
-	0,  // 25: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
-	16, // 26: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
-	19, // 27: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
-	21, // 28: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
-	1,  // 29: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
-	17, // 30: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
-	20, // 31: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
-	22, // 32: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
-	29, // [29:33] is the sub-list for method output_type
-	25, // [25:29] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	24, // 25: miruvor.load.v1.CountNamespaceResponse.etcd:type_name -> miruvor.pd.v1.EtcdState
+	0,  // 26: miruvor.load.v1.Load.GetLoad:input_type -> miruvor.load.v1.GetLoadRequest
+	16, // 27: miruvor.load.v1.Load.ListClients:input_type -> miruvor.load.v1.ListClientsRequest
+	19, // 28: miruvor.load.v1.Load.KillClients:input_type -> miruvor.load.v1.KillClientsRequest
+	21, // 29: miruvor.load.v1.Load.CountNamespace:input_type -> miruvor.load.v1.CountNamespaceRequest
+	1,  // 30: miruvor.load.v1.Load.GetLoad:output_type -> miruvor.load.v1.GetLoadResponse
+	17, // 31: miruvor.load.v1.Load.ListClients:output_type -> miruvor.load.v1.ListClientsResponse
+	20, // 32: miruvor.load.v1.Load.KillClients:output_type -> miruvor.load.v1.KillClientsResponse
+	22, // 33: miruvor.load.v1.Load.CountNamespace:output_type -> miruvor.load.v1.CountNamespaceResponse
+	30, // [30:34] is the sub-list for method output_type
+	26, // [26:30] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_loadpb_load_proto_init() }

@@ -1851,8 +1851,12 @@ type NamespaceUsage struct {
 	SpreadExcesses []*LimitExcess `protobuf:"bytes,63,rep,name=spread_excesses,json=spreadExcesses,proto3" json:"spread_excesses,omitempty"`
 	// The calls of a namespace of one shard in the last day that would involve several shards if it were spread.
 	SpreadRangeUses []*RangeUse `protobuf:"bytes,64,rep,name=spread_range_uses,json=spreadRangeUses,proto3" json:"spread_range_uses,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Of an etcd. Unset until a router has read it, and while a restore replaces it.
+	Etcd *EtcdState `protobuf:"bytes,70,opt,name=etcd,proto3" json:"etcd,omitempty"`
+	// The open watches of an etcd.
+	EtcdWatches   uint32 `protobuf:"varint,71,opt,name=etcd_watches,json=etcdWatches,proto3" json:"etcd_watches,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *NamespaceUsage) Reset() {
@@ -1997,6 +2001,125 @@ func (x *NamespaceUsage) GetSpreadRangeUses() []*RangeUse {
 	return nil
 }
 
+func (x *NamespaceUsage) GetEtcd() *EtcdState {
+	if x != nil {
+		return x.Etcd
+	}
+	return nil
+}
+
+func (x *NamespaceUsage) GetEtcdWatches() uint32 {
+	if x != nil {
+		return x.EtcdWatches
+	}
+	return 0
+}
+
+// EtcdState is what a router has last read of an etcd.
+type EtcdState struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ReadMsAgo uint64                 `protobuf:"varint,1,opt,name=read_ms_ago,json=readMsAgo,proto3" json:"read_ms_ago,omitempty"`
+	// The record with the revision is missing or damaged, so all calls fail. The other fields are zero.
+	HeadLost bool  `protobuf:"varint,2,opt,name=head_lost,json=headLost,proto3" json:"head_lost,omitempty"`
+	Revision int64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	// The revision of the latest compaction, or -1.
+	CompactedRevision int64  `protobuf:"varint,4,opt,name=compacted_revision,json=compactedRevision,proto3" json:"compacted_revision,omitempty"`
+	HistoryMs         uint64 `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	// How often the revision has jumped ahead, after a restore or a recovery.
+	Jumps  uint64 `protobuf:"varint,6,opt,name=jumps,proto3" json:"jumps,omitempty"`
+	Leases uint64 `protobuf:"varint,7,opt,name=leases,proto3" json:"leases,omitempty"`
+	// For how long clients have gone on writing while compacted history awaited its removal. Up to two minutes are normal.
+	TrimLagMs     uint64 `protobuf:"varint,8,opt,name=trim_lag_ms,json=trimLagMs,proto3" json:"trim_lag_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EtcdState) Reset() {
+	*x = EtcdState{}
+	mi := &file_pdpb_access_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EtcdState) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EtcdState) ProtoMessage() {}
+
+func (x *EtcdState) ProtoReflect() protoreflect.Message {
+	mi := &file_pdpb_access_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EtcdState.ProtoReflect.Descriptor instead.
+func (*EtcdState) Descriptor() ([]byte, []int) {
+	return file_pdpb_access_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *EtcdState) GetReadMsAgo() uint64 {
+	if x != nil {
+		return x.ReadMsAgo
+	}
+	return 0
+}
+
+func (x *EtcdState) GetHeadLost() bool {
+	if x != nil {
+		return x.HeadLost
+	}
+	return false
+}
+
+func (x *EtcdState) GetRevision() int64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *EtcdState) GetCompactedRevision() int64 {
+	if x != nil {
+		return x.CompactedRevision
+	}
+	return 0
+}
+
+func (x *EtcdState) GetHistoryMs() uint64 {
+	if x != nil {
+		return x.HistoryMs
+	}
+	return 0
+}
+
+func (x *EtcdState) GetJumps() uint64 {
+	if x != nil {
+		return x.Jumps
+	}
+	return 0
+}
+
+func (x *EtcdState) GetLeases() uint64 {
+	if x != nil {
+		return x.Leases
+	}
+	return 0
+}
+
+func (x *EtcdState) GetTrimLagMs() uint64 {
+	if x != nil {
+		return x.TrimLagMs
+	}
+	return 0
+}
+
 // LimitExcess sums up the calls of one command that were larger than one limit.
 type LimitExcess struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -2014,7 +2137,7 @@ type LimitExcess struct {
 
 func (x *LimitExcess) Reset() {
 	*x = LimitExcess{}
-	mi := &file_pdpb_access_proto_msgTypes[23]
+	mi := &file_pdpb_access_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2026,7 +2149,7 @@ func (x *LimitExcess) String() string {
 func (*LimitExcess) ProtoMessage() {}
 
 func (x *LimitExcess) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[23]
+	mi := &file_pdpb_access_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2039,7 +2162,7 @@ func (x *LimitExcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LimitExcess.ProtoReflect.Descriptor instead.
 func (*LimitExcess) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{23}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LimitExcess) GetCommand() string {
@@ -2097,7 +2220,7 @@ type RangeUse struct {
 
 func (x *RangeUse) Reset() {
 	*x = RangeUse{}
-	mi := &file_pdpb_access_proto_msgTypes[24]
+	mi := &file_pdpb_access_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2232,7 @@ func (x *RangeUse) String() string {
 func (*RangeUse) ProtoMessage() {}
 
 func (x *RangeUse) ProtoReflect() protoreflect.Message {
-	mi := &file_pdpb_access_proto_msgTypes[24]
+	mi := &file_pdpb_access_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2245,7 @@ func (x *RangeUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeUse.ProtoReflect.Descriptor instead.
 func (*RangeUse) Descriptor() ([]byte, []int) {
-	return file_pdpb_access_proto_rawDescGZIP(), []int{24}
+	return file_pdpb_access_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RangeUse) GetKind() string {
@@ -2285,7 +2408,7 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x06tokens\x18\x05 \x01(\rR\x06tokens\x12;\n" +
 	"\visolated_in\x182 \x01(\v2\x1a.miruvor.meta.v1.HashRangeR\n" +
 	"isolatedIn\x12%\n" +
-	"\x0ereplaced_until\x18\x06 \x01(\x04R\rreplacedUntil\"\xa8\x05\n" +
+	"\x0ereplaced_until\x18\x06 \x01(\x04R\rreplacedUntil\"\xf9\x05\n" +
 	"\x0eNamespaceUsage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x18\n" +
 	"\acounted\x18\x02 \x01(\bR\acounted\x12$\n" +
@@ -2303,7 +2426,19 @@ const file_pdpb_access_proto_rawDesc = "" +
 	"\x10full_key_clients\x18= \x03(\tR\x0efullKeyClients\x12H\n" +
 	"\x0fspread_progress\x18> \x01(\v2\x1f.miruvor.meta.v1.SpreadProgressR\x0espreadProgress\x12C\n" +
 	"\x0fspread_excesses\x18? \x03(\v2\x1a.miruvor.pd.v1.LimitExcessR\x0espreadExcesses\x12C\n" +
-	"\x11spread_range_uses\x18@ \x03(\v2\x17.miruvor.pd.v1.RangeUseR\x0fspreadRangeUses\"\xa7\x01\n" +
+	"\x11spread_range_uses\x18@ \x03(\v2\x17.miruvor.pd.v1.RangeUseR\x0fspreadRangeUses\x12,\n" +
+	"\x04etcd\x18F \x01(\v2\x18.miruvor.pd.v1.EtcdStateR\x04etcd\x12!\n" +
+	"\fetcd_watches\x18G \x01(\rR\vetcdWatches\"\x80\x02\n" +
+	"\tEtcdState\x12\x1e\n" +
+	"\vread_ms_ago\x18\x01 \x01(\x04R\treadMsAgo\x12\x1b\n" +
+	"\thead_lost\x18\x02 \x01(\bR\bheadLost\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x03R\brevision\x12-\n" +
+	"\x12compacted_revision\x18\x04 \x01(\x03R\x11compactedRevision\x12\x1d\n" +
+	"\n" +
+	"history_ms\x18\x05 \x01(\x04R\thistoryMs\x12\x14\n" +
+	"\x05jumps\x18\x06 \x01(\x04R\x05jumps\x12\x16\n" +
+	"\x06leases\x18\a \x01(\x04R\x06leases\x12\x1e\n" +
+	"\vtrim_lag_ms\x18\b \x01(\x04R\ttrimLagMs\"\xa7\x01\n" +
 	"\vLimitExcess\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\tR\acommand\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\tR\x05limit\x12\x18\n" +
@@ -2349,7 +2484,7 @@ func file_pdpb_access_proto_rawDescGZIP() []byte {
 }
 
 var file_pdpb_access_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_pdpb_access_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_pdpb_access_proto_goTypes = []any{
 	(KeyspaceState)(0),             // 0: miruvor.pd.v1.KeyspaceState
 	(SpreadStage)(0),               // 1: miruvor.pd.v1.SpreadStage
@@ -2377,11 +2512,12 @@ var file_pdpb_access_proto_goTypes = []any{
 	(*ListNamespacesResponse)(nil), // 23: miruvor.pd.v1.ListNamespacesResponse
 	(*NamespaceStatus)(nil),        // 24: miruvor.pd.v1.NamespaceStatus
 	(*NamespaceUsage)(nil),         // 25: miruvor.pd.v1.NamespaceUsage
-	(*LimitExcess)(nil),            // 26: miruvor.pd.v1.LimitExcess
-	(*RangeUse)(nil),               // 27: miruvor.pd.v1.RangeUse
-	(*metapb.Durability)(nil),      // 28: miruvor.meta.v1.Durability
-	(*metapb.HashRange)(nil),       // 29: miruvor.meta.v1.HashRange
-	(*metapb.SpreadProgress)(nil),  // 30: miruvor.meta.v1.SpreadProgress
+	(*EtcdState)(nil),              // 26: miruvor.pd.v1.EtcdState
+	(*LimitExcess)(nil),            // 27: miruvor.pd.v1.LimitExcess
+	(*RangeUse)(nil),               // 28: miruvor.pd.v1.RangeUse
+	(*metapb.Durability)(nil),      // 29: miruvor.meta.v1.Durability
+	(*metapb.HashRange)(nil),       // 30: miruvor.meta.v1.HashRange
+	(*metapb.SpreadProgress)(nil),  // 31: miruvor.meta.v1.SpreadProgress
 }
 var file_pdpb_access_proto_depIdxs = []int32{
 	6,  // 0: miruvor.pd.v1.AccessPolicy.users:type_name -> miruvor.pd.v1.User
@@ -2389,7 +2525,7 @@ var file_pdpb_access_proto_depIdxs = []int32{
 	10, // 2: miruvor.pd.v1.AccessPolicy.quota:type_name -> miruvor.pd.v1.Quota
 	4,  // 3: miruvor.pd.v1.AccessPolicy.namespaces:type_name -> miruvor.pd.v1.Namespace
 	0,  // 4: miruvor.pd.v1.AccessPolicy.keyspaces:type_name -> miruvor.pd.v1.KeyspaceState
-	28, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
+	29, // 5: miruvor.pd.v1.AccessPolicy.durability:type_name -> miruvor.meta.v1.Durability
 	10, // 6: miruvor.pd.v1.Namespace.quota:type_name -> miruvor.pd.v1.Quota
 	5,  // 7: miruvor.pd.v1.Namespace.spreading:type_name -> miruvor.pd.v1.Spreading
 	1,  // 8: miruvor.pd.v1.Spreading.stage:type_name -> miruvor.pd.v1.SpreadStage
@@ -2409,27 +2545,28 @@ var file_pdpb_access_proto_depIdxs = []int32{
 	24, // 22: miruvor.pd.v1.ListNamespacesResponse.namespaces:type_name -> miruvor.pd.v1.NamespaceStatus
 	4,  // 23: miruvor.pd.v1.NamespaceStatus.namespace:type_name -> miruvor.pd.v1.Namespace
 	25, // 24: miruvor.pd.v1.NamespaceStatus.usage:type_name -> miruvor.pd.v1.NamespaceUsage
-	29, // 25: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
-	30, // 26: miruvor.pd.v1.NamespaceUsage.spread_progress:type_name -> miruvor.meta.v1.SpreadProgress
-	26, // 27: miruvor.pd.v1.NamespaceUsage.spread_excesses:type_name -> miruvor.pd.v1.LimitExcess
-	27, // 28: miruvor.pd.v1.NamespaceUsage.spread_range_uses:type_name -> miruvor.pd.v1.RangeUse
-	11, // 29: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
-	13, // 30: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
-	15, // 31: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
-	18, // 32: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
-	20, // 33: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
-	22, // 34: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
-	12, // 35: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
-	14, // 36: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
-	16, // 37: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
-	19, // 38: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
-	21, // 39: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
-	23, // 40: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
-	35, // [35:41] is the sub-list for method output_type
-	29, // [29:35] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	30, // 25: miruvor.pd.v1.NamespaceStatus.isolated_in:type_name -> miruvor.meta.v1.HashRange
+	31, // 26: miruvor.pd.v1.NamespaceUsage.spread_progress:type_name -> miruvor.meta.v1.SpreadProgress
+	27, // 27: miruvor.pd.v1.NamespaceUsage.spread_excesses:type_name -> miruvor.pd.v1.LimitExcess
+	28, // 28: miruvor.pd.v1.NamespaceUsage.spread_range_uses:type_name -> miruvor.pd.v1.RangeUse
+	26, // 29: miruvor.pd.v1.NamespaceUsage.etcd:type_name -> miruvor.pd.v1.EtcdState
+	11, // 30: miruvor.pd.v1.Access.GetAccess:input_type -> miruvor.pd.v1.GetAccessRequest
+	13, // 31: miruvor.pd.v1.Access.ExportAccess:input_type -> miruvor.pd.v1.ExportAccessRequest
+	15, // 32: miruvor.pd.v1.Access.SetAccess:input_type -> miruvor.pd.v1.SetAccessRequest
+	18, // 33: miruvor.pd.v1.Access.WhoAmI:input_type -> miruvor.pd.v1.WhoAmIRequest
+	20, // 34: miruvor.pd.v1.Access.SetPassword:input_type -> miruvor.pd.v1.SetPasswordRequest
+	22, // 35: miruvor.pd.v1.Access.ListNamespaces:input_type -> miruvor.pd.v1.ListNamespacesRequest
+	12, // 36: miruvor.pd.v1.Access.GetAccess:output_type -> miruvor.pd.v1.GetAccessResponse
+	14, // 37: miruvor.pd.v1.Access.ExportAccess:output_type -> miruvor.pd.v1.ExportAccessResponse
+	16, // 38: miruvor.pd.v1.Access.SetAccess:output_type -> miruvor.pd.v1.SetAccessResponse
+	19, // 39: miruvor.pd.v1.Access.WhoAmI:output_type -> miruvor.pd.v1.WhoAmIResponse
+	21, // 40: miruvor.pd.v1.Access.SetPassword:output_type -> miruvor.pd.v1.SetPasswordResponse
+	23, // 41: miruvor.pd.v1.Access.ListNamespaces:output_type -> miruvor.pd.v1.ListNamespacesResponse
+	36, // [36:42] is the sub-list for method output_type
+	30, // [30:36] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_pdpb_access_proto_init() }
@@ -2446,7 +2583,7 @@ func file_pdpb_access_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pdpb_access_proto_rawDesc), len(file_pdpb_access_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -52,6 +52,10 @@ const (
 
 	FindingNamespaceRestoring = "namespace_restoring" // a namespace is closed while a backup replaces its keys
 
+	FindingEtcdHeadLost  = "etcd_head_lost"  // the record with the revision of an etcd is missing or damaged
+	FindingEtcdTrimLag   = "etcd_trim_lag"   // the compacted history of an etcd is not being removed in time
+	NoticeEtcdDurability = "etcd_durability" // the cluster serves an etcd without raft.log=disk, so it is less durable than etcd
+
 	NoticeKeyspacesBlocked  = "keyspaces_blocked"  // keys with reserved prefixes prevent databases and namespaces
 	NoticeNamespaceRemoving = "namespace_removing" // a namespace is being removed
 	NoticeNamespaceFull     = "namespace_full"     // a namespace has reached its quota of keys or storage
