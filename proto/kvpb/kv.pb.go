@@ -9896,7 +9896,9 @@ type SetEtcdRequest struct {
 	// Write the first head, unless there is one. Without this, a missing head is an error.
 	Create bool `protobuf:"varint,2,opt,name=create,proto3" json:"create,omitempty"`
 	// How long changes stay readable. Zero leaves it as it is.
-	HistoryMs     uint64 `protobuf:"varint,3,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	HistoryMs uint64 `protobuf:"varint,3,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	// Raise the revision above all that the etcd may have lost, and compact there. A repeated call jumps again.
+	Jump          bool `protobuf:"varint,4,opt,name=jump,proto3" json:"jump,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9950,6 +9952,13 @@ func (x *SetEtcdRequest) GetHistoryMs() uint64 {
 		return x.HistoryMs
 	}
 	return 0
+}
+
+func (x *SetEtcdRequest) GetJump() bool {
+	if x != nil {
+		return x.Jump
+	}
+	return false
 }
 
 type SetEtcdResponse struct {
@@ -13973,12 +13982,13 @@ const file_kvpb_kv_proto_rawDesc = "" +
 	"\x04gate\x18\x02 \x01(\v2\x13.miruvor.kv.v1.GateR\x04gate\x12\x17\n" +
 	"\atime_ms\x18\x03 \x01(\x04R\x06timeMs\x12\x16\n" +
 	"\x06losses\x18\x04 \x01(\x04R\x06losses\x12\x18\n" +
-	"\aversion\x18\x05 \x01(\x04R\aversion\"e\n" +
+	"\aversion\x18\x05 \x01(\x04R\aversion\"y\n" +
 	"\x0eSetEtcdRequest\x12\x1c\n" +
 	"\tnamespace\x18\x01 \x01(\tR\tnamespace\x12\x16\n" +
 	"\x06create\x18\x02 \x01(\bR\x06create\x12\x1d\n" +
 	"\n" +
-	"history_ms\x18\x03 \x01(\x04R\thistoryMs\"-\n" +
+	"history_ms\x18\x03 \x01(\x04R\thistoryMs\x12\x12\n" +
+	"\x04jump\x18\x04 \x01(\bR\x04jump\"-\n" +
 	"\x0fSetEtcdResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x03R\brevision\"\xa5\x02\n" +
 	"\x13StandbyWriteRequest\x12\x14\n" +

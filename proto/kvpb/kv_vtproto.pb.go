@@ -8774,6 +8774,16 @@ func (m *SetEtcdRequest) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Jump {
+		i--
+		if m.Jump {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x20
+	}
 	if m.HistoryMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.HistoryMs))
 		i--
@@ -16025,6 +16035,9 @@ func (m *SetEtcdRequest) SizeVT() (n int) {
 	}
 	if m.HistoryMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.HistoryMs))
+	}
+	if m.Jump {
+		n += 2
 	}
 	n += len(m.unknownFields)
 	return n
@@ -38102,6 +38115,26 @@ func (m *SetEtcdRequest) UnmarshalVT(dAtA []byte) error {
 					break
 				}
 			}
+		case 4:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Jump", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Jump = bool(v != 0)
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])

@@ -27,6 +27,7 @@ type Records interface {
 	// NextVersion returns the version that the next write will give to its record.
 	NextVersion() uint64
 	// Recoveries returns the number of recoveries of the shard and its ancestors, including those whose writes were lost.
+	// Becoming a standby counts as one, and so does a promotion.
 	Recoveries() uint64
 	// Now returns the shard's time, in ms since 1970.
 	Now() uint64
@@ -113,14 +114,18 @@ type machine struct {
 	work int
 }
 
-// open loads or creates the head, and jumps if its stamp is wrong.
+// open loads or creates the head, and jumps if revisions may have been lost.
 func (m *machine) open(c *Command) error {
 	stamped, err := m.loadHead()
 	switch {
 	case c.Kind == Create && errors.Is(err, NoHead):
 		return m.create(c.HistoryMs)
-	case err != nil || stamped:
+	case err != nil:
 		return err
+	case c.Seen.IsLost(&m.head):
+		m.head.Revision = c.Seen.Revision
+	case stamped && c.Kind != Jump:
+		return nil
 	}
 	return m.jump()
 }
@@ -203,7 +208,7 @@ func (h *Head) jumpTarget(nowMs, recoveries uint64) (revision int64, ahead bool)
 
 func (m *machine) run(c *Command) (Outcome, error) {
 	switch c.Kind {
-	case Nothing, Create:
+	case Nothing, Create, Jump:
 		return Outcome{}, nil
 	case Transact:
 		return m.transact(&c.Txn)

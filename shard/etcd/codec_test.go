@@ -64,6 +64,7 @@ func formats() []format {
 		commandFormat("revoke", etcd.Command{Kind: etcd.Revoke, Lease: 1}, "010502"),
 		commandFormat("compact", etcd.Command{Kind: etcd.Compact, Revision: 3}, "010606"),
 		commandFormat("history", etcd.Command{Kind: etcd.SetHistory}, "010700"),
+		commandFormat("jump", etcd.Command{Kind: etcd.Jump}, "0108"),
 	}
 }
 
@@ -75,6 +76,17 @@ func TestFormatsKeepTheirBytes(t *testing.T) {
 		if got, err := f.decode(must(hex.DecodeString(f.golden))); err != nil || !reflect.DeepEqual(got, f.sample) {
 			t.Errorf("%s is decoded as %+v, %v", f.name, got, err)
 		}
+	}
+}
+
+func TestACommandEndsWithWhatItsSenderHasSeen(t *testing.T) {
+	c := etcd.Command{Kind: etcd.Renew, Lease: 1, Seen: etcd.Seen{Revision: 300, Version: 9}}
+	b := c.Encode()
+	if got, err := etcd.DecodeCommand(b); hex.EncodeToString(b) != "010402ac0209" || err != nil || !reflect.DeepEqual(got, c) {
+		t.Errorf("%x is decoded as %+v, %v", b, got, err)
+	}
+	if _, err := etcd.DecodeCommand(b[:len(b)-1]); !errors.Is(err, etcd.ErrDamaged) {
+		t.Errorf("a revision without its version gives %v", err)
 	}
 }
 

@@ -18,7 +18,21 @@ type Command struct {
 	Revision int64
 	// HistoryMs is for Create and SetHistory. Zero means DefaultHistoryMs.
 	HistoryMs uint64
+	// Seen is for all kinds.
+	Seen Seen
 }
+
+// Seen is the latest head that the sender of a command has reported to a client, or zero. If all stores have returned to an
+// earlier state, the stamp is right, and only this shows the loss (E3).
+type Seen struct {
+	Revision int64
+	// Version is that of the head's record.
+	Version uint64
+}
+
+// IsLost reports whether a head that was read afterwards lacks the revision. That of a later era is of another etcd, which
+// has taken the namespace's name, or has jumped already.
+func (s Seen) IsLost(h *Head) bool { return h.Revision < s.Revision && h.Era <= s.Version }
 
 // Kind says what a command does. The numbers are stored in the log.
 type Kind uint8
@@ -34,6 +48,8 @@ const (
 	Revoke
 	Compact
 	SetHistory
+	// Jump jumps even if the stamp is right.
+	Jump
 	kinds
 )
 

@@ -18,7 +18,11 @@ func (c *Command) Encode() []byte {
 		e.int(c.Revision)
 	case Create, SetHistory:
 		e.uint(c.HistoryMs)
-	default: // Nothing has no fields
+	default: // Nothing and Jump have no fields
+	}
+	if c.Seen != (Seen{}) {
+		e.uint(uint64(c.Seen.Revision))
+		e.uint(c.Seen.Version)
 	}
 	return e
 }
@@ -105,7 +109,11 @@ func DecodeCommand(b []byte) (Command, error) {
 		c.Revision = d.int()
 	case Create, SetHistory:
 		c.HistoryMs = d.uint()
-	default: // Nothing has no fields
+	default: // Nothing and Jump have no fields
+	}
+	if len(d.rest) > 0 {
+		c.Seen = Seen{Revision: d.revision(), Version: d.uint()}
+		d.require(c.Seen.Revision > 0)
 	}
 	if err := d.finish("a command"); err != nil {
 		return Command{}, err

@@ -50,6 +50,12 @@ func NewHead(historyMs uint64) Head {
 	return Head{Revision: 1, Floor: -1, Trimmed: After(0), HistoryMs: historyMs}
 }
 
+// Succeed makes a head that a restore or an import is about to store jump above the one that it replaces, whatever the
+// clock says (E4).
+func (h *Head) Succeed(former *Head) {
+	h.Revision, h.Ahead = max(h.Revision, former.Revision), h.Ahead || former.Ahead
+}
+
 // Holds reports whether all records that a read with this bound needs were intact when the head was read. A reader calls
 // it on a head that it has read after those records (E6). For the position of a change, it says whether the previous
 // value still exists.

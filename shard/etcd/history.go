@@ -43,6 +43,16 @@ func (m *machine) schedule(withinMs uint64) error {
 	if m.head.TimerMs != 0 && m.head.TimerMs <= m.nowMs+withinMs {
 		return nil
 	}
+	if m.head.TimerMs != 0 { // A reset of time sets the timer back, but not the head.
+		timer, found, err := m.records.Get(m.prefix.Timer(0))
+		if err != nil {
+			return err
+		}
+		if found && timer.ExpiryMs <= m.nowMs+withinMs {
+			m.head.TimerMs = timer.ExpiryMs
+			return nil
+		}
+	}
 	m.head.TimerMs = m.nowMs + withinMs
 	return m.setTimer(0, withinMs, Timer{})
 }

@@ -43,6 +43,8 @@ type conversation struct {
 	*shard
 	words  []string
 	backup map[string]etcd.Record
+	// seen is the head from before the latest return to the backup.
+	seen etcd.Seen
 }
 
 func (c *conversation) say(request string) string {
@@ -53,6 +55,10 @@ func (c *conversation) say(request string) string {
 	switch verb := c.word(); verb {
 	case "nothing":
 		return c.command(etcd.Command{})
+	case "jump":
+		return c.command(etcd.Command{Kind: etcd.Jump})
+	case "seen":
+		return c.command(etcd.Command{Seen: c.seen})
 	case "create":
 		return c.command(etcd.Command{Kind: etcd.Create})
 	case "grant":
@@ -105,6 +111,16 @@ func (c *conversation) disturb(verb string) {
 		c.backup = maps.Clone(c.records)
 	case "restore":
 		c.restore(c.backup)
+	case "replace":
+		former := c.head()
+		c.restore(c.backup)
+		head, record := c.head(), c.records[string(prefix.Head())]
+		head.Succeed(&former)
+		record.Value = head.Encode()
+		c.records[string(prefix.Head())] = record
+	case "return":
+		c.seen = etcd.Seen{Revision: c.head().Revision, Version: c.records[string(prefix.Head())].Version}
+		c.records = maps.Clone(c.backup)
 	case "lose":
 		delete(c.records, c.record())
 	case "damage":

@@ -16,7 +16,7 @@ func (c *Command) Validate() error {
 
 func (c *Command) check() Refusal {
 	switch c.Kind {
-	case Nothing, Renew, Revoke, Compact:
+	case Nothing, Jump, Renew, Revoke, Compact:
 	case Create, SetHistory:
 		if c.HistoryMs != 0 && (c.HistoryMs < MinHistoryMs || c.HistoryMs > MaxHistoryMs) {
 			return BadHistory
