@@ -3,6 +3,7 @@ package router
 import (
 	"context"
 	"fmt"
+	"net"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -18,7 +19,7 @@ func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (front
 		Port: port, Cluster: etcd.Dispatched{Calls: port.Calls},
 		MaxTxnOps: r.config.EtcdMaxTxnOps, MaxRequestBytes: r.config.EtcdMaxRequestBytes, ProgressInterval: r.config.EtcdProgressInterval,
 		MaxWatches: r.config.MaxWatches, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
-		Ready: r.Ready, AllowsHost: r.config.servedHosts().Allow, StorageBytes: r.storageBytes, Advertise: r.dialable,
+		Ready: r.Ready, AllowsHost: r.config.servedHosts().Allow, StorageBytes: r.storageBytes, Advertise: r.memberAddr,
 		TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,
 	}
 	if plan := r.config.Memory; plan != nil {
@@ -33,6 +34,17 @@ func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (front
 	}
 	r.etcd = l
 	return l, nil
+}
+
+// memberAddr returns the address that the list of members has for a listener. Clients replace their endpoints by it, so it
+// has the advertised host also if the router listens on one address of its own, as behind NAT.
+func (r *Router) memberAddr(addr string) string {
+	host, port, _ := net.SplitHostPort(addr)
+	own, _, _ := net.SplitHostPort(r.Addr())
+	if advertised, _, err := net.SplitHostPort(r.config.Advertise); err == nil && host == own {
+		addr = net.JoinHostPort(advertised, port)
+	}
+	return r.dialable(addr)
 }
 
 func (r *Router) storageBytes(ctx context.Context, n guard.Namespace) uint64 {

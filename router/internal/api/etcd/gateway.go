@@ -85,7 +85,7 @@ func (g *gateway) accept(r *http.Request) (context.Context, error) {
 	if err := g.origin.Check(r); err != nil {
 		return nil, status.Errorf(codes.PermissionDenied, "miruvor: a page of another origin may not call this port: %v", err)
 	}
-	headers := metadata.MD{}
+	headers := metadata.Pairs(authorityKey, r.Host)
 	for name, values := range r.Header {
 		if key, isMetadata := strings.CutPrefix(name, "Grpc-Metadata-"); isMetadata || name == "Authorization" {
 			headers.Append(key, values...)

@@ -4,20 +4,31 @@ import (
 	"cmp"
 	"context"
 	"net"
+	"net/url"
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
+
+// authorityKey is where gRPC puts the host and port that a client has dialed. The gateway puts the header Host there.
+const authorityKey = ":authority"
 
 // statusService answers what clients ask about the cluster itself.
 type statusService struct{ *Server }
 
 // members lists this router and the others with the same default namespace, ordered by ID.
-func (s *Server) members() []member {
+func (s *Server) members(ctx context.Context) []member {
 	all := []member{s.self}
+	if isLoopback(s.self.addr) {
+		if addr, remote := dialed(ctx); remote {
+			return []member{{s.self.id, addr}}
+		}
+	}
 	if table := s.config.Calls.Routes.Table(); table != nil {
 		for _, r := range table.Routers {
 			// A client on another machine would take a loopback address for its own.
@@ -28,6 +39,21 @@ func (s *Server) members() []member {
 	}
 	slices.SortFunc(all, func(a, b member) int { return cmp.Compare(a.id, b.id) })
 	return slices.Compact(all)
+}
+
+// dialed returns the address at which a client on another machine has reached this router. It prefers the one that the
+// client names, because a container's port may be published under any address.
+func dialed(ctx context.Context) (addr string, remote bool) {
+	from, ok := peer.FromContext(ctx)
+	if !ok || from.LocalAddr == nil || isLoopback(from.LocalAddr.String()) {
+		return "", false
+	}
+	for _, named := range metadata.ValueFromIncomingContext(ctx, authorityKey) {
+		if u, err := url.Parse("//" + named); err == nil && u.Host == named && u.Hostname() != "" && u.Port() != "" {
+			return named, true
+		}
+	}
+	return from.LocalAddr.String(), true
 }
 
 func isLoopback(addr string) bool {
@@ -47,7 +73,7 @@ func (s statusService) MemberList(ctx context.Context, _ *pb.MemberListRequest) 
 		scheme = "https://"
 	}
 	response := &pb.MemberListResponse{Header: s.header(sp, 0)}
-	for _, m := range s.members() {
+	for _, m := range s.members(ctx) {
 		response.Members = append(response.Members, &pb.Member{ID: m.id, Name: m.addr, ClientURLs: []string{scheme + m.addr}})
 	}
 	return response, nil
@@ -72,7 +98,7 @@ func (s statusService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.Sta
 	size, index := int64(s.config.StorageBytes(ctx, guard.NamespaceOf(namespace))), uint64(header.Revision)
 	return &pb.StatusResponse{
 		Header: header, Version: version, StorageVersion: version, DowngradeInfo: &pb.DowngradeInfo{},
-		Leader: s.members()[0].id, RaftTerm: raftTerm, RaftIndex: index, RaftAppliedIndex: index,
+		Leader: s.members(ctx)[0].id, RaftTerm: raftTerm, RaftIndex: index, RaftAppliedIndex: index,
 		DbSize: size, DbSizeInUse: size, DbSizeQuota: int64(namespace.GetQuota().GetStorageBytes()),
 	}, nil
 }

@@ -58,6 +58,15 @@ func TestTheMembersAreTheRoutersOfTheSameEtcd(t *testing.T) {
 	}
 }
 
+func TestAMemberHasTheAdvertisedHost(t *testing.T) {
+	p := openPort(t, router.Config{Advertise: "kv.test:7400"})
+	list, err := pb.NewClusterClient(p.conn).MemberList(t.Context(), &pb.MemberListRequest{})
+	p.must(err)
+	if want := strings.Replace(p.Router.EtcdAddr(), "127.0.0.1", "http://kv.test", 1); list.Members[0].ClientURLs[0] != want {
+		t.Errorf("the members are %v, want %s", list.Members, want)
+	}
+}
+
 func TestCallsThatManageEtcdNameMiructl(t *testing.T) {
 	p := openPort(t, router.Config{})
 	_, err := pb.NewAuthClient(p.conn).UserAdd(t.Context(), &pb.AuthUserAddRequest{Name: "ann"})
