@@ -96,6 +96,7 @@ services:
       --redis-addr=0.0.0.0:7401 --http-addr=0.0.0.0:7402 --metrics-addr=0.0.0.0:7403 --pd=pd:7510 --memory=512MiB
       --sentinel-addr=0.0.0.0:7404
       --sentinel-master-addr=0.0.0.0:7406
+      --etcd-addr=0.0.0.0:2379
     healthcheck:
       # Judges the router alone; miructl cluster health judges the cluster. The image has no curl.
       test:
@@ -112,6 +113,8 @@ services:
       - "127.0.0.1:7401:7401"
       - "127.0.0.1:7402:7402"
       # Sentinel's port 7404 names router:7406, so it serves only the services of this file.
+      # The port for etcd's API is not published, because an etcd on the host may have it:
+      # - "127.0.0.1:2379:2379"
 
 volumes:
   authority:

@@ -26,6 +26,7 @@ COPY deploy/docker/miruvor-playground deploy/docker/miruvor-health /usr/local/bi
 # Kubernetes can check runAsNonRoot only for a number.
 USER 7400:7400
 VOLUME /data
-EXPOSE 7400 7401 7402 7404 7405 7406
+# The default command serves etcd's API on 7407, and the chart and the compose file on 2379.
+EXPOSE 2379 7400 7401 7402 7404 7405 7406 7407
 HEALTHCHECK --interval=5s --timeout=5s --start-period=2m CMD ["miruvor-health"]
 CMD ["miruvor-playground"]

@@ -34,5 +34,7 @@ router:
   sentinel-addr: 127.0.0.1:7404
   sentinel-replica-addr: 127.0.0.1:7405
   sentinel-master-addr: 127.0.0.1:7406
+  # etcd's API is off, because an etcd on this machine may have its port.
+  # etcd-addr: 127.0.0.1:2379
   memory: 25%
   pd: [127.0.0.1:7510]

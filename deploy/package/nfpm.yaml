@@ -9,9 +9,9 @@ homepage: https://github.com/miruvor/miruvor
 license: Apache-2.0
 description: |-
   distributed, linearizable key-value store
-  Miruvor replicates keys with Raft and serves them over gRPC, HTTP and the Redis
-  protocol. This package has the store, the placement driver, the router, miructl
-  and miruload, all linked statically.
+  Miruvor replicates keys with Raft and serves them over gRPC, HTTP, the Redis
+  protocol and etcd's API. This package has the store, the placement driver, the
+  router, miructl and miruload, all linked statically.
 depends: [passwd]
 contents:
   - src: dist/work/deb/usr

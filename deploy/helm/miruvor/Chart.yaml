@@ -1,6 +1,6 @@
 apiVersion: v2
 name: miruvor
-description: A distributed, linearizable key-value store with gRPC, Redis and HTTP interfaces
+description: A distributed, linearizable key-value store with gRPC, Redis, HTTP and etcd interfaces
 type: application
 # `make version` writes these two lines.
 version: "1.0.0-rc.4"

@@ -66,6 +66,12 @@ standby:
   flags: []
   memory: 512Mi
 
+# Routers also serve etcd's v3 API, on port 2379. That takes some of their memory for Redis commands: to keep it,
+# raise router.memory by 40 %.
+etcd:
+  enabled: false
+  namespace: etcd # for clients whose login selects none; create it with miructl namespace create NAME --etcd
+
 service:
   type: ClusterIP
   annotations: {}

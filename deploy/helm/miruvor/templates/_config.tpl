@@ -75,14 +75,13 @@ miruvor.yaml: |
     pd: {{ toJson $drivers }}
   {{- else }}
   router:
-    addr: 0.0.0.0:7400
-    redis-addr: 0.0.0.0:7401
-    http-addr: 0.0.0.0:7402
-    metrics-addr: 0.0.0.0:7403
-    sentinel-addr: 0.0.0.0:7404
-    sentinel-replica-addr: 0.0.0.0:7405
-    {{- if include "miruvor.addsMasterPort" $ }}
-    sentinel-master-addr: 0.0.0.0:7406
+    {{- range include "miruvor.routerPorts" $ | fromYamlArray }}
+    {{- if .flag }}
+    {{ .flag }}: 0.0.0.0:{{ .port }}
+    {{- end }}
+    {{- end }}
+    {{- if include "miruvor.servesEtcd" $ }}
+    etcd-namespace: {{ $.Values.etcd.namespace | default "etcd" | toJson }}
     {{- end }}
     pd: {{ toJson $drivers }}
     {{- if not (hasKey $values.config "leave-delay") }}

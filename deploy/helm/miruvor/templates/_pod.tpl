@@ -15,10 +15,14 @@
 {{- $values := get $.Values $component }}
 {{- $pd := eq $component "pd" }}
 {{- $store := eq $component "store" }}
+{{- $routerPorts := dict }}
+{{- range include "miruvor.routerPorts" $ | fromYamlArray }}
+  {{- $_ := set $routerPorts .name (int .port) }}
+{{- end }}
 {{- $ports := get (dict
   "pd" (dict "rpc" 7510 "etcd-client" 7511 "etcd-peer" 7512 "metrics" 7513)
   "store" (dict "rpc" 7610 "metrics" 7611)
-  "router" (dict "rpc" 7400 "redis" 7401 "https" 7402 "metrics" 7403 "sentinel" 7404 "redis-replica" 7405 "redis-master" 7406)) $component -}}
+  "router" $routerPorts) $component -}}
 metadata:
   labels:
     {{- merge (include "miruvor.selector" . | fromYaml) ($values.podLabels | default dict) | toYaml | nindent 4 }}

@@ -7,10 +7,11 @@ spec:
   selector:
     {{- include "miruvor.selector" (list . "router") | nindent 4 }}
   ports:
-    - {name: tls-grpc, port: 7400, targetPort: rpc}
-    - {name: tls-redis, port: 7401, targetPort: redis}
-    - {name: https, port: 7402, targetPort: https}
-    - {name: tls-sentinel, port: 7404, targetPort: sentinel}
+    {{- range include "miruvor.routerPorts" . | fromYamlArray }}
+    {{- if .service }}
+    - {name: {{ .service }}, port: {{ .port }}, targetPort: {{ .name }}}
+    {{- end }}
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
