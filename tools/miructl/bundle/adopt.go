@@ -112,6 +112,7 @@ func (s *State) adopt(m *Machine, d Description) error {
 		m.Mode = Combined
 	}
 	p.Creation = cmp.Or(p.Creation, setup.Creation)
+	p.Etcd = cmp.Or(p.Etcd, setup.Etcd)
 	p.MasterPort = p.MasterPort || setup.MasterPort
 	p.RouterZones = p.RouterZones || setup.RouterZone
 	p.CertHosts = union(p.CertHosts, slices.Concat(chain[0].DNSNames, each(chain[0].IPAddresses, net.IP.String)))

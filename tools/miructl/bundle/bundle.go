@@ -12,8 +12,11 @@ import (
 )
 
 const (
-	// format is the current version of the file format, both for cluster.json and for the machines' bundles.
-	format = 2
+	// newestFormat is the newest version of the file format, both for cluster.json and for the machines' bundles. Only a
+	// plan with the port for etcd's API needs it: an older release would ignore that port.
+	newestFormat = 3
+	// usualFormat is that of all other plans.
+	usualFormat = 2
 	// firstFormat is the file format of release 0.5. A machine's bundle is still written in this format if it needs no
 	// newer feature. Release 0.5 can then install it.
 	firstFormat = 1
@@ -21,6 +24,13 @@ const (
 	// certificates for S3 can take 300 KiB.
 	maxBundleBytes = 4 << 20
 )
+
+func (p *Plan) format() int {
+	if p.Etcd != "" {
+		return newestFormat
+	}
+	return usualFormat
+}
 
 // Bundle holds the settings and secrets that one machine needs for its installation. The file is JSON compressed with
 // gzip. The checksum and the length in the gzip format reveal a damaged or incomplete copy.
@@ -73,7 +83,7 @@ func Read(r io.Reader) (*Bundle, error) {
 	var b Bundle
 	err = json.Unmarshal(text, &b)
 	switch {
-	case b.Format > format:
+	case b.Format > newestFormat:
 		return nil, errors.New("a newer miructl wrote the bundle: install that release on this machine")
 	case err != nil || b.Format < firstFormat:
 		return nil, errNoBundle

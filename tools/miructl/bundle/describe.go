@@ -45,13 +45,15 @@ type Setup struct {
 	Host   string `json:"host"`
 	Driver string `json:"driver,omitempty"`
 	// Members is the placement driver's setting initial-cluster.
-	Members     []string `json:"members,omitempty"`
-	Creation    Creation `json:"creation"`
-	MasterPort  bool     `json:"master_port,omitempty"`
-	RouterZone  bool     `json:"router_zone,omitempty"`
-	Certificate string   `json:"certificate"`
-	Access      Access   `json:"access"`
-	Backup      *Backup  `json:"backup,omitempty"`
+	Members    []string `json:"members,omitempty"`
+	Creation   Creation `json:"creation"`
+	MasterPort bool     `json:"master_port,omitempty"`
+	RouterZone bool     `json:"router_zone,omitempty"`
+	// Etcd is the last bundle's Plan.Etcd. A port that an administrator has added stays an edit of that machine.
+	Etcd        string  `json:"etcd,omitempty"`
+	Certificate string  `json:"certificate"`
+	Access      Access  `json:"access"`
+	Backup      *Backup `json:"backup,omitempty"`
 }
 
 // Query asks for the optional parts of a [Description].
@@ -91,7 +93,7 @@ func (t *Target) readSetup(ctx context.Context, r record) (*Setup, error) {
 	}
 	runs := func(unit string) bool { return t.Systemctl == nil || slices.Contains(union(active, r.Started), unit) }
 	store, pd := config.Section("kvnode"), config.Section("pd")
-	s := &Setup{Access: Access{Endpoints: store.List("pd")}}
+	s := &Setup{Etcd: r.Etcd, Access: Access{Endpoints: store.List("pd")}}
 	if s.Host, err = ParseHost(hostOf(advertised(store))); err != nil {
 		return nil, fmt.Errorf("%s is not that of a machine in a cluster: its store has the address %q", configFile, advertised(store))
 	}

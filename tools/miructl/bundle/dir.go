@@ -41,6 +41,7 @@ type Options struct {
 	Creation  Creation
 	CertHosts []string
 	Backup    *Backup
+	Etcd      EtcdOptions
 	// Combined runs the router in the store's process on all machines.
 	Combined bool
 }
@@ -75,6 +76,9 @@ func (d Dir) Init(machines []string, o Options) (Result, error) {
 	if _, err := authority.Node(o.CertHosts...); err != nil {
 		return Result{}, InputError{err}
 	}
+	if err := o.Etcd.validate(); err != nil {
+		return Result{}, err
+	}
 	if o.Backup != nil {
 		if err := o.Backup.validate(); err != nil {
 			return Result{}, InputError{err}
@@ -93,6 +97,7 @@ func (d Dir) Init(machines []string, o Options) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
+	o.Etcd.applyTo(&s.Plan)
 	if len(o.CertHosts) > 0 {
 		s.Plan.CertHosts = o.CertHosts
 	}

@@ -76,8 +76,8 @@ func (d Dir) write(s State, certs issuer) (Result, error) {
 //  2. Machines with a new address. They are out of service until their bundles are installed.
 //  3. All other machines.
 func (s State) bundles(a Access, certs issuer, handover Handover) (all []Bundle, err error) {
-	common := Bundle{Format: format, Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
-	if len(s.Plan.Departures) == 0 && common.Stage == "" {
+	common := Bundle{Format: s.Plan.format(), Plan: s.Plan, Revisions: s.Revisions, Stage: s.Rotation.Stage}
+	if len(s.Plan.Departures) == 0 && common.Stage == "" && s.Plan.Etcd == "" {
 		common.Format = firstFormat
 	}
 	for _, d := range s.Unfinished {
@@ -99,7 +99,7 @@ func (s State) bundles(a Access, certs issuer, handover Handover) (all []Bundle,
 		b := common
 		b.Host, b.MovedFrom = m.Host, s.movedFrom(m.Host)
 		if m.Mode != "" {
-			b.Format = format
+			b.Format = s.Plan.format()
 		}
 		if s.Backup.RunsOn(m) {
 			b.Backup, b.BackupClient = s.Backup, backupClient

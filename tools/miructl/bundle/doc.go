@@ -27,6 +27,7 @@
 //	adoption: the plan; what a machine tells        adopt.go; describe.go
 //	the format of a bundle                          bundle.go
 //	miruvor.yaml, shares of memory, profiles        render.go
+//	the routers' ports; that for etcd's API         ports.go; etcd.go
 //	what an installation refuses; what it writes    install_check.go; install.go, install_backup.go
 //	what it starts and stops; what it remembers     install_services.go; record.go
 //	how it keeps an administrator's edits           edits.go, edits_config.go, edits_backup.go

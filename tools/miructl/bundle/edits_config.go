@@ -14,7 +14,7 @@ import (
 
 // newConfig returns miruvor.yaml for a machine that has none of this cluster.
 func (in *installation) newConfig() (string, error) {
-	shares, err := divide(in.Memory, in.bundle.machine().Driver != "")
+	shares, err := divide(in.Memory, in.bundle.machine().Driver != "", in.bundle.Plan.Etcd != "")
 	if err != nil {
 		return "", err
 	}
@@ -27,9 +27,10 @@ func (in *installation) newConfig() (string, error) {
 	return config.Encode()
 }
 
-// updatedConfig returns the new text for the machine's existing miruvor.yaml. Three things can change:
+// updatedConfig returns the new text for the machine's existing miruvor.yaml. Four things can change:
 //   - The machine's address.
 //   - Whether the router runs in the store's process.
+//   - The port for etcd's API. The router opens or closes it at its next start.
 //   - The list of placement drivers. This needs no restart, because running daemons discover the drivers themselves.
 //
 // The file is parsed only if one of them changes, or in the first installation after `cluster adopt`.
@@ -37,7 +38,7 @@ func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 	plan := &in.bundle.Plan
 	members := each(plan.drivers(), Machine.member)
 	sameDrivers := slices.Equal(in.record.Drivers, members) || (in.record.Drivers == nil && len(plan.Departures) == 0)
-	if sameDrivers && !in.moves() && !in.adopting && !in.switches {
+	if sameDrivers && !in.moves() && !in.adopting && !in.switches && in.record.Etcd == plan.Etcd {
 		return string(in.keptConfig), nil
 	}
 	config, err := in.readConfig()
@@ -49,6 +50,9 @@ func (in *installation) updatedConfig(ctx context.Context) (string, error) {
 	}
 	if in.moves() {
 		in.moveAddresses(config)
+	}
+	if err := in.updateEtcd(config); err != nil {
+		return "", err
 	}
 	if in.bundle.machine().Driver != "" {
 		if err := in.addDriver(config); err != nil {
@@ -121,7 +125,7 @@ func (in *installation) addDriver(config *yamledit.File) error {
 	if used, err := diskspace.HoldsFiles(in.Root + dataDir + "/pd"); used || err != nil {
 		return cmp.Or(err, fmt.Errorf("the plan puts a new placement driver here, but %s/pd has the data of a former one: move it away", dataDir))
 	}
-	shares, err := divide(in.Memory, true)
+	shares, err := divide(in.Memory, true, in.bundle.Plan.Etcd != "")
 	if err != nil {
 		return err
 	}

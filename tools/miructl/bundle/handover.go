@@ -129,7 +129,7 @@ func (in *installation) copySettings(config *yamledit.File, daemons ...string) {
 					value = net.JoinHostPort(in.listenAddress(), port)
 				}
 			}
-			if value != generated {
+			if value != generated && !in.bundle.Plan.overrules(name, value) {
 				section.Set(name, value)
 				in.result.Copied = append(in.result.Copied, daemon+"."+name)
 			}

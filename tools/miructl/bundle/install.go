@@ -43,6 +43,9 @@ type Installed struct {
 	// Switched is Combined if the installation has moved the router into the store's process, and Separate if it has
 	// moved the router out. Otherwise it is empty.
 	Switched Mode `json:"switched,omitempty"`
+	// EtcdChanged is true if the installation has changed the port for etcd's API in an existing miruvor.yaml. It restarts
+	// no router for that.
+	EtcdChanged bool `json:"etcd_changed,omitempty"`
 	// Disabled lists the services that the installation has disabled, because this machine should no longer run them.
 	Disabled []string `json:"disabled,omitempty"`
 	// Replaced is the directory with the saved copies of replaced files. It is empty if no copy was saved.
@@ -284,7 +287,7 @@ func (in *installation) apply(ctx context.Context, files []file, texts map[strin
 	in.record = record{
 		Cluster: b.Plan.ID, Host: b.Host, Revisions: b.Revisions, Drivers: each(b.Plan.drivers(), Machine.member), Recipient: b.Recipient,
 		Delivered: delivered, Bases: bases, Started: in.record.Started, Outdated: in.record.Outdated,
-		Mode: b.machine().Mode, Switching: in.switches && in.Systemctl != nil,
+		Etcd: b.Plan.Etcd, Mode: b.machine().Mode, Switching: in.switches && in.Systemctl != nil,
 	}
 	if err := in.saveRecord(); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/authority"
 )
 
@@ -54,6 +55,8 @@ type Plan struct {
 	// that setting. So the field is false for clusters that were set up with release 0.5, to keep a downgrade
 	// possible.
 	RouterZones bool `json:"router_zones,omitempty"`
+	// Etcd is the default namespace of the routers' port for etcd's API. It is empty if they have no such port.
+	Etcd string `json:"etcd,omitempty"`
 	// Departures lists the moves, replacements and removals of machines, the oldest first.
 	Departures []Departure `json:"departures,omitempty"`
 }
@@ -241,6 +244,9 @@ func (p *Plan) validate() error {
 	}
 	if !slices.Contains([]string{"", "memory", "disk"}, p.Creation.RaftLog) {
 		return fmt.Errorf("--raft-log %q: choose memory or disk", p.Creation.RaftLog)
+	}
+	if err := keyspace.CheckName(p.Etcd); p.Etcd != "" && err != nil {
+		return fmt.Errorf("etcd: %w", err)
 	}
 	_, err := authority.Node(p.CertHosts...)
 	return err

@@ -28,6 +28,8 @@ type record struct {
 	Switching bool `json:"switching,omitempty"`
 	// Drivers lists the cluster's placement drivers as NAME=ADDRESS, the form that the setting initial-cluster uses.
 	Drivers []string `json:"drivers,omitempty"`
+	// Etcd is the last bundle's Plan.Etcd.
+	Etcd string `json:"etcd,omitempty"`
 	// Recipient is the public key for which the cluster's backup is encrypted.
 	Recipient string `json:"recipient,omitempty"`
 	// Delivered maps the path of each editable file to the SHA-256 of the text that miructl last generated for it. If

@@ -19,13 +19,17 @@ type Shares struct {
 }
 
 // divide decides how much of a machine's memory each daemon gets. A fifth is left for the system and the backup. The
-// placement driver and the router get capped amounts, and the store gets the rest.
-func divide(total memory.Size, hasDriver bool) (Shares, error) {
+// placement driver and the router get capped amounts, and the store gets the rest. A router that serves etcd's API
+// gets more, so that its Redis clients lose nothing.
+func divide(total memory.Size, hasDriver, hasEtcd bool) (Shares, error) {
 	if total < minMemory {
 		return Shares{}, fmt.Errorf("this machine has %v of memory, and the daemons need %v: use a machine with 4 GiB or more", total, memory.Size(minMemory))
 	}
 	part := func(divisor memory.Size) memory.Size { return total / divisor / memory.MiB * memory.MiB }
 	s := Shares{Router: min(part(5), 2048*memory.MiB)}
+	if hasEtcd {
+		s.Router = withEtcd(s.Router)
+	}
 	if hasDriver {
 		s.Driver = min(part(10), 512*memory.MiB)
 	}
@@ -82,12 +86,13 @@ func (b *Bundle) config(listen string, shares Shares, mode Mode) string {
 		line("  %s: %s # this process runs the router, within the memory above", routerConfigKey, configFile)
 	}
 	line("\nrouter:")
-	addr("7400")
-	line("  redis-addr: %q", net.JoinHostPort(listen, "7401"))
-	line("  http-addr: %q", net.JoinHostPort(listen, "7402"))
-	line("  sentinel-addr: %q", net.JoinHostPort(listen, "7404"))
-	if b.Plan.MasterPort {
-		line("  sentinel-master-addr: %q", net.JoinHostPort(listen, "7406"))
+	ports := b.Plan.ClientPorts()
+	addr(ports[0].Number)
+	for _, port := range ports[1:] {
+		line("  %s: %q", port.Flag, net.JoinHostPort(listen, port.Number))
+	}
+	if b.Plan.Etcd != "" {
+		line("  %s: %q", etcdNamespaceKey, b.Plan.Etcd)
 	}
 	if b.Plan.RouterZones {
 		line("  label: {zone: %q}", m.Zone)

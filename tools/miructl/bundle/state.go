@@ -69,7 +69,7 @@ func (d Dir) load() (s State, err error) {
 	decoder := json.NewDecoder(bytes.NewReader(bytes.TrimPrefix(text, []byte("\ufeff"))))
 	decoder.DisallowUnknownFields()
 	err = decoder.Decode(&s)
-	if s.Format > format {
+	if s.Format > newestFormat {
 		return s, fmt.Errorf("a newer miructl wrote %s: use that release", d.stateFile())
 	}
 	if err == nil && decoder.More() {
@@ -103,7 +103,7 @@ func (s State) validate() error {
 }
 
 func (d Dir) save(s *State) error {
-	s.Format = format
+	s.Format = s.Plan.format()
 	return durable.WriteFile(d.stateFile(), jsonOf(s), 0o600)
 }
 

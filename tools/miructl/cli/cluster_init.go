@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -29,8 +30,8 @@ HOST is the IP address or DNS name at which the others reach a machine. Without
 zones, each machine counts as a zone of its own.
 
 Run again with the same hosts, it keeps the authority and the secrets, and applies
---backup and --cert-host. The keys for a backup in S3 come from AWS_ACCESS_KEY_ID
-and AWS_SECRET_ACCESS_KEY.`,
+--backup, --cert-host and --etcd. The keys for a backup in S3 come from
+AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
 		Example: "  miructl cluster init 10.0.0.1=a 10.0.0.2=b 10.0.0.3=c --backup s3://backups/prod",
 		Args:    cobra.ArbitraryArgs,
 	}
@@ -41,7 +42,10 @@ and AWS_SECRET_ACCESS_KEY.`,
 	cmd.Flags().StringVar(&o.Creation.RaftLog, "raft-log", "", "`where` stores keep the Raft log: memory or disk (default memory)")
 	cmd.Flags().BoolVar(&o.Creation.ReadsLease, "reads-lease", false, "leaders serve reads under leases; config set reads.lease changes it later")
 	cmd.Flags().BoolVar(&o.Combined, "combined", false, "run each router in the process of its store: faster, but the two fail together")
+	cmd.Flags().BoolVar(&o.Etcd.Open, "etcd", false, "also serve etcd's API, on port 2379; --etcd=false closes that port again")
+	cmd.Flags().StringVar(&o.Etcd.Namespace, "etcd-namespace", "", "that port's `namespace` for clients whose login selects none; implies --etcd (default etcd)")
 	cmd.RunE = func(cmd *cobra.Command, hosts []string) (err error) {
+		o.Etcd.Close = cmd.Flags().Changed("etcd") && !o.Etcd.Open
 		if !reflect.ValueOf(*s3Options).IsZero() && !s3.Names(*location) {
 			return exit.Misuse(errors.New("the flags for S3 need --backup s3://BUCKET/PREFIX"))
 		}
@@ -51,6 +55,7 @@ and AWS_SECRET_ACCESS_KEY.`,
 				return exit.Misuse(err)
 			}
 		}
+		before, _ := c.dir.State() // Init reports a plan that it cannot read.
 		result, err := c.rollout().Change(cmd.Context(), func() (bundle.Result, error) { return c.dir.Init(hosts, o) })
 		if err != nil {
 			return bundleError(err)
@@ -58,10 +63,11 @@ and AWS_SECRET_ACCESS_KEY.`,
 		if !result.Plan.SurvivesZone() {
 			warnf(cmd, "the machines are in fewer than three zones, so the loss of one zone can stop the cluster")
 		}
-		advice := fmt.Sprintf("Next, run miructl cluster check on one of the machines. Give each application a namespace and a token there:\n\n"+
-			"  miructl namespace create app --with-user\n\nIt connects to rediss://app:TOKEN@%s, and must trust %s.\n\n"+
-			"Keep %s secret, and move it off the cluster's machines. All later changes need it.\n",
-			net.JoinHostPort(result.Plan.Machines[0].Host, "7401"), c.dir.CA(), *c.dir)
+		advice := portsAdvice(before.Plan, result.Plan) +
+			fmt.Sprintf("Next, run miructl cluster check on one of the machines. Give each application a namespace and a token there:\n\n"+
+				"  miructl namespace create app --with-user\n\nIt connects to rediss://app:TOKEN@%s, and must trust %s.\n\n"+
+				"Keep %s secret, and move it off the cluster's machines. All later changes need it.\n",
+				net.JoinHostPort(result.Plan.Machines[0].Host, "7401"), c.dir.CA(), *c.dir)
 		if result.Backup == nil {
 			advice += "The cluster has no backup. To add one, repeat this command with --backup."
 		} else {
@@ -70,6 +76,21 @@ and AWS_SECRET_ACCESS_KEY.`,
 		return c.showBundles(result, advice)
 	}
 	return cmd
+}
+
+// portsAdvice names the ports for the firewall, and what the port for etcd's API still needs. The first plan is zero for
+// a new cluster.
+func portsAdvice(before, plan bundle.Plan) string {
+	ports := viewEach(plan.ClientPorts(), func(p bundle.Port) string { return p.Number + " (" + p.Protocol + ")" })
+	advice := "Open these ports to clients: " + strings.Join(ports, ", ") + ".\nOpen those, 7510 to 7512, and 7610 between the machines.\n"
+	if before.ID != "" && before.Etcd != plan.Etcd {
+		advice += "The port for etcd's API changes when a router restarts. On one machine after the other, restart miruvor-router,\n" +
+			"and miruvor-kvnode, whose memory may have changed.\n"
+	}
+	if plan.Etcd != "" && before.Etcd != plan.Etcd {
+		advice += "Once the cluster runs, create its etcd: miructl namespace create " + plan.Etcd + " --etcd\n"
+	}
+	return advice + "\n"
 }
 
 // bundledBackup collects the settings that the machines need to reach the backup's location. It contacts no server.

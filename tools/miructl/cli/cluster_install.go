@@ -108,6 +108,9 @@ func showInstalled(out io.Writer, v bundle.Installed, hasSystemd bool) {
 	if v.Switched != "" {
 		fmt.Fprintf(out, "router and store: %s\n", v.Switched)
 	}
+	if v.EtcdChanged {
+		fmt.Fprintln(out, "The port for etcd's API changes when the router restarts.")
+	}
 	showList("started", v.Started)
 	showList("disabled", v.Disabled)
 	stopped := strings.Join(v.Stopped, " ")
