@@ -9,6 +9,7 @@
 //	TLS, clocks, memory                    processes.go
 //	certificates; the backup               certificates.go; backup.go
 //	daemons that differ; the plan          settings.go; plan.go
+//	the port for etcd's API                etcd.go
 //	a threshold                            limits.go
 package checklist
 
@@ -25,10 +26,13 @@ import (
 // Facts are the input of the checks: the placement driver's responses, and what the administrator expects of the
 // backup and the machines.
 type Facts struct {
-	Status   *pdpb.ClusterStatusResponse
-	Stores   []*pdpb.StoreStatus
-	Shards   []*pdpb.ShardStatus
-	Settings []*pdpb.Setting
+	Status     *pdpb.ClusterStatusResponse
+	Stores     []*pdpb.StoreStatus
+	Shards     []*pdpb.ShardStatus
+	Settings   []*pdpb.Setting
+	Namespaces []*pdpb.NamespaceStatus
+	// EtcdPorts holds the outcome of a connection to each RouterReport.EtcdAddr that miructl could test.
+	EtcdPorts map[string]error
 	// Began is the cluster's status at the start of `cluster check`. A process counts as running only if it has
 	// reported to the placement driver since then.
 	Began    *pdpb.ClusterStatusResponse
@@ -94,6 +98,7 @@ var checks = []struct {
 	{"clocks", checkClocks},
 	{"memory", checkMemory},
 	{"backup", checkBackup},
+	{"etcd", checkEtcd},
 	{"settings", checkSettings},
 	{"plan", checkPlan},
 }

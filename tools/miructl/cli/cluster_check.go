@@ -90,22 +90,26 @@ func (e *env) awaitChecks(cmd *cobra.Command, r checkRequest) (checklist.Report,
 	defer again.Stop()
 	deadline := time.Now().Add(r.wait)
 	var began *pdpb.ClusterStatusResponse
+	probes := &etcdProbes{env: e}
 	var shown string
 	var shownAt, reportsDue time.Time
 	for {
 		var report checklist.Report
-		err := e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) error {
-			facts, err := gatherFacts(ctx, pd)
-			if err != nil {
+		var facts checklist.Facts
+		err := e.AskPD(cmd.Context(), func(ctx context.Context, pd *pdclient.Client) (err error) {
+			if facts, err = gatherFacts(ctx, pd); err != nil {
 				return e.Explain(err)
 			}
+			return nil
+		})
+		if err == nil {
 			if began == nil {
 				began, reportsDue = facts.Status, time.Now().Add(checklist.ReportPeriod)
 			}
 			facts.Began, facts.Plan, facts.Machines = began, r.plan, r.machines
+			facts.EtcdPorts = probes.run(cmd.Context(), facts.Status.Routers)
 			report = checklist.Judge(facts, r.accepted)
-			return nil
-		})
+		}
 		subject, cause := awaited(report, err)
 		left := time.Until(deadline)
 		if time.Now().Before(reportsDue) && slices.ContainsFunc(report.Checks, func(r checklist.Result) bool { return r.AwaitsReport }) {
@@ -139,8 +143,12 @@ func gatherFacts(ctx context.Context, pd *pdclient.Client) (checklist.Facts, err
 	if err != nil {
 		return checklist.Facts{}, err
 	}
+	namespaces, err := pd.ListNamespaces(ctx)
+	if err != nil {
+		return checklist.Facts{}, err
+	}
 	config, err := pd.Placement().GetConfig(ctx)
-	return checklist.Facts{Status: status, Stores: stores.Stores, Shards: shards.Shards, Settings: config.GetSettings()}, err
+	return checklist.Facts{Status: status, Stores: stores.Stores, Shards: shards.Shards, Namespaces: namespaces.Namespaces, Settings: config.GetSettings()}, err
 }
 
 // awaited says what `cluster check` should wait for, and why. If the cluster is unreachable, the subject is "the
