@@ -13,6 +13,8 @@ type Etcds interface {
 	Apply(head, encoded []byte) (Outcome, error)
 	// Reap runs the Reap of a record under an etcd's prefix. It reports false, and does nothing, if that is no timer.
 	Reap(key []byte, version uint64) (out Outcome, isTimer bool, err error)
+	// Owns reports whether a key under an etcd's prefix has a head. Otherwise its namespace is no etcd.
+	Owns(key []byte) (bool, error)
 }
 
 func (e *Evaluator) belongsToEtcd(key []byte) bool {
@@ -28,7 +30,10 @@ func (e *Evaluator) etcd(c *command.Command) (Outcome, error) {
 	case c.Kind == command.Etcd:
 		return e.Etcds.Apply(c.Key, c.Value)
 	case c.Kind == command.Evict:
-		return Outcome{}, nil // The records refer to each other, so none may go alone.
+		if owned, err := e.Etcds.Owns(c.Key); owned || err != nil {
+			return Outcome{}, err // The records refer to each other, so none may go alone.
+		}
+		return e.evict(c)
 	}
 	if out, isTimer, err := e.Etcds.Reap(c.Key, c.Condition.Version); isTimer || err != nil {
 		return out, err

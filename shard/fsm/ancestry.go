@@ -14,7 +14,7 @@ import (
 
 const (
 	// AncestryFormat is the first byte of an encoded Ancestry. These uvarints follow: recoveries, base, forgotten, the
-	// number of writers, and the three fields of each.
+	// number of writers, the three fields of each, and standbySwitches unless that is zero.
 	AncestryFormat = 1
 	// maxWriters bounds an Ancestry. A store that leads again adds no writer, unless it has restarted.
 	maxWriters = 64
@@ -36,6 +36,8 @@ type Ancestry struct {
 	// recovered in between.
 	base       uint64
 	recoveries uint64
+	// standbySwitches counts how often the shard has become a standby's, or has ceased to be one.
+	standbySwitches uint64
 }
 
 // writer is one run of a store that has led one generation of the shard.
@@ -125,6 +127,23 @@ func (a *Ancestry) recoveriesAt(generation uint32, before versionCounter) uint64
 	return a.recoveries + uint64(generation-a.newest().generation)
 }
 
+// noteStandbySwitch makes the stamps of the shard's etcds wrong (E3). It leaves the recoveries alone, because a standby takes
+// a change of those for a loss of its keys.
+func (m *Machine) noteStandbySwitch() {
+	if a := m.feed.Ancestry; a != nil {
+		next := *a
+		next.standbySwitches++
+		m.feed.Ancestry, m.feed.ancestryChanged = &next, true
+	}
+}
+
+func (m *Machine) standbySwitches() uint64 {
+	if a := m.feed.Ancestry; a != nil {
+		return a.standbySwitches
+	}
+	return 0
+}
+
 // extendAncestry notes the entry that has just been applied, which found the versions at "before". A leader becomes a
 // writer only when it changes the version or begins a generation, so elections leave the position of an idle shard alone.
 // The entry that has raised the level has no history ID, and the next one takes its place.
@@ -182,6 +201,9 @@ func (a *Ancestry) encode() []byte {
 	for _, w := range a.writers {
 		fields = append(fields, uint64(w.generation), uint64(w.historyID), w.lastVersion)
 	}
+	if a.standbySwitches > 0 {
+		fields = append(fields, a.standbySwitches)
+	}
 	b := []byte{AncestryFormat}
 	for _, v := range fields {
 		b = binary.AppendUvarint(b, v)
@@ -201,6 +223,9 @@ func readAncestry(view getter) (*Ancestry, error) {
 	a := &Ancestry{recoveries: r.uvarint(), base: r.uvarint(), forgotten: r.uvarint()}
 	for n := r.uvarint(); n > 0 && !r.short; n-- {
 		a.writers = append(a.writers, writer{uint32(r.uvarint()), uint32(r.uvarint()), r.uvarint()})
+	}
+	if len(r.rest) > 0 {
+		a.standbySwitches = r.uvarint()
 	}
 	if r.short || len(a.writers) == 0 {
 		return nil, errors.New("ancestry: it ends early")

@@ -52,6 +52,17 @@ func (s etcds) Reap(key []byte, version uint64) (out effect.Outcome, isTimer boo
 	return effect.Outcome{Applied: true, Existed: true}, true, err
 }
 
+// Owns decodes the head, because any key of a plain namespace may have a head's name.
+func (s etcds) Owns(key []byte) (bool, error) {
+	prefix, _ := etcd.PrefixOf(key)
+	stored, err := s.m.read(prefix.Head())
+	if stored == nil {
+		return false, err
+	}
+	_, damage := etcd.DecodeHead(stored.Value)
+	return damage == nil, err
+}
+
 // lockIn returns a lock on any record of the etcd that has the given one, or nil. Only an administrator's transaction can
 // hold one, by reading the records.
 func (s etcds) lockIn(record []byte) *lock {
@@ -181,6 +192,6 @@ func (r *etcdRecords) write(c effect.Change) error {
 }
 
 func (r *etcdRecords) NextVersion() uint64 { return r.m.state.Version() + 1 }
-func (r *etcdRecords) Recoveries() uint64  { return r.m.Recoveries() }
+func (r *etcdRecords) Recoveries() uint64  { return r.m.Recoveries() + r.m.standbySwitches() }
 func (r *etcdRecords) Now() uint64         { return r.m.state.Time }
 func (r *etcdRecords) ReadOnly() bool      { return r.readOnly }

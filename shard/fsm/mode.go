@@ -44,6 +44,9 @@ func (m *Machine) setMode(c *command.Command) (out effect.Outcome, err error) {
 		if next.Kind == command.Standby {
 			m.state.Gates = "" // The primary decides the layouts from now on.
 		}
+		if (m.state.Mode.Kind == command.Standby) != (next.Kind == command.Standby) {
+			m.noteStandbySwitch()
+		}
 		m.state.Mode = next
 		m.raiseVersion(floor)
 	}

@@ -208,6 +208,50 @@ func TestEvictionLeavesTheRecordsOfAnEtcd(t *testing.T) {
 	}
 }
 
+func TestEvictionTakesTheKeysOfAPlainNamespaceThatLookLikeAnEtcds(t *testing.T) {
+	s, wiki := newEtcdScene(t), etcd.Prefix(keyspace.EtcdPrefix("wiki"))
+	for _, key := range [][]byte{wiki.Entry([]byte("k")), wiki.Head()} {
+		s.Apply(command.Command{Kind: command.Put, Key: key, Value: []byte("plain")}, s.nowMs)
+		if out := s.Apply(fsm.Evict(key, s.record(key).Version), s.nowMs); !out.Applied {
+			t.Errorf("%q gets %+v", key, out)
+		}
+	}
+}
+
+func TestAPromotionMakesAnEtcdJumpAlthoughItsHeadWasNotWritten(t *testing.T) {
+	s := newEtcdScene(t)
+	s.run(etcd.Command{Kind: etcd.Grant, Lease: 7, TTL: 2})
+	s.setMode(command.ReadOnly, 1)
+	s.setMode(command.Standby, 2)
+	s.Apply(command.Command{Kind: command.Delete, Key: shop.Timer(7), WriterEpoch: 2}, s.nowMs)
+	s.setMode(command.ReadWrite, 3)
+	s.Shard = s.child(2, partition.Whole)
+	if got := s.revision(); got < 1<<30 || s.machine.Recoveries() != 0 {
+		t.Errorf("the revision is %d, after %d recoveries", got, s.machine.Recoveries())
+	}
+	if s.pass(2000); s.hasLease(7) {
+		t.Error("the lease has outlived its TTL")
+	}
+}
+
+// The manual's number of updates between two deltas is 64 MiB divided by this bound.
+func TestAnUpdateOfAnEtcdAddsLittleToTheShardsHistory(t *testing.T) {
+	for _, size := range []int{20, 200, 2048} {
+		s, put := newEtcdScene(t), etcdPut("/registry/leases/kube-node-lease/worker-000123", 0)
+		put.Txn.Then[0].Value = make([]byte, size)
+		s.Apply(command.Command{Kind: command.FeedSet, Number: 1}, s.nowMs)
+		const updates = 200
+		for range updates {
+			s.run(put)
+		}
+		s.pass(2 * etcd.DefaultHistoryMs)
+		history := s.machine.TakeHistory()
+		if each := history.RecordedBytes() / updates; each == 0 || each > 190 {
+			t.Errorf("an update of %d bytes and its trimming record %d bytes", size, each)
+		}
+	}
+}
+
 func TestALockOnAnyRecordHoldsBackAnEtcdsCommandsAndTimers(t *testing.T) {
 	s := newEtcdScene(t)
 	s.run(etcd.Command{Kind: etcd.Grant, Lease: 7, TTL: 2})
