@@ -43,8 +43,8 @@ var joinedBudgets = map[string]string{
 	"scan.scans":         "scans",
 	"script.memory":      "scripts",
 	"sentinel.limited":   "sentinel_connections",
-	"untrusted.calls":    "grpc_calls anonymous_calls etcd_calls",
-	"untrusted.messages": "grpc_messages anonymous_messages etcd_messages",
+	"untrusted.calls":    "grpc_calls anonymous_calls etcd_calls etcd_login_calls",
+	"untrusted.messages": "grpc_messages anonymous_messages etcd_messages etcd_login_messages",
 	"watch.slots":        "watches",
 }
 

@@ -134,7 +134,7 @@ type Config struct {
 	HTTPHosts []string
 	// EtcdAddr serves etcd's v3 API, as gRPC and JSON. The default is Off.
 	EtcdAddr string
-	// EtcdNamespace is the etcd that EtcdAddr serves. Default "etcd".
+	// EtcdNamespace is the etcd of the clients whose credentials name none. Default "etcd".
 	EtcdNamespace string
 	// EtcdCreateNamespace makes the first call create EtcdNamespace, if it does not exist.
 	EtcdCreateNamespace bool

@@ -46,7 +46,7 @@ func (c *Config) flags(f *pflag.FlagSet) {
 		"answer Sentinel clients without credentials too; they learn the names of namespaces and the addresses of routers")
 	f.StringVar(&c.EtcdAddr, "etcd-addr", defaults.EtcdAddr, "serve etcd's v3 API, as gRPC and JSON, on this `address`, such as 127.0.0.1:2379, or \"off\"")
 	f.StringVar(&c.EtcdNamespace, "etcd-namespace", defaults.EtcdNamespace,
-		"`namespace` that --etcd-addr serves; create it with miructl namespace create NAME --etcd")
+		"`namespace` of the clients of --etcd-addr whose credentials name none; create it with miructl namespace create NAME --etcd")
 	f.BoolVar(&c.EtcdCreateNamespace, "etcd-create-namespace", false,
 		"create a missing --etcd-namespace at the first call; only for development, because clients then take a removed etcd for an empty one")
 	f.IntVar(&c.EtcdMaxClients, "etcd-max-clients", 0, "maximum `connections` of etcd's clients (default 4 per MiB of --memory)")

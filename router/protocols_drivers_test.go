@@ -26,8 +26,6 @@ import (
 type driver struct {
 	// connect returns a client with a connection of its own. The token may be empty.
 	connect func(t *testing.T, addr, token string) protocolClient
-	// noLogins says that the port serves only an open cluster, and there only the namespace of its flag.
-	noLogins bool
 }
 
 // protocolClient returns each refusal as an error, and "" for a missing key. In a protocol without keys, get is any call
@@ -42,7 +40,7 @@ var drivers = map[*protocol.Protocol]driver{
 	protocol.Redis:    {connect: connectRedis},
 	protocol.Sentinel: {connect: connectSentinel},
 	protocol.HTTP:     {connect: connectHTTP},
-	protocol.Etcd:     {connect: connectEtcd, noLogins: true},
+	protocol.Etcd:     {connect: connectEtcd},
 }
 
 // dialWithHeader returns a gRPC connection, and a context with the header unless the token is empty.

@@ -45,8 +45,6 @@ type portScene struct {
 type portOptions struct {
 	quota      *pdpb.Quota // of shop
 	maxClients int
-	// authenticate turns authentication on even for a port without logins.
-	authenticate bool
 	// ceiling gives the router its memory accounts. The test then runs in real time, because the ceiling follows the collector.
 	ceiling bool
 	// onlyWithKeys leaves out the protocols that have no keys.
@@ -82,7 +80,7 @@ func openPort(t *testing.T, p *protocol.Protocol, o portOptions) *portScene {
 		return u
 	}
 	policy := &pdpb.AccessPolicy{
-		Enabled: o.authenticate || !s.noLogins, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, ShardsLevel: uint32(level.Newest),
+		Enabled: true, Keyspaces: pdpb.KeyspaceState_KEYSPACE_STATE_RESERVED, ShardsLevel: uint32(level.Newest),
 		Namespaces: []*pdpb.Namespace{{Name: "shop", Id: 1, Etcd: true, Quota: o.quota}, {Name: "wiki", Id: 2}},
 		Users: []*pdpb.User{
 			user(&s.owner, &pdpb.User{Name: "owner", Namespace: "shop", Roles: []string{access.RoleAdmin}}),
@@ -92,9 +90,6 @@ func openPort(t *testing.T, p *protocol.Protocol, o portOptions) *portScene {
 	}
 	arguments := []string{
 		"--audit-log", s.auditLog, "--default-timeout", "1h", "--" + p.AddrFlag, "127.0.0.1:0", "--" + p.ClientsFlag, fmt.Sprint(cmp.Or(o.maxClients, 100)),
-	}
-	if s.noLogins {
-		s.owner, arguments = "", append(arguments, "--"+p.NamespaceFlag, "shop")
 	}
 	var c router.Config
 	flags := pflag.NewFlagSet("router", pflag.ContinueOnError)
@@ -178,13 +173,9 @@ func TestEveryProtocolKeepsAClientInItsNamespace(t *testing.T) {
 }
 
 func TestEveryProtocolRefusesAndAuditsWrongCredentials(t *testing.T) {
-	forEachProtocol(t, portOptions{authenticate: true}, func(t *testing.T, s *portScene) {
+	forEachProtocol(t, portOptions{}, func(t *testing.T, s *portScene) {
 		unknown, _ := access.NewToken("t")
 		_, err := s.as(unknown).get("k")
-		if s.noLogins {
-			s.wantRefusal(err, "rights")
-			return
-		}
 		s.wantRefusal(err, "credentials")
 		if _, err := s.as("").get("k"); err == nil {
 			t.Error("a client without credentials is served")
@@ -193,12 +184,8 @@ func TestEveryProtocolRefusesAndAuditsWrongCredentials(t *testing.T) {
 }
 
 func TestEveryProtocolRefusesAndAuditsAWriteWithoutTheRight(t *testing.T) {
-	forEachProtocol(t, portOptions{authenticate: true, onlyWithKeys: true}, func(t *testing.T, s *portScene) {
+	forEachProtocol(t, portOptions{onlyWithKeys: true}, func(t *testing.T, s *portScene) {
 		c := s.as(s.reader)
-		if s.noLogins {
-			s.wantRefusal(c.put("k", "v"), "rights")
-			return
-		}
 		s.wantRefusal(c.put("k", "v"), "rights", `"user":"reader"`)
 		if got, err := c.get("k"); got != "" || err != nil {
 			t.Errorf("the reader gets %q, %v", got, err)

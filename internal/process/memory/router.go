@@ -139,7 +139,7 @@ type Accounts struct {
 	Jobs, Scripts, Subscriptions, Published                              *budget.Account
 	HTTPConnections, HTTPRequests, HTTP                                  *budget.Account
 	EtcdConnections, EtcdCalls, EtcdMessages, EtcdJSON                   *budget.Account
-	EtcdHeld, EtcdWatches                                                *budget.Account
+	EtcdHeld, EtcdWatches, EtcdLoginCalls, EtcdLoginMessages             *budget.Account
 }
 
 // NewCeiling creates the ceiling. It also returns one account for each use of memory. Call r.Divide first, which
@@ -166,9 +166,9 @@ func (r *Router) table(a *Accounts) []accountRow {
 	// at least 512 MiB, "large" is enough for the largest batch, and "medium" for the largest value.
 	large := min(r.total/32, 64*MiB)
 	medium, small, tiny := large/2, large/4, large/16
-	var etcdMedium, etcdSmall Size
+	var etcdMedium, etcdSmall, etcdTiny Size
 	if r.Etcd {
-		etcdMedium, etcdSmall = medium, small
+		etcdMedium, etcdSmall, etcdTiny = medium, small, tiny
 	}
 	return []accountRow{
 		{&a.Requests, "requests", large, 1},
@@ -201,6 +201,8 @@ func (r *Router) table(a *Accounts) []accountRow {
 		{&a.EtcdConnections, "etcd_connections", etcdSmall, r.unit(connectionBytes, r.EtcdClients)},
 		{&a.EtcdCalls, "etcd_calls", etcdSmall, 1},
 		{&a.EtcdMessages, "etcd_messages", etcdMedium, 1},
+		{&a.EtcdLoginCalls, "etcd_login_calls", etcdTiny, 1},
+		{&a.EtcdLoginMessages, "etcd_login_messages", etcdTiny, 1},
 		{&a.EtcdJSON, "etcd_json", etcdSmall, 1},
 		{&a.EtcdHeld, "etcd_held", etcdMedium, 1},
 		{&a.EtcdWatches, "etcd_watches", etcdSmall, r.unit(watchBytes, r.Watches)},

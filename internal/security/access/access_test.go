@@ -84,8 +84,14 @@ func TestCredentialsIdentifyOnlyTheirUser(t *testing.T) {
 	record, token := shop()
 	p, a := Compile(record), NewAuthenticator()
 	for c, want := range map[Credentials]string{
-		{"ann", "a:b"}: "ann", {"ann", token}: "ann", {"", token}: "ann", {DefaultUser, token}: "ann",
-		{"ann", "root"}: "", {"admin", token}: "", {"ann", ""}: "", {"bob", "a:b"}: "",
+		{User: "ann", Secret: "a:b"}:       "ann",
+		{User: "ann", Secret: token}:       "ann",
+		{Secret: token}:                    "ann",
+		{User: DefaultUser, Secret: token}: "ann",
+		{User: "ann", Secret: "root"}:      "",
+		{User: "admin", Secret: token}:     "",
+		{User: "ann", Secret: ""}:          "",
+		{User: "bob", Secret: "a:b"}:       "",
 	} {
 		parsed, _ := ParseHeader(c.Header())
 		if id, err := a.Authenticate(t.Context(), p, parsed, now); id.User != want || (err == nil) != (want != "") {
@@ -110,7 +116,7 @@ func TestAChangeEndsLoginsAndCachedPasswords(t *testing.T) {
 		record, token := shop()
 		a, next := NewAuthenticator(), proto.CloneOf(record)
 		change(next.Users[1])
-		for _, c := range []Credentials{{"ann", "a:b"}, {"ann", token}} {
+		for _, c := range []Credentials{{User: "ann", Secret: "a:b"}, {User: "ann", Secret: token}} {
 			id, err := a.Authenticate(t.Context(), Compile(record), c, now)
 			if err != nil {
 				t.Fatal(err)
@@ -128,7 +134,7 @@ func TestHashesAreCachedAndBounded(t *testing.T) {
 	p, a := Compile(record), NewAuthenticator()
 	var pool sync.WaitGroup
 	for range 500 {
-		pool.Go(func() { a.Authenticate(t.Context(), p, Credentials{"ann", "a:b"}, now) })
+		pool.Go(func() { a.Authenticate(t.Context(), p, Credentials{User: "ann", Secret: "a:b"}, now) })
 	}
 	pool.Wait()
 	if a.Hashes() > uint64(cap(a.slots)) {
@@ -139,7 +145,7 @@ func TestHashesAreCachedAndBounded(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	for c, want := range map[Credentials]error{{"ann", "a:b"}: nil, {"", token}: nil, {"admin", "root"}: ErrBusy} {
+	for c, want := range map[Credentials]error{{User: "ann", Secret: "a:b"}: nil, {Secret: token}: nil, {User: "admin", Secret: "root"}: ErrBusy} {
 		if _, err := a.Authenticate(ended, p, c, now); !errors.Is(err, want) {
 			t.Errorf("%v while all slots are taken: %v", c, err)
 		}

@@ -26,7 +26,7 @@ const (
 type Event struct {
 	User, Remote string
 	TokenName    string `json:"token_name"`
-	Listener     string // grpc, http, redis or admin
+	Listener     string // grpc, http, redis, etcd or admin
 	Action       string // the command or call
 	Target       string // the key or channel that the action affects, or a description of what it changes
 	Outcome      string

@@ -17,6 +17,8 @@ var routineActions = map[string]bool{
 	"create_cut": true, "release_cut": true, "export_access": true, "report_backup": true, "ExportAccess": true,
 	// miructl repeats these calls until the requested work is done, so logging each one would flood the audit log.
 	"VerifyShards": true, "RebuildReplica": true, "IsolateNamespace": true, "ReadKeptCopy": true,
+	// etcd's clients log in again for each stream, and a Kubernetes API server has hundreds of connections.
+	"authenticate": true,
 }
 
 // remotePort matches the ports in "HOST:PORT" and "HOST:PORT via HOST:PORT", which change with each connection.

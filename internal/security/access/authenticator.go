@@ -49,24 +49,33 @@ func (a *Authenticator) Authenticate(ctx context.Context, p *Policy, c Credentia
 	if c.Secret == "" || len(c.Secret) > MaxPasswordBytes || len(p.users) == 0 {
 		return Identity{}, ErrBadCredentials
 	}
-	name := cmp.Or(c.User, DefaultUser)
+	if c.Ticket {
+		id, err = p.redeem(c)
+	} else {
+		id, err = a.checkSecret(ctx, p, cmp.Or(c.User, DefaultUser), c.Secret)
+	}
+	if err == nil {
+		_, err = p.Resolve(id, now)
+	}
+	if err != nil {
+		return Identity{}, err
+	}
+	return id, nil
+}
+
+func (a *Authenticator) checkSecret(ctx context.Context, p *Policy, name, secret string) (Identity, error) {
 	// Try the secret as a token first. A Redis client that has only a secret sends the user name DefaultUser. So with
 	// that name, the token may belong to any user.
-	id, ok := p.token(c.Secret)
-	if !ok && name == DefaultUser && strings.HasPrefix(c.Secret, tokenPrefix) && len(Find(p.record.Users, name).GetPasswords()) == 0 {
+	id, ok := p.token(secret)
+	if ok && (name == id.User || name == DefaultUser) {
+		return id, nil
+	}
+	if !ok && name == DefaultUser && strings.HasPrefix(secret, tokenPrefix) && len(Find(p.record.Users, name).GetPasswords()) == 0 {
 		// Refuse an unknown token at once if it cannot be a password either, because the default user has no
 		// password. This saves the slow password check below.
 		return Identity{}, ErrBadCredentials
 	}
-	if !ok || (name != id.User && name != DefaultUser) {
-		if id, err = a.checkPassword(ctx, p, name, c.Secret); err != nil {
-			return Identity{}, err
-		}
-	}
-	if _, err := p.Resolve(id, now); err != nil {
-		return Identity{}, err
-	}
-	return id, nil
+	return a.checkPassword(ctx, p, name, secret)
 }
 
 func (a *Authenticator) checkPassword(ctx context.Context, p *Policy, name, password string) (Identity, error) {

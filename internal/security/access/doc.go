@@ -11,6 +11,7 @@
 //	valid namespaces, and valid changes of them     namespace.go
 //	what makes a policy valid; its size limits      validate.go; limits.go
 //	password hashes, tokens, Authorization header   secret.go
+//	what etcd's clients send after a login          ticket.go
 //	the bound on hashes; the cache of passwords     limits.go; authenticator.go
 //	certificates; when an identity stops working    policy.go
 //	the fields, file or rate of the audit log       audit.go

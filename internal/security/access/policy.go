@@ -111,7 +111,6 @@ func (p *Policy) addIdentities(u *User) {
 	}
 	for _, s := range u.record.Tokens {
 		id := identityOf(u.Name(), ByToken, s)
-		id.TokenName = s.Id
 		p.identities[id], p.tokens[id.proof] = u, id
 		if s.Namespace != "" && !u.confined {
 			p.identities[id] = u.confinedTo(p.namespaces[s.Namespace])
@@ -124,7 +123,11 @@ func (p *Policy) addIdentities(u *User) {
 }
 
 func identityOf(user string, m Method, s *pdpb.Secret) Identity {
-	return Identity{User: user, Method: m, ExpiresAtMs: s.ExpiresAtMs, proof: string(s.Hash)}
+	id := Identity{User: user, Method: m, ExpiresAtMs: s.ExpiresAtMs, proof: string(s.Hash)}
+	if m == ByToken {
+		id.TokenName = s.Id
+	}
+	return id
 }
 
 // Enabled reports whether callers must authenticate. The other methods of Policy ignore this setting.
@@ -152,7 +155,7 @@ func (p *Policy) Resolve(id Identity, now time.Time) (*User, error) {
 // MayBelongToNamespace reports whether credentials that are wrong, expired or revoked could be meant for a namespace.
 // Their client must not be served as anonymous, because it would then use the keys of the root.
 func (p *Policy) MayBelongToNamespace(c Credentials) bool {
-	if IsToken(c.Secret) {
+	if c.Ticket || IsToken(c.Secret) {
 		// An unknown token does not say whose it was. The WatchKey is created with the first namespace, and stays.
 		return len(p.record.Namespaces)+len(p.record.WatchKey) > 0
 	}

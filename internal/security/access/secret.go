@@ -57,6 +57,8 @@ func NewToken(id string) (string, *pdpb.Secret) {
 type Credentials struct {
 	User   string
 	Secret string `json:"-"`
+	// Ticket says that Secret is a result of [Policy.Ticket].
+	Ticket bool `json:"-"`
 }
 
 // String omits the secret.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/tools/internal/proc"
 )
@@ -65,9 +66,7 @@ func (p *Playground) banner(took time.Duration) {
 		p.say("      OK, in the namespace %s: it has its own keys, and pipelines keep Redis's order there", demoName)
 	}
 	p.say("  curl http://%s/v1/kv/hello\n      world", p.plan.router.http())
-	if p.config.AdminPassword == "" {
-		p.say("  etcdctl --endpoints %s put greeting hello\n      OK", p.plan.router.etcd())
-	}
+	p.say("  etcdctl %s put greeting hello\n      OK", p.etcdFlags())
 	p.say("  %s cluster status", ctl)
 	p.say("      %d of %s up, every shard with a leader, nothing needs your attention\n", len(p.plan.stores), plural.Of(len(p.plan.stores), "store"))
 	if len(p.plan.stores) >= 3 {
@@ -116,6 +115,14 @@ func (p *Playground) redisFlags() string {
 		return "-h " + host + " -p " + port(p.plan.router.redis())
 	}
 	return "-p " + port(p.plan.router.redis())
+}
+
+// etcdFlags makes etcdctl ask for the password, if there is one.
+func (p *Playground) etcdFlags() string {
+	if p.config.AdminPassword != "" {
+		return "--endpoints " + p.plan.router.etcd() + " --user " + access.FirstAdministrator
+	}
+	return "--endpoints " + p.plan.router.etcd()
 }
 
 func port(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }

@@ -6,7 +6,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace/plainkeys"
-	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/request/dispatch"
@@ -65,11 +64,8 @@ const (
 	Anywhere
 )
 
-// Range is a range of keys, and the right that a call needs on all of it. A single key ends at itself and a zero byte.
-type Range struct {
-	Right access.Right
-	guard.Span
-}
+// Range is a range of keys, and the right that a call needs on it.
+type Range = guard.Range
 
 // Cost is what a call counts towards the quotas of requests and bytes. It counts as at least one request.
 type Cost struct {
@@ -164,10 +160,8 @@ func (row *Row[M]) check(c Call, m M) (d *kvpb.ErrorDetail) {
 	if d != nil || row.Ranges == nil {
 		return d
 	}
-	for _, r := range row.Ranges(m) {
-		if d := c.Caller.AuthorizeSpan(row.Action, r.Right, c.Caller.FullSpan(r.Span)); d != nil {
-			return d
-		}
+	if d := c.Caller.AuthorizeRanges(row.Action, row.Ranges(m)); d != nil {
+		return d
 	}
 	c.Caller.GrantRecords()
 	return nil

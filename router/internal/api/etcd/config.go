@@ -100,6 +100,8 @@ const (
 	idleTimeout    = 2 * time.Minute
 	// Each partBytes of a request or a response must pass within partTimeout.
 	partBytes, partTimeout = 64 << 10, 30 * time.Second
+	// maxLoginBytes bounds the requests that need no credentials. The longest password fits, even if it is escaped.
+	maxLoginBytes = 8 << 10
 	// objectBytes estimates the memory of one decoded JSON object.
 	objectBytes = 256
 	// maxJSONDepth has room for Txns that are nested far deeper than DefaultMaxTxnOps allows.

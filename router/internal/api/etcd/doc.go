@@ -6,7 +6,9 @@
 //
 //	to change                                         edit
 //	a default or a limit of the port                  config.go
-//	who may call; the header of a response            server.go
+//	the admission of a call; a response's header      server.go
+//	logins; what a client without one gets            login.go
+//	the permissions that a call needs                 rights.go
 //	when streams and waiting calls end                server_lasting.go
 //	a method, its JSON path, or its refusal           listener_methods.go
 //	the port and TLS; gRPC's limits                   listener.go; listener_grpc.go

@@ -46,6 +46,9 @@ var (
 		kvpb.Reason_REASON_EPOCH_STALE:    rpctypes.ErrGRPCNoLeader,
 		kvpb.Reason_REASON_SHUTTING_DOWN:  rpctypes.ErrGRPCStopped,
 		kvpb.Reason_REASON_DEADLINE:       rpctypes.ErrGRPCTimeout,
+
+		kvpb.Reason_REASON_UNAUTHENTICATED:   rpctypes.ErrGRPCInvalidAuthToken,
+		kvpb.Reason_REASON_PERMISSION_DENIED: rpctypes.ErrGRPCPermissionDenied,
 	}
 )
 

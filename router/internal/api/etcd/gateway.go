@@ -95,7 +95,7 @@ func (g *gateway) accept(r *http.Request) (context.Context, error) {
 	if r.TLS != nil {
 		from = &peer.Peer{Addr: from.Addr, LocalAddr: from.LocalAddr, AuthInfo: credentials.TLSInfo{State: *r.TLS}}
 	}
-	return g.identify(metadata.NewIncomingContext(r.Context(), headers), from)
+	return g.identify(metadata.NewIncomingContext(r.Context(), headers), from, headers)
 }
 
 func (g *gateway) serve(ctx context.Context, w http.ResponseWriter, r *http.Request, m method) {
@@ -105,7 +105,10 @@ func (g *gateway) serve(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	began := time.Now()
 	x := &exchange{gateway: g, ctx: ctx, end: cancel, pace: p, w: w, control: http.NewResponseController(w)}
 	defer x.close()
-	err := x.readBody(r)
+	limit, err := g.bodyLimit(ctx, m)
+	if err == nil {
+		err = x.readBody(r, limit)
+	}
 	if m.stream != nil {
 		if err == nil {
 			err = m.stream(x)
@@ -124,6 +127,14 @@ func (g *gateway) serve(ctx context.Context, w http.ResponseWriter, r *http.Requ
 		x.extendDeadline()
 		writeError(w, err)
 	}
+}
+
+// bodyLimit refuses a call that needs a login, unless the client has valid credentials.
+func (g *gateway) bodyLimit(ctx context.Context, m method) (int, error) {
+	if m.name == "Authenticate" || m.name == "MemberList" {
+		return maxLoginBytes, nil
+	}
+	return 2 * (g.config.MaxRequestBytes + messageSlackBytes), g.refuseUnknown(ctx, m)
 }
 
 func (g *gateway) servePage(ctx context.Context, w http.ResponseWriter, r *http.Request) {
@@ -161,9 +172,9 @@ type healthBody struct {
 	Reason string `json:"reason"`
 }
 
-// checkHealth reads the revision, unless the probe asks only about this router.
+// checkHealth reads the revision, unless the probe asks only about this router, or comes from a guest.
 func (g *gateway) checkHealth(ctx context.Context, local bool) error {
-	if err := g.config.Ready(); err != nil || local {
+	if err := g.config.Ready(); err != nil || local || g.isGuest(ctx) {
 		return err
 	}
 	_, err := g.probe(ctx, "health")

@@ -48,15 +48,14 @@ type exchange struct {
 }
 
 // readBody reads the whole body. Its memory is charged as it arrives, together with that of the decoded messages.
-func (x *exchange) readBody(r *http.Request) error {
-	limit := 2 * (x.gateway.config.MaxRequestBytes + messageSlackBytes)
+func (x *exchange) readBody(r *http.Request, limit int) error {
 	if r.ContentLength > int64(limit) {
 		return rpctypes.ErrGRPCRequestTooLarge
 	}
 	var body bytes.Buffer
 	for size, more := 0, r.Body != http.NoBody; more; {
 		_ = x.control.SetReadDeadline(time.Now().Add(partTimeout)) // fails only if the connection is closed
-		n, err := io.CopyN(&body, r.Body, partBytes)
+		n, err := io.CopyN(&body, r.Body, int64(min(partBytes, limit+1)))
 		if err != nil && !errors.Is(err, io.EOF) {
 			return status.Errorf(codes.InvalidArgument, "miruvor: the request did not arrive whole: %v", err)
 		}

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	core "github.com/miruvor/miruvor/shard/etcd"
+
+	"github.com/miruvor/miruvor/internal/security/access"
 )
 
 const (
@@ -46,7 +48,7 @@ func (l leaseService) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (
 
 // LeaseRevoke deletes a lease and its keys.
 func (l leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest) (*pb.LeaseRevokeResponse, error) {
-	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_revoke", keys: 1, bytes: r.Size()})
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_revoke", keys: 1, bytes: r.Size(), request: r})
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +132,7 @@ func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKe
 // renewal is harmless. An unknown lease has a TTL of zero.
 func (l leaseService) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	response := &pb.LeaseKeepAliveResponse{ID: r.ID}
-	err := l.server.persist(ctx, call{name: "lease_keep_alive", keys: 1, bytes: r.Size()}, func(ctx context.Context, sp *space) error {
+	err := l.server.persist(ctx, call{name: "lease_keep_alive", keys: 1, bytes: r.Size(), request: r}, func(ctx context.Context, sp *space) error {
 		out, err := sp.send(ctx, &core.Command{Kind: core.Renew, Lease: r.ID})
 		response.Header, response.TTL = l.server.header(sp, out.Revision), out.TTL
 		if errors.Is(err, rpctypes.ErrGRPCLeaseNotFound) {
@@ -157,6 +159,9 @@ func (l leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 		if err := reply.list(start, end, func(record []byte) { keys = append(keys, sp.keys.KeyOfAttachment(record)) }); err != nil {
 			return nil, toEtcd(err)
 		}
+		if err := authorizeKeys(ctx, "lease_time_to_live", access.Read, keys); err != nil {
+			return nil, err
+		}
 	}
 	h, records, err := sp.fetch(ctx, sp.keys.Lease(r.ID), sp.keys.Timer(r.ID))
 	if err != nil {
@@ -177,7 +182,7 @@ func (l leaseService) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLive
 
 // LeaseLeases lists the leases in the order of their IDs.
 func (l leaseService) LeaseLeases(ctx context.Context, r *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_leases", keys: 1, bytes: r.Size()})
+	ctx, sp, done, err := l.server.admit(ctx, call{name: "lease_leases", keys: 1, bytes: r.Size(), request: r})
 	if err != nil {
 		return nil, err
 	}

@@ -24,14 +24,27 @@ import (
 )
 
 func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthServer) *grpc.Server {
+	needsLogin := map[string]method{}
+	for _, m := range methods {
+		if m.name != "Authenticate" {
+			needsLogin["/"+m.service+"/"+m.name] = m
+		}
+	}
 	gate := untrusted.NewGate(untrusted.Config{
-		Trust:    func(context.Context) untrusted.Trust { return untrusted.User }, // see checkLogin
+		Trust: trustOf,
+		AdmitUnknown: func(ctx context.Context, fullMethod string) error {
+			if m, needs := needsLogin[fullMethod]; needs {
+				return s.refuseUnknown(ctx, m)
+			}
+			return nil
+		},
 		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + s.config.MaxReceivingBytes/untrusted.CallBytes,
 		MaxBytes: s.config.MaxReceivingBytes, MaxMessageBytes: s.config.MaxRequestBytes + messageSlackBytes,
 		Inspect: checkDepth,
 		Refuse:  func(d *kvpb.ErrorDetail) error { return toEtcd(kvpb.Error(d)) },
 	})
 	gate.Join(untrusted.User, s.config.Memory.EtcdCalls, s.config.Memory.EtcdMessages)
+	gate.Join(untrusted.Unknown, s.config.Memory.EtcdLoginCalls, s.config.Memory.EtcdLoginMessages)
 	// The common options let a client ping every 5 s, as etcd does. A response has no limit, because a Range has no pages.
 	server := grpc.NewServer(append(callstream.ServerOptions(),
 		grpc.MaxSendMsgSize(math.MaxInt32), grpc.Creds(afterHandshake{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTimeout),
@@ -53,18 +66,17 @@ func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthS
 	return server
 }
 
-// acceptCall runs on the goroutine that reads the connection, so it must not block.
-func (s *Server) acceptCall(ctx context.Context, _ *tap.Info) (context.Context, error) {
-	from, _ := peer.FromContext(ctx)
-	return s.identify(ctx, from)
+func trustOf(ctx context.Context) untrusted.Trust {
+	if isKnown(guard.From(ctx)) {
+		return untrusted.User
+	}
+	return untrusted.Unknown
 }
 
-// identify adds the caller to the context of a gRPC or JSON call. It reads no credentials: see checkLogin.
-func (s *Server) identify(ctx context.Context, from *peer.Peer) (context.Context, error) {
-	if d := s.config.RefuseSurplus(from.Addr); d != nil {
-		return nil, explained(d)
-	}
-	return guard.With(ctx, s.config.Identify(from.Addr, from.LocalAddr, nil, "")), nil
+// acceptCall runs on the goroutine that reads the connection, so it must not block.
+func (s *Server) acceptCall(ctx context.Context, call *tap.Info) (context.Context, error) {
+	from, _ := peer.FromContext(ctx)
+	return s.identify(ctx, from, call.Header)
 }
 
 func (s *Server) describe(service *grpc.ServiceDesc, m method, meter *meter) {

@@ -3,6 +3,7 @@ package etcd
 import (
 	"context"
 	"strings"
+	"unicode"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election"
@@ -20,6 +21,18 @@ type method struct {
 	// paths are those of the JSON gateway, below /v3/.
 	paths []string
 	handler
+}
+
+// action returns the method's name in the audit log, such as "delete_range".
+func (m method) action() string {
+	var name strings.Builder
+	for i, c := range m.name {
+		if i > 0 && unicode.IsUpper(c) && unicode.IsLower(rune(m.name[i-1])) {
+			name.WriteByte('_')
+		}
+		name.WriteRune(unicode.ToLower(c))
+	}
+	return name.String()
 }
 
 // handler has either unary or stream.

@@ -95,7 +95,12 @@ func (p *port) put(key, value string) error {
 // watch opens a stream with one watch, and waits until that is created.
 func (p *port) watch(conn *grpc.ClientConn, key string) pb.Watch_WatchClient {
 	p.t.Helper()
-	stream, err := pb.NewWatchClient(conn).Watch(p.t.Context())
+	return p.watchAs(p.t.Context(), conn, key)
+}
+
+func (p *port) watchAs(ctx context.Context, conn *grpc.ClientConn, key string) pb.Watch_WatchClient {
+	p.t.Helper()
+	stream, err := pb.NewWatchClient(conn).Watch(ctx)
 	p.must(err)
 	p.must(stream.Send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &pb.WatchCreateRequest{Key: []byte(key)}}}))
 	_, err = stream.Recv()
@@ -146,12 +151,9 @@ func TestOnePortServesGRPCAndJSONOverTLS(t *testing.T) {
 }
 
 func TestANamespaceThatCannotServeGetsARemedyAndEndsItsStreams(t *testing.T) {
-	protected := policyWith(theEtcd())
-	protected.Enabled = true
 	for remedy, policy := range map[string]*pdpb.AccessPolicy{
 		"miructl namespace create etcd --etcd": policyWith(),
 		"namespace etcd is no etcd":            policyWith(&pdpb.Namespace{Name: "etcd", Id: 8}),
-		"miructl auth disable":                 protected,
 	} {
 		p := openPort(t, router.Config{})
 		stream := p.watch(p.conn, "k")

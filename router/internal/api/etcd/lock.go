@@ -65,10 +65,10 @@ func (s *Server) withClient(ctx context.Context, name string, use func(context.C
 	return nil
 }
 
-// withCode restores the code, which the client has removed, of an error that a retry can cure. All others have the code
-// Unknown, as in etcd.
+// withCode restores the code, which the client has removed, of a lacking permission and of an error that a retry can cure.
+// All others have the code Unknown, as in etcd.
 func withCode(err error) error {
-	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok && mayPass(status.Error(known.Code(), "")) {
+	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok && (known.Code() == codes.PermissionDenied || mayPass(status.Error(known.Code(), ""))) {
 		return status.Error(known.Code(), known.Error())
 	}
 	return err

@@ -17,7 +17,7 @@ func (k kvService) Range(ctx context.Context, req *pb.RangeRequest) (response *p
 	if err := checkRange(req); err != nil {
 		return nil, err
 	}
-	ctx, sp, done, err := k.admit(ctx, call{name: "range", keys: 1, bytes: req.Size()})
+	ctx, sp, done, err := k.admit(ctx, call{name: "range", keys: 1, bytes: req.Size(), request: req})
 	if err != nil {
 		return nil, err
 	}

@@ -20,7 +20,7 @@ func (k kvService) RangeStream(req *pb.RangeRequest, stream grpc.ServerStream) e
 	if err := checkRangeStream(req); err != nil {
 		return err
 	}
-	ctx, sp, done, err := k.admit(stream.Context(), call{name: "range_stream", keys: 1, bytes: req.Size(), lasting: true})
+	ctx, sp, done, err := k.admit(stream.Context(), call{name: "range_stream", keys: 1, bytes: req.Size(), request: req, lasting: true})
 	if err != nil {
 		return err
 	}

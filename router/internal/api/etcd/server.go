@@ -2,14 +2,11 @@ package etcd
 
 import (
 	"context"
-	"errors"
 	"hash/fnv"
 	"sync"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -46,9 +43,17 @@ type call struct {
 	// lasting marks a stream, or a call that waits for other clients. It gets no default deadline, and its context is
 	// canceled when the router stops or the caller loses its etcd. context.Cause then gives the error for the client.
 	lasting bool
+	// request decides which permissions the call needs (rights.go). Without one, any user of the etcd may make it.
+	request any
+	// recheck, if set, is called for a lasting call whenever its caller's permissions may have changed. It must not block.
+	recheck func()
+
+	ranges []guard.Range // set by admit
 }
 
 func (c call) cost() calls.Cost { return calls.Cost{Requests: c.keys, Bytes: c.bytes} }
+
+func (c call) rangesNeeded() []guard.Range { return c.ranges }
 
 // admit is the first step of every handler. It returns the context for the call's work, and the caller's etcd. The
 // handler must call done when it ends. An error is already etcd's.
@@ -56,68 +61,31 @@ func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space
 	if c.bytes > s.config.MaxRequestBytes {
 		return nil, nil, nil, rpctypes.ErrGRPCRequestTooLarge
 	}
-	caller := guard.From(ctx)
-	if create := s.config.CreateNamespace; create != nil && errors.Is(caller.Err(), guard.ErrNoNamespace) && !s.config.Guard.Enabled() {
-		if err := create(ctx); err != nil {
-			return nil, nil, nil, status.Errorf(codes.Unavailable, "miruvor: cannot create namespace %s: %v", s.config.Namespace, err)
-		}
-	}
-	namespace, err := s.etcdOf(caller, c.name)
+	namespace, err := s.enter(ctx, c.name)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	if from, ok := peer.FromContext(ctx); ok {
-		if d := calls.ClaimConnection(caller, from.Addr); d != nil {
-			return nil, nil, nil, explained(d)
-		}
-	}
-	row := calls.Row[call]{Action: c.name, Cost: call.cost}
+	needs := needsOf(guard.From(ctx), c.request)
+	c.ranges = needs.ranges
+	row := calls.Row[call]{Action: c.name, Ranges: call.rangesNeeded, Cost: call.cost}
 	admitted, d := row.Admit(ctx, s.config.Calls, c)
 	if d != nil {
 		return nil, nil, nil, toEtcd(kvpb.Error(d))
 	}
 	end := func() {}
 	if c.lasting {
-		ctx, end = s.last(ctx, c.name, namespace)
+		ctx, end = s.last(ctx, c, namespace)
 	} else if _, bounded := ctx.Deadline(); !bounded {
 		ctx, end = context.WithTimeout(ctx, s.config.Calls.DefaultTimeout)
 	}
-	return ctx, s.spaces.get(namespace.Name, namespace.ID), func() { end(); admitted.Done(nil) }, nil
-}
-
-// etcdOf returns the namespace of a caller, if that is an etcd that it may use now.
-func (s *Server) etcdOf(caller *guard.Caller, action string) (guard.Namespace, error) {
-	if err := s.checkLogin(caller, action); err != nil {
-		return guard.Namespace{}, err
-	}
-	namespace, ok := caller.Namespace()
-	switch {
-	case ok && namespace.Etcd:
-		if d := caller.CheckRestoring(); d != nil {
-			return namespace, explained(d)
+	sp, done := s.spaces.get(namespace.Name, namespace.ID), func() { end(); admitted.Done(nil) }
+	for _, id := range needs.leases {
+		if err := sp.authorizeLease(ctx, c.name, id); err != nil {
+			done()
+			return nil, nil, nil, err
 		}
-		return namespace, nil
-	case ok:
-		return namespace, status.Errorf(codes.FailedPrecondition,
-			"miruvor: namespace %s is no etcd: run miructl namespace create NAME --etcd, and give that name to the router's --etcd-namespace", namespace.Name)
-	case errors.Is(caller.Err(), guard.ErrNoNamespace):
-		return namespace, status.Errorf(codes.FailedPrecondition,
-			"miruvor: the namespace of this router's --etcd-namespace does not exist: run miructl namespace create %s --etcd", s.config.Namespace)
 	}
-	if d := caller.Authenticate(action, ""); d != nil {
-		return namespace, explained(d)
-	}
-	return s.etcdOf(caller, action) // the policy has just changed
-}
-
-// checkLogin is the one place that decides about logins. The port has none, so it serves only an open cluster.
-func (s *Server) checkLogin(caller *guard.Caller, action string) error {
-	if !s.config.Guard.Enabled() {
-		return nil
-	}
-	const cause = "this cluster requires authentication, for which the port of etcd's API has no logins"
-	caller.AuditRefusal(action, cause)
-	return status.Error(codes.PermissionDenied, "miruvor: "+cause+": use a cluster without it, or run miructl auth disable")
+	return ctx, sp, done, nil
 }
 
 // explained keeps the cause and remedy of a refusal for which etcd has no error.

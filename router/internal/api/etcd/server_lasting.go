@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
@@ -24,12 +25,17 @@ type lastingCall struct {
 	caller    *guard.Caller
 	namespace uint64
 	cancel    context.CancelCauseFunc
+	notify    func() // call.recheck
+
+	mu     sync.Mutex
+	expiry *time.Timer // checks the call again when its credentials expire; nil if they never do
+	ended  bool
 }
 
 // last returns the context of a lasting call, and the function that ends it.
-func (s *Server) last(ctx context.Context, name string, namespace guard.Namespace) (context.Context, func()) {
+func (s *Server) last(ctx context.Context, of call, namespace guard.Namespace) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	c, all := &lastingCall{name, guard.From(ctx), namespace.ID, cancel}, &s.lasting
+	c, all := &lastingCall{name: of.name, caller: guard.From(ctx), namespace: namespace.ID, cancel: cancel, notify: of.recheck}, &s.lasting
 	all.mu.Lock()
 	if len(all.open) == 0 {
 		all.open, all.none = map[*lastingCall]struct{}{}, make(chan struct{})
@@ -40,6 +46,7 @@ func (s *Server) last(ctx context.Context, name string, namespace guard.Namespac
 	s.recheck(c) // for a change since its admission
 	return ctx, sync.OnceFunc(func() {
 		cancel(nil)
+		c.stopTimer()
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		delete(all.open, c)
@@ -69,8 +76,31 @@ func (s *Server) followLasting(changed, none <-chan struct{}) {
 }
 
 func (s *Server) recheck(c *lastingCall) {
+	at, expires := c.caller.Expiry() // first, so that it cannot pass unnoticed after the check
 	if err := s.checkStillServed(c.caller, c.name, c.namespace); err != nil {
 		c.cancel(err)
+		return
+	}
+	if c.notify != nil {
+		c.notify()
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case !expires || c.ended:
+	case c.expiry == nil:
+		c.expiry = time.AfterFunc(time.Until(at), func() { s.recheck(c) })
+	default:
+		c.expiry.Reset(time.Until(at))
+	}
+}
+
+func (c *lastingCall) stopTimer() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ended = true
+	if c.expiry != nil {
+		c.expiry.Stop()
 	}
 }
 

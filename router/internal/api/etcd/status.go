@@ -62,21 +62,35 @@ func isLoopback(addr string) bool {
 }
 
 // MemberList asks no store, so clients find the other routers during an outage too.
+//
+// Patroni lists the members before it logs in, and gives up at an error. So a guest gets a list too. If the cluster has
+// authentication, that has only the router which it has reached anyway.
 func (s statusService) MemberList(ctx context.Context, _ *pb.MemberListRequest) (*pb.MemberListResponse, error) {
+	if s.isGuest(ctx) {
+		members := s.members(ctx)
+		if s.config.Guard.Enabled() {
+			members = slices.DeleteFunc(members, func(m member) bool { return m.id != s.self.id })
+		}
+		return s.memberList(&pb.ResponseHeader{MemberId: s.self.id, RaftTerm: raftTerm}, members), nil
+	}
 	_, sp, done, err := s.admit(ctx, call{name: "member_list"})
 	if err != nil {
 		return nil, err
 	}
 	defer done()
+	return s.memberList(s.header(sp, 0), s.members(ctx)), nil
+}
+
+func (s *Server) memberList(header *pb.ResponseHeader, members []member) *pb.MemberListResponse {
 	scheme := "http://"
 	if s.config.TLS.Enabled() {
 		scheme = "https://"
 	}
-	response := &pb.MemberListResponse{Header: s.header(sp, 0)}
-	for _, m := range s.members(ctx) {
+	response := &pb.MemberListResponse{Header: header}
+	for _, m := range members {
 		response.Members = append(response.Members, &pb.Member{ID: m.id, Name: m.addr, ClientURLs: []string{scheme + m.addr}})
 	}
-	return response, nil
+	return response
 }
 
 // Status names the first member as the leader, because clients expect one among the members. The revision stands for
@@ -118,20 +132,10 @@ func (s statusService) Defragment(ctx context.Context, _ *pb.DefragmentRequest) 
 	return &pb.DefragmentResponse{Header: header}, err
 }
 
-// AuthStatus is reached only while authentication is off: see checkLogin.
+// AuthStatus has a constant revision, because a change of the users outdates no ticket.
 func (s statusService) AuthStatus(ctx context.Context, _ *pb.AuthStatusRequest) (*pb.AuthStatusResponse, error) {
 	header, err := s.probe(ctx, "auth_status")
-	return &pb.AuthStatusResponse{Header: header, AuthRevision: 1}, err
-}
-
-// Authenticate gives the error with which clients go on without a token.
-func (s statusService) Authenticate(ctx context.Context, _ *pb.AuthenticateRequest) (*pb.AuthenticateResponse, error) {
-	_, _, done, err := s.admit(ctx, call{name: "authenticate"})
-	if err != nil {
-		return nil, err
-	}
-	done()
-	return nil, rpctypes.ErrGRPCAuthNotEnabled
+	return &pb.AuthStatusResponse{Header: header, Enabled: s.config.Guard.Enabled(), AuthRevision: 1}, err
 }
 
 // probe is a whole call that only reads the revision.

@@ -16,7 +16,7 @@ func (k kvService) Txn(ctx context.Context, req *pb.TxnRequest) (*pb.TxnResponse
 		return nil, err
 	}
 	ops, writes := survey(req)
-	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: ops, bytes: req.Size()})
+	ctx, sp, done, err := k.admit(ctx, call{name: "txn", keys: ops, bytes: req.Size(), request: req})
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/internal/budget"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -49,7 +50,8 @@ type watchService struct{ server *Server }
 
 // Watch serves one stream, until the client leaves. As in etcd, it outlives the end of the client's requests.
 func (w watchService) Watch(wire pb.Watch_WatchServer) error {
-	ctx, sp, done, err := w.server.admit(wire.Context(), call{name: "watch", lasting: true})
+	woken := make(chan struct{}, 1)
+	ctx, sp, done, err := w.server.admit(wire.Context(), call{name: "watch", lasting: true, recheck: func() { signal(woken) }})
 	if err != nil {
 		return err
 	}
@@ -57,13 +59,13 @@ func (w watchService) Watch(wire pb.Watch_WatchServer) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
 	s := &watchStream{
-		server: w.server, space: sp, wire: wire, end: end, requiresLeader: requiresLeader(ctx),
-		watches: map[int64]*watch{}, woken: make(chan struct{}, 1), caughtUp: make(chan *delivery),
+		server: w.server, space: sp, caller: guard.From(ctx), wire: wire, end: end, requiresLeader: requiresLeader(ctx),
+		watches: map[int64]*watch{}, woken: woken, caughtUp: make(chan *delivery),
 	}
 	if err := s.serve(ctx); ctx.Err() == nil {
-		return err
+		return reopenAfter(err)
 	}
-	return context.Cause(ctx)
+	return reopenAfter(context.Cause(ctx))
 }
 
 func requiresLeader(ctx context.Context) bool {

@@ -12,6 +12,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	core "github.com/miruvor/miruvor/shard/etcd"
+
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 // watchStream is one call of Watch. Its goroutine sends all responses. A second one receives the requests, and reads the
@@ -19,6 +21,7 @@ import (
 type watchStream struct {
 	server         *Server
 	space          *space
+	caller         *guard.Caller
 	wire           pb.Watch_WatchServer
 	end            context.CancelCauseFunc
 	requiresLeader bool
@@ -33,6 +36,7 @@ type watchStream struct {
 	follower *follower // nil without watches
 	watches  map[int64]*watch
 	nextID   int64
+	rights   guard.Rights // under which the watches were last checked
 	// newest is the highest revision of any response so far. Progress is never reported below it.
 	newest int64
 	// behind has the pending watches that need the store or more memory. The first is being served.
@@ -139,12 +143,19 @@ func (s *watchStream) handle(r watchRequest) error {
 func (s *watchStream) create(r *pb.WatchCreateRequest, h head) error {
 	s.newest = max(s.newest, h.Revision)
 	keys, valid := watchedKeysOf(r.Key, r.RangeEnd)
-	hub, owner := s.server.watches, s.space.id.name
 	switch {
 	case r.StartRevision < 0:
 		return s.refuse(rpctypes.ErrCompacted.Error())
 	case !valid:
 		return s.refuse("mvcc: watcher range is empty")
+	}
+	if err := s.authorizeWatch(keys); errors.Is(err, rpctypes.ErrGRPCPermissionDenied) {
+		return s.refuse(err.Error())
+	} else if err != nil {
+		return err
+	}
+	hub, owner := s.server.watches, s.space.id.name
+	switch {
 	case r.WatchId != 0 && s.watches[r.WatchId] != nil:
 		return s.refuse("mvcc: duplicate watch ID provided on the WatchStream")
 	case len(s.watches) == maxStreamWatches:
@@ -228,8 +239,8 @@ func (s *watchStream) setOwing(w *watch, owes bool) {
 // that revision as progress, where that is due and no event up to there is left.
 func (s *watchStream) takeTurn(ctx context.Context) error {
 	f := s.follower
-	if f == nil {
-		return nil
+	if err := s.checkRights(); err != nil || f == nil {
+		return err
 	}
 	f.mu.Lock()
 	revision, progressDue, turn := f.revision(), s.progressDue, s.turn[:0]
@@ -312,6 +323,10 @@ func (s *watchStream) finishCatchingUp(ctx context.Context, d *delivery) error {
 // deliver sends what has been assembled, and moves the watch past it.
 func (s *watchStream) deliver(d *delivery) error {
 	w, f := d.watch, s.follower
+	if err := s.checkRights(); err != nil {
+		d.release()
+		return err
+	}
 	if d.compacted != 0 {
 		return s.cancelCompacted(w, d.compacted, d.reason)
 	}

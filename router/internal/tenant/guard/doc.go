@@ -17,6 +17,7 @@
 //	the rights that a kind of request needs         rights.go (rightsByKind)
 //	which writes also need the right to read        rights.go (reveals)
 //	rights for scans; for channels                  span.go; rights.go
+//	rights on keys that stores do not see           ranges.go
 //	who may write the record of the libraries       libraries.go
 //	the repeated check of a watch                   watch.go
 //	login, logout; credentials or certificate       caller.go
@@ -29,7 +30,7 @@
 //	what the deletion of a range leaves             deletion.go
 //	a namespace whose keys a restore replaces       restoring.go
 //	who may view the cluster in the console         standing.go
-//	how long logins are remembered                  logins.go
+//	how long logins are remembered; tickets         logins.go
 //	the cost of password hashes; how many may wait  internal/security/access/secret.go; authenticator.go there
 //	quotas of requests and bytes                    rates.go
 //	what a quota of keys or storage refuses         data.go; shard/write/growth.go

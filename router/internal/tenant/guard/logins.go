@@ -21,6 +21,7 @@ type logins struct {
 type loginKey struct {
 	user   string
 	secret [sha256.Size]byte
+	ticket bool
 }
 
 // authenticate checks credentials. Concurrent calls with the same credentials share one check.
@@ -30,7 +31,7 @@ func (g *Guard) authenticate(s *state, c access.Credentials) (access.Identity, e
 	if len(c.User) > maxNameBytes || len(c.Secret) > access.MaxPasswordBytes {
 		return access.Identity{}, access.ErrBadCredentials
 	}
-	l, key := &s.logins, loginKey{c.User, sha256.Sum256([]byte(c.Secret))}
+	l, key := &s.logins, loginKey{c.User, sha256.Sum256([]byte(c.Secret)), c.Ticket}
 	l.mu.Lock()
 	outcome := l.outcomes[key]
 	if outcome == nil {
@@ -51,4 +52,35 @@ func (g *Guard) authenticate(s *state, c access.Credentials) (access.Identity, e
 		l.mu.Unlock()
 	}
 	return id, err
+}
+
+// PresentCredentials is like the header of [Caller.Present], for a protocol that sends credentials in a form of its own.
+func (c *Caller) PresentCredentials(credentials access.Credentials) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.credentials = &credentials
+	c.view.Store(nil)
+}
+
+// Ticket returns the [access.Policy.Ticket] for the caller's password or token. It returns "" if those are wrong, or if an
+// open cluster ignores them.
+func (c *Caller) Ticket() string {
+	v := c.current()
+	c.mu.Lock()
+	credentials := c.credentials
+	c.mu.Unlock()
+	if credentials == nil || v.login.User == "" {
+		return ""
+	}
+	id, err := c.guard.authenticate(v.state, *credentials)
+	if err != nil {
+		return ""
+	}
+	return v.state.policy.Ticket(id)
+}
+
+// Expiry returns when the caller's credentials expire, if they are valid now and do.
+func (c *Caller) Expiry() (time.Time, bool) {
+	v := c.current()
+	return time.UnixMilli(v.untilMs), v.err == nil && v.untilMs != 0
 }

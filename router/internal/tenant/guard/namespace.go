@@ -107,6 +107,10 @@ func (c *Caller) withDefault(v *view) *view {
 	if name == "" || v.err != nil || v.namespace != nil {
 		return v
 	}
+	// Such a user has no grants, but some calls of a protocol with records need none.
+	if c.protocol.Records != nil && v.user != nil && v.user.Confined() {
+		return &view{state: v.state, login: v.login, err: errBeingRemoved()}
+	}
 	namespace := v.state.policy.Namespace(name)
 	if namespace == nil {
 		err := fmt.Errorf("the namespace of this router's --%s %w: run miructl namespace create %s", c.protocol.NamespaceFlag, ErrNoNamespace, name)

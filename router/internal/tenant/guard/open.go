@@ -28,11 +28,15 @@ func (c *Caller) openView(s *state) *view {
 	case c.credentials == nil && s.policy.Certificate(c.certificate).User == "": // the anonymous user has a namespace
 		return s.open.in(v.namespace)
 	case v.namespace == nil:
-		v.err = kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, "the namespace of these credentials is being removed: see miructl namespace ls")
+		v.err = errBeingRemoved()
 	default:
 		v.user = v.user.WithEveryRole()
 	}
 	return v
+}
+
+func errBeingRemoved() error {
+	return kvpb.Errorf(kvpb.Reason_REASON_PERMISSION_DENIED, "the namespace of these credentials is being removed: see miructl namespace ls")
 }
 
 // reliesOnCredentials reports whether the client may expect its credentials to choose a namespace. An open cluster
