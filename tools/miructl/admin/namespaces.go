@@ -76,12 +76,21 @@ func AddNamespace(n *pdpb.Namespace) func(*pdpb.AccessPolicy) error {
 
 // AddNamespaceWithUser is like [AddNamespace], and adds a user of the same name, which reads and writes there with the token.
 func AddNamespaceWithUser(n *pdpb.Namespace, token *pdpb.Secret) func(*pdpb.AccessPolicy) error {
+	return addWithUser(n, []*pdpb.Secret{token}, nil)
+}
+
+// AddNamespaceWithCertificate is like [AddNamespaceWithUser], for a user that logs in with the certificate of that name.
+func AddNamespaceWithCertificate(n *pdpb.Namespace, name string) func(*pdpb.AccessPolicy) error {
+	return addWithUser(n, nil, []string{name})
+}
+
+func addWithUser(n *pdpb.Namespace, tokens []*pdpb.Secret, certificates []string) func(*pdpb.AccessPolicy) error {
 	add := AddNamespace(n)
 	return func(p *pdpb.AccessPolicy) error {
 		if access.Find(p.Users, n.Name) != nil {
 			return exit.Negative(fmt.Errorf("user %q exists already: choose another name, or create the namespace without a user", n.Name))
 		}
-		p.Users = append(p.Users, &pdpb.User{Name: n.Name, Namespace: n.Name, Roles: []string{access.RoleReadWrite}, Tokens: []*pdpb.Secret{token}})
+		p.Users = append(p.Users, &pdpb.User{Name: n.Name, Namespace: n.Name, Roles: []string{access.RoleReadWrite}, Tokens: tokens, Certificates: certificates})
 		return add(p)
 	}
 }

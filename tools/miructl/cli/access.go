@@ -22,6 +22,8 @@ type changedView struct {
 	Result string `json:"result"`
 	// Secret is a generated password or token.
 	Secret string `json:"secret,omitempty"`
+	// APIServerFlags connect a Kubernetes API server to a new etcd.
+	APIServerFlags []string `json:"kube_apiserver_flags,omitempty"`
 }
 
 // enforcedView is the output of a command that has changed the access policy. It lists the routers that have not
@@ -70,7 +72,7 @@ func (e *env) editWithSecret(cmd *cobra.Command, view changedView, edit func(*pd
 // The request may have taken effect, and the user would then be locked out without that secret. The function passes
 // on the request's error in any case.
 func (e *env) showSecretIfUncertain(cmd *cobra.Command, view changedView, err error) error {
-	if view.Secret == "" || !exit.IsUncertain(err) {
+	if (view.Secret == "" && view.APIServerFlags == nil) || !exit.IsUncertain(err) {
 		return err
 	}
 	view.Result = "the outcome is unknown, so try the new secret"
@@ -125,12 +127,16 @@ func (e *env) showChanged(cmd *cobra.Command, changed changedView, unconfirmed [
 		cmd.PrintErrf("warning: router %s has not confirmed the change and may not enforce it: %s; see miructl cluster health\n", r.Addr, r.Why)
 	}
 	return e.show(cmd, view, func(out io.Writer) {
-		if view.Secret == "" {
+		switch {
+		case view.APIServerFlags != nil:
+			cmd.PrintErrln(view.Result + "; give these flags to kube-apiserver")
+			fmt.Fprintln(out, shellWords(view.APIServerFlags))
+		case view.Secret != "":
+			cmd.PrintErrln(view.Result + "; the secret is shown only once")
+			fmt.Fprintln(out, view.Secret)
+		default:
 			fmt.Fprintln(out, view.Result)
-			return
 		}
-		cmd.PrintErrln(view.Result + "; the secret is shown only once")
-		fmt.Fprintln(out, view.Secret)
 	})
 }
 

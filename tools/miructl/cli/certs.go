@@ -90,7 +90,7 @@ func (c *certs) newIssue() *cobra.Command {
 		},
 	}
 	cmd := group("issue", "Issue or renew a certificate", node, client)
-	cmd.PersistentFlags().IntVar(&days, "days", 365, "`days` until the certificate expires")
+	cmd.PersistentFlags().IntVar(&days, "days", certificateDays, "`days` until the certificate expires")
 	cmd.PersistentFlags().StringVar(&name, "name", "", "write `NAME`.pem and NAME.key (default node, or the user)")
 	return cmd
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
+	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/etcd"
@@ -35,7 +37,8 @@ func newNamespace(e *env) *cobra.Command {
 }
 
 func newNamespaceCreate(e *env) *cobra.Command {
-	var spread, ownShard, withUser, isEtcd bool
+	var spread, ownShard, isEtcd bool
+	var user firstUser
 	var pipelines, redisMode string
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a namespace with 16 databases and its own channels", Args: cobra.ExactArgs(1),
@@ -44,7 +47,7 @@ one shard, where commands keep Redis's order and cost least. Its name decides
 which, and with --own-shard no other namespace is there. With --spread it can
 outgrow a shard. miructl namespace spread does that later, while it serves.
 With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
-		Example: "  miructl namespace create shop --with-user\n  miructl namespace create k8s --etcd",
+		Example: "  miructl namespace create shop --with-user\n  miructl namespace create k8s --etcd --with-cert miruvor-cluster",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := keyspace.CheckName(args[0]); err != nil {
 				return exit.Misuse(err)
@@ -56,6 +59,9 @@ With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
 			if err := setRedisMode(n, redisMode); err != nil {
 				return err
 			}
+			if err := e.prepareUser(cmd.Context(), n, &user); err != nil {
+				return err
+			}
 			if err := e.checkNamespaceUnused(cmd.Context(), n); err != nil {
 				return err
 			}
@@ -63,9 +69,9 @@ With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
 				return err
 			}
 			if ownShard {
-				return e.createInOwnShard(cmd, n, withUser)
+				return e.createInOwnShard(cmd, n, user)
 			}
-			if err := e.createNamespace(cmd, n, withUser, "created namespace "+n.Name); err != nil {
+			if err := e.createNamespace(cmd, n, user, "created namespace "+n.Name); err != nil {
 				return err
 			}
 			e.sayNeighbours(cmd, n.Name)
@@ -74,25 +80,19 @@ With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
 	}
 	cmd.Flags().BoolVar(&spread, "spread", false, "spread the keys over all shards")
 	cmd.Flags().BoolVar(&ownShard, "own-shard", false, "first split a shard, so that the namespace shares none with another")
-	cmd.Flags().BoolVar(&withUser, "with-user", false, "add a user of the same name that reads and writes there, and print its token")
+	cmd.Flags().BoolVar(&user.withToken, "with-user", false, "add a user of the same name that reads and writes there, and print its token")
 	cmd.Flags().BoolVar(&isEtcd, "etcd", false, "make it an etcd, with its own revisions, watches and leases")
+	cmd.Flags().Func("with-cert", "add a user of the same name to an etcd, issue its certificate with the cluster's CA in this `directory`, "+
+		"and print the flags for a Kubernetes API server", func(dir string) error {
+		user.ca = authority.Dir(cmp.Or(dir, "."))
+		return nil
+	})
+	cmd.MarkFlagsMutuallyExclusive("with-user", "with-cert")
 	cmd.MarkFlagsMutuallyExclusive("spread", "own-shard")
 	cmd.MarkFlagsMutuallyExclusive("spread", "etcd")
 	addPipelinesFlag(cmd, &pipelines)
 	cmd.Flags().StringVar(&redisMode, "redis-mode", redisStandalone, redisModeUsage)
 	return cmd
-}
-
-func (e *env) createNamespace(cmd *cobra.Command, n *pdpb.Namespace, withUser bool, result string) error {
-	view, add := changedView{Result: result}, admin.AddNamespace(n)
-	if withUser {
-		token, secret := access.NewToken("first")
-		view, add = changedView{result + ", and user " + n.Name + " with a token", token}, admin.AddNamespaceWithUser(n, secret)
-	}
-	if err := e.prepareEtcd(cmd.Context(), n, add); err != nil {
-		return err
-	}
-	return e.editWithSecret(cmd, view, add)
 }
 
 func newNamespaceSet(e *env) *cobra.Command {

@@ -161,8 +161,8 @@ func (v isolationView) show(out io.Writer) {
 
 // createInOwnShard splits off a shard for a namespace, and only then creates the namespace. The namespace therefore
 // never shares a shard with another namespace, and a refused or interrupted run leaves no namespace behind.
-func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace, withUser bool) error {
-	if withUser { // A split cannot be undone, so look for a user of that name first.
+func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace, user firstUser) error {
+	if user.wanted() { // A split cannot be undone, so look for a user of that name first.
 		if err := e.TryAccessChange(cmd.Context(), admin.AddNamespaceWithUser(n, nil)); err != nil {
 			return err
 		}
@@ -170,7 +170,7 @@ func (e *env) createInOwnShard(cmd *cobra.Command, n *pdpb.Namespace, withUser b
 	run := &isolation{env: e, cmd: cmd, request: &pdpb.IsolateNamespaceRequest{Name: n.Name, BeforeCreation: true}}
 	view, err := run.complete()
 	if err == nil {
-		err = e.createNamespace(cmd, n, withUser, fmt.Sprintf("created namespace %s, alone in shard %d", n.Name, view.Shard))
+		err = e.createNamespace(cmd, n, user, fmt.Sprintf("created namespace %s, alone in shard %d", n.Name, view.Shard))
 	}
 	return exit.AfterEffect(err, run.splits > 0)
 }

@@ -32,7 +32,7 @@ func newTokenCreate(e *env) *cobra.Command {
 			} else if cmd.Flags().Changed("ttl") {
 				return exit.Misuse(errors.New("--ttl must be positive, such as 720h"))
 			}
-			return e.editWithSecret(cmd, changedView{"created token " + args[1], token}, onUser(args[0], func(u *pdpb.User) error {
+			return e.editWithSecret(cmd, changedView{Result: "created token " + args[1], Secret: token}, onUser(args[0], func(u *pdpb.User) error {
 				if namespace != u.Namespace {
 					secret.Namespace = namespace
 				}
