@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 	"unique"
@@ -61,6 +62,9 @@ type spaceID struct {
 // sees that by the head's stamp, and jumps. A read must not be answered before then. The router can compare the stamp's
 // version itself, but it does not know the shard's number of recoveries. So it accepts a head only if a command has run
 // in the route's present generation, and the head is not older than that command. Otherwise it sends the empty command.
+//
+// A return of all stores to an earlier state leaves the stamp right. So each command also carries the latest revision that this
+// router has seen, and a head below that is not accepted either.
 type space struct {
 	*spaces
 
@@ -70,6 +74,7 @@ type space struct {
 	headKey []byte
 
 	stamped atomic.Pointer[stampCheck]
+	seen    seenHead
 	// stamping is held while the empty command is under way, so that concurrent reads send only one.
 	stamping chan struct{}
 	// relievedAt is when this router last compacted for a full quota.
@@ -81,6 +86,26 @@ type stampCheck struct {
 	Formation
 
 	revision int64
+}
+
+// seenHead has the highest revision that a router may have reported.
+type seenHead struct {
+	mu     sync.Mutex
+	latest core.Seen
+}
+
+func (s *seenHead) get() core.Seen {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.latest
+}
+
+func (s *seenHead) note(revision int64, version uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if revision > s.latest.Revision {
+		s.latest = core.Seen{Revision: revision, Version: version}
+	}
 }
 
 // head is a head whose stamp has been checked.
@@ -107,15 +132,20 @@ func (s *space) fetch(ctx context.Context, keys ...[]byte) (head, []*kvpb.GetRes
 		all = append(all, s.headKey)
 	}
 	for range maxReads {
+		seen := s.seen.get()
 		records, err := s.fetchRecords(ctx, &kvpb.FetchRequest{Keys: all})
 		if err != nil {
 			return head{}, nil, err
 		}
 		first, last := records[0], records[len(records)-1]
 		if !first.Found || !last.Found {
-			return head{}, nil, toEtcd(core.NoHead)
+			// The command's refusal gives the cause, such as a standby that is loading.
+			if _, err := s.send(ctx, &core.Command{Kind: core.Nothing}); err != nil {
+				return head{}, nil, err
+			}
+			continue
 		}
-		h, current, err := s.checkHead(ctx, first.Value, first.Version)
+		h, current, err := s.checkHead(ctx, first.Value, first.Version, seen)
 		if err == nil && current && last.Version != first.Version {
 			var later core.Head
 			later, err = core.DecodeHead(last.Value)
@@ -141,14 +171,16 @@ func (s *space) scan(ctx context.Context, start, end []byte, limit, maxBytes int
 }
 
 // checkHead decodes the head's record after a linearizable read. If "current" is false, any jump that was due has now
-// happened. The caller must then discard what it has read, and read again.
-func (s *space) checkHead(ctx context.Context, value []byte, version uint64) (h head, current bool, err error) {
+// happened. The caller must then discard what it has read, and read again. "seen" must be from before the read.
+func (s *space) checkHead(ctx context.Context, value []byte, version uint64, seen core.Seen) (h head, current bool, err error) {
 	h.version = version
 	if h.Head, err = core.DecodeHead(value); err != nil {
 		return h, false, err
 	}
 	checked := s.stamped.Load()
-	if h.Stamp.Version == version && checked != nil && checked.Formation == s.route().Formation && h.Revision >= checked.revision {
+	stamped := h.Stamp.Version == version && checked != nil && checked.Formation == s.route().Formation && h.Revision >= checked.revision
+	if stamped && !seen.IsLost(&h.Head) {
+		s.seen.note(h.Revision, version)
 		return h, true, nil
 	}
 	select {
@@ -168,6 +200,7 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 	if err := c.Validate(); err != nil {
 		return core.Outcome{}, toEtcd(err)
 	}
+	c.Seen = s.seen.get()
 	formation, added := s.route().Formation, s.addedBytes(c)
 	response, err := s.cluster.Do(ctx, write.Etcd(s.headKey, c.Encode(), added))
 	if err != nil {
@@ -183,6 +216,7 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 	case out.Refusal != 0:
 		return out, toEtcd(out.Refusal)
 	}
+	s.seen.note(out.Revision, response.GetGeneric().GetVersion())
 	if checked := s.stamped.Load(); checked == nil || checked.Formation != formation || c.Kind == core.Nothing {
 		s.stamped.Store(&stampCheck{formation, out.Revision})
 	}

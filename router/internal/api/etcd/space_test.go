@@ -92,6 +92,38 @@ func TestAHeadFromBeforeTheJumpIsNotAcceptedAfterIt(t *testing.T) {
 	}
 }
 
+// returnTo makes all later requests reach another shard, which the test has given the first writes of this one.
+func (s *testShard) returnTo(snapshot *testShard) {
+	s.intercept(func(r *kvpb.Request, _ func() *kvpb.Response) *kvpb.Response { return snapshot.apply(r) })
+}
+
+func TestARouterThatHasSeenALostRevisionCausesTheJump(t *testing.T) {
+	get := func(f *fixture) int64 { return f.get(keyRange("a", "")).Header.Revision }
+	put := func(f *fixture) int64 { return f.put("a", "new") }
+	for name, calls := range map[string][2]func(*fixture) int64{"put, get": {put, get}, "put, put": {put, put}, "get, get": {get, get}, "get, put": {get, put}} {
+		f, snapshot := open(t, Config{}), open(t, Config{})
+		snapshot.put("a", "kept")
+		f.put("a", "kept")
+		attach(t, f.shard, Config{}).put("a", "lost")
+		calls[0](f)
+		f.shard.returnTo(snapshot.shard)
+		if got := calls[1](f); got < 1<<30 {
+			t.Errorf("%s: after the return, the revision is %d", name, got)
+		}
+	}
+}
+
+func TestTheRevisionsOfARemovedEtcdMakeNoOtherJump(t *testing.T) {
+	f := open(t, Config{})
+	f.put("a", "1")
+	f.put("a", "2")
+	f.shard.store.Clear()
+	f.shard.create(t, DefaultNamespace)
+	if got := f.put("a", "3"); got != 2 {
+		t.Errorf("the first put has revision %d", got)
+	}
+}
+
 func TestAValueThatADeposedLeaderLacksIsReadAgain(t *testing.T) {
 	f, deposed := open(t, Config{}), open(t, Config{})
 	f.put("a", "1")

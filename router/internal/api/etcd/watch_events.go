@@ -45,6 +45,7 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 	if to != (core.Position{}) {
 		ask.End = s.keys.Change(to)
 	}
+	seen := s.seen.get()
 	response, err := s.cluster.Do(ctx, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
 	if err != nil {
 		return nil, err
@@ -53,7 +54,7 @@ func (s *space) readEvents(ctx context.Context, from, to core.Position, confirme
 	page, records := &eventPage{from: from, to: from}, scanned.Records
 	if last := len(records) - 1; last >= 0 && s.keys.IsHead(records[last].Key) {
 		var current bool
-		if page.head, current, err = s.checkHead(ctx, records[last].Value, records[last].Version); err == nil && !current {
+		if page.head, current, err = s.checkHead(ctx, records[last].Value, records[last].Version, seen); err == nil && !current {
 			return nil, errJumped
 		}
 		page.to, records = core.After(page.head.Revision), records[:last]

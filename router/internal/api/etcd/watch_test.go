@@ -169,7 +169,7 @@ func TestProgressIsLinearizableAndRequestsShareScans(t *testing.T) {
 }
 
 func TestADeposedLeaderDelaysEventsOnlyUntilProgressIsRequested(t *testing.T) {
-	inBubble(t, Config{}, func(_ *testing.T, f *fixture) {
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
 		f.put("a", "1")
 		s := f.watch(keysFrom("a", "", 0))
 		key := f.server.spaces.get(DefaultNamespace, 7).headKey
@@ -181,7 +181,7 @@ func TestADeposedLeaderDelaysEventsOnlyUntilProgressIsRequested(t *testing.T) {
 			}
 			return apply()
 		})
-		f.put("a", "2")
+		attach(t, f.shard, Config{}).put("a", "2") // A router that had seen this revision would notice the deposed leader.
 		s.want()
 		s.requestProgress()
 		s.want("0: a=2@2.3.2", "-1: progress 3")

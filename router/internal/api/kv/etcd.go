@@ -18,7 +18,7 @@ var setEtcd = calls.Row[*kvpb.SetEtcdRequest]{
 	},
 }
 
-// SetEtcd sends the two commands of an etcd that are an administrator's. It does not consult the access policy, so the head
+// SetEtcd sends the commands of an etcd that are an administrator's. It does not consult the access policy, so the head
 // can exist before any client can reach the namespace.
 func (s *Service) SetEtcd(ctx context.Context, r *kvpb.SetEtcdRequest) (_ *kvpb.SetEtcdResponse, err error) {
 	call, d := setEtcd.Admit(ctx, s.calls, r)
@@ -35,6 +35,9 @@ func (s *Service) SetEtcd(ctx context.Context, r *kvpb.SetEtcdRequest) (_ *kvpb.
 	}
 	if r.HistoryMs != 0 { // Create leaves an existing head as it is.
 		commands = append(commands, etcd.Command{Kind: etcd.SetHistory, HistoryMs: r.HistoryMs})
+	}
+	if r.Jump {
+		commands = append(commands, etcd.Command{Kind: etcd.Jump})
 	}
 	if commands == nil {
 		commands = []etcd.Command{{Kind: etcd.Nothing}}
