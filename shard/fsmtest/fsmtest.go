@@ -119,6 +119,9 @@ func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 	if collection.CodeOf(r.Op).OutsideLog() {
 		return s.readOutsideLog(r, nowMs)
 	}
+	if len(r.Op) == 0 && s.machine.State().Gates.Of(r.Key).Kind == command.GateLoading {
+		return s.getWhileLoading(r.Key)
+	}
 	txn := &kvpb.TxnRequest{ThenOps: []*kvpb.TxnOp{{Is: &kvpb.TxnOp_Get{Get: r}}}}
 	response := s.Do(&kvpb.Request{Call: &kvpb.Request_Txn{Txn: txn}, FreezeId: s.freezeID}, nowMs)
 	if response.GetError() != nil {
@@ -133,6 +136,15 @@ func (s *Shard) get(r *kvpb.GetRequest, nowMs uint64) *kvpb.Response {
 		}
 	}
 	return response
+}
+
+// getWhileLoading serves a plain get behind a loading gate, which refuses transactions but no reads (G2).
+func (s *Shard) getWhileLoading(key []byte) *kvpb.Response {
+	got := &kvpb.GetResponse{}
+	if record := s.record(key); record != nil {
+		got = &kvpb.GetResponse{Found: true, Value: record.Value, Version: record.Version, ExpiryMs: record.Expiry, Length: uint64(len(record.Value))}
+	}
+	return &kvpb.Response{Answer: &kvpb.Response_Get{Get: got}}
 }
 
 func (s *Shard) getChunkedHead(key []byte, head keys.Record, nowMs uint64) *kvpb.Response {

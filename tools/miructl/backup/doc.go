@@ -53,6 +53,7 @@
 //	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go
 //	cuts while a namespace is spread           spread.go
 //	how it notices lost files; lost writes     follow_inventory.go; follow_gap.go
+//	how etcds jump after a rollback            follow_etcd.go
 //	how a delta is stored; read from a cut     delta.go; delta_create.go
 //	how deltas are listed; read ahead          chain_list.go; delta_prefetch.go
 //	what counts as a missing manifest          chain_listed.go

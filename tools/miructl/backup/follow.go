@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/lineage"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
@@ -24,6 +25,7 @@ type FollowSource interface {
 	CreateHeldCut(ctx context.Context) (client.Cut, error)
 	CutChanges(ctx context.Context, token []byte, after *kvpb.CutPosition) (*kvpb.CutChangesResponse, error)
 	DumpAtCut(ctx context.Context, token, key []byte, offset uint64, stretches ...uint64) (client.Piece, error)
+	SetEtcd(context.Context, *kvpb.SetEtcdRequest) (*kvpb.SetEtcdResponse, error)
 }
 
 // Follow maintains a continuous backup in a location until ctx ends. It writes an incremental backup at each
@@ -95,6 +97,9 @@ type backupProcess struct {
 	// The field "known" holds the settings, namespaces and users that were last read from the cluster. If no
 	// placement driver answers, backups fall back on these values.
 	known Attachments
+
+	// jumpedAfter is the last delta of the chain at whose end the etcds have jumped. A retry must not repeat that.
+	jumpedAfter Link
 
 	// began is when the last attempt to write an incremental backup began.
 	began time.Time
@@ -235,6 +240,11 @@ func (p *backupProcess) extendOrBeginChain(ctx context.Context, cut client.Cut, 
 func (p *backupProcess) beginChain(ctx context.Context, cut client.Cut, attached Attachments, brokenBy string) error {
 	if err := p.options.ConfirmCluster(ctx); err != nil {
 		return err
+	}
+	if lineage.SaysLoss(brokenBy) {
+		if err := p.jumpRolledBack(ctx, cut, attached); err != nil {
+			return err
+		}
 	}
 	p.options.Warn(fmt.Sprintf("the chain ends at %s, and a new one begins: %s", p.head.Time.Format(TimeFormat), brokenBy))
 	if err := p.beginEpoch(ctx); err != nil {

@@ -6,8 +6,10 @@ import (
 	"hash/maphash"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 )
 
@@ -19,6 +21,8 @@ type Census struct {
 	Bytes int64
 	// Version is the highest of any key, also of one that is not selected.
 	Version uint64
+	// Etcds names the namespaces that have the head of an etcd, also those that are not selected.
+	Etcds []string
 
 	needs   levelNeeds
 	lasting versionSum
@@ -49,6 +53,12 @@ func TakeCensus(ctx context.Context, from Contents, s Selection, horizon time.Ti
 func (c *Census) note(r *kvpb.Record) error {
 	c.needs.note(r)
 	c.Version = max(c.Version, r.Version)
+	if etcd.IsHead(r.Key) {
+		if _, err := etcd.DecodeHead(r.Value); err == nil {
+			n, _, _ := keyspace.NamespaceOf(r.Key)
+			c.Etcds = append(c.Etcds, n.Name)
+		}
+	}
 	switch renamed, err := c.needs.selection.apply(&kvpb.Record{Key: r.Key}); {
 	case err != nil:
 		return err

@@ -47,6 +47,8 @@ type StandbyOptions struct {
 	// called in each [Phase] if they have changed. It must first read the cluster's access policy, then call confirm(), and only
 	// then write the new policy. confirm() fails if another miructl process has taken over the standby.
 	Attached func(ctx context.Context, changed Attachments, phase Phase, confirm func() error) error
+	// Etcds, if set, names the etcds that the standby cluster has.
+	Etcds func(context.Context) ([]string, error)
 	// Report is called with the standby's status after each applied incremental backup, and after each failure.
 	Report func(context.Context, StandbyStatus)
 	// Log, if set, receives messages for the user: why the standby loads all keys again, and which namespaces will be
@@ -121,6 +123,9 @@ func NewStandby(kv *client.Client, from Location, o StandbyOptions) *Standby {
 	o.Progress = cmp.Or(o.Progress, new(bulk.Progress))
 	if o.Log == nil {
 		o.Log = func(string) {}
+	}
+	if o.Etcds == nil {
+		o.Etcds = func(context.Context) ([]string, error) { return nil, nil }
 	}
 	if o.CheckClock == nil {
 		o.CheckClock = func(context.Context) error { return nil }

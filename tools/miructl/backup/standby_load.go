@@ -258,6 +258,9 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 			s.options.Log(fmt.Sprintf("the backup leaves out namespace %s, so the standby will have none of its keys", name))
 		}
 		s.report(ctx, nil, false)
+		if err := s.deleteHeads(ctx); err != nil {
+			return err
+		}
 		if err := s.sweep(ctx, point, o.ClockLead); err != nil {
 			return err
 		}
@@ -274,6 +277,29 @@ func (s *Standby) load(ctx context.Context, point *Point, mark func(context.Cont
 	}
 	s.tail = &Tail{At: s.from, Identities: s.options.Identities}
 	return s.complete(ctx, point.Last)
+}
+
+// deleteHeads precedes all other changes of a reload. A router that has served an etcd of a former primary answers reads
+// for as long as it finds the same head. Otherwise it sends a command, which a standby refuses.
+func (s *Standby) deleteHeads(ctx context.Context) error {
+	if !s.note.Reloading {
+		return nil
+	}
+	names, err := s.options.Etcds(ctx)
+	if err != nil {
+		return fmt.Errorf("look for the standby's etcds: %w", err)
+	}
+	var ops []client.Op
+	for _, name := range names {
+		ops = append(ops, client.DeleteOp(headOfEtcd(name)))
+	}
+	r := &restoration{options: RestoreOptions{}.withDefaults(), done: s.options.Progress}
+	for batch := range slices.Chunk(ops, batchRecords) {
+		if err := r.delete(ctx, s.sink, batch); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Before a standby reloads its data, Standby.sweep deletes the keys that the backup lacks. sweepKeys is how many of

@@ -35,6 +35,9 @@ type PromoteOptions struct {
 	// HalfLoaded lets a forced promotion succeed even if the standby is stuck halfway through reloading all keys from
 	// the backup. The cluster then becomes writable with a mixture of old and new data.
 	HalfLoaded bool
+	// Mixed, if not nil, is called before a forced promotion makes keys of several times writable. Its error ends the
+	// promotion. It must use confirm as [StandbyOptions.Attached] does.
+	Mixed func(ctx context.Context, confirm func() error) error
 }
 
 // Promote applies the remaining incremental backups, and then lets clients write to the standby cluster (B14). It can
@@ -68,7 +71,18 @@ func (s *Standby) promote(ctx context.Context, o PromoteOptions) error {
 	default:
 		o.Force(err)
 	}
+	if o.Mixed != nil && s.mayBeMixed() {
+		if err := o.Mixed(ctx, func() error { return s.setNote(ctx, s.note) }); err != nil {
+			return err
+		}
+	}
 	return s.sink.setMode(ctx, kvpb.ModeKind_MODE_KIND_READ_WRITE, s.note)
+}
+
+// mayBeMixed reports whether the keys may not be those of one delta. Keys that have expired early do not count.
+func (s *Standby) mayBeMixed() bool {
+	signs := s.sink.signs
+	return !s.note.Seeded || s.note.Touched > s.note.At.Number || (signs.known && signs.marks.Recoveries != s.note.Loaded.Recoveries)
 }
 
 // rollForward applies all remaining incremental backups. If PromoteOptions.Delta names one that does not exist yet,

@@ -41,7 +41,8 @@ func (s *Scanner) DeleteRange(ctx context.Context, r *kvpb.DeleteRangeRequest, r
 	}
 	hashes := parts.HashesOf(r.Prefix)
 	// Bounds within one hash tag need only one shard. A token or session may come from a router that visits them all.
-	if len(r.Prefix) == 0 && checkpoint == nil && r.Session == nil {
+	// A shard without the gate would refuse its epoch.
+	if len(r.Prefix) == 0 && (r.GateEpoch != 0 || (checkpoint == nil && r.Session == nil)) {
 		hashes = partition.OfKeys(start, end)
 	}
 	sweep := &deletion{

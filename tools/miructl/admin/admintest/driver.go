@@ -128,7 +128,7 @@ func (d *Driver) SetConfig(_ context.Context, r *pdpb.SetConfigRequest) (*pdpb.S
 
 // GetAccess returns the policy.
 func (d *Driver) GetAccess(context.Context, *pdpb.GetAccessRequest) (*pdpb.GetAccessResponse, error) {
-	return &pdpb.GetAccessResponse{Policy: d.Policy()}, nil
+	return &pdpb.GetAccessResponse{Policy: d.Policy(), KnowsEtcd: true}, nil
 }
 
 // ExportAccess returns the policy.

@@ -55,6 +55,7 @@ func (r *Restore) replaceKeys(ctx context.Context, kv *client.Client) error {
 		Claim: admin.Claim{Cluster: r.Cluster, Record: r.Scope.present.Namespace}, terminal: r.Terminal, gates: kv,
 		retries: bulk.Options{Patience: r.Options.Patience}, to: r.Options.Selection.To, floor: r.Options.Census.Version,
 	}
+	r.Options.Merge = steps.Record.Etcd // The copy of its former head is there during the load.
 	err := steps.run(ctx, func(ctx context.Context, epoch uint64) error { return r.writeKeys(ctx, backup.ThroughGate(kv, epoch)) })
 	r.result.Deleted = steps.deleted.Load()
 	if err != nil {
@@ -82,6 +83,9 @@ func (r *Restore) checkReplacement(ctx context.Context, kv *client.Client) error
 			return err
 		}
 	}
+	if r.Scope.present.Namespace.Etcd && !slices.Contains(census.Etcds, r.Scope.Namespace) {
+		return exit.Negative(fmt.Errorf("nothing was restored: the backup lacks the head of the etcd in namespace %s; choose another", r.Scope.Namespace))
+	}
 	if err := compareClock(ctx, r.Cluster); census.Expired > 0 && errors.Is(err, errClockAhead) {
 		return exit.Refusal(fmt.Errorf("nothing was restored, because keys would expire early: %w; correct it", err))
 	}
@@ -97,8 +101,11 @@ func (r *Restore) checkReplacement(ctx context.Context, kv *client.Client) error
 	return r.checkUnchanged(ctx, kv)
 }
 
-// takeCensus verifies the backup ahead of the restore.
+// takeCensus verifies the backup ahead of the restore, unless that has been done.
 func (r *Restore) takeCensus(ctx context.Context) (err error) {
+	if r.Options.Census != nil {
+		return nil
+	}
 	var p bulk.Progress
 	defer r.Terminal.ShowBytes(r.source.bytes, p.Bytes.Load)()
 	// This leaves time for the question, and for reading at 1 MB/s, before checkUnchanged has ended.

@@ -9,6 +9,8 @@ import (
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
@@ -21,6 +23,8 @@ const maxOvertakes = 10
 type gates interface {
 	SetGate(context.Context, *kvpb.SetGateRequest) (*kvpb.SetGateResponse, error)
 	DeleteGated(ctx context.Context, gate *kvpb.Gate, from []byte, progress func(deleted uint64)) (uint64, error)
+	Get(ctx context.Context, key []byte, options ...client.ReadOption) (client.Record, bool, error)
+	StandbyWriter(epoch uint64) client.StandbyWriter
 }
 
 // replacement exchanges all keys of a namespace (B22):
@@ -32,7 +36,8 @@ type gates interface {
 //  4. It loads the new keys under a new epoch, so that no delayed deletion takes them.
 //  5. It opens the gate once the keys are synced, and removes the mark.
 //
-// The result does not depend on what the prefixes held, so a run that is killed is simply repeated.
+// The result does not depend on what the prefixes held, so a run that is killed is simply repeated. Only an etcd
+// remembers its revision (replace_etcd.go).
 type replacement struct {
 	admin.Claim
 	terminal admin.Terminal
@@ -46,12 +51,16 @@ type replacement struct {
 	// knowsMark is set if the latest mark is confirmed. Otherwise one that looks like a successor's may be this run's.
 	knowsMark bool
 	deleted   atomic.Int64
+	// formerHead has the highest revision of the etcd that is replaced.
+	formerHead etcd.Head
 }
 
 // gatedPrefix is a prefix with the last gate that a [replacement] has given it.
 type gatedPrefix struct {
 	gate   *kvpb.Gate
 	answer *kvpb.SetGateResponse
+	// deleteFrom, unless it is nil, is the lowest key that is deleted.
+	deleteFrom []byte
 }
 
 // run returns admin.ErrSuperseded if another run has taken over, however this one has noticed. The advice to repeat it
@@ -67,7 +76,7 @@ func (r *replacement) run(ctx context.Context, load func(ctx context.Context, ep
 	return err
 }
 
-func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Context, epoch uint64) error) error {
+func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Context, epoch uint64) error) (err error) {
 	r.Send = r.gates.SetGate
 	r.Holds = func(n *pdpb.Namespace) bool { return n.Spread == r.Record.Spread && n.Restoring == r.Record.Restoring }
 	target := prefixOf(r.to, kvpb.GateKind_GATE_KIND_LOADING)
@@ -85,6 +94,9 @@ func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Co
 			return err
 		}
 	}
+	if target.deleteFrom, err = r.keepFormerHead(ctx, target); err != nil {
+		return err
+	}
 	if err := r.empty(ctx, prefixes); err != nil {
 		return err
 	}
@@ -94,6 +106,11 @@ func (r *replacement) exchangeKeys(ctx context.Context, load func(ctx context.Co
 	// A loss must show before the gate opens, because a router that is cut off then serves the keys.
 	if err := r.fence(ctx, target); err != nil {
 		return err
+	}
+	if r.Record.Etcd {
+		if err := r.succeedFormerHead(ctx, target); err != nil {
+			return err
+		}
 	}
 	target.gate.Kind = kvpb.GateKind_GATE_KIND_OPEN
 	return r.fence(ctx, target)
@@ -150,7 +167,7 @@ func (r *replacement) empty(ctx context.Context, prefixes []*gatedPrefix) error 
 	for _, p := range prefixes {
 		_, err := bulk.Retry(ctx, r.retries, new(bulk.Progress), func() (uint64, error) {
 			before := r.deleted.Load()
-			return r.gates.DeleteGated(ctx, p.gate, nil, func(n uint64) { r.deleted.Store(before + int64(n)) })
+			return r.gates.DeleteGated(ctx, p.gate, p.deleteFrom, func(n uint64) { r.deleted.Store(before + int64(n)) })
 		})
 		if err != nil {
 			return fmt.Errorf("delete the keys of %s: %w", p.gate.Prefix, err)

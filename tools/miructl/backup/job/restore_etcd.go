@@ -1,10 +1,13 @@
 package job
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -52,4 +55,30 @@ func (r *Restore) checkEtcd(n, present *pdpb.Namespace) error {
 		return errors.New("an etcd needs a backup that is a consistent snapshot; choose another")
 	}
 	return access.CheckEtcd(n)
+}
+
+// unlistedEtcds finds the etcds of a backup without the list of namespaces, by their heads. That costs no further pass,
+// because the census takes the place of the verification. The selection may only become narrower afterwards.
+func (r *Restore) unlistedEtcds(ctx context.Context) (found []*pdpb.Namespace, _ error) {
+	if _, listed := r.attached[backup.NamespacesAttachment]; listed || r.NoKeys {
+		return nil, nil
+	}
+	if err := r.takeCensus(ctx); err != nil {
+		return nil, exit.CauseOfStop(ctx, err)
+	}
+	for _, name := range r.Options.Census.Etcds {
+		found = append(found, &pdpb.Namespace{Name: name, Etcd: true})
+	}
+	return found, nil
+}
+
+// isEmptyEtcd reports whether a namespace that the restore creates is an etcd without its keys. It gets the mark of an
+// unfinished restore, so that clients and health learn the remedy.
+func (r *Restore) isEmptyEtcd(n *pdpb.Namespace) bool {
+	source := keyspace.Namespace{Name: cmp.Or(r.Scope.Namespace, n.Name)}
+	return n.Etcd && (r.NoKeys || slices.Contains(r.source.excluded, source.Name) || slices.Contains(r.Options.Selection.Except, source))
+}
+
+func staysClosed(namespace string) string {
+	return "refuses its clients until miructl backup restore LOCATION --namespace " + namespace + " --replace"
 }

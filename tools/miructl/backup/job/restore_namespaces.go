@@ -82,6 +82,19 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 		}
 		r.leaveOutIfHalfRestored(n)
 	}
+	if s.ToNamespace == "" {
+		unlisted, err := r.unlistedEtcds(ctx)
+		if err != nil {
+			return err
+		}
+		for _, n := range unlisted {
+			if s.partial() {
+				selection.Except = append(selection.Except, access.NamespaceOf(n))
+			} else {
+				wanted = append(wanted, n)
+			}
+		}
+	}
 	if len(wanted) == 0 && s.ToNamespace == "" {
 		return nil
 	}
@@ -96,6 +109,11 @@ func (r *Restore) planNamespaces(ctx context.Context) error {
 			return err
 		}
 		wanted, selection.To = []*pdpb.Namespace{target}, access.NamespaceOf(target)
+		unlisted, err := r.unlistedEtcds(ctx)
+		if err != nil {
+			return err
+		}
+		target.Etcd = target.Etcd || access.Find(unlisted, s.Namespace) != nil
 	}
 	if err := r.planEtcds(ctx, wanted, listed); err != nil {
 		return err
@@ -176,7 +194,7 @@ func (s *Scope) findMissing(wanted []*pdpb.Namespace, listed *pdpb.ListNamespace
 			s.missing = append(s.missing, n)
 		case existing.Removing:
 			return exit.Negative(admin.BeingRemoved(existing))
-		case existing.Restoring != 0:
+		case existing.Restoring != 0 && !existing.Etcd: // Only --replace writes keys into an etcd that exists.
 			return exit.Negative(admin.BeingRestored(existing))
 		case existing.Spread != n.Spread:
 			return exit.Negative(fmt.Errorf("nothing was restored: the cluster has a namespace %s with the other layout; "+
@@ -212,6 +230,9 @@ func (r *Restore) planUnrecorded(ctx context.Context) {
 	}
 	s.obstacle = listed.Obstacle
 	for _, n := range slices.SortedFunc(maps.Keys(s.unrecorded), func(a, b keyspace.Namespace) int { return cmp.Compare(a.Name, b.Name) }) {
+		if access.Find(s.missing, n.Name).GetEtcd() && !n.Spread {
+			continue
+		}
 		if s.findMissing([]*pdpb.Namespace{{Name: n.Name, Spread: n.Spread}}, listed) != nil {
 			r.report(backup.Change{
 				What: "namespace " + n.Name, Outcome: backup.NotApplied,
@@ -242,7 +263,7 @@ func (r *Restore) restoreNamespaces(ctx context.Context) error {
 		}
 		if err == nil && !r.Options.DryRun {
 			err = r.Cluster.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
-				_, err := r.Cluster.ChangeAccess(ctx, pd, s.addMissing)
+				_, err := r.Cluster.ChangeAccess(ctx, pd, r.addMissing)
 				return err
 			})
 		}
@@ -254,6 +275,8 @@ func (r *Restore) restoreNamespaces(ctx context.Context) error {
 		change := backup.Change{What: "namespace " + n.Name, Outcome: backup.Applied}
 		if s.obstacle != "" {
 			change.Outcome, change.Note = backup.NotApplied, s.obstacle
+		} else if r.isEmptyEtcd(n) {
+			change.Note = "this etcd has no keys, so it " + staysClosed(n.Name)
 		}
 		r.report(change)
 	}
@@ -262,13 +285,19 @@ func (r *Restore) restoreNamespaces(ctx context.Context) error {
 
 // addMissing adds the missing namespaces to a policy. It skips the namespaces that the policy already has, so the
 // call can be repeated.
-func (s *Scope) addMissing(p *pdpb.AccessPolicy) error {
+func (r *Restore) addMissing(p *pdpb.AccessPolicy) error {
+	s := &r.Scope
 	for _, n := range s.missing {
 		existing := access.Find(p.Namespaces, n.Name)
 		if s.obstacle != "" || (existing != nil && existing.Spread == n.Spread && !existing.Removing) {
 			continue
 		}
-		if err := admin.AddNamespace(proto.CloneOf(n))(p); err != nil {
+		created := proto.CloneOf(n)
+		add := admin.AddNamespace(created)
+		if r.isEmptyEtcd(n) {
+			created.Restoring = p.Revision + 1
+		}
+		if err := add(p); err != nil {
 			return err
 		}
 	}

@@ -41,7 +41,7 @@ func (r *Restore) restoreUsers(ctx context.Context, write bool) (changes []backu
 			// Add any missing namespaces to p first, because the restored users may belong to them. This matters when
 			// the users are only being checked ("write" is false). The restore has not created the namespaces at that
 			// point.
-			if stop = r.Scope.addMissing(p); stop != nil {
+			if stop = r.addMissing(p); stop != nil {
 				return stop
 			}
 			changes, stop = backup.MergeUsers(p, saved, r.Options.Existing, caller)

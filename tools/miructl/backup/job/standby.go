@@ -87,7 +87,7 @@ func (r *Standby) checkRaftLog(ctx context.Context) error {
 
 // run connects to the cluster, and passes a backup.Standby for it to the callback.
 func (r *Standby) run(ctx context.Context, fn func(context.Context, *backup.Standby) error) error {
-	o := backup.StandbyOptions{Attached: r.copyPolicy, Report: r.report, Progress: &r.Progress}
+	o := backup.StandbyOptions{Attached: r.copyPolicy, Etcds: r.etcds, Report: r.report, Progress: &r.Progress}
 	var err error
 	if r.from, o.Identities, err = r.Open(); err != nil {
 		return err

@@ -25,6 +25,7 @@ type StandbyResult struct {
 // Promote turns the standby into a normal cluster. It applies the remaining incremental backups, and then lets
 // clients write.
 func (r *Standby) Promote(ctx context.Context, o backup.PromoteOptions) (result StandbyResult, err error) {
+	o.Mixed = r.closeEtcds
 	err = r.run(ctx, func(ctx context.Context, s *backup.Standby) error {
 		if o.Delta > 0 {
 			r.Log.Info("waiting until the standby has the delta", "delta", o.Delta)
