@@ -34,7 +34,7 @@ var borders = []border{
 		imported: "go.etcd.io/etcd",
 		// The simulator's package "daemons" may import etcd because it simulates an etcd server.
 		only: []string{
-			"pd", "router/internal/api/etcd", "router/routertest", "tools/miruload/target", "tools/miructl/importer",
+			"pd", "router/internal/api/etcd", "router/routertest", "tools/miruload/target", "tools/miructl/importer", "tools/miructl/etcdmove",
 			"tools/miruload/studies/etcdapi", "tools/lab/e2e", "tools/lab/simulator/daemons", "tools/lab/simulator/etcdcompare",
 		},
 		why: "only what the placement driver promises lies in etcd (routers serve its API, miruload measures it as a peer, and miructl imports from it)",

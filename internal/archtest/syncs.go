@@ -68,6 +68,7 @@ var syncs = map[string]int{
 	"tools/miructl/bundle/install.go":    1,
 	"tools/miructl/bundle/state.go":      1,
 	"tools/miructl/bundle/target.go":     3,
+	"tools/miructl/etcdmove/export.go":   2,
 }
 
 // Syncs finds files that have gained or lost a sync. Ordinary tests notice neither, because they lose no page cache.

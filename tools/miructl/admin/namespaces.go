@@ -106,6 +106,9 @@ func NamespaceExists(n *pdpb.Namespace) error {
 
 // BeingRestored returns the error for a use of a namespace whose keys a restore has begun to replace.
 func BeingRestored(n *pdpb.Namespace) error {
+	if n.Etcd {
+		return fmt.Errorf("namespace %q is being restored or imported: repeat miructl backup restore --namespace %[1]s --replace, or miructl import etcd", n.Name)
+	}
 	return fmt.Errorf("namespace %q is being restored: finish with miructl backup restore --namespace %[1]s --replace", n.Name)
 }
 

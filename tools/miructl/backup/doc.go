@@ -48,6 +48,7 @@
 //	the feature level that it needs            restore_level.go
 //	what it knows before it changes anything   restore_census.go
 //	its writes to a namespace that it replaces restore_gated.go
+//	the records of an import in its place      restore_records.go
 //	how settings and users are merged          settings.go, users.go
 //	what is encrypted                          encryption.go
 //	the defaults of backup follow; its bases   follow_config.go; follow_maintenance.go

@@ -5,7 +5,7 @@
 // as YAML. The views that the console shows too are in internal/adminview.
 //
 // This package parses flags, asks the user and prints. The steps and rules of a long command are in a package
-// beside it: backup/job for backups, restores and the standby; importer, exporter and bulk for copies of keys;
+// beside it: backup/job for backups, restores and the standby; importer, exporter, etcdmove and bulk for copies of keys;
 // bundle and rollout for machines; playground for a local cluster. Package admin connects to the cluster.
 //
 // A command's flags, view and table are in the file of its name, such as user.go or kv_scan.go,
@@ -33,6 +33,7 @@
 //	`backup create`; locations; keys of age          backup.go; backup_location.go; backup_keys.go
 //	the times that `backup restore --at` accepts     backup_time.go, backup_time_zone.go
 //	`import`; its sources; its output                import.go; import_source.go; import_view.go
+//	`import`, `export` and `compare` of an etcd      import_etcd.go, export_etcd.go
 //	how `import` and `export` log in to a server     import_server.go
 //	`auth export`, `import`; their file              auth_export.go; tools/miructl/accessfile
 //	a setting's name or help; an issue's text        pd/placement/settings.go; see package pd

@@ -15,7 +15,7 @@ import (
 )
 
 func newExport(e *env) *cobra.Command {
-	return group("export", "Copy the keys of a namespace into Redis or Valkey", newExportRedis(e))
+	return group("export", "Copy the keys of a namespace into Redis, Valkey or etcd", newExportRedis(e), newExportEtcd(e))
 }
 
 func newExportRedis(e *env) *cobra.Command {

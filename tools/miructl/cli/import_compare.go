@@ -27,8 +27,8 @@ type compareRun struct {
 
 func newImportCompare(e *env) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "compare HOST:PORT [--namespace NAME]",
-		Short: "Compare a Redis server with its copy in a namespace, and repair the copy",
+		Use:   "compare {HOST:PORT | --snapshot-file FILE} [--namespace NAME]",
+		Short: "Compare Redis or etcd with its copy in a namespace, and repair a copy of Redis",
 		Long: `Compare all databases of a Redis server with their copy in a namespace, such as one
 that RedisShake keeps up to date: keys, values, expiries, consumer groups and libraries
 of functions. Expiries may differ by 5 s. Redis is only read. This also checks an
@@ -39,8 +39,11 @@ While Redis is written, keys that change often may be reported too. Save the lis
 --keys-file with --repair. That compares only those keys and the libraries, and corrects
 the wrong ones.
 
+If the namespace is an etcd, name etcd's members or a snapshot file instead. That compares
+keys, values, revisions, versions and leases, and repairs nothing.
+
 Exit code 6: there are differences, or a repair finds Redis written to, restarted or empty.`,
-		Args: cobra.ExactArgs(1),
+		Args: cobra.MaximumNArgs(1),
 	}
 	r, source, flags := &compareRun{env: e, cmd: cmd}, addServerFlags(cmd, "source"), cmd.Flags()
 	r.Cluster, r.Terminal, r.ConfirmRepair = &e.Cluster, dialog{cmd}, r.askBeforeRepair
@@ -50,7 +53,14 @@ Exit code 6: there are differences, or a repair finds Redis written to, restarte
 	flags.BoolVar(&r.Repair, "repair", false, "copy the keys that differ again, and delete those that Redis lacks")
 	flags.BoolVar(&r.yes, "yes", false, "do not ask before a repair")
 	flags.IntVar(&r.show, "show", 10, "differences to print")
+	etcd := addEtcdSource(cmd, source)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := etcd.check(cmd, args); err != nil {
+			return err
+		}
+		if r.isOfEtcd(etcd, args) {
+			return r.runOnEtcd(etcd, args)
+		}
 		// Turn off the Redis client library's log, which would only repeat the errors that the library returns.
 		logging.Disable()
 		if err := r.checkArguments(args[0]); err != nil {

@@ -3,8 +3,6 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/redis/go-redis/v9/logging"
 	"github.com/spf13/cobra"
@@ -69,37 +67,6 @@ such as an array, needs --redis-server, and memory for all its data.` + importHe
 			return err
 		}
 		return run.run(importer.NewRedis(connection, database))
-	}
-	return cmd
-}
-
-func newImportEtcd(e *env) *cobra.Command {
-	cmd := &cobra.Command{
-		Use:   "etcd HOST:PORT[,HOST:PORT...]",
-		Short: "Copy the keys of an etcd cluster",
-		Long: `Copy the keys of an etcd cluster as they are at one revision. A key with a lease
-expires after the lease's remaining time, because nothing renews it.` + importHelp,
-		Args: cobra.ExactArgs(1),
-	}
-	run, source := newImportRun(e, cmd), addServerFlags(cmd, "source")
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		members := strings.Split(args[0], ",")
-		for i, member := range members { // Accept URLs too, because etcdctl prints the members in that form.
-			addr, encrypted := strings.CutPrefix(member, "https://")
-			source.encrypt = source.encrypt || encrypted
-			members[i] = strings.TrimPrefix(addr, "http://")
-		}
-		if slices.ContainsFunc(members, func(addr string) bool { return !isServerAddress(addr) }) {
-			return exit.Misuse(errors.New("give each member as HOST:PORT" + addressHint("source")))
-		}
-		if source.user == "" && source.passwordFile != "" {
-			return exit.Misuse(errors.New("etcd needs --source-user with a password"))
-		}
-		connection, err := source.connection(e, cmd, members)
-		if err != nil {
-			return err
-		}
-		return run.run(importer.NewEtcd(connection))
 	}
 	return cmd
 }

@@ -9,7 +9,7 @@ func TestImportRefusesAWrongCommandLineWithoutRepeatingAPassword(t *testing.T) {
 	pd := twoShards().start(t)
 	for line, want := range map[string]string{
 		"redis":                              "name one source",
-		"etcd":                               "accepts 1 arg",
+		"etcd":                               "name one source",
 		"redis ADDR --rdb dump.rdb":          "name one source",
 		"redis dump.rdb":                     "a file with --rdb",
 		"redis redis://ann:s3cret@ADDR":      "--source-password-file",
@@ -23,6 +23,15 @@ func TestImportRefusesAWrongCommandLineWithoutRepeatingAPassword(t *testing.T) {
 		"etcd ADDR --merge --overwrite":      "none of the others",
 		"etcd ADDR --overwrite":              "not confirmed",
 
+		"etcd --snapshot-file f":                      "--snapshot-file needs --namespace",
+		"etcd ADDR --replace":                         "--replace needs --namespace",
+		"etcd ADDR --snapshot-file f --namespace k8s": "name one source",
+		"etcd --snapshot-file= --namespace k8s":       "--snapshot-file is empty",
+		"etcd etcd.db --namespace k8s":                "a file with --snapshot-file",
+		"etcd ADDR --namespace k8s --merge":           "--merge does not apply",
+
+		"compare --snapshot-file f":                                "needs --namespace",
+		"compare --snapshot-file f --namespace k8s --repair":       "--repair is only for Redis",
 		"compare ADDR --repair":                                    "--repair needs --namespace",
 		"compare redis://ann:s3cret@ADDR --namespace shop":         "--source-password-file",
 		"compare ADDR --namespace shop --keys-file=":               "--keys-file is empty",

@@ -17,7 +17,7 @@ func TestEachCommandOnKeysHasADecisionAboutLibraries(t *testing.T) {
 	section, _, _ = strings.Cut(section, "\n#")
 	// These commands touch no keys, or only those that the user names. etcd has no libraries.
 	unaffected := map[string]string{
-		"backup": "forget keygen ls retention", "export": "", "import": "etcd", "kv": "cas del get put txn", "standby": "",
+		"backup": "forget keygen ls retention", "export": "etcd", "import": "etcd", "kv": "cas del get put txn", "standby": "",
 		"namespace": "create isolate ls set show",
 	}
 	for _, group := range newRoot(new(bool), nil).Commands() {

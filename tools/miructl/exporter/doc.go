@@ -1,4 +1,4 @@
-// Package exporter copies a namespace into a Redis or Valkey server, the target.
+// Package exporter copies a namespace into a Redis or Valkey server, the target. Package etcdmove exports an etcd.
 //
 // An export first reads the whole namespace into temporary files, called a Snapshot. Any key that the target cannot
 // hold is thus known before the first write. Also, the cluster need not keep a consistent view of its shards open

@@ -10,7 +10,7 @@
 // A Mirror compares a running Redis with a copy in Miruvor that another tool has made, and repairs that copy.
 //
 // The types Import and MirrorCheck implement the commands `import` and `import compare`. Their flags and output are
-// in package cli. A source is never written to.
+// in package cli. A source is never written to. Package etcdmove fills the namespaces that are etcds.
 //
 //	to change                                    edit
 //	the steps of an import; what it refuses      import.go, copy_options.go

@@ -28,7 +28,7 @@ type Etcd struct {
 	leaseEnds map[int64]int64
 }
 
-// NewEtcd returns a Source for an etcd cluster. The connection is not opened until Read is called.
+// NewEtcd returns a Source for an etcd cluster. The connection is not opened until Read or Connect is called.
 func NewEtcd(c Connection) *Etcd { return &Etcd{connection: c, leaseEnds: map[int64]int64{}} }
 
 // Close closes the connection to etcd, if there is one.
@@ -41,14 +41,24 @@ func (e *Etcd) Close() {
 // Read implements Source. A key with a lease gets an expiry time: the time at which the lease would end without a
 // renewal.
 func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error) {
-	defer func() { err = e.explain(err) }()
+	if err := e.Connect(ctx); err != nil {
+		return err
+	}
+	to.Revision, err = e.Scan(ctx, prefix, func(kv *mvccpb.KeyValue) error { return e.explain(e.add(ctx, kv, to)) })
+	return err
+}
+
+// Connect opens the connection, which lasts no longer than ctx.
+func (e *Etcd) Connect(ctx context.Context) (err error) {
 	c := e.connection
 	e.client, err = clientv3.New(clientv3.Config{
 		Context: ctx, Endpoints: c.Addrs, Username: c.User, Password: c.Password, TLS: c.TLS, DialTimeout: c.Timeout, Logger: zap.NewNop(),
 	})
-	if err != nil {
-		return err
-	}
+	return e.explain(err)
+}
+
+// Scan visits the keys with a prefix in their order, and returns the revision at which it has read them all.
+func (e *Etcd) Scan(ctx context.Context, prefix string, visit func(*mvccpb.KeyValue) error) (revision int64, err error) {
 	e.firstKey = cmp.Or(prefix, "\x00")
 	for next := newEtcdPages(e.firstKey, prefix); !next.done; {
 		page, err := e.get(ctx, next.start, clientv3.WithRange(next.end), clientv3.WithLimit(next.limit), clientv3.WithRev(e.revision))
@@ -58,18 +68,52 @@ func (e *Etcd) Read(ctx context.Context, prefix string, to *Snapshot) (err error
 			continue
 		}
 		if err != nil {
-			return err
+			return 0, e.explain(err)
 		}
 		e.revision = cmp.Or(e.revision, page.Header.Revision)
-		to.Revision = e.revision
 		for _, kv := range page.Kvs {
-			if err := e.add(ctx, kv, to); err != nil {
-				return err
+			if err := visit(kv); err != nil {
+				return 0, err
 			}
 		}
 		next.advance(page)
 	}
-	return nil
+	return e.revision, nil
+}
+
+// IsCurrent reports whether a key has not changed since it was read.
+func (e *Etcd) IsCurrent(ctx context.Context, kv *mvccpb.KeyValue) (bool, error) {
+	now, err := e.get(ctx, string(kv.Key), clientv3.WithKeysOnly())
+	return err == nil && len(now.Kvs) == 1 && now.Kvs[0].ModRevision == kv.ModRevision, e.explain(err)
+}
+
+// Leases returns the IDs of all leases.
+func (e *Etcd) Leases(ctx context.Context) (ids []int64, err error) {
+	// A member lists its leases without asking the leader. This read makes it catch up first.
+	if _, err := e.get(ctx, "\x00", clientv3.WithCountOnly()); err != nil {
+		return nil, e.explain(err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, e.connection.Timeout)
+	defer cancel()
+	listed, err := e.client.Leases(ctx)
+	if err != nil {
+		return nil, e.explain(err)
+	}
+	for _, lease := range listed.Leases {
+		ids = append(ids, int64(lease.ID))
+	}
+	return ids, nil
+}
+
+// GrantedTTL returns a lease's whole TTL in seconds, or 0 if it has ended. It is safe for concurrent use.
+func (e *Etcd) GrantedTTL(ctx context.Context, id int64) (int64, error) {
+	ctx, cancel := context.WithTimeout(ctx, e.connection.Timeout)
+	defer cancel()
+	lease, err := e.client.TimeToLive(ctx, clientv3.LeaseID(id))
+	if err != nil {
+		return 0, e.explain(err)
+	}
+	return lease.GrantedTTL, nil
 }
 
 // Changed reports whether etcd was written to since Read began. A change of any key counts, even outside the imported

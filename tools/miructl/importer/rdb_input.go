@@ -43,7 +43,7 @@ func (in *rdbInput) open(ctx context.Context, path string, stdin io.Reader) erro
 	if err := refuseAppendOnly(path); err != nil {
 		return err
 	}
-	file, err := openInterruptibly(ctx, path)
+	file, err := OpenInterruptibly(ctx, path)
 	if err != nil {
 		return err
 	}
@@ -66,9 +66,9 @@ func (in *rdbInput) open(ctx context.Context, path string, stdin io.Reader) erro
 	return nil
 }
 
-// openInterruptibly is os.Open, which waits for the writer of a named pipe. After an interrupt, its goroutine ends with
+// OpenInterruptibly is os.Open, which waits for the writer of a named pipe. After an interrupt, its goroutine ends with
 // the process.
-func openInterruptibly(ctx context.Context, path string) (*os.File, error) {
+func OpenInterruptibly(ctx context.Context, path string) (*os.File, error) {
 	var file *os.File
 	opened := make(chan error, 1)
 	go func() {

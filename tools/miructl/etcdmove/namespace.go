@@ -1,0 +1,193 @@
+package etcdmove
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/etcd"
+	"github.com/miruvor/miruvor/tools/miructl/admin"
+	"github.com/miruvor/miruvor/tools/miructl/exit"
+)
+
+// namespace is an etcd of the cluster. As a [Source], it is read from a cut, because its leases have no revisions and its
+// history may be trimmed meanwhile. Its keys then come in the order of their revisions.
+type namespace struct {
+	cluster *admin.Cluster
+	kv      *client.Client
+	name    string
+	keys    etcd.Prefix
+}
+
+func newNamespace(cluster *admin.Cluster, kv *client.Client, name string) namespace {
+	return namespace{cluster, kv, name, keyspace.EtcdPrefix(name)}
+}
+
+// status fails unless the namespace is an etcd. It may be one that is being replaced.
+func (n namespace) status(ctx context.Context) (*pdpb.NamespaceStatus, error) {
+	listed, err := n.cluster.ListNamespaces(ctx)
+	if err != nil {
+		return nil, err
+	}
+	status := admin.FindNamespace(listed, n.name)
+	switch record := status.GetNamespace(); {
+	case record == nil:
+		return nil, exit.Negative(fmt.Errorf("there is no namespace %s: see miructl namespace ls, or run miructl namespace create %[1]s --etcd", n.name))
+	case record.Removing:
+		return nil, exit.Negative(admin.BeingRemoved(record))
+	case !record.Etcd:
+		return nil, exit.Negative(fmt.Errorf("namespace %s is no etcd: an etcd comes from miructl namespace create NAME --etcd", n.name))
+	}
+	return status, nil
+}
+
+// serving returns the head, after any jump that was due (E4). Before that, clients may have seen a higher revision.
+func (n namespace) serving(ctx context.Context) (etcd.Head, error) {
+	status, err := n.status(ctx)
+	if err != nil {
+		return etcd.Head{}, err
+	}
+	if status.Namespace.Restoring != 0 {
+		return etcd.Head{}, exit.Negative(admin.BeingRestored(status.Namespace))
+	}
+	if _, err := n.kv.SetEtcd(ctx, &kvpb.SetEtcdRequest{Namespace: n.name}); err != nil {
+		return etcd.Head{}, err
+	}
+	return n.head(ctx, nil)
+}
+
+// head reads from a cut, or from the live records if that is nil.
+func (n namespace) head(ctx context.Context, cut []byte) (etcd.Head, error) {
+	for record, err := range n.kv.Scan(ctx, client.Range{Prefix: n.keys.Head(), Cut: cut}) {
+		if err != nil {
+			return etcd.Head{}, err
+		}
+		return etcd.DecodeHead(record.Value)
+	}
+	return etcd.Head{}, etcd.NoHead
+}
+
+func (n namespace) read(ctx context.Context, terminal admin.Terminal, to *contents) error {
+	before, err := n.serving(ctx)
+	if err != nil {
+		return err
+	}
+	cut, err := n.kv.CreateCut(ctx)
+	if err != nil {
+		return fmt.Errorf("take a consistent snapshot: %w", err)
+	}
+	defer func() { _ = n.kv.ReleaseCut(context.WithoutCancel(ctx), cut.Token) }() // It also expires by itself.
+	// With the same era on both sides of the cut, no replacement was under way at that moment.
+	after, err := n.serving(ctx)
+	if err != nil {
+		return err
+	}
+	if after.Era != before.Era {
+		return fmt.Errorf("namespace %s was restored or recovered just now: try again", n.name)
+	}
+	defer terminal.BeginStep("reading a consistent snapshot of namespace "+n.name, -1, to.seen.Load)()
+	err = n.readCut(ctx, cut.Token, to)
+	if errors.Is(err, etcd.ErrDamaged) {
+		return fmt.Errorf("namespace %s: %w", n.name, err)
+	}
+	return err
+}
+
+// readCut takes the changes that the entries point to, since those are what routers serve.
+func (n namespace) readCut(ctx context.Context, cut []byte, to *contents) error {
+	head, err := n.head(ctx, cut)
+	if err != nil {
+		return err
+	}
+	to.Revision = head.Revision
+	scan := func(start, end []byte, visit func(key, value []byte) error) error {
+		for record, err := range n.kv.Scan(ctx, client.Range{Start: start, End: end, Cut: cut}) {
+			if err == nil {
+				to.seen.Add(1)
+				err = visit(record.Key, record.Value)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	start, end := n.keys.Leases()
+	err = scan(start, end, func(key, value []byte) error {
+		id, _ := n.keys.LeaseOf(key)
+		lease, err := etcd.DecodeLease(value)
+		to.addLease(id, lease.TTL)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	entries, err := newScratch(indexBucket)
+	if err != nil {
+		return err
+	}
+	defer entries.close()
+	var existing int64
+	start, end = n.keys.Entries(allKeys())
+	err = scan(start, end, func(key, value []byte) error {
+		if entry, err := etcd.DecodeEntry(value); err != nil || !entry.Exists() {
+			return err
+		}
+		existing++
+		return entries.put(indexBucket, n.keys.KeyOfEntry(key), value)
+	})
+	if err != nil {
+		return err
+	}
+	err = scan(n.keys.Change(etcd.Position{}), n.keys.Head(), func(_, value []byte) error {
+		c, err := etcd.DecodeChange(value)
+		if err != nil || !bytes.Equal(entries.bucket(indexBucket).Get(c.Key), c.Entry.Encode()) {
+			return err
+		}
+		return to.addKey(&mvccpb.KeyValue{Key: c.Key, Value: c.Value, CreateRevision: c.Create, ModRevision: c.At.Revision, Version: c.Version, Lease: c.Lease})
+	})
+	if err == nil && to.Keys != existing {
+		return fmt.Errorf("it has %d keys, but values for %d: %w", existing, to.Keys, etcd.ErrDamaged)
+	}
+	return err
+}
+
+func allKeys() etcd.Span { return etcd.Span{Key: []byte{0}, End: []byte{0}} }
+
+func (n namespace) changed(ctx context.Context, revision int64) (bool, error) {
+	head, err := n.head(ctx, nil)
+	return err == nil && head.Revision != revision, err
+}
+
+// firstContent describes something that a replacement would delete, or returns "". The history does not count.
+func (n namespace) firstContent(ctx context.Context) (string, error) {
+	start, end := n.keys.Entries(allKeys())
+	for record, err := range n.kv.Scan(ctx, client.Range{Start: start, End: end}) {
+		if err != nil {
+			return "", err
+		}
+		if entry, damaged := etcd.DecodeEntry(record.Value); damaged != nil || entry.Exists() {
+			return "the key " + describe(n.keys.KeyOfEntry(record.Key)), nil
+		}
+	}
+	start, end = n.keys.Leases()
+	first, last := n.keys.All()
+	whole := keyspace.Namespace{Name: n.name}.Prefix()
+	for _, r := range []client.Range{{Start: start, End: end}, {Prefix: whole, End: first}, {Prefix: whole, Start: last}} {
+		r.Limit, r.KeysOnly = 1, true
+		for record, err := range n.kv.Scan(ctx, r) {
+			if id, ok := n.keys.LeaseOf(record.Key); ok {
+				return fmt.Sprintf("the lease %016x", uint64(id)), nil
+			}
+			return "the key " + describe(record.Key) + " of another protocol", err
+		}
+	}
+	return "", nil
+}
