@@ -10,12 +10,13 @@ import (
 	"github.com/miruvor/miruvor/proto/peerpb"
 	"github.com/miruvor/miruvor/shard"
 	"github.com/miruvor/miruvor/shard/fsm"
+	"github.com/miruvor/miruvor/shard/request"
 )
 
 // A quiesced group sends no Raft heartbeats (R32). Instead, each pair of stores exchanges one heartbeat for all the
 // groups that they share. A quiesced replica wakes, and gets ticks again, in these cases:
 //
-//   - A request or a message arrives, except for those that only need [termChecks].
+//   - A request or a message arrives, except for those that only need [termChecks], and unconfirmed reads.
 //   - The replica leads, and has expired keys to remove.
 //   - The leader's store times out or restarts.
 //   - A member's store was down when the group quiesced, and is now back.
@@ -84,6 +85,16 @@ func (w *worker) touchUnlessIdle(h *replicaHandle) {
 	if !h.quiescence.quiesced || h.raft.HasWork() {
 		w.touch(h)
 	}
+}
+
+// touchAfter is like touch, but a quiesced leader serves an unconfirmed read without waking. One that has lost its majority
+// does wake, because it needs ticks to step down.
+func (w *worker) touchAfter(h *replicaHandle, r *Request) {
+	if h.quiescence.quiesced && request.Unconfirmed(r.Call) && h.raft.Leads() && w.hearsMajority(h) {
+		w.touchUnlessIdle(h)
+		return
+	}
+	w.touch(h)
 }
 
 // quiesce stops a replica's ticks.

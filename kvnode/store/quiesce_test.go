@@ -41,6 +41,20 @@ func TestIdleGroupQuiescesAndWakesOnRequest(t *testing.T) {
 	})
 }
 
+func TestAnUnconfirmedReadWakesOnlyALeaderWithoutAMajority(t *testing.T) {
+	waittest.InVirtualTime(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.ask(1, putCall("k", "v"))
+		c.eventually("all replicas quiesce", func() bool { return c.quiescedCount() == 3 })
+		leader := c.leaderOf(1)
+		if got := c.call(leader, 1, unconfirmedGetCall("k")); !got.GetGet().GetFound() || c.quiescedCount() != 3 {
+			t.Errorf("the read got %v, and left %d replicas quiesced", got, c.quiescedCount())
+		}
+		c.isolate(leader)
+		c.eventually("the leader steps down", func() bool { return c.call(leader, 1, unconfirmedGetCall("k")).GetError() != nil })
+	})
+}
+
 // No request arrives: the followers miss the heartbeats of their leader's store.
 func TestQuiescedGroupReplacesADeadLeader(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {

@@ -54,7 +54,7 @@ func (w *worker) handleRequests(requests []*Request) {
 			r.expectSync()
 			h.propose(r.proposal)
 		}
-		w.touch(h)
+		w.touchAfter(h, r)
 	}
 }
 
