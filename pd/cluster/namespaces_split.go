@@ -19,6 +19,8 @@ type NamespaceInfo struct {
 	Bytes uint64
 	// Heat is the namespace's traffic, in requests per second.
 	Heat float64
+	// Etcd is set for an etcd, which cannot be spread.
+	Etcd bool
 }
 
 // namespacesByHash lists the namespaces that each lie in a single shard, ordered by the hash of their keys. It leaves
@@ -27,7 +29,9 @@ func (v *View) namespacesByHash(now time.Time) (all []NamespaceInfo) {
 	usage := v.namespaceUsage(now)
 	for _, n := range v.namespaces.records {
 		if u := usage[n.Id]; !n.Spread && !n.Removing {
-			all = append(all, NamespaceInfo{Name: n.Name, Hash: partition.Hash(hashOf(n)), Bytes: u.StorageBytes, Heat: u.ReadsPerSecond + u.WritesPerSecond})
+			all = append(all, NamespaceInfo{
+				Name: n.Name, Hash: partition.Hash(hashOf(n)), Bytes: u.StorageBytes, Heat: u.ReadsPerSecond + u.WritesPerSecond, Etcd: n.Etcd,
+			})
 		}
 	}
 	slices.SortFunc(all, func(a, b NamespaceInfo) int { return cmp.Compare(a.Hash, b.Hash) })

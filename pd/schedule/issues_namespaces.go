@@ -13,8 +13,18 @@ import (
 // No split divides a namespace of one shard, so an administrator must spread it. That copies its keys, which needs disk
 // space and CPU. Health therefore suggests it before the shard is too large or overloaded.
 
-func spreadAdvice(namespace string) string {
-	return fmt.Sprintf("spread it over all shards with `miructl namespace spread %s` (--dry-run shows what changes)", namespace)
+func spreadAdvice(n cluster.NamespaceInfo) string {
+	if n.Etcd {
+		return "move some of its keys to a second etcd, as with Kubernetes' --etcd-servers-overrides"
+	}
+	return fmt.Sprintf("spread it over all shards with `miructl namespace spread %s` (--dry-run shows what changes)", n.Name)
+}
+
+func sizeAdvice(n cluster.NamespaceInfo) string {
+	if n.Etcd {
+		return fmt.Sprintf("shorten its history with `miructl namespace set %s --etcd-history`, or %s", n.Name, spreadAdvice(n))
+	}
+	return spreadAdvice(n)
 }
 
 func (ps *pass) findLargeNamespaces() (all []health.Issue) {
@@ -32,7 +42,7 @@ func (ps *pass) findLargeNamespaces() (all []health.Issue) {
 			Kind: pdpb.NoticeNamespaceLarge, Notice: true, Shard: sh.ID,
 			What: fmt.Sprintf("namespace %s fills shard %v to %s (split.bytes is %s), and no split can divide it",
 				n.Name, sh.ID, humanize.IBytes(sh.Bytes), humanize.IBytes(ps.Rules.SplitBytes)),
-			Todo: "if it will grow further, " + spreadAdvice(n.Name),
+			Todo: "if it will grow further, " + sizeAdvice(n),
 		})
 	}
 	return all
@@ -46,7 +56,7 @@ func (ps *pass) findHotNamespaces() (all []health.Issue) {
 			if why == "" {
 				continue
 			}
-			todo := fmt.Sprintf("%s, or limit it with `miructl quota set --namespace %s --requests N`", spreadAdvice(n.Name), n.Name)
+			todo := fmt.Sprintf("%s, or limit it with `miructl quota set --namespace %s --requests N`", spreadAdvice(n), n.Name)
 			if len(sh.Split.Namespaces) > 1 {
 				todo = fmt.Sprintf("protect the other namespaces of its shard with `miructl namespace isolate %s`; %s", n.Name, todo)
 			}

@@ -35,3 +35,16 @@ func TestHealthSuggestsSpreadingInTime(t *testing.T) {
 		}
 	}
 }
+
+func TestHealthDoesNotSuggestSpreadingAnEtcd(t *testing.T) {
+	for _, bytes := range []uint64{6 * gib, 9 * gib} {
+		n := namespaceAt("k8s", 3, bytes, 16_000)
+		n.Etcd = true
+		m := withNamespaces(n)
+		m.shards[0].Bytes = bytes
+		m.runFor(2 * testWindow)
+		if issues := fmt.Sprint(Issues(m.input(m.paint()))); strings.Contains(issues, "namespace spread") || !strings.Contains(issues, "k8s --etcd-history") {
+			t.Errorf("with %d bytes: %s", bytes, issues)
+		}
+	}
+}

@@ -155,9 +155,9 @@ func (sp *splitter) unsplit(sh *cluster.ShardInfo) (_ health.Issue, found bool) 
 	onlyBySize := !separates && !sp.spreads(sh)
 	switch room, full := sp.roomVerdict(sh, reason); {
 	case onlyBySize && sp.heldByNamespace(sh):
-		name := largestNamespace(sh).Name
-		return notice(pdpb.NoticeSplitOneNamespace, "namespace "+name+" holds most of it",
-			"large shards are slow to move and repair: "+spreadAdvice(name)+", or raise split.bytes")
+		n := largestNamespace(sh)
+		return notice(pdpb.NoticeSplitOneNamespace, "namespace "+n.Name+" holds most of it",
+			"large shards are slow to move and repair: "+sizeAdvice(n)+", or raise split.bytes")
 	case onlyBySize && !sp.splitHelps(sh):
 		return notice(pdpb.NoticeSplitOneTag, "one key or tag holds most of it", "spread that data over more tags, or a collection over more keys")
 	case !sp.Rules.SplitAuto:
