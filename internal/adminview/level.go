@@ -46,7 +46,7 @@ var features = []Features{
 	{12, "fields and members above 64 KiB; replies and writes of scripts above 8 MiB; long searches in lists"},
 	{13, "spreading a namespace; restoring one in place"},
 	{14, "ranges in transactions; whole commits in watches; bitmaps above 4 MiB; Redis functions"},
-	{15, "Redis strings of 64 MiB; backups, standbys and watches notice a return to volume snapshots; scripts end while their keys expire"},
+	{15, "etcd's API; Redis strings of 64 MiB; backups, standbys and watches notice a return to volume snapshots; scripts end while their keys expire"},
 }
 
 // LevelOf extracts the cluster's feature level, and what prevents raising it, from the placement driver's status
