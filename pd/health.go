@@ -22,10 +22,15 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 		return nil
 	})
 	var status *pdpb.ClusterStatusResponse
+	mode := t.modeName()
 	t.withView(func(v *cluster.View) {
 		now := time.Now()
 		status = v.Summary(now)
-		health.AddIssues(status, health.Issues(v.Inspect(now)))
+		in := v.Inspect(now)
+		health.AddIssues(status, health.Issues(in))
+		if mode != pdpb.ModeStandby {
+			health.AddIssues(status, health.EtcdIssues(in))
+		}
 	})
 	if issues := t.placementIssues.Load(); issues != nil {
 		health.AddIssues(status, *issues)
@@ -39,7 +44,7 @@ func (s *Server) clusterStatus(ctx context.Context, t *term) *pdpb.ClusterStatus
 	health.AddIssues(status, t.findDifferences(principalOf(ctx)))
 	addBackups(status, *t.backups.all.Load(), time.Now())
 	t.backups.processes.addTo(status, time.Now())
-	addMode(status, t.modeName())
+	addMode(status, mode)
 	status.PdLeader = s.Addr()
 	status.Warnings = s.securityWarnings(t.policy.Load())
 	status.Authentication = authenticationOf(t.policy.Load())

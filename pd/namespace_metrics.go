@@ -14,6 +14,8 @@ import (
 // that would clash with the label that Kubernetes adds.
 type namespaceMetrics struct {
 	count, keys, bytes, reads, writes, maxBytes, eviction *prometheus.Desc
+	// These are for etcds.
+	revision, floor, leases, watches, jumps, trimLag *prometheus.Desc
 }
 
 func newNamespaceMetrics() namespaceMetrics {
@@ -29,11 +31,20 @@ func newNamespaceMetrics() namespaceMetrics {
 		maxBytes: desc("storage_quota_bytes", "Quota of storage of a namespace that has one."),
 		eviction: prometheus.NewDesc("miruvor_pd_namespace_eviction_info", "Always 1; the labels name a namespace and its eviction policy.",
 			[]string{"name", "policy"}, nil),
+
+		revision: desc("etcd_revision", "Revision of an etcd at its last count."),
+		floor:    desc("etcd_compacted_revision", "Revision of an etcd's latest compaction, or 0."),
+		leases:   desc("etcd_leases", "Leases of an etcd at its last count."),
+		watches:  desc("etcd_watches", "Open watches of an etcd on all routers."),
+		jumps:    desc("etcd_jumps", "Jumps of an etcd's revision after restores and recoveries. A restore begins with the number in its backup."),
+		trimLag:  desc("etcd_trim_lag_seconds", "Time for which an etcd has been written while old history awaited its removal. Up to 120 is normal."),
 	}
 }
 
 func (m namespaceMetrics) describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.count, m.keys, m.bytes, m.reads, m.writes, m.maxBytes, m.eviction} {
+	for _, d := range []*prometheus.Desc{
+		m.count, m.keys, m.bytes, m.reads, m.writes, m.maxBytes, m.eviction, m.revision, m.floor, m.leases, m.watches, m.jumps, m.trimLag,
+	} {
 		ch <- d
 	}
 }
@@ -55,6 +66,16 @@ func (m namespaceMetrics) collect(ch chan<- prometheus.Metric, t *term) {
 		ch <- prometheus.MustNewConstMetric(m.eviction, prometheus.GaugeValue, 1, n.Namespace.Name, access.EvictionName(n.Namespace.Quota.GetEviction()))
 		if limit := n.Namespace.Quota.GetStorageBytes(); limit > 0 {
 			export(m.maxBytes, float64(limit))
+		}
+		if n.Namespace.Etcd {
+			export(m.watches, float64(n.Usage.EtcdWatches))
+		}
+		if state := n.Usage.Etcd; state != nil && !state.HeadLost {
+			export(m.revision, float64(state.Revision))
+			export(m.floor, float64(max(0, state.CompactedRevision)))
+			export(m.leases, float64(state.Leases))
+			export(m.jumps, float64(state.Jumps))
+			export(m.trimLag, float64(state.TrimLagMs)/1000)
 		}
 	}
 }

@@ -20,6 +20,7 @@ func (r *Router) openEtcd(port calls.Port, registry *prometheus.Registry) (front
 		MaxTxnOps: r.config.EtcdMaxTxnOps, MaxRequestBytes: r.config.EtcdMaxRequestBytes, ProgressInterval: r.config.EtcdProgressInterval,
 		MaxWatches: r.config.MaxWatches, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
 		Ready: r.Ready, AllowsHost: r.config.servedHosts().Allow, StorageBytes: r.storageBytes, Advertise: r.memberAddr,
+		Recorder: r.recorder, SlowRequest: r.config.SlowRequest,
 		TLS: r.config.TLS, Log: r.config.Log, Metrics: registry,
 	}
 	if plan := r.config.Memory; plan != nil {

@@ -29,6 +29,10 @@ func (r *Router) openKeyCounts(*prometheus.Registry) error {
 		Scan: func(ctx context.Context, s guard.Span, hashes partition.Range, sized bool, visit func(*kvpb.Record) bool) error {
 			return r.scanner.Measure(ctx, s, hashes, sized, visit)
 		},
+		Fetch: func(ctx context.Context, fetch *kvpb.FetchRequest) ([]*kvpb.GetResponse, error) {
+			response, err := r.calls.Await(ctx, &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: fetch}})
+			return response.GetFetch().GetRecords(), err
+		},
 	})
 	return nil
 }
@@ -60,12 +64,24 @@ func (r *Router) reportNamespaces(state *pdpb.RouterState, policy *access.Policy
 			usage.Counted, usage.CountedMsAgo = true, uint64(time.Since(size.CountedAt).Milliseconds())
 			usage.Keys, usage.StorageBytes = total.Keys, total.Bytes
 		}
+		if n.Etcd {
+			r.reportEtcd(usage, n)
+		}
 		r.guard.AddSpreadReport(usage)
 		evictions := r.evictor.Status(n.Id)
 		usage.EvictedKeys, usage.EvictionExhausted = evictions.Evicted, evictions.Exhausted
 		if proto.Size(usage) > proto.Size(&pdpb.NamespaceUsage{Id: n.Id}) {
 			state.Namespaces = append(state.Namespaces, usage)
 		}
+	}
+}
+
+func (r *Router) reportEtcd(usage *pdpb.NamespaceUsage, n *pdpb.Namespace) {
+	if state := r.keyCounts.LastEtcd(n.Id); r.guard.CountsForCluster() || state.GetReadMsAgo() < uint64(sizeReportedFor.Milliseconds()) {
+		usage.Etcd = state
+	}
+	if r.etcd != nil {
+		usage.EtcdWatches = uint32(r.etcd.Watches(n.Name, n.Id))
 	}
 }
 

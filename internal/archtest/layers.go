@@ -70,7 +70,7 @@ var neighbours = map[string][]string{
 
 	"router/internal/api/etcd": {
 		"router/internal/api/calls", "router/internal/request/dispatch", "router/internal/tenant/fairlru", "router/internal/tenant/guard",
-		"router/routing/routes",
+		"router/internal/tenant/load", "router/routing/routes",
 	},
 	"router/internal/api/console": {"router/internal/tenant/guard", "router/internal/api/rest", "pd/client"},
 	"router/routing/cut":          {"router/routing/parts", "router/routing/routes"},

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
@@ -95,9 +97,9 @@ func (v *View) Namespaces(now time.Time) []*pdpb.NamespaceStatus {
 // namespaceUsage returns the usage of each namespace, by ID. Traffic is summed over all routers. The amount of stored
 // data comes from the router that counted it last.
 func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
-	all, spreading := map[uint64]*pdpb.NamespaceUsage{}, map[uint64]*pdpb.Spreading{}
+	all, records := map[uint64]*pdpb.NamespaceUsage{}, map[uint64]*pdpb.Namespace{}
 	for _, n := range v.namespaces.records {
-		all[n.Id], spreading[n.Id] = &pdpb.NamespaceUsage{Id: n.Id}, n.Spreading
+		all[n.Id], records[n.Id] = &pdpb.NamespaceUsage{Id: n.Id}, n
 	}
 	for _, r := range v.roster {
 		for _, u := range r.state.GetNamespaces() {
@@ -116,7 +118,8 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 				sum.WritesPerSecond += u.WritesPerSecond
 				sum.BytesPerSecond += u.BytesPerSecond
 				sum.Throttled = sum.Throttled || u.Throttled
-				addSpreadReport(sum, u, spreading[u.Id], sinceReport)
+				addSpreadReport(sum, u, records[u.Id].Spreading, sinceReport)
+				addEtcdReport(sum, u, records[u.Id], sinceReport)
 				// Take the maximum and not the sum, because each router's count already covers the evictions of the
 				// whole cluster.
 				sum.EvictedKeys = max(sum.EvictedKeys, u.EvictedKeys)
@@ -125,6 +128,21 @@ func (v *View) namespaceUsage(now time.Time) map[uint64]*pdpb.NamespaceUsage {
 		}
 	}
 	return all
+}
+
+// addEtcdReport sums the watches of an etcd, and keeps its newest state. The lag is the longest, because a router that has
+// just started has seen only its end.
+func addEtcdReport(sum, u *pdpb.NamespaceUsage, n *pdpb.Namespace, reportMsAgo uint64) {
+	sum.EtcdWatches += u.EtcdWatches
+	if u.Etcd == nil || n.Restoring != 0 || n.Removing {
+		return
+	}
+	lag := max(sum.Etcd.GetTrimLagMs(), u.Etcd.TrimLagMs)
+	if ago := u.Etcd.ReadMsAgo + reportMsAgo; sum.Etcd == nil || ago < sum.Etcd.ReadMsAgo {
+		sum.Etcd = proto.CloneOf(u.Etcd)
+		sum.Etcd.ReadMsAgo = ago
+	}
+	sum.Etcd.TrimLagMs = lag
 }
 
 // hashOf returns the hash that all keys of a namespace share. The namespace must not be spread over shards.

@@ -29,7 +29,7 @@ func newCheck(in cluster.Inspector) *check {
 // notices.
 func Issues(in cluster.Inspector) []Issue {
 	c := newCheck(in)
-	return slices.Concat(c.findAll(), c.noticeRefusals(), c.noticeAvoided(), c.noticeGrant(), c.noticeNamespaces())
+	return slices.Concat(c.findAll(), c.noticeRefusals(), c.noticeAvoided(), c.noticeGrant(), c.noticeNamespaces(), c.noticeEtcdDurability())
 }
 
 // findAll collects the cluster's issues. It keeps only the first maxIssues, so the checks that come first below have

@@ -22,5 +22,6 @@
 //	members of other clusters                               foreign.go
 //	a change of wal.sync, raft.log or reads.lease           durability.go
 //	splits; transactions; namespaces and quotas             split.go; txn.go; namespaces.go
+//	an etcd's head, trimming and durability                 etcds.go
 //	commands refused at a limit; requests that time out     refusals.go; timeouts.go
 package health

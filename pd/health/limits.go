@@ -21,6 +21,8 @@ const (
 	// stuckAfter is the age at which cluster health reports an open transaction as stuck. It leaves time for the
 	// transaction to reach its deadline, for an election, and for a heartbeat to bring the news.
 	stuckAfter = 10 * time.Second
+	// trimLagReported is the lag of an etcd's trimming at which it is reported. The grace period alone causes two minutes.
+	trimLagReported = 10 * time.Minute
 )
 
 const (

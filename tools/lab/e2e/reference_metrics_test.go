@@ -33,14 +33,15 @@ func TestReferenceOfMetricsIsCurrent(t *testing.T) {
 	c.rotateLeaders(1)
 	c.ctl("namespace", "create", "cache")
 	c.ctl("quota", "set", "--namespace", "cache", "--storage", "1MiB", "--evict", "allkeys-lru")
+	c.ctl("namespace", "create", "etcd", "--etcd")
 	var pd, store, router metricRows
 	eventually(t, time.Minute, "each metric of the source to be exported", func() error {
 		if _, err := get("http://" + c.router.http + "/v1/kv/key"); err != nil {
 			return err
 		}
 		pd, store, router = scrape(t, c.pd), scrape(t, c.stores[0]), scrape(t, c.router)
-		if pd["miruvor_pd_namespace_keys"] == nil {
-			return errors.New("the placement driver has no count of the namespace")
+		if pd["miruvor_pd_namespace_keys"] == nil || pd["miruvor_pd_namespace_etcd_revision"] == nil {
+			return errors.New("the placement driver has no count of the namespaces")
 		}
 		return checkAllExported(fmt.Sprint(pd, store, router))
 	})

@@ -25,7 +25,7 @@ func addClientFilter(cmd *cobra.Command) *loadpb.ClientFilter {
 	cmd.Flags().StringVar(&f.User, "of-user", "", "only connections of this `user`")
 	cmd.Flags().StringVar(&f.Addr, "from", "", "only connections from this IP `address`, with or without a port")
 	cmd.Flags().StringVar(&f.Name, "name", "", "only connections with this `name`")
-	cmd.Flags().StringVar(&f.Protocol, "protocol", "", "only connections of this `protocol`: grpc, redis or http")
+	cmd.Flags().StringVar(&f.Protocol, "protocol", "", "only connections of this `protocol`: grpc, redis, http or etcd")
 	cmd.Flags().StringVar(&f.Router, "router", "", "only connections to the router with this `address`")
 	return f
 }

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/text/plural"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -18,39 +17,37 @@ import (
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
-// etcdView is what `namespace show` adds for an etcd.
+// etcdView is the state of a namespace that is an etcd.
 type etcdView struct {
+	// HeadLost says that the etcd refuses all calls. The other fields are then zero.
+	HeadLost bool  `json:"head_lost,omitempty"`
 	Revision int64 `json:"revision"`
 	// Floor is the revision of the latest compaction, or -1.
 	Floor     int64  `json:"compacted_revision"`
 	HistoryMs uint64 `json:"history_ms"`
 	Jumps     uint64 `json:"jumps"`
+	Leases    uint64 `json:"leases"`
+	Watches   uint32 `json:"watches"`
+}
+
+// viewEtcd returns nil without a state.
+func viewEtcd(s *pdpb.EtcdState, watches uint32) *etcdView {
+	if s == nil {
+		return nil
+	}
+	return &etcdView{s.HeadLost, s.Revision, s.CompactedRevision, s.HistoryMs, s.Jumps, s.Leases, watches}
 }
 
 func (v *etcdView) String() string {
-	text := fmt.Sprintf("revision %d, history of %v from revision %d", v.Revision, time.Duration(v.HistoryMs)*time.Millisecond, max(1, v.Floor))
+	if v.HeadLost {
+		return "the record with its revision is missing or damaged: run miructl backup restore --replace for this namespace, or remove it"
+	}
+	text := fmt.Sprintf("revision %d, history of %v from revision %d, %s, %s",
+		v.Revision, time.Duration(v.HistoryMs)*time.Millisecond, max(1, v.Floor), plural.Of(v.Leases, "lease"), plural.Choose(v.Watches, "watch", "watches"))
 	if v.Jumps > 0 {
 		text += ", " + plural.Of(v.Jumps, "jump") + " after a restore or recovery"
 	}
 	return text
-}
-
-func (e *env) readEtcd(ctx context.Context, name string) (view *etcdView, err error) {
-	err = e.WithKV(ctx, func(ctx context.Context, kv *client.Client) error {
-		record, found, err := kv.Get(ctx, etcd.Prefix(keyspace.EtcdPrefix(name)).Head())
-		if err != nil {
-			return err
-		}
-		if !found {
-			return fmt.Errorf("its records are missing: run miructl backup restore --namespace %s --replace, or remove the namespace", name)
-		}
-		head, err := etcd.DecodeHead(record.Value)
-		if err == nil {
-			view = &etcdView{head.Revision, head.Floor, head.HistoryMs, head.Jumps}
-		}
-		return err
-	})
-	return view, err
 }
 
 // prepareEtcd writes the first record of a new etcd, and does nothing for any other namespace. The record comes before the

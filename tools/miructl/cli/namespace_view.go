@@ -38,7 +38,7 @@ type namespaceView struct {
 	Events *string `json:"keyspace_events,omitempty"`
 
 	IsEtcd bool `json:"etcd"`
-	// Etcd is set only by `namespace show`.
+	// Etcd is missing until a router has read the etcd, and during a restore.
 	Etcd *etcdView `json:"etcd_state,omitempty"`
 
 	// Spreading is set while miructl namespace spread has not finished.
@@ -103,11 +103,6 @@ func newNamespaceShow(e *env) *cobra.Command {
 				return err
 			}
 			view := e.recount(cmd, status)
-			if view.IsEtcd && view.State == "serving" {
-				if view.Etcd, err = e.readEtcd(cmd.Context(), view.Name); err != nil {
-					warnf(cmd, "cannot read the state of the etcd: %v", err)
-				}
-			}
 			return e.show(cmd, view, view.show)
 		},
 	}
@@ -131,6 +126,7 @@ func (e *env) recount(cmd *cobra.Command, status *pdpb.NamespaceStatus) namespac
 			return databaseView{d.Database, d.Keys, d.ExpiringKeys, d.StorageBytes}
 		})}
 	}
+	view.Etcd = cmp.Or(viewEtcd(count.GetEtcd(), status.Usage.GetEtcdWatches()), view.Etcd)
 	return view
 }
 
@@ -145,6 +141,7 @@ func viewNamespace(s *pdpb.NamespaceStatus) namespaceView {
 		v.State = "restoring"
 	}
 	v.Isolated, v.IsEtcd = s.IsolatedIn != nil, n.Etcd
+	v.Etcd = viewEtcd(u.GetEtcd(), u.GetEtcdWatches())
 	v.Events = n.KeyspaceEvents
 	v.KeyPrefix = string(access.NamespaceOf(n).Database(0).Prefix())
 	v.RedisMode = redisStandalone

@@ -74,6 +74,8 @@ type shardLoadView struct {
 type keyNameView struct {
 	Key string `json:"key,omitempty"`
 	Cut bool   `json:"key_cut,omitempty"`
+	// Etcd is the namespace, if this is a key of an etcd.
+	Etcd string `json:"etcd,omitempty"`
 }
 
 type keyLoadView struct {
@@ -174,7 +176,7 @@ func viewRates(t *loadpb.Traffic) ratesView {
 }
 
 func viewKeyName(k *loadpb.Key) keyNameView {
-	return keyNameView{kvtext.Escape(k.GetPrefix()), int(k.GetLength()) > len(k.GetPrefix())}
+	return keyNameView{kvtext.Escape(k.GetPrefix()), int(k.GetLength()) > len(k.GetPrefix()), k.GetEtcd()}
 }
 
 func viewKeyLoad(l *loadpb.KeyLoad) keyLoadView {
@@ -253,10 +255,14 @@ func fineRate(perSecond float64) string {
 }
 
 func (k keyNameView) text() string {
+	text := cmp.Or(k.Key, "-")
 	if k.Cut {
-		return k.Key + "..."
+		text += "..."
 	}
-	return cmp.Or(k.Key, "-")
+	if k.Etcd != "" {
+		text += " (etcd " + k.Etcd + ")"
+	}
+	return text
 }
 
 func loginText(user, tokenName string) string {

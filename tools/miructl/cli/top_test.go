@@ -70,16 +70,17 @@ func TestTopShowsKeysAsTextAndNamesMissingRouters(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		traffic := &loadpb.Traffic{ReadsPerSecond: 400, WritesPerSecond: 0.02, BytesPerSecond: 2048}
 		key := &loadpb.Key{Prefix: []byte("a\x1b[2J\n\xff"), Length: 200}
+		ofEtcd := &loadpb.Key{Prefix: []byte("/pods/"), Length: 6, Etcd: "k8s"}
 		run := startRouter(t, &loadpb.GetLoadResponse{
 			Coverage: oneMissing, Scope: &loadpb.Scope{Cluster: true, AllKeys: true},
-			Keys:         []*loadpb.KeyLoad{{Key: key, Shard: 3, Traffic: traffic, Users: []*loadpb.KeyUser{{User: "ann"}}}},
+			Keys:         []*loadpb.KeyLoad{{Key: key, Shard: 3, Traffic: traffic, Users: []*loadpb.KeyUser{{User: "ann"}}}, {Key: ofEtcd, Shard: 4}},
 			Users:        []*loadpb.Usage{{User: "ann", Traffic: traffic, QuotaRequestsPerSecond: 800, Throttled: true}},
 			SlowRequests: []*loadpb.SlowRequest{{Call: "get", Shard: 3, Outcome: "ok", TookUs: 1_500_000, StoreUs: 1_500_000}},
 		})
 		got := run("top")
 		for _, want := range []string{
 			`a\x1b[2J\n\xff... 3 400 0.1 2.0 KiB ann`, "ann 400 0.1 2.0 KiB 50% of 800 requests/s, throttled",
-			"get - - 3 ok 1500 ms 0 ms 0 ms 1500 ms", "leave out the names of other users.",
+			"get - - 3 ok 1500 ms 0 ms 0 ms 1500 ms", "leave out the names of other users.", "/pods/ (etcd k8s) 4",
 		} {
 			if !strings.Contains(strings.Join(strings.Fields(got.out), " "), want) {
 				t.Errorf("no %q in\n%s", want, got.out)

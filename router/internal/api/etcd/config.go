@@ -13,6 +13,7 @@ import (
 	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/protocol"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -49,6 +50,10 @@ type Config struct {
 	// Advertise turns the port's address into the one at which clients reach it.
 	Advertise func(addr string) string
 	TLS       tlsconfig.Files
+
+	// Recorder samples the calls, and lists those that take SlowRequest or longer. Zero or less lists none.
+	Recorder    *load.Recorder
+	SlowRequest time.Duration
 
 	Log     *slog.Logger
 	Metrics prometheus.Registerer
@@ -133,6 +138,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Advertise == nil {
 		c.Advertise = func(addr string) string { return addr }
+	}
+	if c.Recorder == nil {
+		c.Recorder = load.NewRecorder(time.Now())
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)

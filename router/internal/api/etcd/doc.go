@@ -15,7 +15,7 @@
 //	when a client that does not read is closed        listener_pace.go
 //	JSON and the pages for probes; its streams        gateway.go; gateway_exchange.go
 //	Status, members, alarms; Lock and Election        status.go; lock.go, lock_observe.go
-//	the metrics of calls                              metrics.go
+//	the metrics of calls; what miructl top shows      metrics.go; load.go
 //	the requests to the stores                        cluster.go
 //	the head, its stamp; sending a command            space.go
 //	the compaction at a full quota                    space_quota.go

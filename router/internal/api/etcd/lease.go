@@ -132,6 +132,7 @@ func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKe
 // renewal is harmless. An unknown lease has a TTL of zero.
 func (l leaseService) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*pb.LeaseKeepAliveResponse, error) {
 	response := &pb.LeaseKeepAliveResponse{ID: r.ID}
+	ctx, tracked := l.server.track(ctx, "LeaseKeepAlive", r)
 	err := l.server.persist(ctx, call{name: "lease_keep_alive", keys: 1, bytes: r.Size(), request: r}, func(ctx context.Context, sp *space) error {
 		out, err := sp.send(ctx, &core.Command{Kind: core.Renew, Lease: r.ID})
 		response.Header, response.TTL = l.server.header(sp, out.Revision), out.TTL
@@ -140,6 +141,7 @@ func (l leaseService) renew(ctx context.Context, r *pb.LeaseKeepAliveRequest) (*
 		}
 		return err
 	})
+	tracked.end(response, err)
 	return response, err
 }
 

@@ -48,7 +48,7 @@ type handler struct {
 func (s *Server) methods() (all []method) {
 	var service string
 	add := func(name, paths string, h handler) {
-		all = append(all, method{service, name, strings.Fields(paths), h})
+		all = append(all, method{service, name, strings.Fields(paths), s.tracked(name, h)})
 	}
 	kv, watches, leases, about := kvService{s}, watchService{s}, leaseService{s}, statusService{s}
 

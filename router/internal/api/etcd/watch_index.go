@@ -45,6 +45,7 @@ type watchIndex struct {
 	keys   map[string]*watchGroup
 	ranges map[watchedKeys]*watchGroup
 	tree   adt.IntervalTree // has the groups of "ranges"
+	size   int              // the number of watches
 }
 
 // watchGroup holds the watches that select the same keys.
@@ -73,12 +74,14 @@ func (x *watchIndex) add(w *watch) {
 		g = &watchGroup{}
 		x.keys[w.keys.key] = g
 	}
+	x.size++
 	w.slot = len(g.watches)
 	g.watches = append(g.watches, w)
 }
 
 func (x *watchIndex) remove(w *watch) {
 	g := x.groupOf(w.keys)
+	x.size--
 	last := len(g.watches) - 1
 	g.watches[w.slot] = g.watches[last]
 	g.watches[w.slot].slot = w.slot

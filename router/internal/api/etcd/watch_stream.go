@@ -104,10 +104,12 @@ func (s *watchStream) receive(ctx context.Context, requests chan<- watchRequest)
 		}
 		r := watchRequest{WatchRequest: received}
 		if r.GetCreateRequest() != nil {
+			ctx, tracked := s.server.track(ctx, "Watch", r.GetCreateRequest())
 			r.refusal = s.server.persist(ctx, call{name: "watch", keys: 1, bytes: r.Size()}, func(ctx context.Context, _ *space) (err error) {
 				r.head, err = s.space.head(ctx)
 				return err
 			})
+			tracked.end(nil, r.refusal)
 		}
 		if r.refusal != nil && !errors.Is(r.refusal, rpctypes.ErrGRPCRequestTooLarge) {
 			return r.refusal

@@ -14,6 +14,9 @@ import (
 // sample adds a finished request to the router's load statistics. Only a sample of all requests is recorded, and the
 // caller has already selected this one with Recorder.Pick.
 func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
+	if namesRecords(f.caller) {
+		return
+	}
 	q := load.Request{Request: f.req, Response: r}
 	if f.attempts.Route != nil {
 		q.Shard = f.attempts.Route.Shard
@@ -23,6 +26,10 @@ func (f *flight) sample(pick load.Pick, r *kvpb.Response) {
 	}
 	f.dispatcher.recorder.Add(pick, f.caller, q)
 }
+
+// namesRecords reports whether a caller's requests have the records of its protocol in place of its keys. The listener then
+// records the whole call.
+func namesRecords(c *guard.Caller) bool { return c.Protocol().Records != nil }
 
 // keepSlow saves a slow request in the router's load statistics. It leaves out the error message, which may quote
 // keys.
@@ -50,5 +57,7 @@ func (d *Dispatcher) addSlow(ctx context.Context, req *kvpb.Request, slow *loadp
 		part.Store(slow)
 		return
 	}
-	d.recorder.AddSlow(guard.From(ctx), request.Key(req), slow)
+	if caller := guard.From(ctx); !namesRecords(caller) {
+		d.recorder.AddSlow(caller, request.Key(req), slow)
+	}
 }

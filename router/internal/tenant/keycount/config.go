@@ -17,7 +17,9 @@ type Config struct {
 	Routes   *routes.Cache
 	Counters guard.ReadCounters
 	Scan     Scan
-	Log      *slog.Logger
+	// Fetch reads some records of one shard.
+	Fetch func(context.Context, *kvpb.FetchRequest) ([]*kvpb.GetResponse, error)
+	Log   *slog.Logger
 }
 
 // Scan calls "visit" for each key that lies in the key range s and in the hash range, until "visit" returns false.
@@ -31,6 +33,13 @@ const (
 	tick = time.Second
 	// maxAverageTTL caps the reported average TTL, so that it fits a time.Duration.
 	maxAverageTTL = 250 * 365 * 24 * time.Hour
+)
+
+// These constants limit the reads of the heads of etcds: those under way at once, the heads in each, and its time.
+const (
+	maxHeadReads = 16
+	headsPerRead = 1024
+	headTimeout  = 3 * time.Second
 )
 
 // If the shards do not keep track of a namespace's size, the router scans the keys to count them. These constants

@@ -34,6 +34,7 @@ type Counter struct {
 // fields.
 type entry struct {
 	size Size
+	etcd etcdEntry
 	// readFrom is when the read of counters began that last set the size.
 	readFrom time.Time
 	// "listed" lets the Counter recognize a new namespace, and measure it without waiting for the next periodic
@@ -121,7 +122,11 @@ func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespa
 	exists := map[uint64]bool{0: true}
 	for _, record := range policy.Record().Namespaces {
 		exists[record.Id] = true
-		if e := c.entryOf(record.Id); all || !e.listed {
+		e := c.entryOf(record.Id)
+		if !hasHead(record) {
+			e.etcd = etcdEntry{}
+		}
+		if all || !e.listed {
 			e.listed = true
 			records = append(records, record)
 		}
@@ -131,7 +136,7 @@ func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespa
 }
 
 // refresh updates the sizes of namespaces. It sends one request to each store, however many namespaces there
-// are.
+// are. It then reads the etcds among them whose shards have answered.
 func (c *Counter) refresh(records []*pdpb.Namespace) {
 	if len(records) == 0 {
 		return
@@ -142,13 +147,18 @@ func (c *Counter) refresh(records []*pdpb.Namespace) {
 	}
 	began := time.Now()
 	all := c.config.Counters(c.ctx, namespaces...)
+	var etcds []*pdpb.Namespace
 	for i, record := range records {
 		if errors.Is(all[i].Err, guard.ErrNoCounters) {
 			c.scanIfDue(guard.NamespaceOf(record), func(e *entry) time.Time { return e.routineAt })
 			continue
 		}
 		c.note(guard.NamespaceOf(record), &all[i], began)
+		if all[i].Err == nil && hasHead(record) {
+			etcds = append(etcds, record)
+		}
 	}
+	c.refreshEtcds(etcds)
 }
 
 // note converts the shards' counters for a namespace into a Size, which it caches and returns. If reading the

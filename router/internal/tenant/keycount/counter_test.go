@@ -30,8 +30,12 @@ func start(t *testing.T, policy *pdpb.AccessPolicy, scan Scan) *Counter {
 }
 
 func startWith(t *testing.T, policy *pdpb.AccessPolicy, scan Scan, counters guard.ReadCounters) *Counter {
+	return startFrom(t, policy, Config{Counters: counters, Scan: scan})
+}
+
+func startFrom(t *testing.T, policy *pdpb.AccessPolicy, config Config) *Counter {
 	log := slog.New(slog.DiscardHandler)
-	config := Config{Guard: guard.Open(), Routes: &routes.Cache{}, Counters: counters, Scan: scan, Log: log}
+	config.Guard, config.Routes, config.Log = guard.Open(), &routes.Cache{}, log
 	config.Guard.Enforce(policy)
 	go config.Routes.Watch(t.Context(), routertest.Placement{Cluster: routertest.NewOffline(1, 4)}, func(*routes.Table) {}, log)
 	synctest.Wait()

@@ -6,6 +6,8 @@
 // The root namespace has no totals, and neither has a cluster that is not fully upgraded. In those cases the Counter
 // scans the keys, with pauses that keep the load low.
 //
+// With the size of an etcd, the Counter reads its head, and derives its leases and the lag of its trimming (etcd.go).
+//
 // Databases and namespaces need reserved key prefixes. Before a cluster enables these features, the Counter checks
 // that no existing key has such a prefix (reserved.go).
 //

@@ -6,7 +6,7 @@
 //
 //	to change                                   edit
 //	the rate of samples; the time they cover    recorder.go
-//	which keys a request counts for             request.go
+//	which keys a request counts for             request.go; router/internal/api/etcd/load.go
 //	how many keys are tracked; their eviction   keys.go
 //	who may see what                            report.go, slow.go; router/internal/tenant/guard/load.go
 //	the size and traffic of a namespace         namespace.go; router/internal/tenant/keycount

@@ -7,8 +7,10 @@ import (
 	"slices"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
 
 const (
@@ -24,10 +26,12 @@ type keyName struct {
 	prefix   [maxKeyBytes]byte
 	length   uint32
 	checksum uint32
+	// etcd is the namespace, if this is a key of an etcd. The other fields then describe the key as its clients name it.
+	etcd string
 }
 
-func nameOf(key []byte) keyName {
-	n := keyName{length: uint32(len(key)), checksum: crc32.ChecksumIEEE(key)}
+func nameOf(etcd string, key []byte) keyName {
+	n := keyName{length: uint32(len(key)), checksum: crc32.ChecksumIEEE(key), etcd: etcd}
 	copy(n.prefix[:], key)
 	return n
 }
@@ -36,8 +40,17 @@ func (n *keyName) kept() []byte { return n.prefix[:min(n.length, maxKeyBytes)] }
 
 func (n *keyName) isCut() bool { return n.length > maxKeyBytes }
 
+// isSeenBy applies the grants of database 0 to the key of an etcd, as its port does.
+func (n *keyName) isSeenBy(v guard.Viewer) bool {
+	full := n.kept()
+	if n.etcd != "" {
+		full = keyspace.Namespace{Name: n.etcd}.Database(0).Key(full)
+	}
+	return v.SeesKey(full, n.isCut())
+}
+
 func (n *keyName) proto() *loadpb.Key {
-	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum}
+	return &loadpb.Key{Prefix: bytes.Clone(n.kept()), Length: n.length, Checksum: n.checksum, Etcd: n.etcd}
 }
 
 // keyID identifies the requests of one login for one key. Logins are counted separately, because some users
@@ -70,8 +83,8 @@ type keyTable struct {
 
 func newKeyTable() keyTable { return keyTable{index: map[uint64]int{}, seed: maphash.MakeSeed()} }
 
-func (t *keyTable) add(key []byte, login access.Login, shard ident.ShardID, c counts) {
-	id := keyID{nameOf(key), login}
+func (t *keyTable) add(name keyName, login access.Login, shard ident.ShardID, c counts) {
+	id := keyID{name, login}
 	hash := maphash.Comparable(t.seed, id)
 	i, found := t.index[hash]
 	if !found {

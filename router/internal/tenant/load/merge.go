@@ -78,6 +78,7 @@ func compareTokens(a, b *loadpb.TokenLoad) int { return cmp.Compare(a.Name, b.Na
 
 func compareKeys(a, b *loadpb.KeyLoad) int {
 	return cmp.Or(
+		cmp.Compare(a.Key.GetEtcd(), b.Key.GetEtcd()),
 		bytes.Compare(a.Key.GetPrefix(), b.Key.GetPrefix()),
 		cmp.Compare(a.Key.GetLength(), b.Key.GetLength()),
 		cmp.Compare(a.Key.GetChecksum(), b.Key.GetChecksum()),

@@ -43,6 +43,7 @@ func (s *Service) CountNamespace(ctx context.Context, r *loadpb.CountNamespaceRe
 		return &loadpb.CountNamespaceResponse{}, nil
 	}
 	response := &loadpb.CountNamespaceResponse{Counted: true, CountedMsAgo: uint64(time.Since(size.CountedAt).Milliseconds())}
+	response.Etcd = s.config.KeyCounts.Etcd(ctx, record)
 	total := size.Total()
 	response.Keys, response.StorageBytes = total.Keys, total.Bytes
 	for db, a := range size.Databases {
@@ -68,8 +69,12 @@ func (r *Recorder) NamespaceTraffic(now time.Time) map[keyspace.Namespace]*loadp
 	return traffic
 }
 
-func (w *window) addToNamespace(key []byte, c counts) {
-	if n, _, ok := keyspace.NamespaceOf(key); ok && !n.IsRoot() {
+func (w *window) addToNamespace(etcd string, key []byte, c counts) {
+	n, ok := keyspace.Namespace{Name: etcd}, true
+	if etcd == "" {
+		n, _, ok = keyspace.NamespaceOf(key)
+	}
+	if ok && !n.IsRoot() {
 		w.namespaces[n] = w.namespaces[n].plus(c)
 	}
 }

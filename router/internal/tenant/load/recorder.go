@@ -107,7 +107,7 @@ func (r *Recorder) Pick(keys int) (Pick, bool) {
 // Add counts the sampled keys of a client's request. It ignores the router's own requests. It also ignores requests
 // without valid credentials, because their user name is unverified.
 func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
-	login, known := caller.LoggedIn()
+	login, etcd, known := clientOf(caller)
 	if !known {
 		return
 	}
@@ -122,21 +122,21 @@ func (r *Recorder) Add(p Pick, caller *guard.Caller, q Request) {
 		if writes {
 			c = counts{writes: weight, bytes: bytes}
 		}
-		r.current.add(login, q.shardOf(key), key, c)
+		r.current.add(login, q.shardOf(key), etcd, key, c)
 		r.countSample(weight)
 	}
 }
 
-func (w *window) add(login access.Login, shard ident.ShardID, key []byte, c counts) {
+func (w *window) add(login access.Login, shard ident.ShardID, etcd string, key []byte, c counts) {
 	w.logins[login] = w.logins[login].plus(c)
 	if shard == 0 {
 		return
 	}
 	w.shards[shard] = w.shards[shard].plus(c)
 	if len(key) > 0 {
-		w.keys.add(key, login, shard, c)
-		w.addToNamespace(key, c)
+		w.keys.add(nameOf(etcd, key), login, shard, c)
 	}
+	w.addToNamespace(etcd, key, c)
 }
 
 // countSample counts one sampled key. "weight" is the number of requested keys that the sample stands for. After

@@ -65,7 +65,7 @@ func (s *snapshot) keyLoads(v guard.Viewer) (loads []*loadpb.KeyLoad) {
 	sums := map[keyName]sum{}
 	for i := range s.keys {
 		e := &s.keys[i]
-		if !v.SeesRequestsOf(e.login.User) || !v.SeesKey(e.name.kept(), e.name.isCut()) {
+		if !v.SeesRequestsOf(e.login.User) || !e.name.isSeenBy(v) {
 			continue
 		}
 		k := sums[e.name]

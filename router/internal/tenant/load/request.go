@@ -2,15 +2,18 @@ package load
 
 import (
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/protocol"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	"github.com/miruvor/miruvor/router/routing/routes"
 	"github.com/miruvor/miruvor/shard/request"
 	"github.com/miruvor/miruvor/shard/write"
 )
 
-// Request describes a finished request or a published Pub/Sub message, for the traffic statistics.
+// Request describes a finished request, a published Pub/Sub message or a call of etcd's API, for the traffic statistics.
 type Request struct {
-	// Request is what the client has sent. It is nil if this value describes a published Pub/Sub message instead.
+	// Request is what the client has sent. It is nil for a Pub/Sub message and for a call of etcd's API.
 	Request  *kvpb.Request
 	Response *kvpb.Response
 	// Shard is the shard to which the request went. It is zero if the request was refused before routing. Such a
@@ -18,8 +21,26 @@ type Request struct {
 	Shard ident.ShardID
 	// Routes is set if the keys lie in several shards. Each key is then counted for the shard that owns it.
 	Routes *routes.Table
-	// MessageBytes is the size of the message, if this is a Pub/Sub message.
+	// MessageBytes is the size of a Pub/Sub message, or of the request and the response of a call of etcd's API.
 	MessageBytes int
+	// EtcdKeys has the keys of a call of etcd's API, as its client names them.
+	EtcdKeys []KeyUse
+}
+
+// KeyUse is one read or write. Key is empty if it concerns no key, such as the renewal of a lease.
+type KeyUse struct {
+	Key    []byte
+	Writes bool
+}
+
+// clientOf returns the login of a client, and its namespace if it uses etcd's API. Such a client counts only while it has an
+// etcd, because its keys would otherwise pass for those of the root namespace.
+func clientOf(caller *guard.Caller) (login access.Login, etcd string, ok bool) {
+	if login, ok = caller.LoggedIn(); !ok || caller.Protocol() != protocol.Etcd {
+		return login, "", ok
+	}
+	n, ok := caller.Namespace()
+	return login, n.Name, ok && n.Etcd
 }
 
 // CountKeys returns the number of keys in a request, for Recorder.Pick. As with quotas, a request without keys counts
@@ -41,6 +62,9 @@ func (q Request) shardOf(key []byte) ident.ShardID {
 // operation returns the i-th key of the request, and whether the request writes it. The index must be less than the
 // result of CountKeys. The key is nil for a scan.
 func (q Request) operation(i int) (key []byte, writes bool) {
+	if i < len(q.EtcdKeys) {
+		return q.EtcdKeys[i].Key, q.EtcdKeys[i].Writes
+	}
 	if q.Request == nil {
 		return nil, true
 	}

@@ -35,12 +35,12 @@ type slowRequest struct {
 // AddSlow records a client's slow request, replacing the oldest one. It ignores the router's own requests, which would
 // displace those of clients. It takes ownership of s, whose key, user and client address must be unset.
 func (r *Recorder) AddSlow(caller *guard.Caller, key []byte, s *loadpb.SlowRequest) {
-	login, isClient := caller.LoggedIn()
+	login, etcd, isClient := clientOf(caller)
 	if !isClient {
 		return
 	}
 	s.AtMs = time.Now().UnixMilli()
-	entry := slowRequest{public: s, key: nameOf(key), login: login, remote: caller.Remote()}
+	entry := slowRequest{public: s, key: nameOf(etcd, key), login: login, remote: caller.Remote()}
 	r.slow.mu.Lock()
 	defer r.slow.mu.Unlock()
 	r.slow.ring[r.slow.next] = entry
@@ -60,7 +60,7 @@ func (l *slowRequests) list(v guard.Viewer, router string) (list []*loadpb.SlowR
 		}
 		s := proto.CloneOf(e.public)
 		s.Router = router
-		if e.key.length > 0 && v.SeesKey(e.key.kept(), e.key.isCut()) {
+		if e.key.length > 0 && e.key.isSeenBy(v) {
 			s.Key = e.key.proto()
 		}
 		if v.SeesUser(e.login.User) {

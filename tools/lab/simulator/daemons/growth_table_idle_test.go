@@ -24,6 +24,7 @@ func idleMessages() []row {
 		{of: `Shards/Serve:feed_page`, grows: by{routers: messages}, why: "Each router with a caching client follows the shard of that client's namespace."},
 		{of: `Shards/Serve:wait`, why: "A router with watches of an etcd waits for the next change of its head."},
 		{of: `Shards/Serve:counters`, grows: by{stores: messages}, why: "Two routers ask each store for the sizes of all namespaces."},
+		{of: `Shards/Serve:fetch`, why: "Those two also read the heads of the etcds in each shard, without waking it."},
 		{of: `Peers/Deliver:term_check`, grows: by{stores: messages}, why: "Each store confirms those counts with the stores that share its shards."},
 	}
 }

@@ -1,0 +1,206 @@
+package etcd
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3election/v3electionpb"
+	"go.etcd.io/etcd/server/v3/etcdserver/api/v3lock/v3lockpb"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+
+	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/proto/loadpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	"github.com/miruvor/miruvor/router/internal/tenant/load"
+)
+
+// trackedCall reports one call, or one request of a stream, to miructl top. The dispatcher leaves that to the port, because
+// its own requests name records, and a call makes several.
+type trackedCall struct {
+	config  *Config
+	caller  *guard.Caller
+	method  string
+	request any
+	began   time.Time
+	// streamed is set for a call with many responses, and streamedBytes is their size.
+	streamed      bool
+	streamedBytes int
+	slow          load.SlowPart
+}
+
+// track returns the context for the work of a call, which must finish with [trackedCall.end].
+func (s *Server) track(ctx context.Context, method string, request any) (context.Context, *trackedCall) {
+	t := &trackedCall{config: &s.config, caller: guard.From(ctx), method: method, request: request, began: time.Now()}
+	return load.WithSlowPart(ctx, &t.slow), t
+}
+
+// tracked wraps the handler of a method. One with many requests tracks each of them itself.
+func (s *Server) tracked(method string, h handler) handler {
+	switch unary, stream := h.unary, h.stream; {
+	case unary != nil:
+		h.unary = func(ctx context.Context, receive func(any) error) (any, error) {
+			ctx, t := s.track(ctx, method, nil)
+			response, err := unary(ctx, func(request any) error { return t.received(request, receive(request)) })
+			t.end(response, err)
+			return response, err
+		}
+	case !h.manyRequests:
+		h.stream = func(wire grpc.ServerStream) error {
+			ctx, t := s.track(wire.Context(), method, nil)
+			t.streamed = true
+			err := stream(trackedStream{streamWith{wire, ctx}, t})
+			t.end(nil, err)
+			return err
+		}
+	}
+	return h
+}
+
+func (t *trackedCall) received(request any, err error) error {
+	if err == nil {
+		t.request, t.began = request, time.Now()
+	}
+	return err
+}
+
+type trackedStream struct {
+	streamWith
+
+	call *trackedCall
+}
+
+func (s trackedStream) RecvMsg(m any) error { return s.call.received(m, s.streamWith.RecvMsg(m)) }
+
+func (s trackedStream) SendMsg(m any) error {
+	s.call.streamedBytes += sizeOf(m)
+	return s.streamWith.SendMsg(m)
+}
+
+func sizeOf(message any) int {
+	if m, ok := message.(interface{ Size() int }); ok {
+		return m.Size()
+	}
+	return 0
+}
+
+func (t *trackedCall) end(response any, err error) {
+	if _, known := t.caller.LoggedIn(); !known || t.request == nil {
+		return
+	}
+	if err != nil {
+		response = nil
+	}
+	var few [4]load.KeyUse
+	keys, code := appendKeys(few[:0], t.request, response), statusOf(err).Code()
+	if pick, ok := t.config.Recorder.Pick(len(keys)); ok {
+		q := load.Request{EtcdKeys: append([]load.KeyUse(nil), keys...), MessageBytes: sizeOf(t.request) + sizeOf(response) + t.streamedBytes}
+		if code == codes.OK || code == codes.Unavailable || code == codes.DeadlineExceeded { // A refusal makes no key look busy.
+			q.Shard = t.shard()
+		}
+		t.config.Recorder.Add(pick, t.caller, q)
+	}
+	t.reportIfSlow(keys[0].Key, code)
+}
+
+func (t *trackedCall) shard() ident.ShardID {
+	namespace, _ := t.caller.Namespace()
+	return t.config.Cluster.Route(keyspace.EtcdPrefix(namespace.Name)).Shard
+}
+
+// reportIfSlow counts the call's time as spent in the router, apart from the last attempt of a slow request to a store. A
+// call that waits for clients has only the time of such a request.
+func (t *trackedCall) reportIfSlow(key []byte, code codes.Code) {
+	took, s := time.Since(t.began), t.slow.Load()
+	if t.streamed || t.method == "Lock" || t.method == "Campaign" {
+		took = time.Duration(s.GetTookUs()) * time.Microsecond
+	}
+	if t.config.SlowRequest <= 0 || took < t.config.SlowRequest {
+		return
+	}
+	if s == nil {
+		s = &loadpb.SlowRequest{Shard: uint64(t.shard()), Outcome: "ok"}
+	}
+	if code == codes.OK || s.Outcome == "ok" {
+		s.Outcome = strings.ToLower(code.String())
+	}
+	s.Call, s.TookUs = t.method, max(s.TookUs, took.Microseconds())
+	s.RouterUs = s.TookUs - s.WireUs - s.StoreUs
+	t.config.Recorder.AddSlow(t.caller, key, s)
+}
+
+// appendKeys adds what a request reads and writes, and at least one element. A range counts for its start.
+func appendKeys(keys []load.KeyUse, request, response any) []load.KeyUse {
+	var use load.KeyUse
+	switch r := request.(type) {
+	case *pb.TxnRequest:
+		result, _ := response.(*pb.TxnResponse)
+		if all := appendTxnKeys(keys, r, result); len(all) > len(keys) {
+			return all
+		}
+	case *pb.RangeRequest:
+		use.Key = r.Key
+	case *pb.WatchCreateRequest:
+		use.Key = r.Key
+	case *v3electionpb.LeaderRequest:
+		use.Key = r.Name
+	case interface{ GetKey() []byte }: // Put, DeleteRange and Unlock
+		use = load.KeyUse{Key: r.GetKey(), Writes: true}
+	case *v3lockpb.LockRequest:
+		use = load.KeyUse{Key: r.Name, Writes: true}
+	case *v3electionpb.CampaignRequest:
+		use = load.KeyUse{Key: r.Name, Writes: true}
+	case interface {
+		GetLeader() *v3electionpb.LeaderKey
+	}: // Proclaim and Resign
+		use = load.KeyUse{Key: r.GetLeader().GetName(), Writes: true}
+	case *pb.CompactionRequest, *pb.LeaseGrantRequest, *pb.LeaseRevokeRequest, *pb.LeaseKeepAliveRequest:
+		use.Writes = true
+	}
+	return append(keys, use)
+}
+
+// appendTxnKeys adds the comparisons and the branch that has run. Without a result it assumes the first branch.
+func appendTxnKeys(keys []load.KeyUse, txn *pb.TxnRequest, result *pb.TxnResponse) []load.KeyUse {
+	for _, c := range txn.GetCompare() {
+		keys = append(keys, load.KeyUse{Key: c.GetKey()})
+	}
+	ops, results := txn.GetSuccess(), result.GetResponses()
+	if result != nil && !result.Succeeded {
+		ops = txn.GetFailure()
+	}
+	for i, op := range ops {
+		switch op := op.GetRequest().(type) {
+		case *pb.RequestOp_RequestRange:
+			keys = append(keys, load.KeyUse{Key: op.RequestRange.GetKey()})
+		case *pb.RequestOp_RequestPut:
+			keys = append(keys, load.KeyUse{Key: op.RequestPut.GetKey(), Writes: true})
+		case *pb.RequestOp_RequestDeleteRange:
+			keys = append(keys, load.KeyUse{Key: op.RequestDeleteRange.GetKey(), Writes: true})
+		case *pb.RequestOp_RequestTxn:
+			var nested *pb.TxnResponse
+			if i < len(results) {
+				nested = results[i].GetResponseTxn()
+			}
+			keys = appendTxnKeys(keys, op.RequestTxn, nested)
+		}
+	}
+	return keys
+}
+
+// Watches returns the number of watches that the etcd in a namespace has on this router.
+func (l *Listener) Watches(namespace string, id uint64) int {
+	hub := l.server.watches
+	hub.mu.Lock()
+	f := hub.followers[spaceID{namespace, id}]
+	hub.mu.Unlock()
+	if f == nil {
+		return 0
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.index.size
+}
