@@ -63,10 +63,17 @@ function TrafficCells({ traffic, highest }: { traffic?: Traffic; highest: number
 function KeyLink({ of }: { of?: Key }) {
   if (!of) return <span class="muted">none</span>;
   const prefix = atob(of.prefix);
+  const name = show(prefix) + (of.length > prefix.length ? "…" : "");
+  if (of.etcd) {
+    return (
+      <>
+        <span class="bytes">{name}</span> <span class="muted">(etcd {of.etcd})</span>
+      </>
+    );
+  }
   return (
     <a class="bytes" href={`#/keys/${toUrl(prefix)}`}>
-      {show(prefix)}
-      {of.length > prefix.length && "…"}
+      {name}
     </a>
   );
 }
@@ -80,7 +87,7 @@ function HotKeys({ load: { keys } }: { load: Load }) {
       ) : (
         <Table wraps label="Hot keys" columns={["Key", ">Reads/s", ">Writes/s", "Load", ">Shard", "Users"]}>
           {keys.map(({ key, shard, users, traffic }) => (
-            <tr key={`${key?.prefix} ${key?.checksum}`}>
+            <tr key={`${key?.etcd} ${key?.prefix} ${key?.checksum}`}>
               <td class="cut">
                 <KeyLink of={key} />
               </td>

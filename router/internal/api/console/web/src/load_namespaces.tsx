@@ -1,5 +1,6 @@
 import { toUrl } from "./bytes";
 import { count, rate, size } from "./format";
+import { Etcds } from "./load_etcds";
 import { Quota } from "./load_quota";
 import type { Namespace, NamespaceStatus } from "./load_types";
 import { Badge, Card, Notice, Sentence, ShardLink, Table } from "./parts";
@@ -20,33 +21,36 @@ export function Namespaces({ session }: { session: Session }) {
   const placed = all.filter(({ namespace }) => !namespace.spread && !namespace.removing);
   const sharing = placed.filter((status) => placed.some((other) => other !== status && other.shard === status.shard));
   return (
-    <Card title="Namespaces" aside="sizes are from the last count">
-      {error && <Notice tone="warn" text={error.message} />}
-      <Table
-        wraps
-        label="Namespaces"
-        columns={["Namespace", "Shard", "Requests/s", "Bytes/s", "Keys", "Storage", "Eviction"]}
-      >
-        {all.map((status) => (
-          <Row
-            key={status.namespace.id}
-            status={status}
-            shares={sharing.includes(status)}
-            linksShard={session.may_view}
-          />
+    <>
+      <Card title="Namespaces" aside="sizes are from the last count">
+        {error && <Notice tone="warn" text={error.message} />}
+        <Table
+          wraps
+          label="Namespaces"
+          columns={["Namespace", "Shard", "Requests/s", "Bytes/s", "Keys", "Storage", "Eviction"]}
+        >
+          {all.map((status) => (
+            <Row
+              key={status.namespace.id}
+              status={status}
+              shares={sharing.includes(status)}
+              linksShard={session.may_view}
+            />
+          ))}
+        </Table>
+        {all.filter(isSpreading).map((status) => (
+          <p class="muted" key={status.namespace.id}>
+            Namespace {status.namespace.name} is being spread: {spreadingText(status)}.
+          </p>
         ))}
-      </Table>
-      {all.filter(isSpreading).map((status) => (
-        <p class="muted" key={status.namespace.id}>
-          Namespace {status.namespace.name} is being spread: {spreadingText(status)}.
-        </p>
-      ))}
-      {sharing.length > 0 && (
-        <p class="muted">
-          <Sentence text="Namespaces that share a shard wait for each other's large commits. `miructl namespace isolate NAME` gives one a shard of its own." />
-        </p>
-      )}
-    </Card>
+        {sharing.length > 0 && (
+          <p class="muted">
+            <Sentence text="Namespaces that share a shard wait for each other's large commits. `miructl namespace isolate NAME` gives one a shard of its own." />
+          </p>
+        )}
+      </Card>
+      <Etcds namespaces={all} />
+    </>
   );
 }
 
@@ -60,6 +64,7 @@ function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: 
     <tr>
       <td>
         <a href={`#/keys/${toUrl(prefixOf(namespace))}`}>{namespace.name}</a>{" "}
+        {namespace.etcd && <Badge tone="info">etcd</Badge>}
         {namespace.removing && <Badge tone="warn">removing</Badge>}
         {isSpreading(status) && <Badge tone="info">spreading</Badge>}
         {usage.throttled && <Badge tone="bad">throttled</Badge>}

@@ -15,6 +15,8 @@ export interface Key {
   prefix: string;
   length: number;
   checksum: number;
+  /** The namespace, if this is a key of an etcd. */
+  etcd: string;
 }
 
 export interface Usage {
@@ -73,7 +75,8 @@ export interface Clients {
 export interface NamespaceStatus {
   namespace: Namespace;
   usage: Traffic & { counted: boolean; keys: string; storage_bytes: string; throttled: boolean } & Evictions &
-    SpreadJob;
+    SpreadJob &
+    Etcd;
   shard: string;
   isolated_in?: object | null;
 }
@@ -81,6 +84,18 @@ export interface NamespaceStatus {
 interface Evictions {
   evicted_keys: string;
   eviction_exhausted: boolean;
+}
+
+interface Etcd {
+  etcd_watches: number;
+  etcd?: {
+    head_lost: boolean;
+    revision: string;
+    compacted_revision: string;
+    history_ms: string;
+    jumps: string;
+    leases: string;
+  } | null;
 }
 
 interface SpreadJob {
@@ -101,6 +116,7 @@ export interface Namespace {
   id: string;
   name: string;
   spread: boolean;
+  etcd: boolean;
   removing: boolean;
   spreading?: { stage: string } | null;
   quota?: {

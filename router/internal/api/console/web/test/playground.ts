@@ -28,7 +28,7 @@ export interface Process {
 interface Ready {
   pd: [Process];
   stores: (Process & { id: number })[];
-  routers: [Process & { grpc: string; redis: string; http: string }];
+  routers: [Process & { grpc: string; redis: string; http: string; etcd: string }];
 }
 
 export type Playground = Awaited<ReturnType<typeof startPlayground>>;

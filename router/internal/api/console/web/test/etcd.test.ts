@@ -1,0 +1,38 @@
+import assert from "node:assert/strict";
+import { it } from "node:test";
+import { inspect, launch, newPage } from "./browser";
+import { startPlayground, until } from "./playground";
+
+it("shows an etcd's state, and its keys as its clients name them", async (t) => {
+  const cluster = await startPlayground(3, 2);
+  const browser = await launch();
+  const page = await newPage(t, browser);
+  const watching = new AbortController();
+  t.after(async () => {
+    watching.abort();
+    await browser.close();
+    await cluster.stop();
+  });
+  const call = (path: string, body: object) =>
+    fetch(`http://${cluster.router.etcd}/v3/${path}`, {
+      method: "POST",
+      body: JSON.stringify(body),
+      signal: watching.signal,
+    });
+  const key = btoa("/registry/pods/web");
+  await until("the etcd", async () => (await call("kv/put", { key })).ok);
+  assert.ok((await call("lease/grant", { TTL: 900 })).ok);
+  const watch = (await call("watch", { create_request: { key } })).body?.getReader();
+  await watch?.read();
+
+  await page.goto(`${cluster.consoleUrl}#/load`);
+  const cells = page.getByRole("table", { name: "etcds" }).getByRole("cell");
+  const hotKey = page.getByRole("table", { name: "Hot keys" }).getByText("/registry/pods/web (etcd etcd)");
+  await until("the state and the key", async () => {
+    await (await call("kv/range", { key })).text();
+    assert.deepEqual(await cells.allTextContents(), ["etcd", "2", "never", "60 min", "1", "1", "0"]);
+    return hotKey.isVisible();
+  });
+  await inspect(page, "etcds");
+  await watch?.cancel();
+});
