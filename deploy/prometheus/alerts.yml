@@ -127,6 +127,22 @@ groups:
         for: 1m
         annotations:
           summary: "the requests of {{ $labels.instance }} keep timing out: run miructl cluster health"
+      - alert: MiruvorEtcdCallsFail
+        # Streams end with Unavailable whenever a router stops, and the other codes are answers to a client's own request.
+        expr: sum by (instance) (rate(miruvor_router_etcd_calls_total{code=~"Unavailable|DeadlineExceeded|ResourceExhausted|DataLoss|Internal",method!~"Watch|LeaseKeepAlive|Observe"}[5m])) / sum by (instance) (rate(miruvor_router_etcd_calls_total[5m])) > 0.05
+        for: 5m
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the calls of etcd's API fail on {{ $labels.instance }}: run miructl cluster health and miructl top"
+      - alert: MiruvorEtcdClientsTurnedAway
+        expr: rate(miruvor_router_etcd_connections_turned_away_total[1m]) > 0
+        for: 2m
+        annotations:
+          summary: "{{ $labels.instance }} rejects connections of etcd's clients: add routers, or raise --etcd-max-clients or --memory"
+      - alert: MiruvorEtcdNearQuota
+        expr: max by (name) (miruvor_pd_namespace_storage_bytes / miruvor_pd_namespace_storage_quota_bytes) > 0.8 and on (name) miruvor_pd_namespace_etcd_revision
+        for: 10m
+        annotations:
+          summary: "the etcd in namespace {{ $labels.name }} uses {{ $value | humanizePercentage }} of its storage quota: raise that, or shorten its history"
       - alert: MiruvorTransactionStuck
         expr: max(miruvor_pd_stuck_transaction_shards) > 0
         for: 10s

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,7 +16,9 @@ import (
 // restarts.
 func TestEndToEndDaemonsServeStatusAndStopGracefully(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 3, 16)
+	c := planCluster(t, 3, 16)
+	c.router.spec.Args = append(c.router.spec.Args, "--etcd-addr=127.0.0.1:0")
+	c.begin()
 	input := smallInput(t, 3_000)
 	for _, p := range c.all() {
 		p.checkStatusPages()
@@ -68,14 +71,23 @@ func (p *process) checkStatusPages() {
 // checkDocumentedMetrics looks for the metrics that alerts and docs name.
 func (c *cluster) checkDocumentedMetrics() {
 	c.t.Helper()
+	c.ctl("namespace", "create", "etcd", "--etcd")
+	c.ctl("quota", "set", "--namespace", "etcd", "--storage", "1GiB")
 	var all strings.Builder
-	for _, p := range c.all() {
-		page, err := get("http://" + p.metrics + "/metrics")
-		if err != nil {
-			c.t.Fatal(err)
+	eventually(c.t, time.Minute, "the metrics of an etcd", func() error {
+		all.Reset()
+		for _, p := range c.all() {
+			page, err := get("http://" + p.metrics + "/metrics")
+			if err != nil {
+				return err
+			}
+			all.WriteString(page.body)
 		}
-		all.WriteString(page.body)
-	}
+		if !strings.Contains(all.String(), "\nmiruvor_pd_namespace_etcd_revision{") {
+			return errors.New("no router has reported its revision")
+		}
+		return nil
+	})
 	for _, file := range []string{"prometheus/alerts.yml", "../docs/operations/monitoring.md"} {
 		names := regexp.MustCompile(`\b(miruvor|process)_[a-z_]+`).FindAllString(deployed(c.t, file), -1)
 		if len(names) == 0 {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"image"
+	"net/http"
 	"net/url"
 	"os"
 	"os/exec"
@@ -59,14 +60,18 @@ func TestDashboardPanelsAreDescribedAndDoNotOverlap(t *testing.T) {
 func TestEndToEndEveryQueryOfTheDashboardReturnsData(t *testing.T) {
 	t.Parallel()
 	c := planCluster(t, 3, 2)
-	c.router.spec.Args = append(c.router.spec.Args, "--admin-actions") // for miructl client kill
-	prometheus := startPrometheus(t, c.all())                          // first, because it finds its targets only after 5 s
+	etcd := freeAddrs(t, 1)[0]
+	c.router.spec.Args = append(c.router.spec.Args, "--etcd-addr="+etcd, "--admin-actions") // the latter for miructl client kill
+	prometheus := startPrometheus(t, c.all())                                               // first, because it finds its targets only after 5 s
 	c.begin()
 	redis := redistest.Dial(t, c.router.redis)
 	c.causeEvents(redis)
 	eventually(t, 25*time.Second, "data in every panel", func() (err error) {
 		redis.Do("incr", "counter")
 		redis.Do("get", "counter")
+		if response, err := http.Post("http://"+etcd+"/v3/kv/range", "application/json", strings.NewReader(`{"key":"aw=="}`)); err == nil {
+			response.Body.Close()
+		}
 		for _, p := range dashboardPanels(t) {
 			for _, target := range p.Targets {
 				if cause := prometheus.check(target.Expr); cause != nil {
@@ -96,6 +101,7 @@ func (c *cluster) causeEvents(redis *redistest.Conn) {
 	redis.Do("set", "text", "a")
 	redis.Do("incr", "text") // a failure
 	c.ctl("shard", "transfer-leader", "1", "--wait")
+	c.ctl("namespace", "create", "etcd", "--etcd")
 }
 
 func (c *cluster) findAndKill(redis *redistest.Conn) {

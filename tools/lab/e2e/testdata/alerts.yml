@@ -131,3 +131,46 @@ tests:
           - exp_labels: {keyspace: shop, command: set, limit: value}
             exp_annotations: {summary: "set is refused at the value limit in shop: run miructl cluster health"}
       - {alertname: MiruvorCommandsRefused, eval_time: 2m}
+
+  - name: etcd's calls fail on one router, while another ends streams and refuses compacted revisions
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_router_etcd_calls_total{instance="a", method="Txn", code="OK"}', values: 0+90x20}
+      - {series: 'miruvor_router_etcd_calls_total{instance="a", method="Txn", code="Unavailable"}', values: 0+10x10 100x10}
+      - {series: 'miruvor_router_etcd_calls_total{instance="b", method="Watch", code="Unavailable"}', values: 0+50x20}
+      - {series: 'miruvor_router_etcd_calls_total{instance="b", method="Range", code="OutOfRange"}', values: 0+50x20}
+    alert_rule_test:
+      - alertname: MiruvorEtcdCallsFail
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a}
+            exp_annotations: {summary: "10% of the calls of etcd's API fail on a: run miructl cluster health and miructl top"}
+      - {alertname: MiruvorEtcdCallsFail, eval_time: 20m}
+
+  - name: a router rejects etcd's clients for a while
+    interval: 15s
+    input_series:
+      - {series: 'miruvor_router_etcd_connections_turned_away_total{instance="a"}', values: 0+5x20 100x20}
+    alert_rule_test:
+      - alertname: MiruvorEtcdClientsTurnedAway
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {instance: a}
+            exp_annotations: {summary: "a rejects connections of etcd's clients: add routers, or raise --etcd-max-clients or --memory"}
+      - {alertname: MiruvorEtcdClientsTurnedAway, eval_time: 8m}
+
+  - name: an etcd nears its quota beside a full cache
+    interval: 1m
+    input_series:
+      - {series: 'miruvor_pd_namespace_storage_bytes{name="k8s"}', values: 90x12 50}
+      - {series: 'miruvor_pd_namespace_storage_quota_bytes{name="k8s"}', values: 100x13}
+      - {series: 'miruvor_pd_namespace_etcd_revision{name="k8s"}', values: 1x13}
+      - {series: 'miruvor_pd_namespace_storage_bytes{name="cache"}', values: 100x13}
+      - {series: 'miruvor_pd_namespace_storage_quota_bytes{name="cache"}', values: 100x13}
+    alert_rule_test:
+      - alertname: MiruvorEtcdNearQuota
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {name: k8s}
+            exp_annotations: {summary: "the etcd in namespace k8s uses 90% of its storage quota: raise that, or shorten its history"}
+      - {alertname: MiruvorEtcdNearQuota, eval_time: 13m}
