@@ -35,7 +35,7 @@ func (p *etcdProbes) run(ctx context.Context, routers []*pdpb.RouterReport) map[
 	var due []*pdpb.RouterReport
 	for _, r := range routers {
 		// A port on loopback serves only its own machine.
-		if r.EtcdAddr != "" && !p.settled[r.EtcdAddr] && (!onLoopback(r.EtcdAddr) || onLoopback(r.GrpcAddr)) {
+		if r.EtcdAddr != "" && !p.settled[r.EtcdAddr] && (!onLoopback(r.EtcdAddr) || onLoopback(grpcAddrOf(r))) {
 			delete(p.results, r.EtcdAddr)
 			due = append(due, r)
 		}
@@ -45,7 +45,7 @@ func (p *etcdProbes) run(ctx context.Context, routers []*pdpb.RouterReport) map[
 	for _, r := range due {
 		probes.Go(func() error {
 			var err error
-			answers := p.connect(ctx, r.GrpcAddr) == nil
+			answers := p.connect(ctx, grpcAddrOf(r)) == nil
 			if answers {
 				err = p.connect(ctx, r.EtcdAddr)
 			}
@@ -87,6 +87,14 @@ func (p *etcdProbes) connect(ctx context.Context, addr string) error {
 	config.ServerName, _, _ = net.SplitHostPort(addr)
 	config.NextProtos = []string{"h2"}
 	return tls.Client(conn, config).HandshakeContext(ctx)
+}
+
+// grpcAddrOf avoids a wildcard, which would lead to this machine.
+func grpcAddrOf(r *pdpb.RouterReport) string {
+	if host, _, _ := net.SplitHostPort(r.GrpcAddr); net.ParseIP(host).IsUnspecified() {
+		return r.PeerAddr
+	}
+	return r.GrpcAddr
 }
 
 func onLoopback(addr string) bool {
