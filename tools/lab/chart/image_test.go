@@ -69,6 +69,23 @@ func expectConsole(t *testing.T, url string) {
 	}
 }
 
+// expectMember fails unless the list of members leads a client of etcd back to the address that it has named.
+func expectMember(t *testing.T, addr, named string) {
+	req, err := http.NewRequest(http.MethodPost, "http://"+addr+"/v3/cluster/member/list", strings.NewReader("{}"))
+	check(t, err)
+	req.Host = named
+	resp, err := new(http.Transport).RoundTrip(req)
+	check(t, err)
+	defer resp.Body.Close()
+	var list struct {
+		Members []struct{ ClientURLs []string }
+	}
+	check(t, json.NewDecoder(resp.Body).Decode(&list))
+	if got := fmt.Sprint(list.Members); got != "[{[http://"+named+"]}]" {
+		t.Errorf("%s: a client of %s gets the members %s", resp.Status, named, got)
+	}
+}
+
 func TestOneContainerIsADatabase(t *testing.T) {
 	isolated(t, func(h *host) {
 		ofRoot := dockerRun(h, t.TempDir(), "MIRUVOR_NO_PASSWORD=true")
@@ -86,6 +103,8 @@ func TestOneContainerIsADatabase(t *testing.T) {
 		_, err := client{}.do(http.MethodPut, awaitReady(open)+"/v1/kv/greeting", "hello")
 		check(t, err)
 		expectConsole(t, "http://"+open.ip+":7402")
+		expectMember(t, open.ip+":7407", open.ip+":7407")
+		expectMember(t, open.ip+":7407", "localhost:2379") // a published port
 		open.stop(syscall.SIGTERM)
 
 		protected := dockerRun(h, volume, "MIRUVOR_PASSWORD=open sesame")

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -79,6 +80,31 @@ func TestDaemonsAcceptTheirConfiguration(t *testing.T) {
 	}
 }
 
+func TestThePortForEtcdChangesOnlyTheRoutersAndOnlyOnRequest(t *testing.T) {
+	t.Parallel()
+	without, with := render(t), render(t, "--set=etcd.enabled=true", "--set-string=etcd.namespace=010")
+	if config := with.configs["miruvor-router"].Data["miruvor.yaml"]; !strings.Contains(config, "etcd-addr: 0.0.0.0:2379\n  etcd-namespace: \"010\"\n") {
+		t.Errorf("the routers have\n%s", config)
+	}
+	served, declared := with.services["miruvor"].Spec.Ports, with.sets["miruvor-router"].Spec.Template.Spec.Containers[0].Ports
+	if !slices.ContainsFunc(served, func(p core.ServicePort) bool {
+		return p.Port == 2379 && slices.Contains(declared, core.ContainerPort{Name: p.TargetPort.StrVal, ContainerPort: 2379})
+	}) {
+		t.Errorf("the service has %v, and the pod %v", served, declared)
+	}
+	for _, name := range setNames {
+		if same := reflect.DeepEqual(without.sets[name], with.sets[name]); same == (name == "miruvor-router") {
+			t.Errorf("the port leaves %s as it is: %v", name, same)
+		}
+	}
+	// The second lacks the section, as after helm upgrade --reuse-values.
+	for _, values := range []string{"etcd.namespace=k8s", "etcd=null"} {
+		if out, err := template("--set=" + values); err != nil || strings.Contains(out, "port: 2379") || strings.Contains(out, "etcd-addr") {
+			t.Errorf("%s opens the port, or fails: %v\n%.300s", values, err, out)
+		}
+	}
+}
+
 func TestALocationStartsAFollower(t *testing.T) {
 	t.Parallel()
 	if got := render(t).deployments; len(got) > 0 {
@@ -146,6 +172,7 @@ func TestBadValuesAreRefusedByName(t *testing.T) {
 		"raft.log=ssd":            "disk",
 		"store.memory=2GB":        "memory",
 		"store.memory=256Mi":      "at least 512Mi",
+		"etcd.namespace=a/b":      "namespace",
 		"pd.config.raft-log=disk": "sets raft-log itself",
 
 		"standby.location=s3://b/prod":              "needs raft.log=disk",

@@ -51,7 +51,7 @@ func TestPodsWithoutAQuorumAreAliveAndCanStop(t *testing.T) {
 
 func TestARollingUpdateFailsNoWrite(t *testing.T) {
 	isolated(t, func(h *host) {
-		k, app := install(h)
+		k, app := install(h, "--set=etcd.enabled=true,etcd.namespace=k8s")
 		expectClusterCheckToPass(k)
 		check(t, k.pods["miruvor-pd-0"].prints("", "sh", "-ec", `status=$(miructl cluster status); ! echo "$status" | grep -E '^[^!].{150}'`))
 		router := k.endpoint("miruvor-router-0")
@@ -86,7 +86,9 @@ func expectClusterCheckToPass(k *kubelet) {
 	for _, id := range []string{"1", "2", "3"} {
 		check(k.t, driver.prints("", "miructl", "store", "label", id, "zone=z"+id, "--timeout=1m"))
 	}
-	check(k.t, driver.prints("The cluster passes", "miructl", "cluster", "check", "--accept=backup", "--wait=3m"))
+	check(k.t, driver.prints("", "miructl", "namespace", "create", "k8s", "--etcd", "--timeout=1m"))
+	// The line has no remark only if the names in the list of members resolve, and the certificate has them.
+	check(k.t, driver.prints("2 routers serve 1 etcd\n", "miructl", "cluster", "check", "--accept=backup", "--wait=3m"))
 }
 
 func awaitRouterPeers(k *kubelet) {

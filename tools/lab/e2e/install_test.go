@@ -82,7 +82,7 @@ func bundledConfigurations(t *testing.T, combined bool) (texts []string) {
 		}
 	}
 	result, err := bundle.Dir(t.TempDir()).Init([]string{"10.0.0.1=no", "fd00::2=010", "kv3.test=c"},
-		bundle.Options{Combined: combined, Creation: bundle.Creation{RaftLog: "disk", ReadsLease: true}})
+		bundle.Options{Combined: combined, Etcd: bundle.EtcdOptions{Namespace: "010"}, Creation: bundle.Creation{RaftLog: "disk", ReadsLease: true}})
 	must(err)
 	for _, written := range result.Bundles {
 		file, err := os.ReadFile(written.File)

@@ -4,6 +4,7 @@ antiAffinity: {node: preferred, zone: required}
 tls: {existingSecret: our-tls, clientAuth: require}
 admin: {existingSecret: our-admin}
 service: {type: LoadBalancer, annotations: {internal: "true"}}
+etcd: {enabled: true, namespace: "010"}
 pd: {replicas: 5, join: true}
 store:
   replicas: 6
