@@ -62,7 +62,7 @@ func TestInitNamesThePortsAndTheRestartThatAChangeNeeds(t *testing.T) {
 		{withEtcd, withEtcd, true, false},
 		{withEtcd, running, false, true},
 	} {
-		if got := portsAdvice(c.before, c.plan); strings.Contains(got, "2379") != c.port || strings.Contains(got, "restart") != c.restart {
+		if got := portsAdvice(c.before, c.plan, "dir"); strings.Contains(got, "2379") != c.port || strings.Contains(got, "restart") != c.restart {
 			t.Errorf("%+v: %s", c, got)
 		}
 	}

@@ -63,7 +63,7 @@ AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
 		if !result.Plan.SurvivesZone() {
 			warnf(cmd, "the machines are in fewer than three zones, so the loss of one zone can stop the cluster")
 		}
-		advice := portsAdvice(before.Plan, result.Plan) +
+		advice := portsAdvice(before.Plan, result.Plan, *c.dir) +
 			fmt.Sprintf("Next, run miructl cluster check on one of the machines. Give each application a namespace and a token there:\n\n"+
 				"  miructl namespace create app --with-user\n\nIt connects to rediss://app:TOKEN@%s, and must trust %s.\n\n"+
 				"Keep %s secret, and move it off the cluster's machines. All later changes need it.\n",
@@ -80,7 +80,7 @@ AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.`,
 
 // portsAdvice names the ports for the firewall, and what the port for etcd's API still needs. The first plan is zero for
 // a new cluster.
-func portsAdvice(before, plan bundle.Plan) string {
+func portsAdvice(before, plan bundle.Plan, dir bundle.Dir) string {
 	ports := viewEach(plan.ClientPorts(), func(p bundle.Port) string { return p.Number + " (" + p.Protocol + ")" })
 	advice := "Open these ports to clients: " + strings.Join(ports, ", ") + ".\nOpen those, 7510 to 7512, and 7610 between the machines.\n"
 	if before.ID != "" && before.Etcd != plan.Etcd {
@@ -88,7 +88,7 @@ func portsAdvice(before, plan bundle.Plan) string {
 			"and miruvor-kvnode, whose memory may have changed.\n"
 	}
 	if plan.Etcd != "" && before.Etcd != plan.Etcd {
-		advice += "Once the cluster runs, create its etcd: miructl namespace create " + plan.Etcd + " --etcd\n"
+		advice += fmt.Sprintf("Once the cluster runs, create its etcd and a login: miructl namespace create %s --etcd --with-cert %s\n", plan.Etcd, dir)
 	}
 	return advice + "\n"
 }
