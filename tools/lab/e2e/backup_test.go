@@ -15,18 +15,24 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/router/client"
+	"github.com/miruvor/miruvor/shard/etcd"
 )
 
 // A backup taken under load is restored into a cluster with another shard count. Unchanged
-// keys must match; the others must hold a value that was written to them.
+// keys must match; the others must hold a value that was written to them. An etcd keeps its keys and leases, and jumps.
 func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	t.Parallel()
 	from, to := startCluster(t, 1, 4), startCluster(t, 1, 7)
 	still := from.writeStableKeys(3_000)
 	from.writeCollections("first")
 	from.checkToolsOnCollections("first")
+	from.ctl("namespace", "create", storedEtcd, "--etcd")
+	var image etcdImage
+	from.withStoredEtcd(func(ctx context.Context, client *clientv3.Client) { image = writeEtcd(ctx, t, client, "first") })
 	dir := filepath.Join(t.TempDir(), "b")
 
 	expectRedis(t, redis.Options{Addr: from.router.redis}, "config set notify-keyspace-events Ex", "OK")
@@ -56,6 +62,8 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 	to.expectRestored(from.samples())
 	expectRedis(t, redis.Options{Addr: to.router.redis}, "config get notify-keyspace-events", "xE")
 	restored := to.allRecords()
+	// The timer of a restored etcd's history ends when it is due, unless a call has come first.
+	restored[string(etcd.Prefix(keyspace.EtcdPrefix(storedEtcd)).Timer(0))] = client.Record{}
 	if len(restored) != made.Keys {
 		t.Errorf("safety violation: %d keys of %d came back", len(restored), made.Keys)
 	}
@@ -73,13 +81,22 @@ func TestEndToEndABackupIsRestoredIntoAnotherCluster(t *testing.T) {
 			t.Errorf("safety violation: key %q has %q, which was not written by then: the last was %d", key, r.Value, last)
 		}
 	}
+	to.withStoredEtcd(func(ctx context.Context, client *clientv3.Client) {
+		expectJumpedEtcd(ctx, t, client, image)
+		image = writeEtcd(ctx, t, client, "second")
+	})
 	to.refuses(6, "holds keys", "backup", "restore", dir)
 	to.refuses(6, "nothing was written", "backup", "restore", dir, "--merge", "--existing", "fail")
 
 	from.ctl("backup", "create", dir+"-scan", "--cut=off")
 	to.deleteSamples("")
-	to.ctl("backup", "restore", dir+"-scan", "--merge")
+	expectText(t, to.ctl("backup", "restore", dir+"-scan", "--merge", "--allow-incomplete"), "an etcd cannot be merged")
 	to.expectRestored(from.samples())
+	to.withStoredEtcd(func(ctx context.Context, client *clientv3.Client) {
+		if got := imageOfEtcd(ctx, t, client); got != image {
+			t.Errorf("safety violation: a merge has changed the etcd from %v to %v", image, got)
+		}
+	})
 }
 
 // writeStableKeys writes keys that are never overwritten; every tenth expires tomorrow.

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -26,12 +27,17 @@ type region struct {
 	standby *process
 	// http sends a request as admin, and returns the status and the body.
 	http func(method, path string) string
+
+	etcdAddr   string
+	encryption *tls.Config
 }
 
 func startRegion(t *testing.T, authority tlstest.Authority) *region {
 	c, _ := planProtected(t, authority)
 	c.pd.spec.Args = append(c.pd.spec.Args, "--raft-log=disk")
 	c.stores[0].logBesideData()
+	etcdAddr := planner(t).NewAddr()
+	c.router.spec.Args = append(c.router.spec.Args, "--etcd-addr="+etcdAddr)
 	c.begin()
 	password, err := access.ReadSecretFile(c.dir + "/admin")
 	if err != nil {
@@ -41,7 +47,7 @@ func startRegion(t *testing.T, authority tlstest.Authority) *region {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &region{followedCluster: &followedCluster{console: c, location: " " + c.dir + "/deltas"}}
+	r := &region{followedCluster: &followedCluster{console: c, location: " " + c.dir + "/deltas"}, etcdAddr: etcdAddr, encryption: encryption.Clone()}
 	r.redis = redis.NewClient(&redis.Options{
 		Addr: c.router.redis, Username: "admin", Password: password, TLSConfig: encryption, ReadTimeout: time.Minute, MaxRetries: -1,
 	})
@@ -111,7 +117,7 @@ func (r *region) version(key string) uint64 {
 }
 
 // The test follows the runbooks: the first region is lost, and the second hands over to a third. Then the
-// first returns, passes a gap, and takes over again.
+// first returns, passes a gap, and takes over again. A tenant's etcd goes along, and jumps at each step.
 func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	skipIfShort(t)
 	authority := tlstest.NewAuthority(t)
@@ -120,8 +126,12 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	first.addTenant()
 	first.run("namespace create old")
 	first.save("bob", "user add bob --role readonly --generate-password")
+	tenant := first.addEtcd()
+	tenant.write(first, "in the base")
 	first.protect(second)
 	second.checkStandby(first)
+	tenant.expectStandby(second)
+	tenant.undoMistake(first)
 
 	second.standby.kill()
 	first.write(3000, 3300)
@@ -132,9 +142,11 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	second.stores[0].kill()
 	first.write(3300, 3600)
 	second.stores[0].start()
+	image := tenant.write(first, "in a delta")
 	want, fencing := first.digest(), first.version("key/359")
 	first.awaitDelta()
 	first.follower.kill()
+	image.revision = tenant.write(first, "never copied").revision
 	first.use().run("kv put never-copied 1", "namespace create stray")
 	killAll(first.all()...)
 
@@ -142,6 +154,7 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	if got := second.digest(); got != want {
 		t.Errorf("the promoted cluster has %s, want %s", got, want)
 	}
+	tenant.expectJump(second, image)
 	if copied := second.version("key/359"); copied < fencing {
 		t.Errorf("version %d has become %d", fencing, copied)
 	}
@@ -156,9 +169,12 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	}
 	second.checkReadOnly()
 	second.checkImportInto(third)
+	third.run("namespace rm k8s --yes") // The import has created an etcd, whose head a standby must not have.
 
 	second.protect(third)
+	image = tenant.write(second, "in the second region")
 	second.switchUnderWrites(third)
+	tenant.expectJump(third, image)
 
 	second.follower.kill()
 	killAll(second.all()...)
@@ -166,7 +182,10 @@ func TestEndToEndAStandbyTakesOver(t *testing.T) {
 	third.startBackup()
 	first.failBack(third)
 	first.passGap(third)
+	tenant.expectStandby(first)
+	image = tenant.write(third, "in the third region")
 	third.switchUnderWrites(first)
+	tenant.expectJump(first, image)
 }
 
 // failBack makes a former primary the standby of the present one.
