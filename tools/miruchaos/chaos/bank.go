@@ -69,7 +69,7 @@ func runBank(ctx context.Context, c *cluster, r *rand.Rand) error {
 	if err := cmp.Or(c.padAccounts(ctx), c.foundBranches(ctx)); err != nil {
 		return err
 	}
-	vault, err := start(ctx, Config{BinDir: c.config.BinDir, Stores: 1, Shards: 1, RaftLog: "memory", WALSync: "interval", Out: c.config.Out})
+	vault, err := c.config.startSmall(ctx, 1, "memory")
 	if err != nil {
 		return err
 	}

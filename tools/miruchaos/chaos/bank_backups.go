@@ -115,7 +115,7 @@ func (g *backupGroup) stop() {
 // restore replaces all keys by those of a backup, and returns the accounts' balances. It passes --allow-incomplete,
 // because the requested time may lie in a period that a continuous backup has missed.
 func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
-	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
+	if err := c.prepareRestore(ctx); err != nil {
 		return nil, err
 	}
 	if _, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--allow-incomplete", "--at="+from.at, from.dir); err != nil {
@@ -129,6 +129,18 @@ func (c *cluster) restore(ctx context.Context, from restore) ([]int64, error) {
 		}
 	}
 	return balances, nil
+}
+
+// prepareRestore empties the cluster. Only the removal of its namespace deletes the etcd of the previous restore.
+func (c *cluster) prepareRestore(ctx context.Context) error {
+	if c.hasRestoredEtcd {
+		if _, err := c.miructl(ctx, c.router, "namespace", "rm", etcdNamespace, "--yes"); err != nil {
+			return err
+		}
+	}
+	c.hasRestoredEtcd = c.config.etcd
+	_, err := c.kv.DeleteFrom(ctx, []byte{0}, nil)
+	return err
 }
 
 func (c *cluster) miructl(ctx context.Context, router *process, args ...string) ([]byte, error) {

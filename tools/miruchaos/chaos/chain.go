@@ -27,6 +27,7 @@ import (
 //   - The keys and elements are exactly those that existed when the delta was taken.
 //   - The last delta and the standby match the live cluster.
 //   - The chain has ended if and only if a recovery may have lost writes.
+//   - The etcd of each delta, and of the promoted standby, has jumped and keeps the revisions of its keys.
 type chainRun struct {
 	cluster *cluster
 	// vault is a second cluster, into which the backups are restored.
@@ -52,7 +53,7 @@ func runChain(ctx context.Context, c *cluster, r *rand.Rand) (err error) {
 	if err := b.fill(ctx); err != nil {
 		return err
 	}
-	if b.vault, err = start(ctx, Config{BinDir: c.config.BinDir, Stores: 1, Shards: 1, RaftLog: "memory", WALSync: "interval", Out: c.config.Out}); err != nil {
+	if b.vault, err = c.config.startSmall(ctx, 1, "memory"); err != nil {
 		return err
 	}
 	defer b.vault.stop()
@@ -70,8 +71,11 @@ func runChain(ctx context.Context, c *cluster, r *rand.Rand) (err error) {
 	if err := c.runRounds(ctx, r, b.runRound); err != nil {
 		return err
 	}
+	if err := cmp.Or(c.etcd.finish(ctx), c.expect(ctx, "the deltas have stopped", b.follower.succeeded())); err != nil {
+		return err
+	}
 	last, err := c.state(ctx)
-	if err := cmp.Or(err, b.standby.promote(ctx, last), c.reportSplits(ctx)); err != nil {
+	if err := cmp.Or(err, b.standby.promote(ctx, last), c.etcd.checkCopy(ctx, b.standby.cluster, true), c.reportSplits(ctx)); err != nil {
 		return err
 	}
 	fmt.Fprintf(c.config.Out, "%s: %s acknowledged; %s of %s restored as they were\n", plural.Of(c.config.Rounds, "round"),
@@ -211,7 +215,7 @@ func (b *chainRun) checkDeltas(ctx context.Context, chains []chain, live state, 
 		if err == nil && at.Equal(newest) {
 			err = live.compare(got)
 		}
-		if err := cmp.Or(err, b.checkItems(at, got)); err != nil {
+		if err := cmp.Or(err, b.checkItems(at, got), b.cluster.etcd.checkCopy(ctx, b.vault, false)); err != nil {
 			return Found{fmt.Sprintf("restored to %s, %v", at.Format(time.RFC3339Nano), err)}
 		}
 		b.restored++

@@ -21,7 +21,7 @@ type standby struct {
 // replace starts a new standby cluster, and waits until it has restored a first state from the backup.
 func (s *standby) replace(ctx context.Context) error {
 	s.stop()
-	c, err := start(ctx, Config{BinDir: s.config.BinDir, Stores: 1, Shards: 3, RaftLog: "disk", WALSync: "interval", Out: s.config.Out})
+	c, err := s.config.startSmall(ctx, 3, "disk")
 	if err != nil {
 		return err
 	}

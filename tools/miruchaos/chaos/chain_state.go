@@ -45,7 +45,7 @@ func (c *cluster) state(ctx context.Context) (state, error) {
 // returns the restored keys and values, and the time of that backup.
 func (c *cluster) restoreState(ctx context.Context, dir string, at time.Time) (state, time.Time, error) {
 	var restored struct{ At time.Time }
-	if _, err := c.kv.DeleteFrom(ctx, []byte{0}, nil); err != nil {
+	if err := c.prepareRestore(ctx); err != nil {
 		return nil, at, err
 	}
 	out, err := c.miructl(ctx, c.router, "backup", "restore", "--settings=false", "--allow-incomplete", "--output=json",

@@ -30,6 +30,7 @@ func Run(ctx context.Context, c Config) error {
 		}
 		defer os.RemoveAll(c.logRoot)
 	}
+	c.etcd = offersEtcd(ctx, c.BinDir)
 	cluster, err := start(ctx, c)
 	if err != nil {
 		return err
@@ -42,10 +43,18 @@ func Run(ctx context.Context, c Config) error {
 	if err := cluster.createNamespaces(ctx, countedNamespaces...); err != nil {
 		return fmt.Errorf("create a namespace: %w", err)
 	}
+	if cluster.etcd, err = startEtcd(ctx, cluster); err != nil {
+		return fmt.Errorf("create an etcd: %w", err)
+	}
+	defer cluster.etcd.stop()
 	r := rand.New(rand.NewPCG(c.Seed, 0))
 	if err := runWorkload(ctx, cluster, r); err != nil {
 		return err
 	}
+	if err := cluster.etcd.finish(ctx); err != nil {
+		return err
+	}
+	cluster.etcd.report()
 	if c.Combined {
 		if err := cluster.reportLocalReads(ctx); err != nil {
 			return err
@@ -73,9 +82,11 @@ func runWorkload(ctx context.Context, cluster *cluster, r *rand.Rand) error {
 	}
 	sum := counts{}
 	for n := range cluster.rounds(ctx) {
+		cluster.round = n + 1
 		next := c.nextFault(n, r)
-		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1, fault: next.do}
-		if err := errors.Join(round.run(ctx, r), cluster.promise.violation()); err != nil {
+		round := round{cluster: cluster, protocols: c.Protocols, number: n + 1}
+		err := cluster.etcd.beside(ctx, next, r, func(next namedFault) error { return round.run(ctx, next.do, r) })
+		if err := errors.Join(err, cluster.promise.violation()); err != nil {
 			if ctx.Err() == nil {
 				cluster.showLogs()
 			}
@@ -124,7 +135,11 @@ func (c *cluster) runRounds(ctx context.Context, r *rand.Rand, run func(context.
 	for n := range c.rounds(ctx) {
 		c.round = n + 1
 		next := c.config.nextFault(n, r)
-		said, err := run(ctx, next, r)
+		var said string
+		err := c.etcd.beside(ctx, next, r, func(next namedFault) (err error) {
+			said, err = run(ctx, next, r)
+			return err
+		})
 		if err := errors.Join(err, c.promise.violation()); err != nil {
 			if ctx.Err() == nil {
 				c.showLogs()
@@ -182,7 +197,6 @@ type round struct {
 	cluster   *cluster
 	protocols []string
 	number    int
-	fault     fault
 
 	said   string
 	counts counts
@@ -192,7 +206,7 @@ type round struct {
 // checkTimeout bounds the linearizability check of one key.
 const checkTimeout = 30 * time.Second
 
-func (n *round) run(ctx context.Context, r *rand.Rand) error {
+func (n *round) run(ctx context.Context, do fault, r *rand.Rand) error {
 	group, err := startCallers(ctx, n.cluster, n.protocols, n.number, r)
 	if err != nil {
 		return err
@@ -204,7 +218,7 @@ func (n *round) run(ctx context.Context, r *rand.Rand) error {
 		return err
 	}
 	defer observers.stop()
-	n.said, err = n.fault(ctx, n.cluster, r)
+	n.said, err = do(ctx, n.cluster, r)
 	began := time.Now()
 	if err == nil {
 		err = group.readAll(ctx, n.protocols) // read once under load, and again below after the clients have stopped

@@ -30,6 +30,9 @@ type cluster struct {
 	kv *client.Client // kv is the client for the test's own requests, such as writes that are part of a fault.
 
 	namespaces []keyspace.Namespace // the namespaces that the test has created
+	etcd       *etcdRun             // nil in a cluster without faults, or without etcd's API
+	// hasRestoredEtcd is set while a cluster without faults holds an etcd from a backup.
+	hasRestoredEtcd bool
 
 	// These lists hold keys whose writes were acknowledged, so every replica of a key's shard must have the key.
 	//   - writtenOnce lists the keys that were written during faults (audit.go).

@@ -8,6 +8,7 @@
 //   - Requests must succeed whenever the cluster says that it is healthy, and after it has allowed a store to stop
 //     (promise.go, promise_stop.go).
 //   - Watches and a distributed mutex must stay correct (observers.go).
+//   - Beside every workload, an etcd must keep the guarantees of its API (etcd.go, etcd_round.go).
 //
 // Config can select another workload:
 //   - Bank runs cross-shard transactions, scans in transactions, and snapshots (bank.go).

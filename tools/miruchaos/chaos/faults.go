@@ -56,6 +56,7 @@ var faults = []namedFault{
 	{"blackout", ofProcesses, blackout},
 	{"move", ofProcesses, move},
 	{"hang", ofTime, hang},
+	{"restore-etcd", ofTime, restoreEtcd},
 	{"cut-store", ofLinks, cutStore},
 	{"cut-router", ofLinks, cutRouter},
 	{"partition", ofLinks, isolate},
@@ -71,7 +72,7 @@ var faults = []namedFault{
 	{"skew", ofClocks, skew},
 }
 
-// AllFaults lists every fault. Only power-failure and forced-recovery may lose an acknowledged write.
+// AllFaults lists every fault. Only power-failure, forced-recovery and restore-etcd may lose an acknowledged write.
 func AllFaults() []string { return faultsUpTo(ofClocks) }
 
 // DefaultFaults lists the faults that are quick and work on any machine.

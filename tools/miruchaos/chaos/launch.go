@@ -37,6 +37,11 @@ func start(ctx context.Context, config Config) (*cluster, error) {
 	return c, nil
 }
 
+// startSmall runs another cluster, which has one store and gets no faults.
+func (c *Config) startSmall(ctx context.Context, shards int, raftLog string) (*cluster, error) {
+	return start(ctx, Config{BinDir: c.BinDir, Stores: 1, Shards: shards, RaftLog: raftLog, WALSync: "interval", Out: c.Out, etcd: c.etcd})
+}
+
 // plan chooses the addresses, directories and flags of all processes.
 func (c *cluster) plan() error {
 	const name = "placement driver"
@@ -53,12 +58,20 @@ func (c *cluster) plan() error {
 	}
 	for n := range c.config.routers() {
 		name := fmt.Sprint("router ", n+1)
-		p := newProcess(name, c.home(name), c.config.Stores, c.planner.Router(launch.Daemon{PD: c.pd.addr}))
+		p := newProcess(name, c.home(name), c.config.Stores, c.planRouter())
 		p.flags(c.routerFlags(n)...)
 		c.routers = append(c.routers, p)
 	}
 	c.router = c.routers[0]
 	return c.planner.Err
+}
+
+func (c *cluster) planRouter() launch.Daemon {
+	router := launch.Daemon{PD: c.pd.addr}
+	if c.config.etcd {
+		router.EtcdAddr, router.EtcdNamespace = c.planner.NewAddr(), etcdNamespace
+	}
+	return c.planner.Router(router)
 }
 
 func (c *cluster) routerFlags(n int) (flags []string) {
@@ -97,7 +110,7 @@ func (c *cluster) planStore() (*process, error) {
 		p.flags("--boot-id-file=" + p.bootFile())
 	}
 	if c.config.Combined {
-		router := c.planner.Router(launch.Daemon{PD: c.pd.addr})
+		router := c.planRouter()
 		p.entry = entryOf(router)
 		if err := launch.Embed(&p.spec.Args, home+"-router.yaml", router.Args(c.routerFlags(len(c.stores))...)); err != nil {
 			return nil, err

@@ -26,7 +26,6 @@ type observers struct {
 
 // startObservers waits until each protocol has an established watch, so that the coming fault hits running watches.
 func startObservers(ctx context.Context, c *cluster, names []string, round int, r *rand.Rand) (*observers, error) {
-	c.round = round
 	o := &observers{cluster: c, prefix: fmt.Sprintf("round/%d/", round), failed: make(chan error, 1)}
 	var err error
 	if o.before, err = c.histories(ctx); err != nil {

@@ -55,7 +55,7 @@ func newProcess(name, home string, stores int, d launch.Daemon) *process {
 }
 
 func entryOf(router launch.Daemon) protocols.Addrs {
-	return protocols.Addrs{GRPC: router.Addr, Redis: router.RedisAddr, HTTP: router.HTTPAddr}
+	return protocols.Addrs{GRPC: router.Addr, Redis: router.RedisAddr, HTTP: router.HTTPAddr, Etcd: router.EtcdAddr}
 }
 
 func (p *process) flags(flags ...string) { p.spec.Args = append(p.spec.Args, flags...) }

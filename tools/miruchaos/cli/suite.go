@@ -19,6 +19,7 @@ var suites = map[string][]string{
 	"backup-faults": {
 		"--backups --rounds $ROUNDS --splits --shards 2",
 		"--backups --rounds $ROUNDS --shards 3 --in-order --faults split,forced-recovery,power-failure,kill,move --wal-sync interval",
+		"--rounds $ROUNDS --shards 3 --in-order --faults restore-etcd,blackout,restore-etcd,split",
 	},
 	"pipelines": {
 		"--pipelines --rounds $ROUNDS --splits --shards 2",

@@ -18,9 +18,9 @@ type Client interface {
 }
 
 // Addrs holds a router's address for each protocol.
-type Addrs struct{ GRPC, Redis, HTTP string }
+type Addrs struct{ GRPC, Redis, HTTP, Etcd string }
 
-// All names all protocols.
+// All names the protocols that share their keys. etcd's API is not among them: see [Etcd].
 func All() []string { return []string{grpcName, redisName, httpName} }
 
 // Open returns a client of the named protocol. For gRPC it waits for the router.

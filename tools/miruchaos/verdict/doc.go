@@ -9,4 +9,5 @@
 //   - [Branch] checks scans in transactions, snapshots, and caches that continue them.
 //   - [Queue] and [Hash] check Redis collections.
 //   - [Pipeline] checks the order of pipelined commands.
+//   - [Etcd] checks the revisions, watches and leases of an etcd.
 package verdict
