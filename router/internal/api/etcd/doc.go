@@ -8,7 +8,7 @@
 //	a default or a limit of the port                  config.go
 //	the admission of a call; a response's header      server.go
 //	logins; what a client without one gets            login.go
-//	the permissions that a call needs                 rights.go
+//	the permissions of a call; its audit line         rights.go; rights_audit.go
 //	when streams and waiting calls end                server_lasting.go
 //	a method, its JSON path, or its refusal           listener_methods.go
 //	the port and TLS; gRPC's limits                   listener.go; listener_grpc.go

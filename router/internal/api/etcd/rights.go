@@ -92,15 +92,19 @@ func (n *needs) addWrite(key, end []byte, withPrevious bool) {
 	}
 }
 
-// addKeys reads etcd's notation of a range.
 func (n *needs) addKeys(right access.Right, key, end []byte) {
+	n.ranges = append(n.ranges, guard.Range{Right: right, Span: spanOf(key, end)})
+}
+
+// spanOf reads etcd's notation of a range.
+func spanOf(key, end []byte) guard.Span {
 	switch string(end) {
 	case "":
 		end = successor(key)
 	case "\x00":
 		end = nil
 	}
-	n.ranges = append(n.ranges, guard.Range{Right: right, Span: guard.Span{Start: key, End: end}})
+	return guard.Span{Start: key, End: end}
 }
 
 func successor(key []byte) []byte { return append(slices.Clip(key), 0) }

@@ -98,14 +98,17 @@ func opsOf(branch []*pb.RequestOp) []core.Op {
 func (s *space) writeTxn(ctx context.Context, req *pb.TxnRequest, command *core.Command) (*pb.TxnResponse, int64, error) {
 	out, err := s.send(ctx, command)
 	if err != nil {
+		auditDeletions(ctx, req, nil, err)
 		return nil, 0, err
 	}
 	root, err := command.Txn.Steps(&out)
 	if err != nil {
+		auditDeletions(ctx, req, nil, err)
 		return nil, 0, afterWrite(err, out.Revision)
 	}
 	var results results
 	response := results.txn(req, &root)
+	auditDeletions(ctx, req, response, nil)
 	if len(results.reads) > 0 {
 		err = s.readOnce(ctx, results.keys, results.read)
 	}
