@@ -12,6 +12,7 @@
 //	what makes a policy valid; its size limits      validate.go; limits.go
 //	password hashes, tokens, Authorization header   secret.go
 //	what etcd's clients send after a login          ticket.go
+//	the certificate of an etcd's tenant             tenant_certificate.go
 //	the bound on hashes; the cache of passwords     limits.go; authenticator.go
 //	certificates; when an identity stops working    policy.go
 //	the fields, file or rate of the audit log       audit.go

@@ -57,10 +57,15 @@ func Client(user string) (*x509.Certificate, error) {
 	return &x509.Certificate{Subject: pkix.Name{CommonName: user}, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}, nil
 }
 
+// Files returns the paths of the certificate that is issued under a name.
+func (d Dir) Files(name string) tlsconfig.Files {
+	return tlsconfig.Files{CA: d.CA(), Cert: d.path(name + ".pem"), Key: d.path(name + ".key")}
+}
+
 // Issue writes a certificate and a new key to the files <name>.pem and <name>.key. It replaces an existing
 // certificate only if the common name is the same. The certificate expires no later than its CA.
 func (d Dir) Issue(name string, template *x509.Certificate, v Validity) (tlsconfig.Files, error) {
-	files := tlsconfig.Files{CA: d.CA(), Cert: d.path(name + ".pem"), Key: d.path(name + ".key")}
+	files := d.Files(name)
 	if name == "" || strings.EqualFold(name, "ca") || strings.ContainsAny(name, `/\`) {
 		return files, fmt.Errorf("%q cannot name the files: choose a --name other than ca, without a slash", name)
 	}

@@ -3,13 +3,13 @@ package e2e
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
@@ -41,8 +41,12 @@ func TestEndToEndEtcdTenantsLogInWithWhatTheirCreationPrints(t *testing.T) {
 		return nil
 	})
 
-	flags := map[string]string{}
-	for flag := range strings.FieldsSeq(admin("namespace create k8s --etcd --with-cert " + string(c.ca.Dir))) {
+	create := "namespace create k8s --etcd --with-cert " + string(c.ca.Dir)
+	printed, flags := admin(create), map[string]string{}
+	if again := admin(create); again != printed {
+		t.Errorf("the first run prints %q, and the second %q", printed, again)
+	}
+	for flag := range strings.FieldsSeq(printed) {
 		name, value, _ := strings.Cut(strings.TrimPrefix(flag, "--etcd-"), "=")
 		flags[name] = value
 	}
@@ -67,7 +71,11 @@ func TestEndToEndEtcdTenantsLogInWithWhatTheirCreationPrints(t *testing.T) {
 	events := k8s.Watch(ctx, "k", clientv3.WithCreatedNotify())
 	<-events
 	admin("user set k8s --certificate-names=")
-	if r := <-events; !errors.Is(r.Err(), rpctypes.ErrUserEmpty) {
+	if r := <-events; !strings.Contains(fmt.Sprint(r.Err()), "is revoked") {
 		t.Errorf("the watch of a revoked certificate gets %+v: %v", r, r.Err())
+	}
+	got := miructl(t, "", c.router.addr, append(strings.Fields(create), "--password-file", password)...)
+	if got.code != 6 || !strings.Contains(got.err, "certs issue client k8s+") {
+		t.Errorf("a run after the revocation gives %+v", got)
 	}
 }

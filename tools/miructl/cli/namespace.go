@@ -62,6 +62,11 @@ With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
 			if err := e.prepareUser(cmd.Context(), n, &user); err != nil {
 				return err
 			}
+			if user.ca != "" {
+				if exists, err := e.showExistingTenant(cmd, n.Name, user); exists || err != nil {
+					return err
+				}
+			}
 			if err := e.checkNamespaceUnused(cmd.Context(), n); err != nil {
 				return err
 			}

@@ -3,12 +3,12 @@ package cli
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -45,25 +45,71 @@ func (u *firstUser) wanted() bool { return u.withToken || u.ca != "" }
 // prepareUser refuses a certificate that could not be used, before anything is changed.
 func (e *env) prepareUser(ctx context.Context, n *pdpb.Namespace, u *firstUser) error {
 	if u.ca != "" {
-		if err := e.checkIssuer(n, u.ca); err != nil {
+		dir, err := filepath.Abs(string(u.ca)) // The printed flags must work in any directory.
+		u.ca = authority.Dir(dir)
+		if err := cmp.Or(err, e.checkIssuer(n, u.ca)); err != nil {
 			return err
 		}
 	}
 	if !n.Etcd || !u.wanted() {
 		return nil
 	}
-	err := e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
+	return e.AskPD(ctx, func(ctx context.Context, pd *pdclient.Client) error {
 		status, err := pd.ClusterStatus(ctx)
 		if err != nil {
 			return e.Explain(err)
 		}
 		u.etcdServers = etcdServers(n.Name, status.Routers, e.TLS.Enabled())
-		return nil
+		switch {
+		case u.ca == "":
+			return nil
+		case u.etcdServers == "":
+			return exit.Refusal(errors.New("no router serves etcd's API: first start routers with --etcd-addr"))
+		}
+		return checkRolesRequired(status.Processes)
 	})
-	if err == nil && u.ca != "" && u.etcdServers == "" {
-		return exit.Refusal(errors.New("no router serves etcd's API: first start routers with --etcd-addr"))
+}
+
+func checkRolesRequired(processes []*pdpb.ProcessStatus) error {
+	for _, p := range processes {
+		if p.Report != nil && !p.Report.RequiresRole {
+			return exit.Refusal(fmt.Errorf("the %s would take a tenant's certificate for that of a process, which reaches all data: "+
+				"first set --tls-require-role (docs/operations/certificates.md)", p.Report.Name))
+		}
 	}
-	return err
+	return nil
+}
+
+// showExistingTenant answers a repeated --with-cert with the flags of the tenant's newest certificate in that directory. It
+// issues none, because a name that is taken may be another tenant's.
+func (e *env) showExistingTenant(cmd *cobra.Command, name string, u firstUser) (exists bool, _ error) {
+	var policy *pdpb.AccessPolicy
+	if err := e.TryAccessChange(cmd.Context(), func(p *pdpb.AccessPolicy) error { policy = p; return nil }); err != nil {
+		return false, err
+	}
+	n, user := access.Find(policy.Namespaces, name), access.Find(policy.Users, name)
+	if !n.GetEtcd() || n.Removing {
+		return false, nil
+	}
+	remedy := ""
+	if user == nil {
+		remedy = fmt.Sprintf("\n  miructl user add %[1]s --namespace %[1]s --role %s --no-password", name, access.RoleReadWrite)
+	} else if user.Namespace != name || user.Disabled {
+		return false, nil
+	}
+	for _, certificate := range slices.Backward(user.GetCertificates()) {
+		files := u.ca.Files(certificate)
+		if _, err := os.Stat(files.Cert); err == nil {
+			return true, e.showChanged(cmd, changedView{
+				Result:         fmt.Sprintf("namespace %s exists already, and its user has the certificate %s", name, certificate),
+				APIServerFlags: apiServerFlags(u.etcdServers, files),
+			}, nil)
+		}
+	}
+	fresh := access.TenantCertificateName(name)
+	return true, exit.Negative(fmt.Errorf("namespace %q exists already, and %s has no valid certificate of it. To add one, run these, and this command again:"+
+		"%s\n  miructl certs issue client %s --dir %s\n  miructl user set %s --certificate-names %s",
+		name, u.ca, remedy, fresh, proc.Quote(string(u.ca)), name, proc.Quote(strings.Join(append(user.GetCertificates(), fresh), ","))))
 }
 
 func (e *env) checkIssuer(n *pdpb.Namespace, ca authority.Dir) error {
@@ -133,18 +179,11 @@ func (e *env) createNamespace(cmd *cobra.Command, n *pdpb.Namespace, u firstUser
 		return err
 	}
 	cmd.PrintErrf("etcd's clients connect to %s as user %s, with the token as their password.\n", u.etcdServers, n.Name)
-	if e.TLS.Enabled() {
-		flags := apiServerFlags(u.etcdServers, tlsconfig.Files{CA: "ca.pem", Cert: n.Name + ".pem", Key: n.Name + ".key"})
-		cmd.PrintErrf("A Kubernetes API server needs a certificate from the cluster's CA instead (miructl certs issue client %s), and these flags:\n  %s\n",
-			n.Name, shellWords(flags))
-	}
 	return nil
 }
 
-// createWithCertificate gives the certificate a name of its own, and not the user's. So it can be revoked, and does not
-// work for a later tenant of the same name. No user's name has a "+".
 func (e *env) createWithCertificate(cmd *cobra.Command, n *pdpb.Namespace, u firstUser, result string) error {
-	name := fmt.Sprintf("%.55s+%s", n.Name, strings.ToLower(rand.Text()[:8]))
+	name := access.TenantCertificateName(n.Name)
 	add := admin.AddNamespaceWithCertificate(n, name)
 	if err := e.prepareEtcd(cmd.Context(), n, add); err != nil {
 		return err

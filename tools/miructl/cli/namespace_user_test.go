@@ -57,3 +57,14 @@ func TestATenantsCertificateNeedsTheClustersAuthority(t *testing.T) {
 		}
 	}
 }
+
+func TestATenantsCertificateNeedsRolesInEveryProcess(t *testing.T) {
+	processes := []*pdpb.ProcessStatus{{Report: &pdpb.ProcessReport{Name: "router at r:7400", RequiresRole: true}}}
+	if err := checkRolesRequired(processes); err != nil {
+		t.Error(err)
+	}
+	processes = append(processes, &pdpb.ProcessStatus{Report: &pdpb.ProcessReport{Name: "store at s:7610"}})
+	if err := checkRolesRequired(processes); !strings.Contains(fmt.Sprint(err), "store at s:7610") {
+		t.Errorf("a store without roles gives %v", err)
+	}
+}

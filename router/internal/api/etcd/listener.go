@@ -99,7 +99,7 @@ func (l *Listener) Serve() error {
 	}
 }
 
-func (l *Listener) route(conn net.Conn) {
+func (l *Listener) route(conn *clientConn) {
 	keep := context.AfterFunc(l.open, func() { _ = conn.Close() })
 	defer keep()
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails only if the connection is closed
@@ -110,7 +110,7 @@ func (l *Listener) route(conn net.Conn) {
 }
 
 // begin finds the server for a connection. HTTP/2 begins with "PRI", which is no method of HTTP/1.
-func (l *Listener) begin(conn net.Conn) (net.Conn, *handover, error) {
+func (l *Listener) begin(conn *clientConn) (net.Conn, *handover, error) {
 	if l.encryption != nil {
 		secured := tls.Server(conn, l.encryption)
 		if err := secured.Handshake(); err != nil {
@@ -120,6 +120,7 @@ func (l *Listener) begin(conn net.Conn) (net.Conn, *handover, error) {
 			}
 			return nil, nil, err
 		}
+		conn.closeAtExpiry(secured.ConnectionState())
 		if secured.ConnectionState().NegotiatedProtocol == "h2" {
 			return secured, l.toGRPC, nil
 		}

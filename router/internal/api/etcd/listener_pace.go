@@ -129,9 +129,10 @@ type clientConn struct {
 	closed atomic.Bool
 	// writer is the pace of the latest JSON call. HTTP/1 has one at a time.
 	writer atomic.Pointer[pace]
+	expiry atomic.Pointer[time.Timer] // set by closeAtExpiry
 }
 
-func (s *Server) register(conn net.Conn) net.Conn {
+func (s *Server) register(conn net.Conn) *clientConn {
 	c := &clientConn{Conn: conn, server: s}
 	s.conns.Store(c.RemoteAddr(), c)
 	return c
@@ -154,6 +155,9 @@ func (c *clientConn) Write(data []byte) (written int, _ error) {
 
 func (c *clientConn) Close() error {
 	c.closed.Store(true)
+	if expiry := c.expiry.Load(); expiry != nil {
+		expiry.Stop()
+	}
 	c.server.conns.Delete(c.RemoteAddr())
 	return c.Conn.Close()
 }

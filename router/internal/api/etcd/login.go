@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"strings"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -42,6 +43,14 @@ func (s *Server) identify(ctx context.Context, from *peer.Peer, headers metadata
 		caller.PresentCredentials(access.TicketCredentials(token))
 	}
 	return guard.With(ctx, caller), nil
+}
+
+// closeAtExpiry closes a connection when its client's certificate expires, since only a handshake checks that. Refusing its
+// calls would not do, because a client reads a renewed certificate only for a new connection.
+func (c *clientConn) closeAtExpiry(secured tls.ConnectionState) {
+	if len(secured.VerifiedChains) > 0 {
+		c.expiry.Store(time.AfterFunc(time.Until(secured.PeerCertificates[0].NotAfter), func() { _ = c.Close() }))
+	}
 }
 
 func tokenIn(headers metadata.MD) string {
@@ -127,7 +136,7 @@ func refusalOfLogin(caller *guard.Caller, d *kvpb.ErrorDetail) error {
 	switch {
 	case d.Reason == kvpb.Reason_REASON_BUSY: // too many passwords are being hashed
 		return status.Error(codes.Unavailable, "miruvor: "+d.Message)
-	case d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED:
+	case d.Reason != kvpb.Reason_REASON_UNAUTHENTICATED, errors.Is(caller.Err(), access.ErrRevokedCertificate):
 		return explained(d)
 	case errors.Is(caller.Err(), access.ErrNoCredentials):
 		return rpctypes.ErrGRPCUserEmpty

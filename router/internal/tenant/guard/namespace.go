@@ -101,8 +101,13 @@ func (g *Guard) Throttles(namespace string) bool {
 }
 
 // withDefault gives a client its default namespace, unless the client already has one. v holds the client's
-// permissions, and is never modified: any change is made in a copy.
+// permissions, and is never modified: any change is made in a copy. The lock c.mu must be held.
 func (c *Caller) withDefault(v *view) *view {
+	if c.protocol.Records != nil && c.credentials == nil {
+		if err := v.state.policy.CheckTenantCertificate(c.certificate); err != nil {
+			return &view{state: v.state, err: err}
+		}
+	}
 	name := c.defaultNamespace
 	if name == "" || v.err != nil || v.namespace != nil {
 		return v
