@@ -40,8 +40,11 @@ func TestAPortForEtcdIsBlamedOnlyIfItsRouterAnswers(t *testing.T) {
 		const closed = "127.0.0.1:1" // in the network of this test
 		router, sound, behind, foreign := serveHandshakes(t, ca), serveHandshakes(t, ca), serveHandshakes(t, ca), serveHandshakes(t, tlstest.NewAuthority(t))
 		got := (&etcdProbes{env: e}).run(t.Context(), []*pdpb.RouterReport{
-			{GrpcAddr: router}, {GrpcAddr: "0.0.0.0:1", PeerAddr: router, EtcdAddr: sound}, {GrpcAddr: closed, EtcdAddr: behind},
-			{GrpcAddr: router, EtcdAddr: closed}, {GrpcAddr: router, EtcdAddr: foreign},
+			{GrpcAddr: router},
+			{GrpcAddr: "0.0.0.0:1", PeerAddr: router, EtcdAddr: sound},
+			{GrpcAddr: closed, EtcdAddr: behind},
+			{GrpcAddr: router, EtcdAddr: closed},
+			{GrpcAddr: router, EtcdAddr: foreign},
 		})
 		if err, tested := got[sound]; !tested || err != nil || got[closed] == nil || got[foreign] == nil || len(got) != 3 {
 			t.Errorf("%s is sound, %s is foreign and %s is out of reach, but got %v", sound, foreign, behind, got)
