@@ -18,7 +18,7 @@ func TestEachCommandOnKeysHasADecisionAboutLibraries(t *testing.T) {
 	// These commands touch no keys, or only those that the user names. etcd has no libraries.
 	unaffected := map[string]string{
 		"backup": "forget keygen ls retention", "export": "etcd", "import": "etcd", "kv": "cas del get put txn", "standby": "",
-		"namespace": "create isolate ls set show",
+		"namespace": "create isolate jump ls set show",
 	}
 	for _, group := range newRoot(new(bool), nil).Commands() {
 		names, hasKeys := unaffected[group.Name()]

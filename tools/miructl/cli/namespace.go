@@ -33,7 +33,8 @@ const (
 
 func newNamespace(e *env) *cobra.Command {
 	return group("namespace", "Manage namespaces, each of which replaces one Redis server or one etcd",
-		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceIsolate(e), newNamespaceSpread(e), newNamespaceRemove(e))
+		newNamespaceCreate(e), newNamespaceLs(e), newNamespaceShow(e), newNamespaceSet(e), newNamespaceIsolate(e), newNamespaceSpread(e),
+		newNamespaceJump(e), newNamespaceRemove(e))
 }
 
 func newNamespaceCreate(e *env) *cobra.Command {

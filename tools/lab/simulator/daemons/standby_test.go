@@ -19,6 +19,10 @@ type twoRegions struct {
 }
 
 func withTwoRegions(t *testing.T, test func(*twoRegions)) {
+	withRegions(t, layout{stores: 1, shards: 1}, test)
+}
+
+func withRegions(t *testing.T, primary layout, test func(*twoRegions)) {
 	t.Setenv("MIRUVOR_PROFILE", os.DevNull)
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		time.Sleep(30 * 365 * 24 * time.Hour)         // a bubble begins in 2000, before the epoch of versions
@@ -26,7 +30,7 @@ func withTwoRegions(t *testing.T, test func(*twoRegions)) {
 		site := NewSite(io.Discard)
 		test(&twoRegions{
 			chain:   t.TempDir(),
-			primary: startCluster(t, site, layout{stores: 1, shards: 1}),
+			primary: startCluster(t, site, primary),
 			standby: startCluster(t, site, layout{stores: 1, shards: 2, raftLog: "disk"}),
 		})
 	})
