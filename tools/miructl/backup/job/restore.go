@@ -208,6 +208,13 @@ func (r *Restore) restoreKeys(ctx context.Context, kv *client.Client) error {
 			return r.restoreSettings(ctx)
 		}
 	}
+	checked := r.Options.Checked
+	r.Options.Checked = func(ctx context.Context) error {
+		if err := checked(ctx); err != nil {
+			return err
+		}
+		return r.clearUnfinishedEtcds(ctx, kv)
+	}
 	err := exit.CauseOfStop(ctx, r.writeKeys(ctx, backup.To(kv)))
 	restored := r.result.Restored
 	if selected := restored.Written + restored.Existing + restored.Expired + restored.LeftOut; err == nil && selected == 0 {

@@ -11,8 +11,10 @@ import (
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
 	"github.com/miruvor/miruvor/tools/miructl/backup"
+	"github.com/miruvor/miruvor/tools/miructl/bulk"
 	"github.com/miruvor/miruvor/tools/miructl/exit"
 )
 
@@ -70,6 +72,33 @@ func (r *Restore) unlistedEtcds(ctx context.Context) (found []*pdpb.Namespace, _
 		found = append(found, &pdpb.Namespace{Name: name, Etcd: true})
 	}
 	return found, nil
+}
+
+// clearUnfinishedEtcds deletes the records that a killed restore has left of the etcds that this one creates. They may be of
+// another time. No client has seen them, because a namespace is created after its keys.
+func (r *Restore) clearUnfinishedEtcds(ctx context.Context, kv *client.Client) error {
+	if !r.Options.Merge || r.Options.DryRun || !slices.ContainsFunc(r.Scope.missing, (*pdpb.Namespace).GetEtcd) {
+		return nil
+	}
+	listed, err := r.Cluster.ListNamespaces(ctx) // The verification may have taken hours.
+	if err != nil {
+		return err
+	}
+	for _, n := range r.Scope.missing {
+		if !n.Etcd || r.isEmptyEtcd(n) {
+			continue
+		}
+		if created := admin.FindNamespace(listed, n.Name); created != nil {
+			return admin.NamespaceExists(created.Namespace)
+		}
+		_, err := bulk.Retry(ctx, bulk.Options{Patience: r.Options.Patience}, new(bulk.Progress), func() (uint64, error) {
+			return kv.DeletePrefix(ctx, keyspace.EtcdPrefix(n.Name), nil)
+		})
+		if err != nil {
+			return fmt.Errorf("delete what an earlier restore has left of the etcd in namespace %s: %w", n.Name, err)
+		}
+	}
+	return nil
 }
 
 // isEmptyEtcd reports whether a namespace that the restore creates is an etcd without its keys. It gets the mark of an

@@ -1,12 +1,15 @@
 package job
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/level"
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -139,4 +142,30 @@ func TestABackupWithoutItsNamespacesShowsAnEtcdByItsHead(t *testing.T) {
 	admintest.ExpectExit(t, err, exit.CodeNo, "only an etcd can replace")
 	_, err = restore(whole, nil, Scope{Prefix: "{__ns:shop", ToPrefix: "{__ns:shop"}, false)
 	admintest.ExpectExit(t, err, exit.CodeNo, "the backup has no key")
+}
+
+// The killed restore may have been of another time.
+func TestAResumedRestoreKeepsNoRecordOfAnEtcdThatItHasLeftUnfinished(t *testing.T) {
+	from, ctx := unlistedBackup(t, true), t.Context()
+	for _, scope := range []Scope{{}, {Namespace: "shop", ToNamespace: "shop"}} {
+		to := admintest.New(t, nil)
+		to.Driver.SetLevel(level.Etcd)
+		left := append(keyspace.EtcdPrefix("shop"), "kleft"...)
+		for _, key := range [][]byte{shopHead, left} {
+			_, err := to.Put(ctx, key, headAt(9))
+			check(t, err)
+		}
+		for _, dryRun := range []bool{true, false} {
+			r := &Restore{Cluster: to.Admin, Terminal: &admintest.Terminal{}, Shortfalls: &exit.Shortfalls{}, From: from, At: backup.Latest, Scope: scope}
+			r.Options.Merge, r.Options.DryRun = true, dryRun
+			_, err := r.Run(ctx)
+			check(t, err)
+			head, _, err := to.Get(ctx, shopHead)
+			_, stays, err2 := to.Get(ctx, left)
+			if check(t, errors.Join(err, err2)); stays != dryRun || bytes.Equal(head.Value, headAt(5)) == dryRun {
+				t.Errorf("dry run %t: the former record stays: %t, and the head is %q", dryRun, stays, head.Value)
+			}
+		}
+		expectShop(t, to, "shop", false)
+	}
 }
