@@ -41,6 +41,7 @@ type etcdWorkload struct {
 	// These fields are what the clients have learned from outcomes.
 	created   bool
 	revision  int64
+	seen      etcd.Seen
 	modified  map[string]int64
 	leases    []int64
 	gateEpoch uint64
@@ -127,6 +128,8 @@ func (x *etcdWorkload) draw() *operation {
 		c = &etcd.Command{Kind: etcd.Create, HistoryMs: etcd.MinHistoryMs}
 	case n < 2:
 		return &operation{shard: targetShard, key: string(x.prefix.Head()), kind: get}
+	case n < 3 && x.requestsJumps() && x.odds(0.1):
+		c = &etcd.Command{Kind: etcd.Jump}
 	case n < 3: // the empty command
 	case n < 4:
 		c = &etcd.Command{Kind: etcd.Compact, Revision: max(1, x.revision-int64(x.rng.IntN(20)))}
@@ -137,8 +140,12 @@ func (x *etcdWorkload) draw() *operation {
 	default:
 		c = &etcd.Command{Kind: etcd.Transact, Txn: x.drawTxn()}
 	}
+	c.Seen = x.seen
 	return x.operationOf(c)
 }
+
+// requestsJumps picks seeds with a right clock, because only that is above a requested jump that is lost (E4).
+func (x *etcdWorkload) requestsJumps() bool { return x.seed%3 == 1 }
 
 func (x *etcdWorkload) nextNumber() int { return len(x.checker.operations) + 1 }
 

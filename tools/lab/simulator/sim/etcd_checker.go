@@ -9,7 +9,7 @@ import (
 
 // This file checks an etcd by the writes of its records, and by the checker's own count of recoveries:
 //   - No revision is used twice, not even one that a recovery has lost.
-//   - The first write of the head after a recovery jumps, and no other does.
+//   - The first write of the head after a recovery jumps. Otherwise only a requested jump does, whatever revision a client has seen.
 //   - A put takes effect once, only if its comparison holds, and at the revision that its outcome names.
 //   - A lease outlives its latest answered renewal by its TTL.
 //   - Trimming removes no value that a client may still read, and in the end all others.
@@ -59,7 +59,7 @@ func (x *etcdWorkload) checkHead(before, e *effect) {
 	}
 	was := decoded(x, before, etcd.DecodeHead)
 	switch recovered, jumped := e.recoveries != before.recoveries, is.Jumps != was.Jumps || is.Revision > was.Revision+1; {
-	case jumped != recovered:
+	case jumped != recovered && (recovered || !x.awaitsJump()):
 		x.fail("the etcd goes from revision %d to %d, and its shard was recovered in between: %v", was.Revision, is.Revision, recovered)
 	case jumped && is.Floor <= x.highest:
 		x.fail("the etcd jumps to revision %d, and has had %d", is.Floor, x.highest)
@@ -69,6 +69,13 @@ func (x *etcdWorkload) checkHead(before, e *effect) {
 		x.counts.Jumps++
 	}
 	x.highest = is.Revision
+}
+
+// awaitsJump reports whether a requested jump may take effect now.
+func (x *etcdWorkload) awaitsJump() bool {
+	return slices.ContainsFunc(x.checker.operations, func(o *operation) bool {
+		return o.etcd != nil && o.etcd.Kind == etcd.Jump && o.outcome != refused && o.outcome != answered
+	})
 }
 
 // checkChange precedes the writes of the key's entry and of the head.
@@ -144,6 +151,9 @@ func (x *etcdWorkload) checkAnswer(o *operation) {
 		return
 	}
 	x.learn(o.etcd, &out)
+	if out.Revision > x.seen.Revision {
+		x.seen = etcd.Seen{Revision: out.Revision, Version: got.Version}
+	}
 	h, at := x.checker.history(o.shard), x.checker.sequence(o.shard, got.Version)
 	if id := o.etcd.Lease; out.TTL != 0 {
 		x.renewed[id] = max(x.renewed[id], o.began)
@@ -158,6 +168,8 @@ func (x *etcdWorkload) checkAnswer(o *operation) {
 	case out.Refusal == etcd.NoHead:
 	case head == nil || head.key != o.key || decoded(x, head, etcd.DecodeHead).Revision != out.Revision:
 		x.fail("%v shows revision %d at sequence %d, and the history has %v there", o, out.Revision, at, head)
+	case o.etcd.Kind == etcd.Jump && (at <= o.floor || decoded(x, head, etcd.DecodeHead).Floor != out.Revision):
+		x.fail("%v asks for a jump, and gets the head of sequence %d without one", o, at)
 	case hasPut(o.etcd, &out) != (o.effect != 0):
 		x.fail("%v gets %+v, and its put is at sequence %d", o, out, o.effect)
 	case o.effect != 0 && decoded(x, h.at(o.effect), etcd.DecodeChange).At.Revision != out.Revision:
