@@ -14,7 +14,7 @@
 //	what the administrator understands      remedies.go
 //	which pairs need one, or may lose data  expected.go
 //	the steps of a trial                    trial.go, start.go, settle.go
-//	the workload                            load.go, application.go
+//	the workload                            load.go, application.go, etcd.go
 //	how a namespace is spread and checked   spread*.go
 //	the standby, and the switchover to it   standby.go
 //	what "healthy" must mean                probe.go

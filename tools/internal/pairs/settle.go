@@ -87,7 +87,12 @@ func (t *trial) countLosses() error {
 	if err != nil {
 		return err
 	}
-	t.outcome.Lost, t.outcome.Expired = max(t.outcome.Lost, len(keys)+batches), expired
+	puts, leases, err := t.etcd.audit()
+	if err != nil {
+		return err
+	}
+	expired += leases
+	t.outcome.Lost, t.outcome.Expired = max(t.outcome.Lost, len(keys)+batches+puts), expired
 	if expired > 0 && t.clocksAhead() <= 1 {
 		return Violation(fmt.Sprintf("at most one clock was ahead, and TTLs have ended early: %d", expired))
 	}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/miruvor/miruvor/internal/keyspace"
 )
 
 // standby is a second cluster, which follows a continuous backup of the trial's cluster. No fault strikes it but its own
@@ -135,7 +137,10 @@ func (t *trial) standbyHasEveryKey() error {
 	if !strings.Contains(wants, applicationPrefix) {
 		return errors.New("the scan of the primary lacks the application's keys")
 	}
-	if missing := without(slices.Collect(strings.Lines(wants)), slices.Collect(strings.Lines(has))); len(missing) > 0 {
+	missing := without(slices.Collect(strings.Lines(wants)), slices.Collect(strings.Lines(has)))
+	// A standby's etcd has no timers until its jump.
+	timers := string(keyspace.EtcdPrefix(etcdName)) + "t"
+	if missing = slices.DeleteFunc(missing, func(key string) bool { return strings.Contains(key, timers) }); len(missing) > 0 {
 		return fmt.Errorf("the standby lacks %d keys, such as %q", len(missing), missing[0])
 	}
 	return nil

@@ -24,6 +24,7 @@ func (t *trial) start() error {
 		func() error { return command(t, "auth enable") },
 		func() error { return command(t, fmt.Sprint("config set store.down-after ", downAfter)) },
 		t.growAtStart, t.serves, t.writeCold, t.application.writeTTLs,
+		func() error { return t.addEtcd(token) }, t.leaseEtcdKey,
 		func() error { return t.kill(t.stores...) }, // RocksDB then flushes the cold data to table files
 		t.serves,
 	} {
@@ -50,6 +51,7 @@ func (t *trial) start() error {
 	}
 	t.background.Go(t.load.run)
 	t.background.Go(t.application.run)
+	t.background.Go(t.etcd.run)
 	t.pass(snapshotAge)
 	return t.await(stepTimeout, t.serves)
 }

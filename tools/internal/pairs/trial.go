@@ -42,8 +42,9 @@ type trial struct {
 
 	load        *load
 	application *application
-	spreading   *spreading // nil unless a kind spreads a namespace
-	standby     *standby   // nil unless a kind strikes one
+	etcd        *etcdClient // nil if the router lacks etcd's API
+	spreading   *spreading  // nil unless a kind spreads a namespace
+	standby     *standby    // nil unless a kind strikes one
 	ledger      ledger
 	wakeUps     wakeUps
 	background  sync.WaitGroup

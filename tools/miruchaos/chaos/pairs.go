@@ -45,6 +45,7 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 	}
 	defer os.RemoveAll(dir)
 	site := &pairSite{planner: launch.Planner{BinDir: config.BinDir}, logDir: filepath.Join(dir, "logs"), stepsClocks: c.StepsClocks()}
+	site.etcd = offersEtcd(ctx, config.BinDir)
 	if err := os.Mkdir(site.logDir, 0o700); err != nil {
 		return pairs.Outcome{}, err
 	}
@@ -66,6 +67,7 @@ func runPair(ctx context.Context, config PairsConfig, c pairs.Case) (pairs.Outco
 
 // pairSite implements pairs.Site.
 type pairSite struct {
+	etcd        bool // the routers have etcd's API
 	planner     launch.Planner
 	logDir      string
 	stepsClocks bool
@@ -88,7 +90,11 @@ func (s *pairSite) NewDrivers(dirs []string) (drivers []pairs.Machine, _ error) 
 }
 
 func (s *pairSite) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error) {
-	m := s.newMachine(dir, s.planner.Router(launch.Daemon{RedisAddr: "off", HTTPAddr: "off", PD: strings.Join(driverAddrs, ",")}))
+	router := launch.Daemon{RedisAddr: "off", HTTPAddr: "off", PD: strings.Join(driverAddrs, ",")}
+	if s.etcd {
+		router.EtcdAddr = s.planner.NewAddr()
+	}
+	m := s.newMachine(dir, s.planner.Router(router))
 	return m, s.planner.Err
 }
 
@@ -135,6 +141,8 @@ func (s *pairSite) Search(dir string, visit func([]byte)) error {
 type pairMachine struct{ process }
 
 func (m *pairMachine) Addr() string { return m.addr }
+
+func (m *pairMachine) EtcdAddr() string { return m.entry.Etcd }
 
 func (m *pairMachine) Start(discardLog bool) (err error) {
 	spec := m.spec

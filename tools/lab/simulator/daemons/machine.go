@@ -70,6 +70,8 @@ type daemon interface{ Run(context.Context) error }
 
 func (m *machine) Addr() string { return m.host + ":1" }
 
+func (m *machine) EtcdAddr() string { return m.layout.etcdAddr }
+
 func (m *machine) Running() bool { return m.running.Load() }
 
 // Start runs the simulated machine's daemon in goroutines. Goroutines cannot be killed, so a kill

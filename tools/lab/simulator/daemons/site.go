@@ -64,7 +64,7 @@ func (s *Site) NewStore(dir string, driverAddrs []string) (pairs.Machine, error)
 // NewRouter implements pairs.Site.
 func (s *Site) NewRouter(dir string, driverAddrs []string) (pairs.Machine, error) {
 	m := s.newMachine(dir)
-	m.driverAddrs, m.newDaemon = driverAddrs, m.newRouter
+	m.driverAddrs, m.newDaemon, m.layout.etcdAddr = driverAddrs, m.newRouter, m.host+":2379"
 	return m, nil
 }
 
