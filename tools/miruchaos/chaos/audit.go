@@ -173,15 +173,19 @@ func readPage(stream kvpb.Shards_ServeClient, request *kvpb.Request) (*kvpb.Scan
 	if err := stream.Send(&kvpb.Requests{Requests: []*kvpb.Request{request}}); err != nil {
 		return nil, err
 	}
-	answer, err := stream.Recv()
-	if err != nil {
-		return nil, err
+	for {
+		answer, err := stream.Recv()
+		if err != nil {
+			return nil, err
+		}
+		// The other responses are a store's notices, such as that of the access policy.
+		for _, response := range answer.Responses {
+			if failure := response.GetError(); failure != nil {
+				return nil, errors.New(failure.Message)
+			}
+			if response.Id == request.Id {
+				return response.GetScanPage(), nil
+			}
+		}
 	}
-	if len(answer.Responses) != 1 {
-		return nil, fmt.Errorf("%d responses to one request", len(answer.Responses))
-	}
-	if failure := answer.Responses[0].GetError(); failure != nil {
-		return nil, errors.New(failure.Message)
-	}
-	return answer.Responses[0].GetScanPage(), nil
 }
