@@ -26,6 +26,8 @@ import (
 type driver struct {
 	// connect returns a client with a connection of its own. The token may be empty.
 	connect func(t *testing.T, addr, token string) protocolClient
+	// waitsForRate says that the router delays a call over a rate quota, because the protocol's clients would not retry it.
+	waitsForRate bool
 }
 
 // protocolClient returns each refusal as an error, and "" for a missing key. In a protocol without keys, get is any call
@@ -40,7 +42,7 @@ var drivers = map[*protocol.Protocol]driver{
 	protocol.Redis:    {connect: connectRedis},
 	protocol.Sentinel: {connect: connectSentinel},
 	protocol.HTTP:     {connect: connectHTTP},
-	protocol.Etcd:     {connect: connectEtcd},
+	protocol.Etcd:     {connect: connectEtcd, waitsForRate: true},
 }
 
 // dialWithHeader returns a gRPC connection, and a context with the header unless the token is empty.

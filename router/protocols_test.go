@@ -203,14 +203,19 @@ func TestEveryProtocolObeysTheQuotasOfRates(t *testing.T) {
 					"get": func() error { _, err := c.get("k"); return err },
 				} {
 					<-time.After(time.Minute) // refills the quota
+					began := time.Now()
 					err, served := c.put("k", value), 0
-					for ; err == nil && served < 100; served++ {
+					for ; err == nil && served < 100 && time.Since(began) < 50*time.Millisecond; served++ {
 						err = send()
 					}
 					if served < 5 || served > 25 {
 						t.Errorf("%s: the quota has room for 10 a second, and %d are served at once", call, served)
 					}
-					s.wantRefusal(err, "rate_quota", name)
+					if !s.waitsForRate {
+						s.wantRefusal(err, "rate_quota", name)
+					} else if err != nil {
+						t.Errorf("%s over the quota: %v", call, err)
+					}
 				}
 			})
 		})

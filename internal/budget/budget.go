@@ -3,6 +3,7 @@
 //	Budget            counts bytes or requests, and refuses the excess at once
 //	Budget.AwaitRoom  delays work that would be refused, and ignores stalled clients
 //	Shared            is a Budget in which each user has a share
+//	Share             is one tenant's part of a Budget that has other users too
 //	Window            queues large transfers, and stops counting those that get no answer
 //	Ceiling           bounds the sum of budgets, and keeps a minimum for each
 //

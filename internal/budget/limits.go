@@ -34,6 +34,8 @@ const (
 	// sparedPart keeps one user from taking a whole budget. Each user must leave 1/8 of the available amount free.
 	// For example, if the limit is 100 and other users hold 20, a user may take 70 of the other 80.
 	sparedPart = 8
+	// neighbourPart is the same for a Share (share.go).
+	neighbourPart = 4
 )
 
 // This constant limits how long one large request can hold up other large requests (window.go).

@@ -67,11 +67,26 @@ type call struct {
 // charge records how many bytes a call has acquired from one memory budget.
 type charge struct {
 	budget *budget.Budget
+	share  *budget.Share // nil unless the Gate has tenants
 	bytes  int
 }
 
+func (c *charge) tryAcquire(n int, sparing bool) bool {
+	switch {
+	case c.share != nil:
+		return c.budget.TryAcquireFor(c.share, n)
+	case sparing:
+		return c.budget.TryAcquireSparing(n)
+	}
+	return c.budget.TryAcquire(n)
+}
+
 func (c *charge) release() {
-	c.budget.Release(c.bytes)
+	if c.share != nil {
+		c.budget.ReleaseFor(c.share, c.bytes)
+	} else {
+		c.budget.Release(c.bytes)
+	}
 	c.bytes = 0
 }
 
@@ -115,9 +130,17 @@ func (c *call) chargeAs(trust Trust) error {
 	}
 	c.trust, c.received = trust, 0
 	to := c.gate.budgetsOf(trust)
+	own, messages := charge{budget: &to.calls}, charge{budget: &to.messages}
+	if sharesOf := c.gate.config.SharesOf; trust == User && sharesOf != nil {
+		shares := sharesOf(c.ctx)
+		own.share, messages.share = &shares.calls, &shares.messages
+		if c.lasting {
+			own.share = &shares.streams
+		}
+	}
 	c.mu.Lock()
 	c.own.release()
-	c.own.budget, c.messages.budget = &to.calls, &to.messages
+	c.own, c.messages = own, messages
 	c.mu.Unlock()
 	// headerGrowth is the factor by which compressed HTTP/2 headers are assumed to grow when they are decoded.
 	const headerGrowth = 2
@@ -133,7 +156,7 @@ func (c *call) acquire(to *charge, n int, sparing bool) bool {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	ok := !c.closed && ((sparing && to.budget.TryAcquireSparing(n)) || (!sparing && to.budget.TryAcquire(n)))
+	ok := !c.closed && to.tryAcquire(n, sparing)
 	if ok {
 		to.bytes += n
 	}
@@ -209,7 +232,7 @@ func (c *call) busy(cause string) error {
 // a text.
 func (c *call) refusal(d *kvpb.ErrorDetail) error {
 	if refuse := c.gate.config.Refuse; refuse != nil {
-		return refuse(d)
+		return refuse(d, c.manyMessages)
 	}
 	err := kvpb.Error(d)
 	if c.manyMessages {

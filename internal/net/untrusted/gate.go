@@ -50,10 +50,12 @@ type Config struct {
 	// MaxCalls bounds the open calls of all identified users together. MaxBytes bounds the total size of the messages
 	// that are being received from them.
 	MaxCalls, MaxBytes int64
+	// SharesOf, if not nil, returns the part of those two limits that belongs to a user's tenant.
+	SharesOf func(context.Context) *Shares
 	// MaxMessageBytes bounds one message. Default callstream.MaxMessageBytes.
 	MaxMessageBytes int
 	// Refuse, if not nil, words the Gate's refusals for a protocol with errors of its own.
-	Refuse func(*kvpb.ErrorDetail) error
+	Refuse func(d *kvpb.ErrorDetail, manyMessages bool) error
 	// Inspect, if not nil, can refuse an encoded message before it is measured and decoded into the request.
 	Inspect func(wire []byte, request any) error
 	// Timeout bounds the wait for the next 64 KiB of a message. Default 30 s.
@@ -75,6 +77,9 @@ type Gate struct {
 // budgets holds two memory limits: one for the fixed overhead of each running call, and one for incoming messages.
 // They are separate so that large messages cannot keep a small call from starting.
 type budgets struct{ calls, messages budget.Budget }
+
+// Shares counts what one tenant holds of a Gate's memory. Its streams count apart, so that they leave room for its calls.
+type Shares struct{ calls, streams, messages budget.Share }
 
 // NewGate returns a Gate for one server.
 func NewGate(c Config) *Gate {

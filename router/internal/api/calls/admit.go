@@ -72,6 +72,8 @@ type Cost struct {
 	Requests, Bytes int
 	// Action replaces Row.Action in the audit line of a refusal, unless it is empty.
 	Action string
+	// Share is the tenant's part of Runner.Held. A protocol with that budget must set it.
+	Share *budget.Share
 }
 
 // Call is an admitted call. If its row has Audit or its Runner has Held, it must end with [Call.Done].
@@ -85,6 +87,7 @@ type Call struct {
 	Refusal *kvpb.ErrorDetail
 
 	runner    *Runner
+	share     *budget.Share
 	heldBytes int
 	audit     func(error)
 }
@@ -137,7 +140,7 @@ func (row *Row[M]) AdmitSelected(c Call, m M) (Call, *kvpb.ErrorDetail) {
 		d = cmp.Or(row.check(c, m), row.charge(c, m))
 	}
 	if d == nil && row.Cost != nil && c.runner.Held != nil {
-		d = c.Hold(row.Cost(m).Bytes)
+		d = c.hold(row.Cost(m))
 	}
 	if d != nil {
 		c.Done(kvpb.Error(d))
@@ -177,24 +180,22 @@ func (row *Row[M]) charge(c Call, m M) *kvpb.ErrorDetail {
 	})
 }
 
-// Hold counts bytes against Runner.Held until [Call.Done], such as those of a response that the call assembles.
-func (c *Call) Hold(bytes int) *kvpb.ErrorDetail {
-	held, cost := c.runner.Held, budget.Cost(bytes)
-	if held == nil || cost == 0 {
-		return nil
-	}
-	if !AcquireValues(held, cost) {
+// hold counts the request against Runner.Held until [Call.Done].
+func (c *Call) hold(of Cost) *kvpb.ErrorDetail {
+	held, cost := c.runner.Held, budget.Cost(of.Bytes)
+	if !held.TryAcquireFor(of.Share, cost) {
 		return c.runner.Dispatcher.Reject(dispatch.CauseReceiving, dispatch.SlowRetryMS,
-			"running %s calls hold %d MiB, this router's maximum%s: run fewer at once", c.Caller.Protocol().Title, held.Limit()>>20, held.Explain())
+			"running %s calls hold their namespace's share of %d MiB, this router's maximum%s: run fewer at once",
+			c.Caller.Protocol().Title, held.Limit()>>20, held.Explain())
 	}
-	c.heldBytes += cost
+	c.share, c.heldBytes = of.Share, cost
 	return nil
 }
 
 // Done ends the call with its result. Further calls do nothing.
 func (c *Call) Done(err error) {
 	if c.heldBytes > 0 {
-		c.runner.Held.Release(c.heldBytes)
+		c.runner.Held.ReleaseFor(c.share, c.heldBytes)
 	}
 	if c.audit != nil {
 		c.audit(err)

@@ -114,7 +114,8 @@ func TestTheDispatcherRefusesACallThatNoRowHasAdmitted(t *testing.T) {
 func TestACallHoldsItsBytesUntilItIsDone(t *testing.T) {
 	s := newScene(t)
 	s.Calls.Held = &budget.Budget{Max: 8 << 20}
-	row := calls.Row[int]{Action: "test", Cost: func(bytes int) calls.Cost { return calls.Cost{Bytes: bytes} }}
+	var share budget.Share
+	row := calls.Row[int]{Action: "test", Cost: func(bytes int) calls.Cost { return calls.Cost{Bytes: bytes, Share: &share} }}
 	first, d := row.Admit(s.newCall(t), s.Calls, 5<<20)
 	if d != nil {
 		t.Fatal(d)

@@ -30,6 +30,8 @@ type Config struct {
 	ProgressInterval time.Duration
 	// MaxWatches bounds the watches of all namespaces.
 	MaxWatches int
+	// MaxInflight is the dispatcher's bound on the requests of all namespaces.
+	MaxInflight int
 	// EventBytes bounds the recent events that all namespaces keep for their watches.
 	EventBytes int
 	// CacheBytes bounds the cached values of all namespaces.
@@ -99,6 +101,21 @@ const (
 	paceBytes, paceInterval = 256 << 10, 3 * time.Second
 )
 
+// The limits of one tenant (space_shares.go).
+const (
+	// An etcd has at most 1/inflightPart of Config.MaxInflight under way. Each inflightBytes count as a further request.
+	inflightPart, inflightBytes = 16, 16 << 10
+	// maxScanPages bounds the full pages that an etcd scans at once. Shorter ones count in proportion.
+	maxScanPages = 8
+	// scannedWork is what a rate quota counts for a scanned record, as for guard.Caller.ChargeWork.
+	scannedWork = 64
+	// A tenant with at most 1/littlePart of Config.UnreadResponses is neither refused nor disconnected for a shortage.
+	littlePart = 64
+	// A call waits at most ratePatience for its admission. Those of a tenant hold at most 1/waitingPart of calls.Runner.Held.
+	waitingPart  = 8
+	ratePatience = 5 * time.Second
+)
+
 // The limits of the JSON gateway (gateway.go).
 const (
 	maxHeaderBytes = 32 << 10
@@ -121,9 +138,15 @@ func (c Config) withDefaults() Config {
 	c.ProgressInterval = cmp.Or(c.ProgressInterval, DefaultProgressInterval)
 	c.MaxClients = cmp.Or(c.MaxClients, 10_000)
 	c.MaxWatches = cmp.Or(c.MaxWatches, 100_000)
+	c.MaxInflight = cmp.Or(c.MaxInflight, 16384)
 	c.EventBytes = cmp.Or(c.EventBytes, 32<<20)
 	c.CacheBytes = cmp.Or(c.CacheBytes, 32<<20)
 	c.MaxReceivingBytes = cmp.Or(c.MaxReceivingBytes, 256<<20)
+	if c.Calls.Held == nil { // The router has no plan of its memory.
+		runner := *c.Calls
+		runner.Held = &budget.Budget{Max: c.MaxReceivingBytes}
+		c.Calls = &runner
+	}
 	if c.UnreadResponses == nil {
 		c.UnreadResponses = &budget.Budget{Max: 256 << 20}
 	}

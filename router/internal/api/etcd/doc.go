@@ -18,7 +18,8 @@
 //	the metrics of calls; what miructl top shows      metrics.go; load.go
 //	the requests to the stores                        cluster.go
 //	the head, its stamp; sending a command            space.go
-//	the compaction at a full quota                    space_quota.go
+//	the compaction at a full quota; costly commands   space_quota.go
+//	a tenant's shares; the wait for a rate quota      space_shares.go
 //	which of etcd's errors a client gets              errors.go
 //	Put, DeleteRange, Compact; their validation       kv.go; kv_check.go
 //	a limit of reads                                  kv_limits.go

@@ -91,6 +91,10 @@ func ofRefusal(why core.Refusal) error {
 	return status.Error(code, "miruvor: "+why.Error())
 }
 
+// openLater refuses a stream for an overload. etcd's client gives up all watches of a stream after "too many requests",
+// but opens it again after this error.
+func openLater(cause string) error { return status.Error(codes.Unavailable, "miruvor: "+cause) }
+
 // afterWrite returns the error of a write that has been applied, but whose results cannot be read. It must not look
 // like a refusal, which clients would answer by sending the write again.
 func afterWrite(err error, revision int64) error {

@@ -64,10 +64,10 @@ func (x *exchange) readBody(r *http.Request, limit int) error {
 		}
 		// The body is held as it came, by the decoder, and decoded. A list can also have millions of empty objects.
 		size += 4*int(n) + objectBytes*bytes.Count(body.Bytes()[body.Len()-int(n):], []byte("{"))
-		if x.gateway.bodies.Exceeds(size) {
+		if size > x.gateway.bodies.LargestShare() {
 			return rpctypes.ErrGRPCRequestTooLarge
 		}
-		if !x.gateway.bodies.TryAcquireSparing(budget.Cost(size) - x.heldBytes) {
+		if !x.gateway.bodies.TryAcquireFor(&x.pace.shares.bodies, budget.Cost(size)-x.heldBytes) {
 			return rpctypes.ErrGRPCRequestTooManyRequests
 		}
 		x.heldBytes, more = budget.Cost(size), err == nil
@@ -153,7 +153,7 @@ func (x *exchange) respond(response any, mayRefuse bool) error {
 // send writes a message in one piece, because some clients take each chunk of HTTP for a whole message.
 func (x *exchange) send(before string, response any, after string, mayRefuse bool) error {
 	// Base64 and the names of fields make the text about twice as large.
-	cost, err := x.gateway.reserve(x.ctx, 2*response.(gogoMessage).Size(), mayRefuse)
+	cost, err := x.gateway.reserve(x.ctx, x.pace, 2*response.(gogoMessage).Size(), mayRefuse)
 	if err != nil {
 		return err
 	}
@@ -202,7 +202,7 @@ func (x *exchange) finishStream(err error) {
 	}})
 }
 
-func (x *exchange) close() { x.gateway.bodies.Release(x.heldBytes) }
+func (x *exchange) close() { x.gateway.bodies.ReleaseFor(&x.pace.shares.bodies, x.heldBytes) }
 
 func (x *exchange) Context() context.Context   { return x.ctx }
 func (*exchange) SetHeader(metadata.MD) error  { return nil }

@@ -238,26 +238,18 @@ func TestAWriteWithAnUnknownOutcomeTimesOut(t *testing.T) {
 	}
 }
 
-func TestAFullQuotaCompactsDownToAMinuteAndPassesDeletions(t *testing.T) {
+func TestTheHistoryIsShortenedToAMinute(t *testing.T) {
 	f := open(t, Config{})
 	for range 100 {
 		f.put("a", "1")
 		f.shard.advance(2 * time.Second)
 	}
-	f.shard.intercept(refuse(kvpb.Reason_REASON_QUOTA_EXCEEDED, func(r *kvpb.Request) bool { return r.GetGeneric().GetNumber() > 0 }))
-	put := func() {
-		if _, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte("a")}); !errors.Is(err, rpctypes.ErrGRPCNoSpace) {
-			t.Errorf("the put fails with %v", err)
-		}
-	}
-	put()
-	if requests, _ := f.shard.cost(put); requests != 1 {
-		t.Errorf("the second refusal takes %d round trips", requests)
+	if left, err := f.server.spaces.get(DefaultNamespace, 7).shortenHistory(f.ctx); !left || err != nil {
+		t.Errorf("history is left: %v, %v", left, err)
 	}
 	const aMinuteAgo = 72
 	wantKVs(t, f.get(&pb.RangeRequest{Key: []byte("a"), Revision: aMinuteAgo}).Kvs, "a=1@2.72.71")
 	if _, err := f.kv.Range(f.ctx, &pb.RangeRequest{Key: []byte("a"), Revision: aMinuteAgo - 1}); !errors.Is(err, rpctypes.ErrGRPCCompacted) {
 		t.Errorf("an older read gives %v", err)
 	}
-	f.compact(f.delete("a", ""))
 }

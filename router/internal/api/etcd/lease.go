@@ -62,7 +62,7 @@ func (l leaseService) LeaseRevoke(ctx context.Context, r *pb.LeaseRevokeRequest)
 
 // LeaseKeepAlive renews leases concurrently, and answers in the order of the requests.
 func (l leaseService) LeaseKeepAlive(wire pb.Lease_LeaseKeepAliveServer) error {
-	ctx, _, done, err := l.server.admit(wire.Context(), call{name: "lease_keep_alive", lasting: true})
+	ctx, _, done, err := l.server.admit(wire.Context(), call{name: "lease_keep_alive", lasting: true, ofStream: true})
 	if err != nil {
 		return err
 	}
@@ -117,12 +117,9 @@ func (l leaseService) receiveRenewals(ctx context.Context, wire pb.Lease_LeaseKe
 			close(r.done)
 		}
 		// Half of the budget stays for calls, which would be refused. A renewal instead runs here, as a part of its stream.
-		switch {
-		case held == nil: // The router has no plan of its memory.
-			go run(0)
-		case !held.Scarce() && held.TryAcquire(renewalBytes):
+		if !held.Scarce() && held.TryAcquire(renewalBytes) {
 			go run(renewalBytes)
-		default:
+		} else {
 			run(0)
 		}
 	}

@@ -40,8 +40,14 @@ func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthS
 		},
 		MaxCalls: int64(s.config.MaxClients+s.config.MaxWatches) + s.config.MaxReceivingBytes/untrusted.CallBytes,
 		MaxBytes: s.config.MaxReceivingBytes, MaxMessageBytes: s.config.MaxRequestBytes + messageSlackBytes,
-		Inspect: checkDepth,
-		Refuse:  func(d *kvpb.ErrorDetail) error { return toEtcd(kvpb.Error(d)) },
+		Inspect:  checkDepth,
+		SharesOf: func(ctx context.Context) *untrusted.Shares { return &s.sharesOf(ctx).receiving },
+		Refuse: func(d *kvpb.ErrorDetail, manyMessages bool) error {
+			if manyMessages && d.Reason == kvpb.Reason_REASON_BUSY {
+				return openLater(d.Message)
+			}
+			return toEtcd(kvpb.Error(d))
+		},
 	})
 	gate.Join(untrusted.User, s.config.Memory.EtcdCalls, s.config.Memory.EtcdMessages)
 	gate.Join(untrusted.Unknown, s.config.Memory.EtcdLoginCalls, s.config.Memory.EtcdLoginMessages)
@@ -111,7 +117,10 @@ func (s *Server) charged(ctx context.Context, p *pace, response any, mayRefuse b
 		return response, nil
 	}
 	size := m.Size()
-	cost, err := s.reserve(ctx, size, mayRefuse)
+	if p == nil && calls.ValueCost(size) > 0 {
+		p = s.newPace(ctx)
+	}
+	cost, err := s.reserve(ctx, p, size, mayRefuse)
 	switch {
 	case err != nil:
 		return nil, err
@@ -120,21 +129,20 @@ func (s *Server) charged(ctx context.Context, p *pace, response any, mayRefuse b
 			p.taken.Add(int64(size)) // Flow control stops a stream's sends after 64 KiB.
 		}
 		return sizedMessage{m, size}, nil
-	case p == nil:
-		p = s.newPace(ctx)
 	}
 	return &pacedMessage{sizedMessage{m, size}, p, cost}, nil
 }
 
 // reserve acquires the memory of a response, and returns what must be released. The response of a write or of a stream
-// cannot be refused, and overdraws the budget. The dispatcher then refuses further work.
-func (s *Server) reserve(ctx context.Context, size int, mayRefuse bool) (cost int, err error) {
-	cost, unread := calls.ValueCost(size), s.config.UnreadResponses
-	switch {
+// cannot be refused, and overdraws the budget until its [pace] ends that. A small response needs no pace.
+func (s *Server) reserve(ctx context.Context, p *pace, size int, mayRefuse bool) (cost int, err error) {
+	switch cost = calls.ValueCost(size); {
 	case cost == 0:
 	case !mayRefuse:
-		unread.ForceAcquire(cost)
-	case !calls.AcquireValues(unread, cost) && !unread.TryAcquireAlone(cost):
+		s.spaces.replies.ForceAcquireFor(&p.shares.unread, cost)
+	case cost > s.spaces.replies.LargestShare():
+		return 0, s.spaces.replyTooLarge()
+	case !s.spaces.acquireUnread(p.shares, cost):
 		return 0, s.spaces.noRoom()
 	}
 	guard.From(ctx).ChargeResponse(size)

@@ -18,10 +18,11 @@ import (
 )
 
 // pace follows a call's client while responses hold memory for it. If the client takes less than paceBytes in a
-// paceInterval while others need that memory, its connection is closed. Ending only the call would free nothing, because
-// gRPC sends the status after the queued responses.
+// paceInterval while others need that memory, its connection is closed, unless its tenant holds little. Ending only the call
+// would free nothing, because gRPC sends the status after the queued responses.
 type pace struct {
 	server *Server
+	shares *shares
 	taken  atomic.Int64 // bytes since the interval began
 
 	mu        sync.Mutex
@@ -35,7 +36,7 @@ type pace struct {
 type paceKey struct{}
 
 func (s *Server) newPace(ctx context.Context) *pace {
-	p := &pace{server: s}
+	p := &pace{server: s, shares: s.sharesOf(ctx)}
 	if from, ok := peer.FromContext(ctx); ok {
 		conn, _ := s.conns.Load(from.Addr)
 		p.conn, _ = conn.(*clientConn)
@@ -82,7 +83,7 @@ func (p *pace) forget(bytes int) {
 
 func (p *pace) free(bytes int) {
 	p.bytes -= bytes
-	p.server.config.UnreadResponses.Release(bytes)
+	p.server.spaces.releaseUnread(p.shares, bytes)
 }
 
 func (p *pace) closed() bool { return p.conn == nil || p.conn.closed.Load() }
@@ -105,7 +106,7 @@ func (p *pace) check() {
 	case p.responses == 0:
 	case p.closed(): // gRPC does not free the buffers of a closed connection.
 		p.free(p.bytes)
-	case needed && p.taken.Load() < paceBytes:
+	case needed && p.taken.Load() < paceBytes && !p.server.spaces.holdsLittle(p.shares, 0):
 		p.server.config.Log.Warn("closing a connection to etcd's API, because its client does not read responses whose memory others need",
 			"client", p.conn.RemoteAddr().String(), "bytes", p.bytes)
 		_ = p.conn.Close()

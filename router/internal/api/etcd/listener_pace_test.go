@@ -39,7 +39,7 @@ func TestStalledWatchersHoldUpNoOther(t *testing.T) {
 		p.fill("a")
 		time.Sleep(time.Minute) // in virtual time
 		if _, err := alone.Recv(); err != nil {
-			t.Errorf("a stalled watcher whose memory nobody needed got %v", err)
+			t.Errorf("a stalled watcher whose memory no other call needed got %v", err)
 		}
 
 		for range 16 {
@@ -86,7 +86,7 @@ func TestAnUnreadReplyYieldsToARangeThatNeedsItsMemory(t *testing.T) {
 func TestSlowReadersAreServedWhileMemoryIsScarce(t *testing.T) {
 	waittest.InVirtualTime(t, func(t *testing.T) {
 		p := openPort(t, router.Config{MaxHeldBytes: 16 << 20})
-		p.fill("abcdef")
+		p.fill("abcde")
 		body := p.request(http.MethodPost, "/v3/kv/range", `{"key":"YQ==","range_end":"eg=="}`).Body //nolint:bodyclose // request closes it.
 		stream := p.watch(p.dialNarrow(), "k")
 		p.fill("kkkkkk")

@@ -66,9 +66,12 @@ func tenantsPolicy() *pdpb.AccessPolicy {
 	return policy
 }
 
-func openTenants(t *testing.T) *tenants {
+func openTenants(t *testing.T) *tenants { return openTenantsWith(t, router.Config{}) }
+
+func openTenantsWith(t *testing.T, c router.Config) *tenants {
 	s := &tenants{policy: tenantsPolicy(), auditLog: filepath.Join(t.TempDir(), "audit")}
-	s.port = openPort(t, router.Config{AuditLog: s.auditLog})
+	c.AuditLog = s.auditLog
+	s.port = openPort(t, c)
 	for _, name := range []string{"shop", "wiki"} {
 		_, err := s.KV.SetEtcd(t.Context(), &kvpb.SetEtcdRequest{Namespace: name, Create: true})
 		s.must(err)

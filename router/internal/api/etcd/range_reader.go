@@ -12,7 +12,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/proto/kvpb"
-	"github.com/miruvor/miruvor/router/internal/api/calls"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -170,21 +169,25 @@ func (r *reader) verify() error {
 // hold counts memory of the replies until release. The listener then charges the encoded reply to the same budget.
 func (r *reader) hold(bytes int) error {
 	r.replyBytes += bytes
-	replies, lacking := r.space.replies, budget.Cost(r.replyBytes)-r.heldBytes
+	replies, own, lacking := r.space.replies, &r.space.shares, budget.Cost(r.replyBytes)-r.heldBytes
 	switch {
 	case lacking <= 0:
 		return nil
-	case replies.Exceeds(r.replyBytes):
-		return status.Errorf(codes.ResourceExhausted, "miruvor: the reply needs more than %d MiB, this router's maximum: "+
-			"read the range in pages with a limit or with RangeStream, or raise the router's --memory", replies.Largest()>>20)
-	case calls.AcquireValues(replies, lacking), replies.AwaitRoom(r.ctx, r.replyBytes) && calls.AcquireValues(replies, lacking):
+	case r.replyBytes > replies.LargestShare():
+		return r.space.replyTooLarge()
+	case r.space.acquireUnread(own, lacking), replies.AwaitRoom(r.ctx, r.replyBytes) && r.space.acquireUnread(own, lacking):
 		r.heldBytes += lacking
 		return nil
 	}
 	return r.space.noRoom()
 }
 
+func (s *spaces) replyTooLarge() error {
+	return status.Errorf(codes.ResourceExhausted, "miruvor: the reply needs more than %d MiB, this router's maximum: "+
+		"read the range in pages with a limit or with RangeStream, or raise the router's --memory", s.replies.LargestShare()>>20)
+}
+
 func (r *reader) release() {
-	r.space.replies.Release(r.heldBytes)
+	r.space.releaseUnread(&r.space.shares, r.heldBytes)
 	r.replyBytes, r.heldBytes = 0, 0
 }

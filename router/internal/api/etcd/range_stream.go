@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -110,7 +111,11 @@ func (r *reader) sendChunk(keys []keyState, withValues bool, stream grpc.ServerS
 		return err
 	}
 	r.release()
-	return stream.SendMsg(&rangeChunk{&pb.RangeResponse{Kvs: list}})
+	if err := stream.SendMsg(&rangeChunk{&pb.RangeResponse{Kvs: list}}); err != nil {
+		return err
+	}
+	guard.From(r.ctx).Pace(r.ctx)
+	return nil
 }
 
 // rangeChunk is the RangeStreamResponse of etcd 3.7, whose only field is a RangeResponse.

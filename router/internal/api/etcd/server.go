@@ -47,11 +47,17 @@ type call struct {
 	request any
 	// recheck, if set, is called for a lasting call whenever its caller's permissions may have changed. It must not block.
 	recheck func()
+	// ofStream marks a request within a stream.
+	ofStream bool
 
-	ranges []guard.Range // set by admit
+	// admit sets these fields.
+	ranges []guard.Range
+	shares *shares
 }
 
-func (c call) cost() calls.Cost { return calls.Cost{Requests: c.keys, Bytes: c.bytes} }
+func (c call) cost() calls.Cost {
+	return calls.Cost{Requests: c.keys, Bytes: c.bytes, Share: &c.shares.held}
+}
 
 func (c call) rangesNeeded() []guard.Range { return c.ranges }
 
@@ -66,9 +72,13 @@ func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space
 		return nil, nil, nil, err
 	}
 	needs := needsOf(guard.From(ctx), c.request)
-	c.ranges = needs.ranges
+	sp := s.spaces.get(namespace.Name, namespace.ID)
+	c.ranges, c.shares = needs.ranges, &sp.shares
 	row := calls.Row[call]{Action: c.name, Ranges: call.rangesNeeded, Cost: call.cost}
 	admitted, d := row.Admit(ctx, s.config.Calls, c)
+	if d.GetReason() == kvpb.Reason_REASON_BUSY {
+		admitted, d = s.admitInTurn(ctx, row, c, d)
+	}
 	if d != nil {
 		return nil, nil, nil, toEtcd(kvpb.Error(d))
 	}
@@ -78,7 +88,7 @@ func (s *Server) admit(ctx context.Context, c call) (_ context.Context, _ *space
 	} else if _, bounded := ctx.Deadline(); !bounded {
 		ctx, end = context.WithTimeout(ctx, s.config.Calls.DefaultTimeout)
 	}
-	sp, done := s.spaces.get(namespace.Name, namespace.ID), func() { end(); admitted.Done(nil) }
+	done = func() { end(); admitted.Done(nil) }
 	for _, id := range needs.leases {
 		if err := sp.authorizeLease(ctx, c.name, id); err != nil {
 			done()

@@ -10,6 +10,7 @@ import (
 	"github.com/miruvor/miruvor/internal/budget"
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
 	"github.com/miruvor/miruvor/shard/write"
 )
@@ -22,7 +23,11 @@ type spaces struct {
 	replies *budget.Budget
 	// refusals counts the responses that have found no room there.
 	refusals atomic.Int64
+	// strangers are the shares of the callers without an etcd.
+	strangers   shares
+	maxInflight int
 
+	adding sync.Mutex // keeps concurrent first calls from getting shares of their own
 	recent *cache[spaceID, *space]
 	values *cache[valueKey, *change]
 	counts *cache[countKey, count]
@@ -30,7 +35,7 @@ type spaces struct {
 
 func newSpaces(c *Config) *spaces {
 	return &spaces{
-		cluster: c.Cluster, now: time.Now, replies: c.UnreadResponses,
+		cluster: c.Cluster, now: time.Now, replies: c.UnreadResponses, maxInflight: c.MaxInflight,
 		recent: newCache[spaceID, *space](maxSpaces),
 		values: newCache[valueKey, *change](c.CacheBytes),
 		counts: newCache[countKey, count](maxCountBytes),
@@ -40,11 +45,17 @@ func newSpaces(c *Config) *spaces {
 // get returns the space of a namespace. One that the registry has forgotten keeps working, so there may be two with
 // the same ID.
 func (s *spaces) get(name string, id uint64) *space {
+	if sp, ok := s.recent.get(spaceID{name, id}); ok {
+		return sp
+	}
+	s.adding.Lock()
+	defer s.adding.Unlock()
 	sp, ok := s.recent.get(spaceID{name, id})
 	if !ok {
 		prefix := core.Prefix(keyspace.EtcdPrefix(name))
 		sp = &space{spaces: s, id: spaceID{name, id}, keys: prefix, headKey: prefix.Head(), stamping: make(chan struct{}, 1)}
 		sp.handle = unique.Make(sp.id)
+		sp.init(s.maxInflight)
 		s.recent.put("", sp.id, sp, 1)
 	}
 	return sp
@@ -67,6 +78,7 @@ type spaceID struct {
 // router has seen, and a head below that is not accepted either.
 type space struct {
 	*spaces
+	shares
 
 	id      spaceID
 	handle  unique.Handle[spaceID] // makes the keys of the caches cheap to hash
@@ -77,8 +89,8 @@ type space struct {
 	seen    seenHead
 	// stamping is held while the empty command is under way, so that concurrent reads send only one.
 	stamping chan struct{}
-	// relievedAt is when this router last compacted for a full quota.
-	relievedAt atomic.Pointer[time.Time]
+	// relieving is set from a compaction for a full quota until the next is due.
+	relieving atomic.Bool
 }
 
 // stampCheck says that a command has run in this formation or a later one, and has left this revision.
@@ -159,14 +171,15 @@ func (s *space) fetch(ctx context.Context, keys ...[]byte) (head, []*kvpb.GetRes
 }
 
 func (s *space) fetchRecords(ctx context.Context, ask *kvpb.FetchRequest) ([]*kvpb.GetResponse, error) {
-	response, err := s.cluster.Do(ctx, &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: ask}})
+	response, err := s.do(ctx, &kvpb.Request{Call: &kvpb.Request_Fetch{Fetch: ask}}, max(0, int(ask.MaxBytes)-fetchSlackBytes))
 	return response.GetFetch().GetRecords(), err
 }
 
-// scan reads one page of records, linearizably. Zero means the store's own limit.
+// scan reads one page of records, linearizably. The records count towards the caller's rate, because a count returns none.
 func (s *space) scan(ctx context.Context, start, end []byte, limit, maxBytes int) (*kvpb.ScanPageResponse, error) {
 	ask := &kvpb.ScanPageRequest{Start: start, End: end, Limit: uint32(limit), MaxBytes: uint32(maxBytes)}
-	response, err := s.cluster.Do(ctx, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
+	response, err := s.scans.do(ctx, limit, s.cluster, &kvpb.Request{Call: &kvpb.Request_ScanPage{ScanPage: ask}})
+	guard.From(ctx).ChargeWork(scannedWork * len(response.GetScanPage().GetRecords()))
 	return response.GetScanPage(), err
 }
 
@@ -202,11 +215,12 @@ func (s *space) send(ctx context.Context, c *core.Command) (core.Outcome, error)
 	}
 	c.Seen = s.seen.get()
 	formation, added := s.route().Formation, s.addedBytes(c)
-	response, err := s.cluster.Do(ctx, write.Etcd(s.headKey, c.Encode(), added))
+	encoded := c.Encode()
+	response, err := s.do(withHint(ctx, c), write.Etcd(s.headKey, encoded, added), len(encoded))
+	if c.Kind != core.Nothing && guard.From(ctx).AtQuota() {
+		s.relieve(ctx)
+	}
 	if err != nil {
-		if kvpb.DetailOf(err).GetReason() == kvpb.Reason_REASON_QUOTA_EXCEEDED && added > 0 {
-			s.relieve(ctx)
-		}
 		return core.Outcome{}, toEtcd(err)
 	}
 	out, err := core.DecodeOutcome(response.GetGeneric().GetText())

@@ -2,12 +2,21 @@ package etcd
 
 import (
 	"context"
+	"errors"
+	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/miruvor/miruvor/router/internal/request/dispatch"
+	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
 // recordBytes estimates what a record stores besides the prefix, a key and a value.
 const recordBytes = 48
+
+// manyValues is the number of stored values from which a Txn that reads them may be costly.
+const manyValues = 8
 
 // addedBytes estimates what a command stores. It is zero for one that must pass a full quota.
 func (s *space) addedBytes(c *core.Command) int {
@@ -32,20 +41,90 @@ func (s *space) addedByTxn(t *core.Txn) (most int) {
 	return most
 }
 
-// relieve compacts down to quotaHistory, after the quota has refused a write. A failure needs no report, because a
-// later refusal tries again.
-func (s *space) relieve(ctx context.Context) {
-	now, last := s.now(), s.relievedAt.Load()
-	if (last != nil && now.Sub(*last) < quotaPause) || !s.relievedAt.CompareAndSwap(last, &now) {
-		return
+// The kinds of commands that can cost a store far more than their size suggests.
+const (
+	hintRevoke dispatch.Hint = 1 + iota
+	hintDelete
+	hintRead
+)
+
+// withHint sends such a command through the dispatcher's throttle. All of one kind share a prediction, because a client
+// seldom deletes the same range twice.
+func withHint(ctx context.Context, c *core.Command) context.Context {
+	var reach reach
+	switch reach.add(&c.Txn); {
+	case c.Kind == core.Revoke:
+		return dispatch.WithHint(ctx, hintRevoke)
+	case reach.comparesRange || reach.values >= manyValues:
+		return dispatch.WithHint(ctx, hintRead)
+	case reach.deletesRange:
+		return dispatch.WithHint(ctx, hintDelete)
 	}
+	return ctx
+}
+
+// reach describes the stored records that a Txn can touch.
+type reach struct {
+	comparesRange, deletesRange bool
+	values                      int // that it compares or copies
+}
+
+func (r *reach) add(t *core.Txn) {
+	for i := range t.If {
+		r.comparesRange = r.comparesRange || !t.If[i].IsPoint()
+		if t.If[i].Target == core.TargetValue {
+			r.values++
+		}
+	}
+	for _, ops := range [...][]core.Op{t.Then, t.Else} {
+		for i := range ops {
+			switch op := &ops[i]; {
+			case op.Kind == core.Nested:
+				r.add(op.Txn)
+			case op.Kind == core.Delete && !op.IsPoint():
+				r.deletesRange = true
+			case op.IgnoreValue:
+				r.values++
+			}
+		}
+	}
+}
+
+// relieve compacts down to quotaHistory, after a command has met a full quota. It does so again after each quotaPause
+// while the quota is full and history is left, so the space returns even if the clients give up.
+func (s *space) relieve(ctx context.Context) {
+	if s.relieving.CompareAndSwap(false, true) {
+		go s.relieveAs(guard.From(ctx))
+	}
+}
+
+func (s *space) relieveAs(caller *guard.Caller) {
+	ctx, cancel := context.WithTimeout(guard.With(context.Background(), caller), quotaPause)
+	defer cancel()
+	left, err := s.shortenHistory(ctx) // A failure needs no report, because a later command tries again.
+	time.AfterFunc(quotaPause, func() {
+		if err == nil && left && caller.AtQuota() {
+			s.relieveAs(caller)
+		} else {
+			s.relieving.Store(false)
+		}
+	})
+}
+
+// shortenHistory reports whether it has left any history.
+func (s *space) shortenHistory(ctx context.Context) (left bool, _ error) {
 	h, err := s.head(ctx)
 	if err != nil {
-		return
+		return false, err
 	}
-	if revision, err := s.revisionAt(ctx, h, uint64(now.Add(-quotaHistory).UnixMilli())); err == nil && revision > max(h.Floor, 1) {
-		_, _ = s.send(ctx, &core.Command{Kind: core.Compact, Revision: revision})
+	revision, err := s.revisionAt(ctx, h, uint64(s.now().Add(-quotaHistory).UnixMilli()))
+	if err == nil && revision > max(h.Floor, 1) {
+		_, err = s.send(ctx, &core.Command{Kind: core.Compact, Revision: revision})
 	}
+	if errors.Is(err, rpctypes.ErrGRPCCompacted) { // by another router
+		err = nil
+	}
+	return revision < h.Revision, err
 }
 
 // revisionAt returns the latest revision up to a time, or the floor. Each revision above the floor has a first change,

@@ -105,25 +105,51 @@ func (s statusService) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.Sta
 	if err != nil {
 		return nil, err
 	}
-	namespace := s.config.Guard.Policy().Namespace(sp.id.name)
-	if namespace == nil {
-		return nil, rpctypes.ErrGRPCStopped
+	size, quota, alarms, err := s.storage(ctx, sp)
+	if err != nil {
+		return nil, err
 	}
-	size, index := int64(s.config.StorageBytes(ctx, guard.NamespaceOf(namespace))), uint64(header.Revision)
-	return &pb.StatusResponse{
+	index := uint64(header.Revision)
+	response := &pb.StatusResponse{
 		Header: header, Version: version, StorageVersion: version, DowngradeInfo: &pb.DowngradeInfo{},
 		Leader: s.members(ctx)[0].id, RaftTerm: raftTerm, RaftIndex: index, RaftAppliedIndex: index,
-		DbSize: size, DbSizeInUse: size, DbSizeQuota: int64(namespace.GetQuota().GetStorageBytes()),
-	}, nil
+		DbSize: size, DbSizeInUse: size, DbSizeQuota: quota,
+	}
+	for _, alarm := range alarms {
+		response.Errors = append(response.Errors, alarm.String())
+	}
+	return response, nil
 }
 
-// Alarm finds none, and so has none to clear.
+// storage returns an etcd's size and quota, and the alarm NOSPACE while that quota or another of the caller's is full.
+func (s *Server) storage(ctx context.Context, sp *space) (size, quota int64, alarms []*pb.AlarmMember, _ error) {
+	namespace := s.config.Guard.Policy().Namespace(sp.id.name)
+	if namespace == nil {
+		return 0, 0, nil, rpctypes.ErrGRPCStopped
+	}
+	size, quota = int64(s.config.StorageBytes(ctx, guard.NamespaceOf(namespace))), int64(namespace.GetQuota().GetStorageBytes())
+	if (quota > 0 && size >= quota) || guard.From(ctx).AtQuota() {
+		alarms = []*pb.AlarmMember{{MemberID: s.self.id, Alarm: pb.AlarmType_NOSPACE}}
+	}
+	return size, quota, alarms, nil
+}
+
+// Alarm disarms nothing, because NOSPACE lasts exactly as long as its cause.
 func (s statusService) Alarm(ctx context.Context, r *pb.AlarmRequest) (*pb.AlarmResponse, error) {
 	if r.Action == pb.AlarmRequest_ACTIVATE {
 		return nil, unserved("the cluster raises its own issues: see miructl cluster status")
 	}
-	header, err := s.probe(ctx, "alarm")
-	return &pb.AlarmResponse{Header: header}, err
+	ctx, sp, done, err := s.admit(ctx, call{name: "alarm"})
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	response := &pb.AlarmResponse{}
+	response.Header, err = s.currentHeader(ctx, sp)
+	if err == nil && r.Action == pb.AlarmRequest_GET && r.Alarm != pb.AlarmType_CORRUPT {
+		_, _, response.Alarms, err = s.storage(ctx, sp)
+	}
+	return response, err
 }
 
 // Defragment does nothing, because stores free the space of trimmed history by themselves.

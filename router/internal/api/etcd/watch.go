@@ -2,6 +2,7 @@ package etcd
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 
@@ -37,6 +38,10 @@ const (
 	// Streams that require a leader end once a check, which runs every leaderInterval, has found none for leaderPatience.
 	leaderInterval = 2 * time.Second
 	leaderPatience = 3 * time.Second
+	// quotaPatience is how long a new watch waits for the other routers to leave this one more of the quota of watches.
+	quotaPatience = 2 * time.Second
+	// While the recent events fill their budget, pages older than staleEvents go first.
+	staleEvents = 10 * time.Second
 	// streamPatience is how long the creation of a watch, or the renewal of a lease, is repeated.
 	streamPatience = 10 * time.Second
 )
@@ -51,8 +56,10 @@ type watchService struct{ server *Server }
 // Watch serves one stream, until the client leaves. As in etcd, it outlives the end of the client's requests.
 func (w watchService) Watch(wire pb.Watch_WatchServer) error {
 	woken := make(chan struct{}, 1)
-	ctx, sp, done, err := w.server.admit(wire.Context(), call{name: "watch", lasting: true, recheck: func() { signal(woken) }})
-	if err != nil {
+	ctx, sp, done, err := w.server.admit(wire.Context(), call{name: "watch", lasting: true, ofStream: true, recheck: func() { signal(woken) }})
+	if errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+		return openLater("the user or its namespace is over a rate quota: send less, or raise the quota")
+	} else if err != nil {
 		return err
 	}
 	defer done()
@@ -79,6 +86,8 @@ type watch struct {
 	stream *watchStream
 	id     int64
 	keys   watchedKeys
+	// release returns the watch to its caller's quotas.
+	release func()
 	// floor is that of the time of its creation. Events up to there have no previous values.
 	floor int64
 	// firstProgress is the lowest revision that a notification of progress may have.
@@ -162,6 +171,7 @@ func (h *watchHub) leave(s *watchStream, f *follower) {
 // persist admits and runs one request of a stream, and repeats it during an outage or an overload. An error would end the
 // stream, and after "too many requests" clients give up all its watches. The error is etcd's.
 func (s *Server) persist(ctx context.Context, c call, run func(context.Context, *space) error) error {
+	c.ofStream = true
 	for began := time.Now(); ; {
 		attempt, cancel := context.WithTimeout(ctx, leaderPatience)
 		admitted, sp, done, err := s.admit(attempt, c)
@@ -181,6 +191,24 @@ func (s *Server) persist(ctx context.Context, c call, run func(context.Context, 
 			return rpctypes.ErrGRPCTimeout // Clients open another stream, perhaps at another router.
 		case !pause(ctx, watchRetryPause):
 			return context.Cause(ctx)
+		}
+	}
+}
+
+// openWatch counts a watch towards the caller's quotas. A refusal is final for the client, so it first gives the routers
+// the time to divide the quota again. A series of refusals waits only once.
+func openWatch(ctx context.Context, refusedSince *time.Time) (release func(), _ error) {
+	for {
+		release, d := guard.From(ctx).OpenWatch("watch")
+		if d == nil {
+			*refusedSince = time.Time{}
+			return release, nil
+		}
+		if refusedSince.IsZero() {
+			*refusedSince = time.Now()
+		}
+		if time.Since(*refusedSince) >= quotaPatience || !pause(ctx, watchRetryPause) {
+			return nil, errors.New("miruvor: " + d.Message)
 		}
 	}
 }

@@ -85,7 +85,7 @@ func (d *delivery) collect(ctx context.Context, mayRead bool) error {
 
 func (d *delivery) take(page *eventPage) (full bool, err error) {
 	w, limit := d.watch, eventResponseBytes
-	if d.unread().Scarce() {
+	if sp := w.stream.space; d.unread().Scarce() && !sp.holdsLittle(&sp.shares, eventResponseBytes) {
 		limit = budget.FreeBytes / 8
 	}
 	for _, c := range page.since(d.next) {
@@ -108,12 +108,12 @@ func (d *delivery) take(page *eventPage) (full bool, err error) {
 		case d.reserve():
 		case d.dropLastRevision():
 			return true, nil
-		case !d.unread().Exceeds(d.bytes):
+		case d.bytes <= d.unread().LargestShare():
 			return false, d.follower.space.noRoom()
 		default: // Every client reads its keys again after a compaction, which gets it past this revision.
 			d.compacted = c.At.Revision + 1
 			d.reason = fmt.Sprintf("miruvor: the events of revision %d exceed the %d MiB that this router has for responses: "+
-				"read the keys again and watch from there, or raise its --memory", c.At.Revision, d.unread().Largest()>>20)
+				"read the keys again and watch from there, or raise its --memory", c.At.Revision, d.unread().LargestShare()>>20)
 			return true, nil
 		}
 	}
@@ -140,7 +140,7 @@ func (d *delivery) reserve() bool {
 	if d.bytes <= budget.FreeBytes {
 		return true
 	}
-	if !d.unread().TryAcquireSparing(d.bytes - d.reserved) {
+	if sp := d.watch.stream.space; !sp.acquireUnread(&sp.shares, d.bytes-d.reserved) {
 		return false
 	}
 	d.reserved = d.bytes
@@ -148,7 +148,8 @@ func (d *delivery) reserve() bool {
 }
 
 func (d *delivery) release() {
-	d.unread().Release(d.reserved)
+	sp := d.watch.stream.space
+	sp.releaseUnread(&sp.shares, d.reserved)
 	d.reserved = 0
 }
 

@@ -53,7 +53,7 @@ func TestAStalledWatchSkipsNothingAndHoldsLittle(t *testing.T) {
 			}
 		}
 		synctest.Wait()
-		if kept := f.server.watches.recent.bytes; kept > eventBytes {
+		if kept := f.server.watches.recent.byOwner.Weight(); kept > eventBytes {
 			t.Errorf("the recent events take %d bytes", kept)
 		}
 		responses := stalled.drain()

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
+	"github.com/miruvor/miruvor/router/internal/tenant/fairlru"
 	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
@@ -104,16 +106,18 @@ func (p *eventPage) bytes() int {
 
 // recentEvents keeps the pages that were read last, within one budget for all namespaces. Those are new changes, and old
 // ones that a watch has needed: after the loss of a router, its watches come here together, and share their reads.
+// It drops stale pages first, and then those of the namespace that has the most.
 type recentEvents struct {
 	maxBytes int
 
-	mu    sync.Mutex // also guards each keptEvents
-	bytes int
-	order list.List // of *keptPage, the next to be dropped first
+	mu      sync.Mutex // also guards each keptEvents
+	byAge   list.List  // of *keptPage, the oldest first
+	byOwner fairlru.List[*keptPage]
 }
 
 // keptEvents has the pages of one follower. They are sorted and do not overlap, but may have gaps between them.
 type keptEvents struct {
+	namespace string
 	pages     []*keptPage
 	forgotten bool
 }
@@ -123,23 +127,26 @@ type keptPage struct {
 
 	owner   *keptEvents
 	element *list.Element
-	size    int
+	item    *fairlru.Item[*keptPage]
+	added   time.Time
 }
 
 func (r *recentEvents) add(to *keptEvents, page *eventPage) {
-	kept := &keptPage{eventPage: page, owner: to, size: page.bytes()}
+	kept, size := &keptPage{eventPage: page, owner: to, added: time.Now()}, page.bytes()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if to.forgotten || page.from == page.to {
 		return
 	}
 	to.pages = slices.Insert(to.pages, to.search(page.from), kept)
-	kept.element = r.order.PushBack(kept)
-	r.bytes += kept.size
-	for r.bytes > r.maxBytes {
-		oldest := r.order.Front().Value.(*keptPage)
-		r.drop(oldest)
-		oldest.owner.remove(oldest)
+	kept.element, kept.item = r.byAge.PushBack(kept), r.byOwner.Push(to.namespace, kept, size)
+	for r.byOwner.Weight() > r.maxBytes {
+		victim := r.byAge.Front().Value.(*keptPage)
+		if kept.added.Sub(victim.added) < staleEvents {
+			victim = r.byOwner.Victim().Value
+		}
+		r.drop(victim)
+		victim.owner.remove(victim)
 	}
 }
 
@@ -168,8 +175,8 @@ func (r *recentEvents) forget(all *keptEvents) {
 }
 
 func (r *recentEvents) drop(page *keptPage) {
-	r.order.Remove(page.element)
-	r.bytes -= page.size
+	r.byAge.Remove(page.element)
+	r.byOwner.Remove(page.item)
 }
 
 // search returns the index of the first page that ends after a position.

@@ -42,7 +42,7 @@ type follower struct {
 func startFollower(hub *watchHub, sp *space, at head) *follower {
 	ctx, stop := context.WithCancel(guard.Trusted(context.Background()))
 	f := &follower{
-		hub: hub, space: sp, stop: stop, urged: make(chan struct{}, 1), readingOld: make(chan struct{}, 1),
+		hub: hub, space: sp, stop: stop, urged: make(chan struct{}, 1), readingOld: make(chan struct{}, 1), events: keptEvents{namespace: sp.id.name},
 		next: core.After(at.Revision), index: newWatchIndex(), streams: map[*watchStream]struct{}{}, asking: map[*watchStream]struct{}{},
 	}
 	go f.follow(ctx, f.next, at.version)

@@ -53,11 +53,13 @@ type watchStream struct {
 // noWatch is the ID in a refused creation, and in progress that concerns all watches.
 const noWatch = -1
 
-// watchRequest is a client's request. A creation comes with a head that was read after its arrival, or with a refusal.
+// watchRequest is a client's request. A creation comes with a head that was read after its arrival and a place in the
+// quotas, or with a refusal.
 type watchRequest struct {
 	*pb.WatchRequest
 
 	head    head
+	release func() // as in [watch]
 	refusal error
 }
 
@@ -97,6 +99,7 @@ func (s *watchStream) close() {
 }
 
 func (s *watchStream) receive(ctx context.Context, requests chan<- watchRequest) error {
+	var refusedSince time.Time
 	for {
 		received, err := s.wire.Recv()
 		if err != nil {
@@ -114,9 +117,15 @@ func (s *watchStream) receive(ctx context.Context, requests chan<- watchRequest)
 		if r.refusal != nil && !errors.Is(r.refusal, rpctypes.ErrGRPCRequestTooLarge) {
 			return r.refusal
 		}
+		if r.GetCreateRequest() != nil && r.refusal == nil {
+			r.release, r.refusal = openWatch(ctx, &refusedSince)
+		}
 		select {
 		case requests <- r:
 		case <-ctx.Done():
+			if r.release != nil {
+				r.release()
+			}
 			return context.Cause(ctx)
 		}
 	}
@@ -128,7 +137,7 @@ func (s *watchStream) handle(r watchRequest) error {
 	case r.refusal != nil:
 		return s.refuse(r.refusal.Error())
 	case r.GetCreateRequest() != nil:
-		return s.create(r.GetCreateRequest(), r.head)
+		return s.create(r.GetCreateRequest(), r.head, r.release)
 	case r.GetCancelRequest() != nil && s.watches[r.GetCancelRequest().WatchId] != nil:
 		w := s.watches[r.GetCancelRequest().WatchId]
 		s.follower.mu.Lock()
@@ -142,7 +151,13 @@ func (s *watchStream) handle(r watchRequest) error {
 	return nil
 }
 
-func (s *watchStream) create(r *pb.WatchCreateRequest, h head) error {
+func (s *watchStream) create(r *pb.WatchCreateRequest, h head, release func()) error {
+	var w *watch
+	defer func() {
+		if w == nil {
+			release()
+		}
+	}()
 	s.newest = max(s.newest, h.Revision)
 	keys, valid := watchedKeysOf(r.Key, r.RangeEnd)
 	switch {
@@ -166,10 +181,10 @@ func (s *watchStream) create(r *pb.WatchCreateRequest, h head) error {
 		return s.refuse("miruvor: this router has as many watches as it allows" + hub.count.Explain(owner, "watches") +
 			": watch prefixes, add routers, or raise --max-watches")
 	}
-	w := &watch{
+	w = &watch{
 		stream: s, id: s.chooseID(r.WatchId), keys: keys, floor: h.Floor, withPrevious: r.PrevKv, fragments: r.Fragment, wantsProgress: r.ProgressNotify,
 		noPut: slices.Contains(r.Filters, pb.WatchCreateRequest_NOPUT), noDelete: slices.Contains(r.Filters, pb.WatchCreateRequest_NODELETE),
-		next: core.After(h.Revision), firstProgress: r.StartRevision,
+		next: core.After(h.Revision), firstProgress: r.StartRevision, release: release,
 	}
 	if r.StartRevision != 0 {
 		w.next = core.Position{Revision: r.StartRevision}
@@ -219,6 +234,7 @@ func (s *watchStream) remove(w *watch) {
 	s.setOwing(w, false)
 	delete(s.watches, w.id)
 	s.follower.remove(w)
+	w.release()
 	s.server.watches.count.Release(s.space.id.name, 1)
 	if len(s.watches) == 0 {
 		s.server.watches.leave(s, s.follower)
@@ -261,6 +277,7 @@ func (s *watchStream) takeTurn(ctx context.Context) error {
 		if d.watch.removed {
 			continue
 		}
+		s.caller.Pace(ctx)
 		if d.assemble(ctx, false) != nil {
 			s.putBehind(ctx, d.watch)
 		} else if err := s.deliver(d); err != nil {
@@ -288,6 +305,7 @@ func (s *watchStream) startCatchingUp(ctx context.Context) {
 	d := s.follower.deliveryTo(s.behind[0])
 	s.follower.mu.Unlock()
 	go func() {
+		s.caller.Pace(ctx)
 		if err := d.assemble(ctx, true); err != nil {
 			if !mayPass(err) {
 				s.end(toEtcd(err))

@@ -217,8 +217,8 @@ func TestAnIdleNamespaceCostsNothingAndTheLastWatchFreesEverything(t *testing.T)
 		canceled.want("0: a=w@2.3.2")
 		canceled.cancel(0)
 		canceled.want("0: canceled")
-		if hub := f.server.watches; len(hub.followers) != 0 || hub.recent.bytes != 0 || hub.count.Used() != 0 {
-			t.Errorf("%d followers, %d bytes and %d watches are left", len(hub.followers), hub.recent.bytes, hub.count.Used())
+		if hub := f.server.watches; len(hub.followers) != 0 || hub.recent.byOwner.Weight() != 0 || hub.count.Used() != 0 {
+			t.Errorf("%d followers, %d bytes and %d watches are left", len(hub.followers), hub.recent.byOwner.Weight(), hub.count.Used())
 		}
 		canceled.start(keysFrom("a", "", 3))
 		canceled.want("1: a=w@2.3.2")

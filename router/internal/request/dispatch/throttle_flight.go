@@ -42,7 +42,7 @@ func (f *flight) newPermit() *permit {
 	if !f.entersLog() || f.attempts.Doubt != nil {
 		return nil
 	}
-	targets := appendTargets(nil, f.req)
+	targets := appendHinted(f.ctx, appendTargets(nil, f.req), f.req.GetGeneric())
 	if len(targets) == 0 {
 		return nil
 	}

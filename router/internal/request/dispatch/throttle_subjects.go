@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"bytes"
+	"context"
 
 	"github.com/twmb/murmur3"
 
@@ -23,6 +24,29 @@ type subject struct {
 	op     collection.Code // the op on a collection; zero for SETRANGE and SETBIT
 	// compares is set for the comparisons of a transaction.
 	compares bool
+	// hint is set for the command of an etcd.
+	hint Hint
+}
+
+// Hint marks a write whose encoding the dispatcher does not know as possibly expensive. Its sender chooses a value above
+// zero for each kind of write that costs about the same.
+type Hint uint8
+
+type hintKey struct{}
+
+// WithHint returns a context in which the command of an etcd passes through the throttle.
+func WithHint(ctx context.Context, h Hint) context.Context {
+	return context.WithValue(ctx, hintKey{}, h)
+}
+
+func appendHinted(ctx context.Context, targets []target, generic *kvpb.GenericWrite) []target {
+	if generic.GetOp() != uint32(command.Etcd) {
+		return targets
+	}
+	if hint, ok := ctx.Value(hintKey{}).(Hint); ok {
+		return append(targets, target{subject: subject{hint: hint}, key: generic.Key})
+	}
+	return targets
 }
 
 // target is an operation in a write request that may need to be throttled, because it can be expensive despite its
