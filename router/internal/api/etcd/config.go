@@ -93,6 +93,9 @@ const (
 	maxStreams = 1 << 16
 	// callWorkers spare most unary calls the growth of a new goroutine's stack.
 	callWorkers = 64
+	// plainReadBytes is the read buffer of a connection without TLS. gRPC's 32 KiB would be most of the heap of an idle
+	// connection, and an API server has 61 at each router.
+	plainReadBytes = 4 << 10
 	// The server pings a silent client, so that the watches and locks of a dead one end.
 	pingInterval, pingTimeout = time.Minute, 20 * time.Second
 	// messageSlackBytes is by how much a message may exceed Config.MaxRequestBytes and still be read, as in etcd.

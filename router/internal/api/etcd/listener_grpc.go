@@ -51,12 +51,16 @@ func (s *Server) newGRPC(methods []method, meter *meter, health healthpb.HealthS
 	})
 	gate.Join(untrusted.User, s.config.Memory.EtcdCalls, s.config.Memory.EtcdMessages)
 	gate.Join(untrusted.Unknown, s.config.Memory.EtcdLoginCalls, s.config.Memory.EtcdLoginMessages)
+	readBuffer := plainReadBytes
+	if s.config.TLS.Enabled() {
+		readBuffer = 0 // TLS buffers a whole record.
+	}
 	// The common options let a client ping every 5 s, as etcd does. A response has no limit, because a Range has no pages.
 	server := grpc.NewServer(append(callstream.ServerOptions(),
 		grpc.MaxSendMsgSize(math.MaxInt32), grpc.Creds(afterHandshake{insecure.NewCredentials()}), grpc.ConnectionTimeout(handshakeTimeout),
 		grpc.MaxConcurrentStreams(maxStreams), grpc.NumStreamWorkers(callWorkers), grpc.MaxHeaderListSize(untrusted.MaxHeaderBytes),
 		grpc.ForceServerCodecV2(pacedCodec{vtcodec.New()}), grpc.InTapHandle(s.acceptCall), grpc.StreamInterceptor(gate.InterceptStream),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: pingInterval, Timeout: pingTimeout}), grpc.ReadBufferSize(readBuffer),
 	)...)
 	services := map[string]*grpc.ServiceDesc{}
 	for _, m := range methods {

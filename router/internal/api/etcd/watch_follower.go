@@ -34,6 +34,8 @@ type follower struct {
 	streams map[*watchStream]struct{}
 	// needLeader counts the streams that require a leader.
 	needLeader int
+	// publishedAt is when a store last answered a scan.
+	publishedAt time.Time
 	// needsConfirmed is set if the next scan must be confirmed, and asking has the streams whose progress awaits it.
 	needsConfirmed bool
 	asking         map[*watchStream]struct{}
@@ -157,7 +159,7 @@ func (f *follower) publish(page *eventPage) {
 	if f.next.Sub > 0 {
 		f.wakeStreams()
 	}
-	f.next = page.to
+	f.next, f.publishedAt = page.to, time.Now()
 }
 
 // skip goes past changes that cannot be read any more. Each watch that needs them will find that out for itself.
@@ -300,12 +302,17 @@ func enter(ctx context.Context, places chan<- struct{}) bool {
 }
 
 // checkLeader ends the streams that require a leader when there is none. A Wait cannot tell, because it searches for
-// most of a minute. The check is not confirmed, so it does not wake a quiesced shard.
+// most of a minute. The check is not confirmed, so it does not wake a quiesced shard. A recent scan replaces it.
 func (f *follower) checkLeader(ctx context.Context) {
-	for pause(ctx, leaderInterval) {
+	for wait := leaderInterval; pause(ctx, wait); {
 		f.mu.Lock()
-		needed := f.needLeader > 0
+		needed, quiet := f.needLeader > 0, time.Since(f.publishedAt)
 		f.mu.Unlock()
+		if quiet < leaderInterval {
+			wait = leaderInterval - quiet
+			continue
+		}
+		wait = leaderInterval
 		if !needed {
 			continue
 		}

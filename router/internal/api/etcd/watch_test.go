@@ -300,6 +300,31 @@ func TestWithoutALeaderOnlyStreamsThatRequireOneEnd(t *testing.T) {
 	})
 }
 
+func TestEventsReplaceTheCheckForALeader(t *testing.T) {
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		strict := metadata.NewIncomingContext(f.ctx, metadata.Pairs(rpctypes.MetadataRequireLeaderKey, rpctypes.MetadataHasLeader))
+		f.watchesWith(strict).start(keysFrom("idle", "", 0))
+		var checks atomic.Int64
+		f.shard.intercept(func(r *kvpb.Request, apply func() *kvpb.Response) *kvpb.Response {
+			if r.GetFetch().GetOmitValues() && r.GetFetch().GetUnconfirmed() {
+				checks.Add(1)
+			}
+			return apply()
+		})
+		for range 10 {
+			f.put("a", "v")
+			time.Sleep(leaderInterval * 3 / 4) // virtual time
+		}
+		if n := checks.Load(); n != 0 {
+			t.Errorf("an etcd with frequent changes was checked %d times", n)
+		}
+		time.Sleep(leaderInterval / 2) // virtual time
+		if n := checks.Load(); n != 1 {
+			t.Errorf("the etcd was checked %d times in the interval after its last change", n)
+		}
+	})
+}
+
 func TestFailedReadsLoseNoEvent(t *testing.T) {
 	inBubble(t, Config{}, func(_ *testing.T, f *fixture) {
 		f.put("a", "1")
