@@ -110,6 +110,8 @@ STUDY_FLAGS_targets = --etcd $(ETCD)
 STUDY_FLAGS_overview = --etcd $(ETCD)
 STUDY_FLAGS_watch   = --etcd $(ETCD)
 STUDY_FLAGS_transactions = --etcd $(ETCD)
+STUDY_FLAGS_etcd-api = --etcd $(ETCD)
+STUDY_FLAGS_etcd-tenants = --etcd $(ETCD)
 # What `make bench-diff` compares: benchmarks by name, BENCH_COUNT times for
 # BENCH_TIME each, here and at the commit BASE.
 BASE        ?= $(shell git rev-parse --verify --quiet origin/main || git merge-base HEAD main)
@@ -564,7 +566,7 @@ publish: tag-check ## Push IMAGE, and upload dist/ to a draft release on GitHub;
 ##@ Measure
 .PHONY: bench bench-diff microbench
 
-bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, full, scan, scripts, redis, durability, capacity, transactions, collections, fairness, failover, moves, watch, recording or backup.
+bench: build $(if $(STUDY_FLAGS_$(STUDY)),$(ETCD)) ## Measure Miruvor beside its peers, or run STUDY: overview, targets, sweep, big, full, scan, scripts, redis, durability, capacity, transactions, collections, fairness, failover, moves, watch, etcd-api, etcd-large, etcd-tenants, recording or backup.
 	PATH="$(TOOLS):$$PATH" bin/miruload $(STUDY) $(STUDY_FLAGS_$(STUDY)) $(BENCH_FLAGS)
 
 bench-diff: deps $(BENCHSTAT) ## Compare the Go benchmarks of PKG (./...) with the commit BASE (origin/main or main).

@@ -107,6 +107,12 @@ func TestEndToEndStudiesOfRealClusters(t *testing.T) {
 		"etcd-api":  {[]string{"etcd-api", "--etcd=", "--keys=600", "--writers=2", "--rounds=1", "--window=200ms", "--warm-up=1ms"}, "with trimming"},
 		"watch":     {[]string{"watch", "--etcd=", "--watchers=50", "--rate=200", "--prefix-rate=20", "--rounds=1", "--window=300ms"}, "one prefix"},
 		"recording": {[]string{"recording", "--value-sizes=100", "--callers=4", "--rounds=1", "--turn=100ms"}, "ratio of the control"},
+		"etcd-large": {[]string{
+			"etcd-large", "--namespace-bytes=2MiB", "--rate=100", "--duration=600ms", "--window=200ms",
+		}, "read all"},
+		"etcd-tenants": {[]string{
+			"etcd-tenants", "--etcd=", "--api-servers=2", "--warm-up=1ms", "--window=1s",
+		}, "The greedy tenant"},
 		"transactions": {[]string{
 			"transactions", "--etcd=", "--callers=4", "--hot-callers=4", "--scan-keys=200", "--rounds=1", "--window=50ms",
 		}, "MGET beside writes"},

@@ -40,6 +40,8 @@ var studies = []func(*runner.Runner) runner.Study{
 	collections.Study,
 	durability.Study,
 	etcdapi.Study,
+	etcdapi.LargeStudy,
+	etcdapi.TenantsStudy,
 	failover.Study,
 	fairness.Study,
 	moves.Study,

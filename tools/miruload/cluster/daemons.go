@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"time"
@@ -121,11 +120,8 @@ const etcdNamespace = "etcd"
 func (s *starter) createEtcd(ctx context.Context) error {
 	c := s.cluster
 	return c.await(ctx, func(ctx context.Context) error {
-		args := slices.Concat([]string{"namespace", "create", etcdNamespace, "--etcd", "--endpoints", c.pds[0]}, c.tlsFlags())
-		if out, err := exec.CommandContext(ctx, filepath.Join(s.binDir, "miructl"), args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("create an etcd: %w: %s", err, out)
-		}
-		return nil
+		_, err := c.Miructl(ctx, s.binDir, "namespace", "create", etcdNamespace, "--etcd")
+		return err
 	})
 }
 

@@ -3,7 +3,9 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/redis/go-redis/v9"
@@ -93,6 +95,18 @@ func (c *Cluster) OpenPD() (*pdclient.Client, error) {
 		return nil, err
 	}
 	return pdclient.Open(c.pds, pdclient.Options{Credentials: credentials})
+}
+
+// Miructl runs a command against a Miruvor cluster, and returns its standard output.
+func (c *Cluster) Miructl(ctx context.Context, binDir string, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, filepath.Join(binDir, "miructl"), slices.Concat(args, []string{"--endpoints", c.pds[0]}, c.tlsFlags())...)
+	var complaint strings.Builder
+	cmd.Stderr = &complaint
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("miructl %s: %w: %s", strings.Join(args, " "), err, &complaint)
+	}
+	return out, nil
 }
 
 // StartMiructl starts a long-running miructl command against a Miruvor cluster. The new process counts as one of the

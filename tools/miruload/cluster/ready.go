@@ -46,8 +46,8 @@ func (r Ready) PDs() []string {
 	return addrs
 }
 
-// Endpoints lists the routers' addresses for a kind of client. The kinds "miruvor-redis" and "miruvor-http" have
-// ports of their own, and all other kinds use the gRPC port.
+// Endpoints lists the routers' addresses for a kind of client. The kinds "miruvor-redis", "miruvor-http" and
+// "etcd" have ports of their own, and all other kinds use the gRPC port.
 func (r Ready) Endpoints(target string) []string {
 	var addrs []string
 	for _, r := range r.Routers {
@@ -57,6 +57,8 @@ func (r Ready) Endpoints(target string) []string {
 			addr = r.Redis
 		case "miruvor-http":
 			addr = r.HTTP
+		case "etcd":
+			addr = r.Etcd
 		}
 		if addr != "" {
 			addrs = append(addrs, addr)

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/miruvor/miruvor/tools/internal/usage"
 )
 
 // The rate is that of the last ten seconds, and ends with the load.
@@ -40,13 +42,13 @@ func TestDirectorySizeAndPageCacheEviction(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if sum := bytesBelow(dir); sum != 1500 {
+	if sum := usage.BytesBelow(dir); sum != 1500 {
 		t.Errorf("%d bytes", sum)
 	}
 	if err := dropPageCache(dir); err != nil {
 		t.Error(err)
 	}
-	if sum := bytesBelow(filepath.Join(dir, "none")); sum != 0 {
+	if sum := usage.BytesBelow(filepath.Join(dir, "none")); sum != 0 {
 		t.Errorf("a directory that is not there holds %d bytes", sum)
 	}
 }

@@ -67,7 +67,7 @@ func (f *fullStore) measure(ctx context.Context, name string) ([]string, error) 
 	peak, err := usage.PeakRSSBytes(f.process)
 	return []string{
 		name, report.Figure(written / float64(len(fullKey(0))+f.ValueBytes)), report.Figure(putMicros),
-		report.Figure(getMicros), report.Bytes(int64(read)), report.Bytes(bytesBelow(f.dir)), report.Bytes(peak),
+		report.Figure(getMicros), report.Bytes(int64(read)), report.Bytes(usage.BytesBelow(f.dir)), report.Bytes(peak),
 	}, err
 }
 

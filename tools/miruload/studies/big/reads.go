@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/miruvor/miruvor/tools/internal/usage"
 	"github.com/miruvor/miruvor/tools/miruload/cluster"
 	"github.com/miruvor/miruvor/tools/miruload/report"
@@ -87,12 +85,12 @@ const (
 // checkSpace fails if the disk has too little space for the keys. It spares the user a run that fails on a full disk
 // after several minutes.
 func (r *run) checkSpace() error {
-	var disk unix.Statfs_t
-	if err := unix.Statfs(os.TempDir(), &disk); err != nil {
-		return fmt.Errorf("%s: %w", os.TempDir(), err)
+	free, err := usage.FreeBytes(os.TempDir())
+	if err != nil {
+		return err
 	}
 	const copies = 4 // The disk must hold the data four times: three replicas, plus room for compactions.
-	need, free := copies*int64(r.Keys)*int64(r.KeyBytes+r.ValueBytes), int64(disk.Bavail)*disk.Bsize
+	need := copies * int64(r.Keys) * int64(r.KeyBytes+r.ValueBytes)
 	if need > free {
 		return fmt.Errorf("the keys need %s, and %s has %s: set TMPDIR or load fewer", report.Bytes(need), os.TempDir(), report.Bytes(free))
 	}

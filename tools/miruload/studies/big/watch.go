@@ -2,8 +2,6 @@ package big
 
 import (
 	"context"
-	"io/fs"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -69,7 +67,7 @@ func (w *watcher) look() (sample, error) {
 		}
 	}
 	for _, s := range ready.Stores {
-		m.disk += bytesBelow(s.DataDir)
+		m.disk += usage.BytesBelow(s.DataDir)
 	}
 	return m, nil
 }
@@ -78,18 +76,4 @@ func (w *watcher) samples() []sample {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.seen[:len(w.seen):len(w.seen)]
-}
-
-// bytesBelow returns the total size of the files below a directory. Files that are deleted meanwhile are left out.
-func bytesBelow(dir string) (sum int64) {
-	_ = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err != nil || d.IsDir() {
-			return nil
-		}
-		if info, err := d.Info(); err == nil {
-			sum += info.Size()
-		}
-		return nil
-	})
-	return sum
 }

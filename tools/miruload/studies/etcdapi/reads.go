@@ -19,6 +19,8 @@ const (
 	pageKeys = 500
 	getters  = 8
 	fillers  = 32
+	// maxPods is the number of keys that podKey gives in ascending order.
+	maxPods = 10_000_000
 )
 
 func podKey(n int) string { return fmt.Sprintf("%spod-%07d", podPrefix, n) }

@@ -1,4 +1,5 @@
-// Package etcdapi measures etcd's API on Miruvor and on etcd, with the requests of a Kubernetes API server.
+// Package etcdapi measures etcd's API on Miruvor and on etcd, with the requests of a Kubernetes API server. It has three
+// studies: the cost of each request (run.go), a large etcd (large.go), and many etcds in one cluster (tenants.go).
 package etcdapi
 
 import (
@@ -91,20 +92,20 @@ func (s *study) start(ctx context.Context) ([]*system, error) {
 		systems = append(systems, &system{name: "etcd", cluster: theirs})
 	}
 	for _, sys := range systems {
-		if err := s.connect(ctx, sys); err != nil {
+		if err := sys.connect(ctx, s.Runner); err != nil {
 			return nil, fmt.Errorf("connect to %s: %w", sys.name, err)
 		}
 	}
 	return systems, nil
 }
 
-func (s *study) connect(ctx context.Context, sys *system) error {
+func (sys *system) connect(ctx context.Context, r *runner.Runner) error {
 	for _, addr := range sys.cluster.Endpoints("etcd") {
 		c, err := clientv3.New(clientv3.Config{Endpoints: []string{addr}, Logger: zap.NewNop()})
 		if err != nil {
 			return err
 		}
-		s.Defer(func() { c.Close() })
+		r.Defer(func() { c.Close() })
 		sys.clients = append(sys.clients, c)
 		if err := sys.cluster.Await(ctx, time.Minute, func(ctx context.Context) error {
 			_, err := c.Get(ctx, "probe")
