@@ -11,9 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	core "github.com/miruvor/miruvor/shard/etcd"
-
 	"github.com/miruvor/miruvor/internal/security/access"
+	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
 const (

@@ -22,7 +22,8 @@ import (
 // openWithTLS returns a router that reaches no store, because the fake ones have no TLS.
 func openWithTLS(t *testing.T, ca tlstest.Authority, policy *pdpb.AccessPolicy) *port {
 	cluster := routertest.New(t, 3, 1)
-	return servePort(t, cluster, router.Config{Placement: livetest.FixedPolicy{Placement: routertest.Placement{Cluster: cluster}, Policy: policy}, TLS: ca.Node(t)})
+	placement := livetest.FixedPolicy{Placement: routertest.Placement{Cluster: cluster}, Policy: policy}
+	return servePort(t, cluster, router.Config{Placement: placement, TLS: ca.Node(t)})
 }
 
 func TestARevokedCertificateDoesNotReachTheDefaultEtcd(t *testing.T) {

@@ -11,9 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	core "github.com/miruvor/miruvor/shard/etcd"
-
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
+	core "github.com/miruvor/miruvor/shard/etcd"
 )
 
 // watchStream is one call of Watch. Its goroutine sends all responses. A second one receives the requests, and reads the
