@@ -21,7 +21,7 @@ func checkEtcd(f Facts) Result {
 	case len(routers) == 0 && len(etcds) == 0:
 		return pass("not used")
 	case len(routers) == 0:
-		return fail("no router serves the etcd %s", some(etcds)).do("give the routers --etcd-addr (docs/operations/deploy.md)").pendingIf(f.starting())
+		return fail("no router serves namespace %s", some(etcds)).do("give the routers --etcd-addr (docs/operations/deploy.md)").pendingIf(f.starting())
 	}
 	// A client learns only of the routers with the same default namespace.
 	byDefault := map[string][]*pdpb.RouterReport{}
@@ -96,7 +96,7 @@ func (f Facts) hasNamespace(name string) bool {
 func checkEtcdMembers(f Facts, name string, routers []*pdpb.RouterReport) Result {
 	const todo = "give routers on at least %d machines --etcd-addr and --etcd-namespace %s"
 	if len(routers) < minRouters {
-		return fail("only the router at %s serves the etcd %s", routers[0].GrpcAddr, name).do(todo, minRouters, name).pendingIf(f.starting())
+		return fail("only the router at %s serves namespace %s", routers[0].GrpcAddr, name).do(todo, minRouters, name).pendingIf(f.starting())
 	}
 	// Routers that advertise one address also report one name, so all reports with that name count.
 	var machines []string
@@ -106,7 +106,7 @@ func checkEtcdMembers(f Facts, name string, routers []*pdpb.RouterReport) Result
 		}
 	}
 	if _, together := mostCommon(machines); together == len(machines) && together >= len(routers) {
-		return fail("all routers of the etcd %s run on one machine", name).do(todo, minRouters, name).pendingIf(f.starting())
+		return fail("all routers that serve namespace %s run on one machine", name).do(todo, minRouters, name).pendingIf(f.starting())
 	}
 	return pass("")
 }

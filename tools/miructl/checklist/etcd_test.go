@@ -52,9 +52,9 @@ var etcdCases = []testCase{
 		s.Namespaces = nil
 	})},
 
-	{"etcd", "failed", "no router serves the etcd k8s", withEtcd(func(s *scene) { s.closeEtcdPorts(3) })},
+	{"etcd", "failed", "no router serves namespace k8s", withEtcd(func(s *scene) { s.closeEtcdPorts(3) })},
 	{"etcd", "failed", "only the router at m3", withEtcd(func(s *scene) { s.closeEtcdPorts(2) })},
-	{"etcd", "failed", "only the router at m1 serves the etcd etcd", withEtcd(func(s *scene) { s.Status.Routers[0].EtcdNamespace = "etcd" })},
+	{"etcd", "failed", "only the router at m1 serves namespace etcd", withEtcd(func(s *scene) { s.Status.Routers[0].EtcdNamespace = "etcd" })},
 	{"etcd", "failed", "one machine", withEtcd(func(s *scene) {
 		s.closeEtcdPorts(1)
 		s.move("router at m2", "m3")
