@@ -114,9 +114,10 @@ const (
 	scannedWork = 64
 	// A tenant with at most 1/littlePart of Config.UnreadResponses is neither refused nor disconnected for a shortage.
 	littlePart = 64
-	// A call waits at most ratePatience for its admission. Those of a tenant hold at most 1/waitingPart of calls.Runner.Held.
-	waitingPart  = 8
-	ratePatience = 5 * time.Second
+	// The calls of a tenant that wait for admission hold at most 1/waitingPart of calls.Runner.Held.
+	waitingPart = 8
+	// busyPatience bounds a call's wait for its admission, and for the end of an overload.
+	busyPatience = 5 * time.Second
 )
 
 // The limits of the JSON gateway (gateway.go).

@@ -212,20 +212,55 @@ func refuse(reason kvpb.Reason, applies func(*kvpb.Request) bool) hook {
 }
 
 func TestAnAppliedWriteIsNeverReportedAsRefused(t *testing.T) {
-	f := open(t, Config{})
-	f.put("a", "1")
-	for number := range kvpb.Reason_name {
-		reason := kvpb.Reason(number)
-		f.shard.intercept(refuse(reason, func(r *kvpb.Request) bool { return r.GetFetch() != nil }))
-		_, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte("a"), PrevKv: true})
-		if !errors.Is(err, rpctypes.ErrGRPCTimeout) && (status.Code(err) != codes.Unknown || !strings.Contains(err.Error(), "has been applied")) {
-			t.Errorf("after %v, the put fails with %v", reason, err)
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		f.put("a", "1")
+		for number := range kvpb.Reason_name {
+			reason := kvpb.Reason(number)
+			f.shard.intercept(refuse(reason, func(r *kvpb.Request) bool { return r.GetFetch() != nil }))
+			_, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte("a"), PrevKv: true})
+			if !errors.Is(err, rpctypes.ErrGRPCTimeout) && (status.Code(err) != codes.Unknown || !strings.Contains(err.Error(), "has been applied")) {
+				t.Errorf("after %v, the put fails with %v", reason, err)
+			}
 		}
-	}
-	f.shard.intercept(refuse(kvpb.Reason_REASON_BUSY, func(r *kvpb.Request) bool { return r.GetFetch() != nil }))
-	if _, err := f.kv.Txn(f.ctx, kubernetesUpdate("a", 1)); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
-		t.Errorf("a Txn that has changed nothing fails with %v", err)
-	}
+		f.shard.intercept(refuse(kvpb.Reason_REASON_BUSY, func(r *kvpb.Request) bool { return r.GetFetch() != nil }))
+		if _, err := f.kv.Txn(f.ctx, kubernetesUpdate("a", 1)); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) {
+			t.Errorf("a Txn that has changed nothing fails with %v", err)
+		}
+	})
+}
+
+func TestACallOutlastsAShortOverload(t *testing.T) {
+	inBubble(t, Config{}, func(t *testing.T, f *fixture) {
+		overload := func(lasting time.Duration) {
+			end := time.Now().Add(lasting)
+			f.shard.intercept(refuse(kvpb.Reason_REASON_BUSY, func(*kvpb.Request) bool { return time.Now().Before(end) }))
+		}
+		overload(time.Second)
+		if revision := f.put("a", "1"); revision != 2 {
+			t.Errorf("the first put has the revision %d", revision)
+		}
+		overload(time.Second)
+		if got := f.get(&pb.RangeRequest{Key: []byte("a"), RangeEnd: []byte("b")}); got.Count != 1 {
+			t.Errorf("the list has %d keys", got.Count)
+		}
+
+		overload(time.Hour)
+		began := time.Now()
+		if _, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte("a")}); !errors.Is(err, rpctypes.ErrGRPCRequestTooManyRequests) || time.Since(began) > busyPatience {
+			t.Errorf("a lasting overload gives %v after %v", err, time.Since(began))
+		}
+
+		attempts := 0
+		f.shard.intercept(func(*kvpb.Request, func() *kvpb.Response) *kvpb.Response {
+			attempts++
+			inDoubt := kvpb.Detail(kvpb.Reason_REASON_BUSY, "injected")
+			inDoubt.Kind = kvpb.Kind_KIND_UNKNOWN
+			return kvpb.ErrorResponse(inDoubt)
+		})
+		if _, err := f.kv.Put(f.ctx, &pb.PutRequest{Key: []byte("a")}); !errors.Is(err, rpctypes.ErrGRPCTimeout) || attempts != 1 {
+			t.Errorf("a put that may have been applied gives %v after %d attempts", err, attempts)
+		}
+	})
 }
 
 func TestAWriteWithAnUnknownOutcomeTimesOut(t *testing.T) {

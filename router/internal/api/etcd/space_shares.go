@@ -58,7 +58,36 @@ func (w window) do(ctx context.Context, weight int, cluster Cluster, r *kvpb.Req
 		}
 	}
 	defer w.room.Release(n)
-	return cluster.Do(ctx, r)
+	response, err := cluster.Do(ctx, r)
+	if err == nil || !isShed(err) {
+		return response, err
+	}
+	waiting, cancel := withPatience(ctx)
+	defer cancel()
+	for isShed(err) && pauseAfter(waiting, kvpb.DetailOf(err)) {
+		response, err = cluster.Do(ctx, r)
+	}
+	return response, err
+}
+
+// isShed reports whether an overload has refused a request without any effect. The clients of other protocols send it
+// again. Those of etcd do not, and the overload may be another tenant's, so the request is repeated within its window.
+func isShed(err error) bool {
+	d := kvpb.DetailOf(err)
+	return d.GetReason() == kvpb.Reason_REASON_BUSY && d.Kind != kvpb.Kind_KIND_UNKNOWN
+}
+
+// withPatience bounds the wait after a refusal, so that the call has time left for its work.
+func withPatience(ctx context.Context) (context.Context, context.CancelFunc) {
+	patience := busyPatience
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	return context.WithTimeout(ctx, patience)
+}
+
+func pauseAfter(ctx context.Context, refusal *kvpb.ErrorDetail) bool {
+	return pause(ctx, time.Duration(max(1, refusal.RetryAfterMs))*time.Millisecond)
 }
 
 // do sends a request that moves about so many bytes.
@@ -74,11 +103,7 @@ func (s *Server) admitInTurn(ctx context.Context, row calls.Row[call], c call, d
 		return admitted, d
 	}
 	defer held.ReleaseFor(&c.shares.waiting, cost)
-	patience := ratePatience
-	if deadline, ok := ctx.Deadline(); ok {
-		patience = min(patience, time.Until(deadline)/2)
-	}
-	waiting, cancel := context.WithTimeout(ctx, patience)
+	waiting, cancel := withPatience(ctx)
 	defer cancel()
 	if !c.ofStream {
 		if !enter(waiting, c.shares.callTurn) {
@@ -92,7 +117,7 @@ func (s *Server) admitInTurn(ctx context.Context, row calls.Row[call], c call, d
 	defer func() { <-c.shares.turn }()
 	for {
 		admitted, d = row.Admit(ctx, s.config.Calls, c)
-		if d.GetReason() != kvpb.Reason_REASON_BUSY || !pause(waiting, time.Duration(max(1, d.RetryAfterMs))*time.Millisecond) {
+		if d.GetReason() != kvpb.Reason_REASON_BUSY || !pauseAfter(waiting, d) {
 			return admitted, d
 		}
 	}
