@@ -126,6 +126,8 @@ const (
 	idleTimeout    = 2 * time.Minute
 	// Each partBytes of a request or a response must pass within partTimeout.
 	partBytes, partTimeout = 64 << 10, 30 * time.Second
+	// The rest of a refused request is read up to these bounds.
+	maxLingerBytes, lingerTimeout = 16 << 20, 2 * time.Second
 	// maxLoginBytes bounds the requests that need no credentials. The longest password fits, even if it is escaped.
 	maxLoginBytes = 8 << 10
 	// objectBytes estimates the memory of one decoded JSON object.

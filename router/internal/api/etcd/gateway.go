@@ -109,6 +109,9 @@ func (g *gateway) serve(ctx context.Context, w http.ResponseWriter, r *http.Requ
 	if err == nil {
 		err = x.readBody(r, limit)
 	}
+	if err != nil {
+		x.discardBody(r)
+	}
 	if m.stream != nil {
 		if err == nil {
 			err = m.stream(x)

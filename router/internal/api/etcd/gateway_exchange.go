@@ -78,6 +78,14 @@ func (x *exchange) readBody(r *http.Request, limit int) error {
 	return nil
 }
 
+// discardBody reads the rest of a refused request. Closing a connection with unread bytes resets it, and a client that is
+// still sending would get that instead of the refusal. After "Expect: 100-continue" the client sends nothing.
+func (x *exchange) discardBody(r *http.Request) {
+	if r.Header.Get("Expect") == "" && x.control.SetReadDeadline(time.Now().Add(lingerTimeout)) == nil {
+		_, _ = io.CopyN(io.Discard, r.Body, maxLingerBytes)
+	}
+}
+
 // receiveOnly decodes the request of a unary call. An empty body is an empty request.
 func (x *exchange) receiveOnly(request any) error {
 	if err := x.decode(request); !errors.Is(err, io.EOF) {

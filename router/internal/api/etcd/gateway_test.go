@@ -86,6 +86,7 @@ func TestTheGatewayAnswersAsEtcdDoes(t *testing.T) {
 		{"POST /v3/kv/put", `{"key":`, 400, `"code":3`},
 		{"POST /v3/kv/put", `{"key":"not base64"}`, 400, `"code":3`},
 		{"POST /v3/kv/put", strings.Repeat(" ", 1100<<10), 400, "etcdserver: request is too large"},
+		{"POST /v3/kv/put", strings.Repeat(" ", 8<<20), 400, "etcdserver: request is too large"}, // more than the sockets hold
 		{"POST /v3/watch", `[]`, 400, `"grpc_code":3`},
 		{"GET /v3/kv/range", "", 405, "POST"},
 		{"POST /version", "", 405, "GET"},
