@@ -59,6 +59,7 @@ var exemptBudgets = map[string]string{
 	"resp.lasting":           "is a part of resp.budget",
 	"resp.bytes":             "is a part of resp.budget",
 	"etcd.c.UnreadResponses": "is for tests; a router passes router.r.unread",
+	"etcd.runner.Held":       "is for a router without a plan of its memory, and so without a ceiling",
 	"sentinel.none":          "has no room",
 	"fairlru.weights":        "divides a cache",
 	"tracking.prefixRoom":    "divides a cache",
