@@ -183,9 +183,13 @@ func TestEtcdStartReadsNoKeysToFindLeases(t *testing.T) {
 		wire.take()
 		s.restart(time.Second, slices.Concat(s.routers, s.stores)...)
 		time.Sleep(90 * time.Second) // in virtual time, beyond the first lease
-		for kind, n := range wire.take() {
-			if strings.HasPrefix(kind, storeRequest) && (strings.Contains(kind, "scan") || strings.Contains(kind, "fetch")) {
-				s.t.Errorf("the routers have sent %d of %s", n, kind)
+		atStart := wire.take()
+		time.Sleep(90 * time.Second) // in virtual time
+		// Routers also fetch the head in each round of counting. The start may add one round.
+		routine := wire.take()[storeRequest+"fetch"]
+		for kind, n := range atStart {
+			if strings.HasPrefix(kind, storeRequest) && (strings.Contains(kind, "scan") || (strings.Contains(kind, "fetch") && n > routine+routine/8)) {
+				s.t.Errorf("the routers have sent %d of %s, and fetch %d times without a start", n, kind, routine)
 			}
 		}
 		if r := s.get("", clientv3.WithPrefix()); r.Count != 1 || r.Header.Revision != revision+1 {
