@@ -1,8 +1,8 @@
 package cli
 
 import (
-	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -10,7 +10,6 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/security/access"
-	"github.com/miruvor/miruvor/internal/security/authority"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/etcd"
@@ -53,6 +52,9 @@ With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
 			if err := keyspace.CheckName(args[0]); err != nil {
 				return exit.Misuse(err)
 			}
+			if user.ca == "" && cmd.Flags().Changed("with-cert") {
+				return exit.Misuse(errors.New("--with-cert is empty: give the directory with the cluster's CA, such as miruvor-cluster"))
+			}
 			n := &pdpb.Namespace{Name: args[0], Spread: spread, Etcd: isEtcd}
 			if err := setPipelines(n, pipelines); err != nil {
 				return err
@@ -88,11 +90,8 @@ With --etcd it is a whole etcd, which routers serve on --etcd-addr.`,
 	cmd.Flags().BoolVar(&ownShard, "own-shard", false, "first split a shard, so that the namespace shares none with another")
 	cmd.Flags().BoolVar(&user.withToken, "with-user", false, "add a user of the same name that reads and writes there, and print its token")
 	cmd.Flags().BoolVar(&isEtcd, "etcd", false, "make it an etcd, with its own revisions, watches and leases")
-	cmd.Flags().Func("with-cert", "add a user of the same name to an etcd, issue its certificate with the cluster's CA in this `directory`, "+
-		"and print the flags for a Kubernetes API server", func(dir string) error {
-		user.ca = authority.Dir(cmp.Or(dir, "."))
-		return nil
-	})
+	cmd.Flags().StringVar((*string)(&user.ca), "with-cert", "",
+		"add a user of the same name to an etcd, issue its certificate with the cluster's CA in this `directory`, and print the flags for a Kubernetes API server")
 	cmd.MarkFlagsMutuallyExclusive("with-user", "with-cert")
 	cmd.MarkFlagsMutuallyExclusive("spread", "own-shard")
 	cmd.MarkFlagsMutuallyExclusive("spread", "etcd")
