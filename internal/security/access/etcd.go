@@ -34,3 +34,6 @@ func describeEtcd(n *pdpb.Namespace) string {
 	}
 	return " etcd=true"
 }
+
+// ServesEtcd reports whether a namespace is an etcd that is neither being removed nor restored. Only then must it have its records.
+func ServesEtcd(n *pdpb.Namespace) bool { return n.Etcd && !n.Removing && n.Restoring == 0 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/keyspace"
 	"github.com/miruvor/miruvor/internal/lineage"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/shard/delta"
@@ -56,7 +57,7 @@ func (p *backupProcess) jumpRolledBack(ctx context.Context, cut client.Cut, atta
 // etcds names those that serve.
 func (a Attachments) etcds() (names []string) {
 	for _, n := range a.namespaces() {
-		if n.Etcd && !n.Removing && n.Restoring == 0 {
+		if access.ServesEtcd(n) {
 			names = append(names, n.Name)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/router/client"
 	"github.com/miruvor/miruvor/tools/miructl/admin"
@@ -76,7 +77,7 @@ func (e *env) etcdsToJump(ctx context.Context, names []string) ([]string, error)
 		return names, nil
 	}
 	for _, status := range listed.Namespaces {
-		if n := status.Namespace; n.Etcd && !n.Removing && n.Restoring == 0 {
+		if n := status.Namespace; access.ServesEtcd(n) {
 			names = append(names, n.Name)
 		}
 	}

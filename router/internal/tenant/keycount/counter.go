@@ -123,7 +123,7 @@ func (c *Counter) list(policy *access.Policy, all bool) (records []*pdpb.Namespa
 	for _, record := range policy.Record().Namespaces {
 		exists[record.Id] = true
 		e := c.entryOf(record.Id)
-		if !hasHead(record) {
+		if !access.ServesEtcd(record) {
 			e.etcd = etcdEntry{}
 		}
 		if all || !e.listed {
@@ -154,7 +154,7 @@ func (c *Counter) refresh(records []*pdpb.Namespace) {
 			continue
 		}
 		c.note(guard.NamespaceOf(record), &all[i], began)
-		if all[i].Err == nil && hasHead(record) {
+		if all[i].Err == nil && access.ServesEtcd(record) {
 			etcds = append(etcds, record)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/miruvor/miruvor/internal/ident"
 	"github.com/miruvor/miruvor/internal/keyspace"
+	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
@@ -28,13 +29,10 @@ type etcdEntry struct {
 	lag      time.Duration
 }
 
-// hasHead is false while the records of an etcd may rightly be missing.
-func hasHead(n *pdpb.Namespace) bool { return n.Etcd && !n.Removing && n.Restoring == 0 }
-
 // Etcd reads the state of an etcd, or else returns that of [Counter.LastEtcd]. The leases are those of the latest
 // [Counter.Size]. It checks no permissions.
 func (c *Counter) Etcd(ctx context.Context, n *pdpb.Namespace) *pdpb.EtcdState {
-	if !hasHead(n) {
+	if !access.ServesEtcd(n) {
 		return nil
 	}
 	c.readHeads(guard.Trusted(ctx), []*pdpb.Namespace{n})
