@@ -188,7 +188,8 @@ export class Client {
 
   /**
    * Is like startWatch, but yields batches of whole commits, in which no value is omitted. A cache that applies each
-   * batch at once never shows a part of a transaction of one shard.
+   * batch at once never shows a part of a transaction of one shard. A batch can be empty, also the first, so read
+   * them in a loop.
    */
   async watchCommits(options: WatchOptions): Promise<AsyncGenerator<EventBatch, void>> {
     return new CommitWatch(this.#cluster, options).start();

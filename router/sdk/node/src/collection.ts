@@ -33,10 +33,12 @@ export class Collection {
     readonly elements: Buffer[][],
   ) {}
 
+  /** Returns the fields with their values. */
   asHash(): Map<string, string> {
     return new Map(this.#expect("hash").map(([field = "", value = ""]) => [field, value]));
   }
 
+  /** Returns the members. */
   asSet(): Set<string> {
     return new Set(this.#expect("set").flat());
   }
@@ -49,6 +51,7 @@ export class Collection {
     }));
   }
 
+  /** Returns the elements, from left to right. */
   asList(): string[] {
     return this.#expect("list").flat();
   }

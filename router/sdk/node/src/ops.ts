@@ -26,9 +26,9 @@ export interface KeyRange {
 
 /**
  * To replace what get has returned, give `record ?? "absent"`. For no condition, leave `when` out. No key has the
- * version 0, so that condition fails, with a warning.
+ * version 0, so that condition fails, with a warning. A version may be a decimal string, as JSON.stringify writes it.
  */
-export type Condition = "absent" | "present" | { version: bigint } | { value: Bytes };
+export type Condition = "absent" | "present" | { version: bigint | string } | { value: Bytes };
 
 export interface PutOptions {
   /** Without this or keepTtl the record never expires. */
@@ -38,12 +38,14 @@ export interface PutOptions {
   returnPrevious?: boolean;
 }
 
+/** An operation of batchWrite or txn. The default delta is 1. */
 export type Write =
   | ({ op: "put"; key: Bytes; value: Bytes } & PutOptions)
   | { op: "delete"; key: Bytes; when?: Condition; returnPrevious?: boolean }
   | { op: "increment"; key: Bytes; delta?: bigint | number; when?: Condition }
   | { op: "expire"; key: Bytes; ttlMs: number | null; when?: Condition };
 
+/** Reads a key in txn. Its outcome has the record. */
 export interface Get {
   op: "get";
   key: Bytes;
@@ -91,7 +93,7 @@ export function encodeCondition(when: Condition | undefined): MessageInitShape<t
   if (when === "present") return { is: { case: "present", value: true } };
   if (typeof when === "object" && when !== null) {
     // A record has both, and its version is the stricter one.
-    const version = "version" in when ? when.version : undefined;
+    const version = "version" in when ? parseVersion(when.version) : undefined;
     if (version === 0n) {
       const advice = 'to test for absence, give "absent"';
       warnOnce("MIRUVOR_VERSION_0", `no key has the version 0, so the condition never holds: ${advice}`);
@@ -99,7 +101,13 @@ export function encodeCondition(when: Condition | undefined): MessageInitShape<t
     if (typeof version === "bigint") return { is: { case: "version", value: version } };
     if (version === undefined && "value" in when) return { is: { case: "value", value: toBytes(when.value) } };
   }
-  throw new TypeError('a condition is "absent", "present", { version } with a bigint, or { value }');
+  throw new TypeError('a condition is "absent", "present", { version } with a bigint or its digits, or { value }');
+}
+
+/** Converts the digits of a version, and returns anything else as it is. A number may have been rounded already. */
+function parseVersion(version: unknown): unknown {
+  const isVersion = typeof version === "string" && /^\d{1,20}$/.test(version) && BigInt(version) < 2n ** 64n;
+  return isVersion ? BigInt(version) : version;
 }
 
 function encodeExpiry(ttlMs: number | undefined, keep = false): MessageInitShape<typeof pb.ExpirySchema> | undefined {

@@ -80,6 +80,13 @@ const calls = {
   "the op expire": call("op key ttlMs when", condition, ttl, severalKeys),
 };
 
+/** The names here for the parts of a transaction in the Go client and in etcd's. */
+const counterparts = new Map([
+  ["if", "compare"],
+  ["then", "success"],
+  ["else", "failure"],
+]);
+
 /** Throws a TypeError for an option that the call must not ignore, and warns of other unknown ones. */
 export function checkOptions(where: keyof typeof calls, options: unknown): void {
   const { known, refused } = calls[where];
@@ -94,7 +101,9 @@ export function checkOptions(where: keyof typeof calls, options: unknown): void 
     // The version of a record that was spread into an op or a comparison is data, not a condition.
     const isData = name === "version" && known.includes("key") && "valueOmitted" in options;
     if (asked && !isData && !isTurnedOff(name, options[name])) {
-      throw new TypeError(`${where} has no option "${name}", and would ignore ${asked.name}; ${listOptions(known)}`);
+      const counterpart = counterparts.get(name.toLowerCase()) ?? "";
+      const advice = known.includes(counterpart) ? `write "${counterpart}"` : listOptions(known);
+      throw new TypeError(`${where} has no option "${name}", and would ignore ${asked.name}; ${advice}`);
     }
     warnOnce("MIRUVOR_UNKNOWN_OPTION", `${where} ignores the unknown option "${name}"; ${listOptions(known)}`);
   }

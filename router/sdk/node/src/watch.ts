@@ -40,6 +40,11 @@ export interface WatchOptions {
 export type WatchEvent = {
   /** Resumes exactly after this event. One comes within a second of a change. */
   resumeToken?: Buffer;
+  /** These four are those of the record, and undefined if the event is no change. */
+  readonly key?: Buffer;
+  readonly value?: Buffer;
+  readonly text?: string;
+  readonly version?: bigint;
 } & (
   | { kind: "put" | "delete" | "expire"; record: KeyValue }
   | { kind: "reset" | "ready" | "progress" | "caught_up" }
@@ -49,7 +54,8 @@ export type WatchEvent = {
 /**
  * Zero or more whole commits. A commit is what one write or transaction changes in one shard.
  *
- * The state is one batch, which begins with a reset. The events interrupted and caught_up each come alone.
+ * The state is one batch, which begins with a reset. The events interrupted and caught_up each come alone. A batch
+ * without events only has a newer resumeToken. Without withState, the first batch is usually such a one.
  */
 export interface EventBatch {
   events: WatchEvent[];
@@ -243,8 +249,23 @@ export class CommitWatch extends Calls<EventBatch> {
   }
 }
 
+/** They are not enumerable, so an event stays a plain object for comparisons, and JSON.stringify meets no bigint. */
+const recordFields: PropertyDescriptorMap = {};
+for (const name of ["key", "value", "text", "version"] as const) {
+  recordFields[name] = {
+    configurable: true,
+    get(this: { record: KeyValue }) {
+      return this.record[name];
+    },
+    // A program may give its events fields of these names.
+    set(this: object, value: unknown) {
+      Object.defineProperty(this, name, { value, configurable: true, enumerable: true, writable: true });
+    },
+  };
+}
+
 function decodeChange(change: pb.Change): WatchEvent & { record: KeyValue } {
   const kind =
     change.kind === pb.ChangeKind.DELETE ? "delete" : change.kind === pb.ChangeKind.EXPIRE ? "expire" : "put";
-  return { kind, record: decodeRecord(change) };
+  return Object.defineProperties({ kind, record: decodeRecord(change) } as const, recordFields);
 }

@@ -73,7 +73,8 @@ onACluster("an option is refused if ignoring it would give a wrong result", asyn
     [async (o) => kv.watch(o), [{ prefix: null }, { keys: [key] }, { startRevision: 1 }]],
     [(o) => kv.put(key, "v", o), [{ ttl: 60 }, { EX: 60 }, 60, "EX", { expiresAt: 1 }, { ttl_ms: 1 }, new Date()]],
     [(o) => kv.put(key, "v", o), [{ NX: true }, { version: 1n }, { wehn: "absent" }, { overwrite: false }]],
-    [(o) => kv.put(key, "v", { when: o }), [{ version: "1", value: "v" }]],
+    [(o) => kv.put(key, "v", { when: o }), [{ version: "one", value: "v" }, { version: "" }, { version: "-1" }]],
+    [(o) => kv.put(key, "v", { when: o }), [{ version: String(2n ** 64n) }]],
     [(o) => kv.delete(key, o), [{ value: "v" }, { prefix: true }, "another key"]],
     [(o) => kv.increment(key, 1, o), [{ when: "absent" }, { ttlMs: 1 }]],
     [(o) => kv.batchWrite([put], o), [{ ttlMs: 1 }, { atomic: true }]],
@@ -139,6 +140,33 @@ onACluster("results can be written as JSON", async (kv, key) => {
   const { outcomes } = await kv.batchWrite([key, `${key}n`].map((key) => ({ op: "increment", key }))).catch(json);
   assert.deepEqual([outcomes[0].error.reason, outcomes[1].sum], ["NOT_AN_INTEGER", "1"]);
   assert.match(json(await kv.lock(`${key}l`)).fence, /^\d+$/);
+});
+
+onACluster("a version that went through JSON is a condition", async (kv, key) => {
+  const { version } = JSON.parse(JSON.stringify(await kv.put(key, "a")));
+  assert.equal((await kv.put(key, "b", { when: { version } })).applied, true);
+  assert.equal((await kv.put(key, "c", { when: { version } })).applied, false);
+  const when = JSON.parse(JSON.stringify(await kv.get(key)));
+  assert.equal((await kv.txn({ compare: [{ key, when }] })).succeeded, true);
+});
+
+onACluster("an event has the fields of its record, and stays a plain object", async (kv, key) => {
+  const { version } = await kv.put(key, "v");
+  const events = await kv.startWatch({ key, withState: true });
+  const [reset, put] = [(await events.next()).value, (await events.next()).value];
+  await events.return();
+  assert.ok(reset && put && put.kind === "put");
+  assert.deepEqual([reset.kind, reset.key], ["reset", undefined]);
+  assert.deepEqual([put.key, put.value, put.text, put.version], [Buffer.from(key), Buffer.from("v"), "v", version]);
+  assert.deepEqual(put, { kind: "put", record: put.record });
+  assert.equal(JSON.parse(JSON.stringify(put)).record.text, "v");
+  assert.equal(Object.assign(put, { key: "own" }).key, "own");
+});
+
+onACluster("a part of Go's transactions is refused with its name here", async (kv) => {
+  await assert.rejects(kv.txn({ if: [] } as never), /write "compare"/);
+  await assert.rejects(kv.txn({ Then: [] } as never), /write "success"/);
+  await assert.rejects(kv.txn({ else: [] } as never), /write "failure"/);
 });
 
 test("a proxy is not used for this machine, and is named when it fails", async (t) => {

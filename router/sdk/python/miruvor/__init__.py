@@ -7,6 +7,9 @@ have had one.
 _errors.py decides which errors are retried, _cluster.py retries, and _limits.py has the limits.
 """
 
+import typing as _typing
+
+from . import _guesses
 from ._async import AsyncClient
 from ._claim import AsyncClaim, Leader
 from ._collection import Collection, StreamEntry
@@ -35,7 +38,7 @@ from ._ops import (
     Version,
     Write,
 )
-from ._ranges import Range, Unchanged
+from ._ranges import Comparisons, Range, Unchanged
 from ._results import BatchError, Outcome, Record, TxnResult
 from ._snapshot import AsyncSnapshot
 from ._stream import AsyncStream, Stream
@@ -58,6 +61,7 @@ __all__ = [
     "ClaimLostError",
     "Client",
     "Collection",
+    "Comparisons",
     "Condition",
     "ConditionFailedError",
     "ConflictError",
@@ -89,3 +93,6 @@ __all__ = [
     "Version",
     "Write",
 ]
+
+if not _typing.TYPE_CHECKING:  # a type checker would accept every name
+    __getattr__ = _guesses.refuse

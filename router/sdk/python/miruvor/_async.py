@@ -295,7 +295,8 @@ class AsyncClient:
     ) -> AsyncStream[EventBatch]:
         """Is like start_watch, but yields batches of whole commits, in which no value is omitted.
 
-        A cache that applies each batch at once never shows a part of a transaction of one shard.
+        A cache that applies each batch at once never shows a part of a transaction of one shard. A batch can be
+        empty, also the first, so read them in a loop.
         """
         request = encode_watch(key, prefix, start, end, with_state, resume_token, keys_only)
         return await CommitWatch(self._cluster, request, report_outages).start()

@@ -33,9 +33,11 @@ class Collection:
     elements: list[list[bytes]]
 
     def as_hash(self) -> dict[bytes, bytes]:
+        """Returns the fields with their values."""
         return {words[0]: words[1] for words in self._expect("hash")}
 
     def as_set(self) -> set[bytes]:
+        """Returns the members."""
         return {words[0] for words in self._expect("set")}
 
     def as_sorted_set(self) -> list[tuple[bytes, float]]:
@@ -43,6 +45,7 @@ class Collection:
         return [(words[0], float(words[1])) for words in self._expect("zset")]
 
     def as_list(self) -> list[bytes]:
+        """Returns the elements, from left to right."""
         return [words[0] for words in self._expect("list")]
 
     def as_stream(self) -> list[StreamEntry]:

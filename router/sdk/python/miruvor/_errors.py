@@ -20,7 +20,9 @@ class Error(Exception):
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(reason, message)
+        # Such as "BUSY".
         self.reason = reason
+        # The message without the reason.
         self.message = message
 
     def __str__(self) -> str:

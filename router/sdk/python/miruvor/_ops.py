@@ -70,6 +70,7 @@ class Value:
     value: Bytes
 
 
+# What a write or a comparison requires of a key.
 Condition = Absent | Present | Version | Value
 
 
@@ -144,6 +145,7 @@ class Expire:
     when: Condition | None = None
 
 
+# An operation of batch_write or txn.
 Write = Put | Delete | Increment | Expire
 
 

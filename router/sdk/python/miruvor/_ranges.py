@@ -33,9 +33,8 @@ class Unchanged:
     records: Sequence[Record]
 
 
-# A condition for each key, which is str or bytes, and Unchanged for each Range. The key type of a Mapping is
-# invariant, so no union fits.
-Comparisons = Mapping[Any, Condition | Unchanged]
+# A condition for each key, which is str or bytes, and Unchanged for each Range.
+Comparisons = Mapping[Any, Condition | Unchanged]  # the key type of a Mapping is invariant, so no union fits
 
 
 class Bounds(NamedTuple):

@@ -100,6 +100,7 @@ class TxnResult:
 class BatchError(Error):
     """Some writes of a batch have failed. Their outcomes have an error, and the others took effect."""
 
+    # One for each write, in their order.
     outcomes: list[Outcome]
 
 

@@ -165,6 +165,7 @@ class Stream(Generator[T, None, None]):
         _background.soon(self._stream.cancel)
 
     def close(self) -> None:
+        """Is the same as cancel."""
         self.cancel()
 
     def __enter__(self) -> Self:

@@ -91,6 +91,7 @@ class Client(_Facade[AsyncClient]):
         namespace: str | None = None,
         database: int | None = None,
         timeout: Duration = _limits.TIMEOUT,
+        max_queued_bytes: int = _limits.MAX_QUEUED_BYTES,
         lazy: bool = False,
     ) -> None:
         self._async = AsyncClient(
@@ -104,6 +105,7 @@ class Client(_Facade[AsyncClient]):
             namespace=namespace,
             database=database,
             timeout=timeout,
+            max_queued_bytes=max_queued_bytes,
         )
         if not lazy:
             _background.run(self._async.__aenter__())

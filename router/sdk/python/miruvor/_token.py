@@ -12,6 +12,7 @@ from pathlib import Path
 from . import _limits
 from ._errors import RefusedError
 
+# Returns a token. It may block or be async.
 TokenSource = Callable[[], str | Awaitable[str]]
 
 

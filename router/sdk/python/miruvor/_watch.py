@@ -27,11 +27,11 @@ _REMOVALS: dict[int, EventKind] = {pb.CHANGE_KIND_DELETE: "delete", pb.CHANGE_KI
 class Event:
     """A change of a key, or a step of the watch itself.
 
-    put, delete, expire: a change, with its record. That of a removal has only key and version.
-    reset: the state begins; forget all records of the watched keys.
-    ready: the watch is established, and the state complete. No later write is missed.
-    progress: nothing but a newer resume_token.
-    interrupted, caught_up: an outage begins or is over. They need report_outages.
+    - put, delete, expire: a change, with its record. That of a removal has only key and version.
+    - reset: the state begins; forget all records of the watched keys.
+    - ready: the watch is established, and the state complete. No later write is missed.
+    - progress: nothing but a newer resume_token.
+    - interrupted, caught_up: an outage begins or is over. They need report_outages.
     """
 
     kind: EventKind
@@ -41,12 +41,33 @@ class Event:
     # Why the watch is interrupted.
     cause: Error | None = None
 
+    @property
+    def key(self) -> bytes | None:
+        """The key of the record, or None if the event is no change."""
+        return None if self.record is None else self.record.key
+
+    @property
+    def value(self) -> bytes | None:
+        """The value of the record, or None if the event is no change."""
+        return None if self.record is None else self.record.value
+
+    @property
+    def text(self) -> str | None:
+        """The text of the record, or None if the event is no change."""
+        return None if self.record is None else self.record.text
+
+    @property
+    def version(self) -> int | None:
+        """The version of the record, or None if the event is no change."""
+        return None if self.record is None else self.record.version
+
 
 @dataclass(slots=True)
 class EventBatch:
     """Zero or more whole commits. A commit is what one write or transaction changes in one shard.
 
-    The state is one batch, which begins with a reset. The events interrupted and caught_up each come alone.
+    The state is one batch, which begins with a reset. The events interrupted and caught_up each come alone. A batch
+    without events only has a newer resume_token. Without with_state, the first batch is usually such a one.
     """
 
     events: list[Event]

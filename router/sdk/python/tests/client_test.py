@@ -4,6 +4,7 @@ import asyncio
 import contextvars
 import gc
 import importlib.util
+import inspect
 import os
 import random
 import secrets
@@ -51,6 +52,13 @@ class OnACluster(unittest.IsolatedAsyncioTestCase):
         key, value = self.key.encode() + b"\xff\x00", bytes(range(256))
         await self.kv.put(bytearray(key), memoryview(value))
         self.assertEqual([(r.key, r.value) async for r in self.kv.scan(self.key)], [(key, value)])
+
+    async def test_an_event_has_the_fields_of_its_record(self) -> None:
+        version = (await self.kv.put(self.key, "v")).version
+        async with self.kv.watch(self.key, with_state=True) as events:
+            reset, put = await events.next(), await events.next()
+        self.assertEqual((reset.kind, reset.key, reset.value, reset.text, reset.version), ("reset", *[None] * 4))
+        self.assertEqual((put.key, put.value, put.text, put.version), (self.key.encode(), b"v", "v", version))
 
     async def test_version_0_gets_one_warning(self) -> None:
         _ops.warn_once.cache_clear()
@@ -423,6 +431,15 @@ class InAProcess(unittest.TestCase):
 
 
 class WithoutARouter(unittest.TestCase):
+    def test_a_name_of_the_go_client_is_refused_with_its_counterpart(self) -> None:
+        for name, ending in ("PutOp", ": use Put$"), ("Compare", ": use a dict"), ("Other", "'Other'$"):
+            with self.assertRaisesRegex(AttributeError, ending):
+                getattr(miruvor, name)
+
+    def test_both_clients_take_the_same_arguments(self) -> None:
+        blocking, asynchronous = (inspect.signature(kind).parameters for kind in (miruvor.Client, miruvor.AsyncClient))
+        self.assertEqual(list(blocking), [*asynchronous, "lazy"])
+
     def test_green_threads_are_refused(self) -> None:
         for module in "gevent.monkey", "eventlet.patcher":
             with patch.dict(sys.modules, {module: Mock()}), self.assertRaisesRegex(RuntimeError, "Redis port"):
