@@ -250,7 +250,7 @@ vulncheck: deps $(GOVULNCHECK) ## Look for calls of Go code with known vulnerabi
 console: ## Format the console's page, and build it into router/internal/api/console/static; needs Node.js.
 	scripts/console build
 
-sdk: $(BUF) ## Generate the messages of the Python and Node.js clients, and format their sources and examples.
+sdk: $(BUF) ## Generate the messages and the reference pages of the Python and Node.js clients, and format their sources and examples.
 	PATH="$(TOOLS):$$PATH" scripts/sdk generate
 
 sdk-lint: $(BUF) ## Lint and type-check the Python and Node.js clients, their tests and examples, and compare their API with the releases.
