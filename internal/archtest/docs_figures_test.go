@@ -45,6 +45,9 @@ var figures = map[string][]figure{
 		{"{n} comparisons and operations with the nested", "shard/etcd", "MaxOps"},
 		{"and {n} levels", "shard/etcd", "MaxDepth"},
 	},
+	"docs/guides/keys.md": {
+		{"A whole key may have {size}", "shard/command", "MaxKey"},
+	},
 	"docs/reference/redis.md": {
 		{"A command has up to {size}", "router/internal/redis/wire", "MaxCommandBytes"},
 		{"2^32 bits ({size})", "shard/collection", "MaxBitmap"},
