@@ -7,7 +7,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	pd "github.com/miruvor/miruvor/pd/client"
+	"github.com/miruvor/miruvor/router/internal/api/calls"
 	"github.com/miruvor/miruvor/router/internal/api/console"
+	"github.com/miruvor/miruvor/router/internal/api/etcd"
 	"github.com/miruvor/miruvor/router/internal/api/rest"
 )
 
@@ -23,7 +25,7 @@ func (c Config) consoleOptions() console.Options {
 
 // openConsole creates the web console, and returns the constructor of its HTTP handler. It returns nil if the console
 // is turned off. It also returns nil if r.placement is not a *pd.Client, which the console needs.
-func (r *Router) openConsole(registry *prometheus.Registry) func(rest.Host) http.Handler {
+func (r *Router) openConsole(port calls.Port, registry *prometheus.Registry) func(rest.Host) http.Handler {
 	client, ok := r.placement.(*pd.Client)
 	if r.config.NoConsole || !ok {
 		return nil
@@ -34,7 +36,19 @@ func (r *Router) openConsole(registry *prometheus.Registry) func(rest.Host) http
 	requests.MustRegister(r.dispatcher.RequestMetrics()...)
 	r.console = console.New(console.Config{
 		Options: r.config.consoleOptions(), Driver: consoleDriver{client, client.Placement()}, Load: r.load,
-		Guard: r.guard, Requests: requests, Metrics: registry, Now: time.Now,
+		Etcds: r.consoleEtcds(port), Guard: r.guard, Requests: requests, Metrics: registry, Now: time.Now,
 	})
 	return r.console.Handler
+}
+
+// consoleEtcdCacheBytes is small, because the plan of the router's memory has no part for it.
+const consoleEtcdCacheBytes = 256 << 10
+
+// consoleEtcds returns a server without a port, so that the console shows etcds also on a router that does not serve them.
+func (r *Router) consoleEtcds(port calls.Port) *etcd.Server {
+	return etcd.New(etcd.Config{
+		Port: calls.Port{Calls: port.Calls, Guard: port.Guard}, Cluster: etcd.Dispatched{Calls: port.Calls},
+		MaxInflight: r.config.MaxInflight, MaxReceivingBytes: r.config.MaxInflightBytes, UnreadResponses: r.unread,
+		CacheBytes: consoleEtcdCacheBytes, Recorder: r.recorder, Log: r.config.Log,
+	})
 }

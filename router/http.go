@@ -19,7 +19,7 @@ func (r *Router) openHTTP(port calls.Port, registry *prometheus.Registry) (front
 	f, err := rest.Listen(rest.Config{
 		Port: port, KV: r.kv, GetRange: r.kv.GetRange, TLS: encryption, DefaultTimeout: r.config.DefaultTimeout,
 		MaxValueBytes: command.MaxValue, Metrics: registry, Log: r.config.Log,
-		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Console: r.openConsole(registry),
+		MaxBodyBytes: r.config.HTTPMaxBodyBytes, Console: r.openConsole(port, registry),
 		Watch: r.watches.Watch, Hosts: r.config.servedHosts(), Tracer: r.tracer,
 	})
 	if err != nil {

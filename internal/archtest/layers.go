@@ -72,7 +72,7 @@ var neighbours = map[string][]string{
 		"router/internal/api/calls", "router/internal/request/dispatch", "router/internal/tenant/fairlru", "router/internal/tenant/guard",
 		"router/internal/tenant/load", "router/routing/routes",
 	},
-	"router/internal/api/console": {"router/internal/tenant/guard", "router/internal/api/rest", "pd/client"},
+	"router/internal/api/console": {"router/internal/tenant/guard", "router/internal/api/rest", "router/internal/api/etcd", "pd/client"},
 	"router/routing/cut":          {"router/routing/parts", "router/routing/routes"},
 	"router/internal/request/dispatch": {
 		"router/internal/request/backend", "router/internal/tenant/guard", "router/internal/tenant/load", "router/routing/parts",

@@ -7,8 +7,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/miruvor/miruvor/internal/ident"
+	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/loadpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
+	"github.com/miruvor/miruvor/router/internal/api/etcd"
 	"github.com/miruvor/miruvor/router/internal/api/rest"
 	"github.com/miruvor/miruvor/router/internal/tenant/guard"
 )
@@ -27,11 +29,18 @@ type Driver interface {
 	SteerStore(ctx context.Context, req *pdpb.SteerStoreRequest) (*pdpb.SteerStoreResponse, error)
 }
 
+// Etcds reads the keys of etcds; see [etcd.Server].
+type Etcds interface {
+	BrowseRange(ctx context.Context, start, end []byte, limit int) ([]etcd.Browsed, *kvpb.ErrorDetail)
+	BrowseKey(ctx context.Context, key []byte) ([]etcd.Browsed, *kvpb.ErrorDetail)
+}
+
 // Config configures a Console. Only Options may be left unset.
 type Config struct {
 	Options
 	Driver Driver
 	Load   loadpb.LoadServer
+	Etcds  Etcds
 	Guard  *guard.Guard
 	// Requests is the source of the router's request counts and latencies. The console reads it once a second.
 	Requests prometheus.Gatherer

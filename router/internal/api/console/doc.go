@@ -16,7 +16,8 @@
 //	what the page gets to know of the cluster     state.go; internal/adminview
 //	the samples behind the charts                 traffic.go
 //	an action; load and client connections        actions.go; load.go
+//	what the Keys page offers; an etcd's keys     keyspace.go; etcd.go
 //	the content security policy; caching          assets.go
 //
-// The package reaches keys only through the routes of package rest.
+// The package reaches keys only through the routes of package rest, and through [Etcds].
 package console

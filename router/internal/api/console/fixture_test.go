@@ -56,7 +56,7 @@ func open(t *testing.T, policy *pdpb.AccessPolicy, o Options) *fixture {
 	f.guard = guard.New(audit, now)
 	f.guard.Enforce(policy)
 	f.console = New(Config{
-		Options: o, Driver: f.cluster, Load: f.cluster, Guard: f.guard,
+		Options: o, Driver: f.cluster, Load: f.cluster, Etcds: f.cluster, Guard: f.guard,
 		Requests: prometheus.NewRegistry(), Metrics: prometheus.NewRegistry(), Now: now,
 	})
 	port := calls.Port{Addr: "127.0.0.1:0", Guard: f.guard}

@@ -1,9 +1,7 @@
 package console
 
 import (
-	"bytes"
 	"errors"
-	"slices"
 
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -20,20 +18,9 @@ type sessionView struct {
 	MayView    bool   `json:"may_view"`
 	// NoActions is the reason why the caller may not change the cluster. It is empty if changes are allowed.
 	NoActions string `json:"no_actions"`
-	// MayReadAll is true if the caller may read every key. Otherwise the field Readable lists keys and prefixes that
-	// the caller may read.
-	MayReadAll bool       `json:"may_read_all"`
-	Readable   []readable `json:"readable,omitempty"`
+	// HasKeyspaces is true if the cluster has namespaces, and databases other than 0.
+	HasKeyspaces bool `json:"has_keyspaces"`
 }
-
-// readable is a key prefix that the caller may read. If the field Exact is set, it is a single key.
-type readable struct {
-	Prefix []byte `json:"prefix"`
-	Exact  bool   `json:"exact"`
-}
-
-// maxReadable limits the length of sessionView.Readable.
-const maxReadable = 100
 
 func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 	view := sessionView{HasUsers: c.config.Guard.Enabled()}
@@ -47,7 +34,7 @@ func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 	}
 	view.User = call.standing.User
 	view.MayView = call.standing.Monitors
-	view.Readable, view.MayReadAll = readableOf(call.caller)
+	view.HasKeyspaces = c.config.Guard.HasKeyspaces()
 	switch {
 	case !c.config.Actions:
 		view.NoActions = actionsOff
@@ -55,16 +42,6 @@ func (c *Console) describeSession(call *call) *kvpb.ErrorDetail {
 		view.NoActions = "changes to the cluster need the role " + access.RoleAdmin
 	}
 	return call.reply(view)
-}
-
-func readableOf(caller *guard.Caller) (some []readable, all bool) {
-	grants, all := caller.ReadGrants()
-	for _, g := range grants {
-		some = append(some, readable{g.Prefix, g.Exact})
-	}
-	slices.SortFunc(some, func(a, b readable) int { return bytes.Compare(a.Prefix, b.Prefix) })
-	some = slices.CompactFunc(some, func(a, b readable) bool { return a.Exact == b.Exact && bytes.Equal(a.Prefix, b.Prefix) })
-	return some[:min(len(some), maxReadable)], all
 }
 
 // lacksLogin reports whether the caller must log in first: it has sent no credentials, and may not use the console

@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"net/url"
 	"strings"
 	"time"
 
@@ -50,7 +51,10 @@ func (c *Console) routes() []route {
 		{"GET", "clients", forUsers, c.clients},
 		{"POST", "clients/kill", forAdministrators, c.killClient},
 
+		{"GET", "keyspace", forUsers, c.describeKeyspace},
+		{"GET", "etcd", forUsers, c.etcdKeys},
 		{"GET", "v1/scan", forUsers, forward},
+		{"GET", "v1/collection", forUsers, forward},
 		{"POST", "v1/batch", forUsers, forward},
 		{"GET", "v1/watch", forUsers, forward},
 	}
@@ -69,7 +73,21 @@ func forward(c *call) *kvpb.ErrorDetail {
 	r := c.r.Clone(ctx)
 	r.URL.Path = "/" + strings.TrimPrefix(r.URL.Path, apiPath)
 	r.URL.RawPath = ""
+	if r.URL.Path == "/v1/collection" {
+		moveKeyToPath(r.URL)
+	}
 	r.Header.Set("Authorization", c.authorization)
 	c.host.ServeAPI(c.w, r)
 	return nil
+}
+
+// moveKeyToPath appends the parameter "key" to the path. The page cannot do that itself, because a browser removes the
+// segments "." and "..", even if they are escaped.
+func moveKeyToPath(u *url.URL) {
+	query := u.Query()
+	key := query.Get("key")
+	query.Del("key")
+	u.RawQuery = query.Encode()
+	u.RawPath = u.Path + "/" + strings.ReplaceAll(url.PathEscape(key), ".", "%2E")
+	u.Path += "/" + key
 }

@@ -38,7 +38,10 @@ func examples() []example {
 		{"GET", "namespaces", "", forUsers},
 		{"GET", "clients", "", forUsers},
 		{"POST", "clients/kill", `{"router":"r:1","protocol":"redis","addr":"c:1"}`, forAdministrators},
+		{"GET", "keyspace", "", forUsers},
+		{"GET", "etcd", "", forUsers},
 		{"GET", "v1/scan", "", forUsers},
+		{"GET", "v1/collection", "", forUsers},
 		{"GET", "v1/watch", "", forUsers},
 		{"POST", "v1/batch", `{"operations":[{"op":"delete","key":"a"}]}`, forUsers},
 	}

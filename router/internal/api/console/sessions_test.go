@@ -1,7 +1,6 @@
 package console
 
 import (
-	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -104,32 +103,5 @@ func TestSessionsAreBoundedAndAUserDisplacesOnlyItsOwn(t *testing.T) {
 	}
 	if n := f.console.sessions.count(); n != maxSessions {
 		t.Errorf("%d sessions", n)
-	}
-}
-
-func TestASessionListsWhatItsUserMayReadWithoutARefusal(t *testing.T) {
-	policy := users(t)
-	for _, u := range policy.Users {
-		if u.Name == "guest" {
-			u.Grants = []*pdpb.Grant{
-				{Prefix: []byte("shop/"), Read: true},
-				{Prefix: []byte("motd"), Exact: true, Read: true},
-				{Prefix: []byte("log/"), Write: true},
-				{Prefix: []byte("news"), Channel: true, Read: true},
-			}
-		}
-	}
-	f := open(t, policy, Options{})
-	for user, want := range map[string]string{"guest": "false [{motd true} {shop/ false}]", "monitor": "false []", "admin": "true []"} {
-		session := f.login(user)
-		audited := len(f.audited())
-		view := get[sessionView](f, "session", session)
-		offers := []string{}
-		for _, r := range view.Readable {
-			offers = append(offers, fmt.Sprintf("{%s %v}", r.Prefix, r.Exact))
-		}
-		if got := fmt.Sprint(view.MayReadAll, offers); got != want || len(f.audited()) > audited {
-			t.Errorf("%s may read %s, want %s; the audit log has %v", user, got, want, f.audited())
-		}
 	}
 }

@@ -33,6 +33,7 @@
 //	what a response of events holds; its memory       watch_delivery.go
 //	when changes are read; the check for a leader     watch_follower.go
 //	reading and keeping events; finding watches       watch_events.go; watch_index.go
+//	what the console reads                            browse.go
 //	the calls on leases                               lease.go
 //
 // The package must not import another listener.

@@ -19,6 +19,8 @@ type piece struct {
 	Elements []element `json:"elements"`
 	// NextPageToken lets the client ask for the next page of elements. It is absent from the last page.
 	NextPageToken string `json:"next_page_token,omitempty"`
+	// NextOffset is where that page begins. Unlike the token, it can be used after the key has been written.
+	NextOffset uint64 `json:"next_offset,omitempty"`
 }
 
 // element is the JSON form of one element of a collection. Only the fields that apply to the collection's type are
@@ -45,13 +47,22 @@ const pieceTokenBytes = 8 + 8
 // as a hash field or its value.
 const wordBytes = 160
 
+// maxElementLimit caps the parameter "limit". No piece has so many elements.
+const maxElementLimit = 1 << 20
+
 func (h *handler) collection(w http.ResponseWriter, r *http.Request) {
 	q := queryOf(r)
-	request := &kvpb.DumpRequest{Key: []byte(r.PathValue("key")), Stale: q.stale()}
+	request := &kvpb.DumpRequest{Key: []byte(r.PathValue("key")), Stale: q.stale(), Offset: q.uint("offset")}
+	limit := min(q.uint("limit"), maxElementLimit)
+	if limit > 0 {
+		request.Stretches = []uint64{limit + 1} // the further element shows whether another page follows
+	}
 	var version uint64
-	switch token := q.token("page_token"); len(token) {
-	case 0:
-	case pieceTokenBytes:
+	switch token := q.token("page_token"); {
+	case len(token) == 0:
+	case request.Offset > 0:
+		q.fail(invalid("give offset or page_token, not both"))
+	case len(token) == pieceTokenBytes:
 		version, request.Offset = binary.BigEndian.Uint64(token), binary.BigEndian.Uint64(token[8:])
 	default:
 		q.fail(invalid("the page token is not that of a collection: pass next_page_token unchanged"))
@@ -71,7 +82,25 @@ func (h *handler) collection(w http.ResponseWriter, r *http.Request) {
 	case got.Piece == nil:
 		reply(w, http.StatusNotFound, absent{})
 	default:
+		cutPiece(got.Piece, int(limit))
 		h.replyPiece(w, got)
+	}
+}
+
+// cutPiece keeps at most "limit" elements, or all if that is zero. It also ends a stream with its entries, because the
+// consumer groups after them would only give empty pages.
+func cutPiece(p *kvpb.Piece, limit int) {
+	if p.Type == kvpb.ValueType_VALUE_TYPE_STREAM {
+		end := slices.IndexFunc(p.Elements, func(e *kvpb.Element) bool {
+			tag := string(e.Words[0])
+			return tag != collection.StreamCounters && tag != collection.StreamEntry
+		})
+		if end >= 0 {
+			p.Elements, p.Last = p.Elements[:end], true
+		}
+	}
+	if limit > 0 && len(p.Elements) > limit {
+		p.Elements, p.Last = p.Elements[:limit], false
 	}
 }
 
@@ -97,8 +126,9 @@ func pieceOf(got *kvpb.DumpResponse) piece {
 		}
 	}
 	if !got.Piece.Last {
+		p.NextOffset = got.Piece.Offset + uint64(len(got.Piece.Elements))
 		token := binary.BigEndian.AppendUint64(nil, got.Version)
-		token = binary.BigEndian.AppendUint64(token, got.Piece.Offset+uint64(len(got.Piece.Elements)))
+		token = binary.BigEndian.AppendUint64(token, p.NextOffset)
 		p.NextPageToken = base64.RawURLEncoding.EncodeToString(token)
 	}
 	return p

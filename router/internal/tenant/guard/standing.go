@@ -1,6 +1,8 @@
 package guard
 
 import (
+	"slices"
+
 	"github.com/miruvor/miruvor/internal/security/access"
 	"github.com/miruvor/miruvor/proto/kvpb"
 	"github.com/miruvor/miruvor/proto/pdpb"
@@ -43,20 +45,17 @@ func (c *Caller) AuthorizeMonitor(action string) *kvpb.ErrorDetail {
 	return c.refuse(v, causeRights, action, "the cluster", d)
 }
 
-// ReadGrants lists the caller's read permissions in database 0. Each grant names a key or a key prefix. If the caller
-// may read every key, the results are nil and true. Nothing is written to the audit log.
-func (c *Caller) ReadGrants() (grants []*pdpb.Grant, all bool) {
+// ReadGrants lists the caller's read permissions in a database of its namespace, and those that name full keys. Each
+// grant has a full key or a prefix of full keys. A caller that needs no permissions has none. Nothing is written to the
+// audit log.
+func (c *Caller) ReadGrants(db int) []*pdpb.Grant {
 	v := c.current()
-	if v.err != nil {
-		return nil, false
+	if v.err != nil || v.user == nil {
+		return nil
 	}
-	if v.allows(func(u *access.User) bool { return u.Prefix(access.Read, nil) }) {
-		return nil, true
+	grants := v.user.KeyGrants(0)
+	if 0 < db && db < v.user.Databases() {
+		grants = append(grants, v.user.KeyGrants(db)...)
 	}
-	for _, g := range v.user.KeyGrants(0) {
-		if access.RightsOf(g)&access.Read != 0 {
-			grants = append(grants, g)
-		}
-	}
-	return grants, false
+	return slices.DeleteFunc(grants, func(g *pdpb.Grant) bool { return access.RightsOf(g)&access.Read == 0 })
 }

@@ -140,7 +140,8 @@ func administrativeRows() []row {
 		{in: rootTenant, of: `GET /console/api/cluster`, grows: by{shards: work}, why: describes},
 		{in: rootTenant, of: `PD/ClusterStatus`, grows: by{routers: work, stores: work, shards: work}, why: describes},
 		{
-			in: rootTenant, of: `Access/GetAccess | Access/ExportAccess knows_namespaces:true | Access/ListNamespaces | GET /console/api/namespaces`,
+			in: rootTenant, of: `Access/GetAccess | Access/ExportAccess knows_namespaces:true | Access/ListNamespaces | GET /console/api/namespaces
+				GET /console/api/keyspace`,
 			grows: by{quotas: work}, why: describes,
 		},
 		{
@@ -173,9 +174,10 @@ var unmeasured = []row{
 	{
 		of: `POST /console/api/actions/transfer | POST /console/api/actions/move | POST /console/api/actions/split | POST /console/api/actions/drain
 			POST /console/api/actions/undrain | POST /console/api/clients/kill | GET /console/api/shards/1/why | GET /console/api/stores/1/why
-			GET /console/api/v1/scan | POST /console/api/v1/batch | GET /console/api/v1/watch`,
+			GET /console/api/v1/scan | POST /console/api/v1/batch | GET /console/api/v1/watch | GET /console/api/v1/collection`,
 		why: "The console passes them on to calls that are listed here.",
 	},
 	{of: `POST /console/api/session | DELETE /console/api/session | Diagnostics/GetPage | Load/KillClients`, why: "They need authentication."},
+	{of: `GET /console/api/etcd`, why: "It is etcd kv/range without the count. TestBrowsingReadsOnlyItsPage bounds what it scans."},
 	{of: `etcd election/observe`, why: "It is a range and a watch, by etcd's client, whose global channel would stop the virtual time."},
 }
