@@ -24,7 +24,7 @@ export function bytesOfField(text: string | undefined, base64: string | undefine
   return base64 === undefined ? bytesOf(text ?? "") : atob(base64);
 }
 
-function hex(bytes: Bytes, prefix: string): string {
+export function hex(bytes: Bytes, prefix: string): string {
   return Array.from(bytes, (c) => prefix + c.charCodeAt(0).toString(16).padStart(2, "0")).join("");
 }
 
@@ -40,6 +40,19 @@ export function parse(shown: string): Bytes {
   return bytesOf(shown).replace(/\\(\\|x[0-9a-fA-F]{2})/g, (_, code: string) =>
     code === "\\" ? code : String.fromCharCode(Number.parseInt(code.slice(1), 16)),
   );
+}
+
+/** Returns at most so many of the first bytes, without cutting a character of UTF-8. */
+export function clip(bytes: Bytes, length: number): Bytes {
+  let end = length;
+  while (end > length - 3 && (bytes.charCodeAt(end) & 0xc0) === 0x80) end--;
+  return bytes.slice(0, end);
+}
+
+/** Returns the first key after all that have the prefix, or "" if there is none. */
+export function prefixEnd(prefix: Bytes): Bytes {
+  const kept = prefix.replace(/\xff+$/, "");
+  return kept && kept.slice(0, -1) + String.fromCharCode(kept.charCodeAt(kept.length - 1) + 1);
 }
 
 export function toUrl(bytes: Bytes): string {

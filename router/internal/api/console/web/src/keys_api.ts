@@ -1,6 +1,7 @@
 // Reads and writes keys through the HTTP API. Batches carry keys in their bodies, where a browser normalizes nothing.
 import { ApiError, get, post } from "./api";
-import { type Bytes, bytesOfField, toUrl } from "./bytes";
+import { type Bytes, bytesOfField, prefixEnd, toUrl } from "./bytes";
+import { etcd, type Place } from "./keys_place";
 
 export interface Entry {
   key: Bytes;
@@ -29,35 +30,80 @@ interface Answer extends Failed {
   expires?: string;
 }
 
+/** Makes a call use the plain keys of a database. */
+export function selection({ namespace, database }: Place): string {
+  return `${new URLSearchParams(namespace === "" ? { database } : { namespace, database })}`;
+}
+
 export interface Page {
   entries: Entry[];
-  /** Continues the scan; absent at its end. */
-  next?: string;
+  /** The last key that belongs to this page. It is absent if no page follows. */
+  until?: Bytes;
 }
 
-const pageSize = 100;
-
-export async function scan(prefix: Bytes, token = "", limit = pageSize): Promise<Page> {
-  const page = await get<
-    Failed & {
-      records: { key?: string; key_base64?: string; version: string; expires?: string; type?: string }[];
-      next_page_token?: string;
-    }
-  >(`v1/scan?keys_only&limit=${limit}&prefix=${toUrl(prefix)}&page_token=${token}`);
-  if (page.error) throw new ApiError(503, page.error.message);
-  return {
-    entries: page.records.map((r) => ({
-      key: bytesOfField(r.key, r.key_base64),
-      version: r.version,
-      expires: r.expires,
-      type: r.type,
-    })),
-    next: page.next_page_token,
-  };
+interface Scanned extends Omit<Entry, "key"> {
+  key?: string;
+  key_base64?: string;
 }
 
-async function run(op: string, key: Bytes, fields: object = {}): Promise<Answer> {
-  const { answers } = await post<{ answers: [Answer] }>("v1/batch", {
+export const pageSize = 100;
+
+/** Returns the keys with a prefix that follow "after". It asks for one more, to learn whether another page follows. */
+export async function scan(place: Place, prefix: Bytes, after?: Bytes): Promise<Page> {
+  const bounds = `start=${toUrl(after === undefined ? prefix : `${after}\0`)}&end=${toUrl(prefixEnd(prefix))}`;
+  const range = after === undefined ? `prefix=${toUrl(prefix)}` : bounds;
+  const { records, error } = await get<Failed & { records: Scanned[] }>(
+    place.database === etcd
+      ? `etcd?namespace=${place.namespace}&${bounds}`
+      : `v1/scan?${selection(place)}&keys_only&limit=${pageSize + 1}&${range}`,
+  );
+  if (error) throw new ApiError(503, error.message);
+  const entries = records
+    .slice(0, pageSize)
+    .map(({ key, key_base64, version, expires, type }) => ({ key: bytesOfField(key, key_base64), version, expires, type }));
+  return { entries, until: records.length > pageSize ? entries.at(-1)?.key : undefined };
+}
+
+export interface EtcdRecord extends Stored {
+  create_revision: string;
+  mod_revision: string;
+  lease?: string;
+}
+
+/** Returns null if the key does not exist. */
+export async function readEtcd({ namespace }: Place, key: Bytes): Promise<EtcdRecord | null> {
+  const { records } = await get<{ records: (Omit<EtcdRecord, "key" | "value"> & { value_base64?: string })[] }>(
+    `etcd?namespace=${namespace}&key=${toUrl(key)}`,
+  );
+  const [record] = records;
+  return record ? { ...record, key, value: atob(record.value_base64 ?? "") } : null;
+}
+
+type Word = "field" | "value" | "member";
+
+/** Has only the fields of its collection's type. */
+export interface Element extends Partial<Record<Word | `${Word}_base64` | "expires" | "score" | "id" | "offset", string>> {
+  fields?: Element[];
+}
+
+export interface Piece {
+  type: string;
+  elements: Element[];
+  next_offset?: number;
+}
+
+/** Returns null if the key does not exist. */
+export async function readElements(place: Place, key: Bytes, offset: number): Promise<Piece | null> {
+  try {
+    return await get<Piece>(`v1/collection?${selection(place)}&key=${toUrl(key)}&offset=${offset}&limit=${pageSize}`);
+  } catch (thrown) {
+    if (thrown instanceof ApiError && thrown.status === 404) return null;
+    throw thrown;
+  }
+}
+
+async function run(place: Place, op: string, key: Bytes, fields: object = {}): Promise<Answer> {
+  const { answers } = await post<{ answers: [Answer] }>(`v1/batch?${selection(place)}`, {
     with_types: true,
     operations: [{ op, key_base64: btoa(key), ...fields }],
   });
@@ -67,8 +113,8 @@ async function run(op: string, key: Bytes, fields: object = {}): Promise<Answer>
 }
 
 /** Returns null if the key does not exist. */
-export async function read(key: Bytes): Promise<Stored | null> {
-  const { found, type, value, value_base64, version = "", expires } = await run("get", key);
+export async function read(place: Place, key: Bytes): Promise<Stored | null> {
+  const { found, type, value, value_base64, version = "", expires } = await run(place, "get", key);
   return found ? { key, type, value: type ? "" : bytesOfField(value, value_base64), version, expires } : null;
 }
 
@@ -77,6 +123,7 @@ export type Expiry = { keep_ttl: true } | { ttl?: string };
 
 /** Writes only if the key has this version, or without one if it is absent. Returns null otherwise. */
 export async function write(
+  place: Place,
   key: Bytes,
   value: Bytes,
   ifVersion: string | null,
@@ -87,11 +134,11 @@ export async function write(
     applied,
     version = "",
     expires,
-  } = await run("put", key, { value_base64: btoa(value), ...condition, ...expiry });
+  } = await run(place, "put", key, { value_base64: btoa(value), ...condition, ...expiry });
   return applied ? { key, value, version, expires } : null;
 }
 
 /** Returns whether the key still had this version, and is deleted. */
-export async function remove({ key, version }: Entry): Promise<boolean> {
-  return (await run("delete", key, { if_version: version })).applied === true;
+export async function remove(place: Place, { key, version }: Entry): Promise<boolean> {
+  return (await run(place, "delete", key, { if_version: version })).applied === true;
 }

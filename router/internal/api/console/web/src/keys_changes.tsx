@@ -2,6 +2,7 @@ import { useEffect, useState } from "preact/hooks";
 import { type Bytes, show } from "./bytes";
 import { clock, plural } from "./format";
 import type { List } from "./keys_list";
+import type { Place } from "./keys_place";
 import { type Change, watch } from "./keys_watch";
 import { Badge, Card, Empty, Notice, Table } from "./parts";
 
@@ -18,6 +19,7 @@ interface Row extends Change {
 }
 
 interface Props {
+  place: Place;
   prefix: Bytes;
   list: List;
   /** Gets the keys of each batch. */
@@ -25,7 +27,7 @@ interface Props {
 }
 
 /** Watches the prefix while it is shown, and keeps the list of keys current. */
-export function Changes({ prefix, list: { rescan, update }, onChanged }: Props) {
+export function Changes({ place, prefix, list: { rescan, update }, onChanged }: Props) {
   const [rows, setRows] = useState<Row[]>([]);
   const [ready, setReady] = useState(false);
   const [trouble, setTrouble] = useState("");
@@ -59,12 +61,12 @@ export function Changes({ prefix, list: { rescan, update }, onChanged }: Props) 
       },
       trouble: setTrouble,
     };
-    watch(prefix, watcher, stop.signal);
+    watch(place, prefix, watcher, stop.signal);
     return () => {
       stop.abort();
       clearInterval(timer);
     };
-  }, [prefix, rescan, update, onChanged]);
+  }, [place, prefix, rescan, update, onChanged]);
 
   return (
     <Card title="Changes" aside={rows[0] && `${plural(rows[0].number, "change")}, newest first`}>

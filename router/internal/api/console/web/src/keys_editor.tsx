@@ -1,21 +1,16 @@
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { ApiError, errorOf } from "./api";
 import { type Bytes, bytesOf, parse, show, textOf } from "./bytes";
-import { duration, size } from "./format";
+import { size } from "./format";
 import { useTask } from "./hooks";
 import { type Entry, type Expiry, read, remove, type Stored, write } from "./keys_api";
+import { Elements } from "./keys_elements";
+import { expiryText, maxShownBytes } from "./keys_parts";
+import type { Place } from "./keys_place";
 import { Card, Dialog, Empty, Facts, Notice } from "./parts";
 
-/** Browsers get slow with more in a text field. */
-const maxEditedBytes = 256 << 10;
-
-export function expiryText(expires?: string): string {
-  if (!expires) return "never";
-  const left = Date.parse(expires) - Date.now();
-  return left > 0 ? `in ${duration(Math.ceil(left / 1000) * 1000)}` : "expired";
-}
-
 interface Props {
+  place: Place;
   /** The key; "" for a new one. */
   name: Bytes;
   prefix: Bytes;
@@ -25,17 +20,17 @@ interface Props {
   onChange(key: Bytes, entry: Entry | null): void;
 }
 
-export function Editor({ name, prefix, changed, onOpen, onChange }: Props) {
+export function Editor({ place, name, prefix, changed, onOpen, onChange }: Props) {
   const [loaded, setLoaded] = useState<{ record?: Stored | null; error?: string; savedAs?: string }>({});
   const edited = useRef(false);
   const reads = useRef(0); // only the latest counts
   const frame = useRef<HTMLDivElement>(null);
   const load = useCallback(() => {
-    read(name).then(
+    read(place, name).then(
       (record) => setLoaded(({ savedAs }) => ({ record, savedAs })),
       (thrown) => setLoaded({ error: errorOf(thrown).message }),
     );
-  }, [name]);
+  }, [place, name]);
   useEffect(() => {
     if (name === "") setLoaded({ record: null });
     else load();
@@ -47,11 +42,11 @@ export function Editor({ name, prefix, changed, onOpen, onChange }: Props) {
     if (!changed.has(name)) return;
     const inUse = () => edited.current || frame.current?.querySelector("form")?.contains(document.activeElement);
     const mine = ++reads.current;
-    read(name).then(
+    read(place, name).then(
       (record) => mine === reads.current && !inUse() && setLoaded(({ savedAs }) => ({ record, savedAs })),
       () => {}, // the watch reports the trouble
     );
-  }, [changed, name]);
+  }, [changed, place, name]);
 
   const { record, error, savedAs } = loaded;
   const reload = () => {
@@ -67,7 +62,7 @@ export function Editor({ name, prefix, changed, onOpen, onChange }: Props) {
     else onOpen(now && key);
   };
   return (
-    <div ref={frame} class="editor" tabIndex={-1}>
+    <div ref={frame} class="editor stack" tabIndex={-1}>
       <Card title={name === "" ? "New key" : "Key"}>
         {name !== "" && <p class="bytes name">{show(name)}</p>}
         {error && <Notice tone="bad" text={error} />}
@@ -75,6 +70,7 @@ export function Editor({ name, prefix, changed, onOpen, onChange }: Props) {
         {record !== undefined && (
           <Form
             key={record?.version}
+            place={place}
             name={name}
             prefix={prefix}
             record={record}
@@ -87,6 +83,7 @@ export function Editor({ name, prefix, changed, onOpen, onChange }: Props) {
         )}
         {savedAs && savedAs === record?.version && <Notice tone="good" text={`saved as version ${savedAs}`} />}
       </Card>
+      {record?.type && <Elements place={place} name={name} version={record.version} />}
     </div>
   );
 }
@@ -107,6 +104,7 @@ function fromBase64(text: string): Bytes {
 }
 
 interface FormProps {
+  place: Place;
   name: Bytes;
   prefix: Bytes;
   record: Stored | null;
@@ -115,8 +113,8 @@ interface FormProps {
   onEdit(): void;
 }
 
-function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) {
-  const tooLarge = record !== null && record.value.length > maxEditedBytes;
+function Form({ place, name, prefix, record, onWritten, onReload, onEdit }: FormProps) {
+  const tooLarge = record !== null && record.value.length > maxShownBytes;
   const [value, setValue] = useState(() => editable(record && !tooLarge ? record.value : ""));
   const [newName, setNewName] = useState(show(prefix));
   const [expires, setExpires] = useState(record?.expires ? "keep" : "never");
@@ -132,7 +130,7 @@ function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) 
       const key = name || parse(newName);
       const bytes = tooLarge ? record.value : value.base64 ? fromBase64(value.text) : bytesOf(value.text);
       const expiry: Expiry = expires === "keep" ? { keep_ttl: true } : expires === "after" ? { ttl } : {};
-      const now = await write(key, bytes, record?.version ?? null, expiry);
+      const now = await write(place, key, bytes, record?.version ?? null, expiry);
       setConflict(now === null);
       if (now) onWritten(key, now);
     });
@@ -140,7 +138,7 @@ function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) 
   const confirmDelete = (doomed: Stored) => {
     setDeleting(false);
     task.run(async () => {
-      if (await remove(doomed)) onWritten(doomed.key, null);
+      if (await remove(place, doomed)) onWritten(doomed.key, null);
       else setConflict(true);
     });
   };
@@ -168,9 +166,7 @@ function Form({ name, prefix, record, onWritten, onReload, onEdit }: FormProps) 
           ]}
         />
       )}
-      {record?.type ? (
-        <Empty>The console does not show or change elements. Use miructl kv get, or a Redis client.</Empty>
-      ) : tooLarge ? (
+      {record?.type ? null : tooLarge ? (
         <Empty>The value is too large to show. Use miructl kv get.</Empty>
       ) : (
         <label>

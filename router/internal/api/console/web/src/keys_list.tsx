@@ -1,101 +1,97 @@
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { errorOf } from "./api";
-import { type Bytes, show, toUrl } from "./bytes";
+import { type Bytes, show } from "./bytes";
 import { plural } from "./format";
-import { useTask } from "./hooks";
 import { type Entry, type Page, scan } from "./keys_api";
-import { expiryText } from "./keys_editor";
+import { expiryText, Pager } from "./keys_parts";
+import { describe, linkTo, type Place } from "./keys_place";
 import { Card, Empty, Notice } from "./parts";
-import type { Session } from "./types";
+import type { Keyspace } from "./types";
 
-/** Bounds the list. A longer prefix finds the keys beyond it. */
+/** Bounds a page that a watch makes grow. The keys beyond it go to the next page. */
 const maxEntries = 1000;
+const maxSuggestions = 8;
 
 interface Listed extends Page {
-  /** Keys were dropped at the bound, so the scan cannot continue. */
-  cut?: boolean;
+  /** The last key of each earlier page. */
+  trail: Bytes[];
 }
 
 export interface List {
   page?: Listed;
   error?: string;
+  /** Shows the page that follows a trail of earlier ones. */
+  turnTo(trail: Bytes[]): Promise<void>;
   rescan(): Promise<void>;
-  more(): Promise<void>;
   /** Shows changes without another scan. Null means that the key is gone. */
   update(changes: Map<Bytes, Entry | null>): void;
 }
 
 /** Without mayScan it asks nothing, because a refusal would be a line in the audit log. */
-export function useList(prefix: Bytes, mayScan: boolean): List {
+export function useList(place: Place, prefix: Bytes, mayScan: boolean): List {
   const [found, setFound] = useState<{ prefix?: Bytes; page?: Listed; error?: string }>({});
-  const scans = useRef(0); // only the latest counts
+  const latest = useRef({ trail: [] as Bytes[] }); // only this scan counts
 
-  const rescan = useCallback(async () => {
-    const mine = ++scans.current;
-    if (!mayScan) return setFound({});
-    const result = await scan(prefix).then(
-      (page) => ({ page }),
-      (thrown) => ({ error: errorOf(thrown).message }),
-    );
-    if (mine === scans.current) setFound({ prefix, ...result });
-  }, [prefix, mayScan]);
-  useEffect(() => void rescan(), [rescan]);
+  const turnTo = useCallback(
+    async (trail: Bytes[]) => {
+      const mine = { trail };
+      latest.current = mine;
+      if (!mayScan) return setFound({});
+      const result = await scan(place, prefix, trail.at(-1)).then(
+        (page) => ({ page: { ...page, trail } }),
+        (thrown) => ({ error: errorOf(thrown).message }),
+      );
+      if (mine === latest.current) setFound({ prefix, ...result });
+    },
+    [place, prefix, mayScan],
+  );
+  useEffect(() => void turnTo([]), [turnTo]);
 
-  const edit = useCallback(
-    (change: (page: Listed) => Listed) =>
-      setFound((now) => (now.page && now.prefix === prefix ? { prefix, page: bounded(change(now.page)) } : now)),
+  const rescan = useCallback(() => turnTo(latest.current.trail), [turnTo]);
+  const update = useCallback(
+    (changes: Map<Bytes, Entry | null>) =>
+      setFound((now) => (now.page && now.prefix === prefix ? { prefix, page: changed(now.page, prefix, changes) } : now)),
     [prefix],
   );
-  const update = useCallback(
-    (changes: Map<Bytes, Entry | null>) => edit((page) => changed(page, prefix, changes)),
-    [edit, prefix],
-  );
-  const more = async () => {
-    const { entries, next } = await scan(prefix, found.page?.next);
-    edit((page) => changed({ entries: page.entries }, prefix, new Map(entries.map((e) => [e.key, e])), next));
-  };
-  return { ...(found.prefix === prefix ? found : {}), rescan, more, update };
+  return { ...(found.prefix === prefix ? found : {}), turnTo, rescan, update };
 }
 
-function changed(page: Listed, prefix: Bytes, changes: Map<Bytes, Entry | null>, next = page.next): Listed {
-  const last = page.next || page.cut ? page.entries.at(-1)?.key : undefined;
-  const entries = page.entries.filter(({ key }) => !changes.has(key));
+function changed({ entries, until, trail }: Listed, prefix: Bytes, changes: Map<Bytes, Entry | null>): Listed {
+  const after = trail.at(-1) ?? "";
+  const now = entries.filter(({ key }) => !changes.has(key));
   for (const [key, entry] of changes) {
-    if (entry && key.startsWith(prefix) && (last === undefined || key <= last)) entries.push(entry);
+    if (entry && key.startsWith(prefix) && key > after && (until === undefined || key <= until)) now.push(entry);
   }
-  return { entries: entries.sort((a, b) => (a.key < b.key ? -1 : 1)), next, cut: page.cut };
-}
-
-function bounded(page: Listed): Listed {
-  const over = page.entries.length > maxEntries || (page.entries.length === maxEntries && page.next);
-  return over ? { entries: page.entries.slice(0, maxEntries), cut: true } : page;
+  now.sort((a, b) => (a.key < b.key ? -1 : 1));
+  return { entries: now.slice(0, maxEntries), until: now.length > maxEntries ? now[maxEntries - 1]?.key : until, trail };
 }
 
 interface Props {
   list: List;
+  place: Place;
   prefix: Bytes;
-  session: Session;
+  keyspace: Keyspace;
   opened: Bytes | null;
   onOpen(key: Bytes): void;
 }
 
-export function KeyList({ list: { page, error, more }, prefix, session, opened, onOpen }: Props) {
-  const task = useTask();
+export function KeyList({ list: { page, error, turnTo }, place, prefix, keyspace, opened, onOpen }: Props) {
+  const { entries = [], trail = [], until } = page ?? {};
+  const whole = trail.length === 0 && until === undefined;
   return (
-    <Card
-      title="Keys"
-      aside={page && `${page.next || page.cut ? "the first " : ""}${plural(page.entries.length, "key")}`}
-    >
+    <Card title="Keys" aside={page && (whole ? plural(entries.length, "key") : `page ${trail.length + 1}`)}>
       {error && <Notice tone="bad" text={error} />}
       {error && prefix && (
         <button type="button" onClick={() => onOpen(prefix)}>
           Open exactly this key
         </button>
       )}
-      {!session.may_read_all && (error || prefix === "") && <Readable session={session} onOpen={onOpen} />}
-      {page?.entries.length === 0 && <Empty>{prefix ? "No key has this prefix." : "The cluster has no keys."}</Empty>}
-      <ul class="entries">
-        {page?.entries.map(({ key, expires, type }) => (
+      {!keyspace.may_read_all && (error || prefix === "") && (
+        <Readable place={place} keyspace={keyspace} onOpen={onOpen} />
+      )}
+      {page && whole && entries.length === 0 && <NoKeys place={place} prefix={prefix} keyspace={keyspace} />}
+      <ul key={trail.length} class="entries">
+        {entries.map(({ key, expires, type }) => (
           <li key={key}>
             <button type="button" aria-current={key === opened} onClick={() => onOpen(key)}>
               <span class="bytes">{show(key)}</span>
@@ -105,23 +101,41 @@ export function KeyList({ list: { page, error, more }, prefix, session, opened, 
           </li>
         ))}
       </ul>
-      {task.error && <Notice tone="bad" text={task.error} />}
-      {page?.cut && <p class="muted">Give a longer prefix to see further keys.</p>}
-      {page?.next && (
-        <button type="button" disabled={task.busy} onClick={() => task.run(more)}>
-          Show more
-        </button>
-      )}
+      <Pager
+        onPrevious={trail.length > 0 ? () => turnTo(trail.slice(0, -1)) : undefined}
+        onNext={until === undefined ? undefined : () => turnTo([...trail, until])}
+      />
     </Card>
   );
 }
 
+/** The usual cause is that the keys are in another namespace. */
+function NoKeys({ place, prefix, keyspace }: Pick<Props, "place" | "prefix" | "keyspace">) {
+  const others = keyspace.namespaces.filter(({ name }) => name !== place.namespace);
+  return (
+    <>
+      <Empty>
+        No key {prefix ? "has this prefix" : "is"} in {describe(place)}.
+      </Empty>
+      {others.length > 0 && others.length <= maxSuggestions && (
+        <div class="buttons elsewhere">
+          {others.map(({ name }) => (
+            <a key={name} class="button small" href={linkTo({ namespace: name, database: "" }, prefix)}>
+              Look in {name || "the root"}
+            </a>
+          ))}
+        </div>
+      )}
+    </>
+  );
+}
+
 /** Offers the prefixes and keys of a user who may not read all keys. */
-function Readable({ session: { readable = [] }, onOpen }: Pick<Props, "session" | "onOpen">) {
-  if (readable.length === 0) return <Empty>You may not read any key. An administrator can grant that.</Empty>;
+function Readable({ place, keyspace: { readable = [] }, onOpen }: Pick<Props, "place" | "keyspace" | "onOpen">) {
+  if (readable.length === 0) return <Empty>You may not read any key here. An administrator can grant that.</Empty>;
   const choose = (bytes: Bytes, exact: boolean) => {
     if (exact) onOpen(bytes);
-    else location.hash = `#/keys/${toUrl(bytes)}`;
+    else location.hash = linkTo(place, bytes);
   };
   return (
     <>

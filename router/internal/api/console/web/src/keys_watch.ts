@@ -1,7 +1,8 @@
 // Follows a prefix. EventSource cannot send the session's header, so this reads the server-sent events itself.
 import { errorOf, send } from "./api";
 import { type Bytes, bytesOfField, toUrl } from "./bytes";
-import type { Entry } from "./keys_api";
+import { type Entry, selection } from "./keys_api";
+import type { Place } from "./keys_place";
 
 export interface Change extends Entry {
   kind: "put" | "delete" | "expire";
@@ -38,7 +39,7 @@ const retryMs = 1000;
 const previewLength = 120;
 
 /** Runs until the signal or a refusal. After any other failure, and after a hidden tab, it resumes where it was. */
-export async function watch(prefix: Bytes, watcher: Watcher, signal: AbortSignal) {
+export async function watch(place: Place, prefix: Bytes, watcher: Watcher, signal: AbortSignal) {
   let token = "";
   let begun = false;
   while (!signal.aborted) {
@@ -47,7 +48,7 @@ export async function watch(prefix: Bytes, watcher: Watcher, signal: AbortSignal
     document.addEventListener("visibilitychange", hide);
     try {
       if (!document.hidden) {
-        const path = `v1/watch?prefix=${toUrl(prefix)}`;
+        const path = `v1/watch?${selection(place)}&prefix=${toUrl(prefix)}`;
         const headers = { Accept: "text/event-stream", "Last-Event-ID": token };
         const response = await send(path, { signal: AbortSignal.any([signal, hidden.signal]) }, headers);
         const gap = begun && token === "" ? "the watch has started over, so some changes are not listed" : "";

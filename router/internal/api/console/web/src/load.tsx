@@ -1,5 +1,6 @@
-import { show, toUrl } from "./bytes";
+import { show } from "./bytes";
 import { clock, count, duration, most, plural, rate, size } from "./format";
+import { etcd, type Located, linkTo, splitFull } from "./keys_place";
 import { Connections } from "./load_clients";
 import { Namespaces } from "./load_namespaces";
 import { Quota } from "./load_quota";
@@ -20,12 +21,12 @@ export function LoadPage({ session }: { session: Session }) {
         <>
           <p class="muted">{describeScope(load)}</p>
           <div class="columns">
-            <HotKeys load={load} />
+            <HotKeys load={load} session={session} />
             {load.scope?.cluster && <HotShards load={load} />}
           </div>
           <Namespaces session={session} />
           <Users load={load} />
-          <SlowRequests load={load} />
+          <SlowRequests load={load} session={session} />
           {load.scope?.all_users && <Connections session={session} />}
         </>
       )}
@@ -60,25 +61,27 @@ function TrafficCells({ traffic, highest }: { traffic?: Traffic; highest: number
   );
 }
 
-function KeyLink({ of }: { of?: Key }) {
+/** Shows a key as its application names it, and then its place. */
+function KeyLink({ of, session }: { of?: Key; session: Session }) {
   if (!of) return <span class="muted">none</span>;
-  const prefix = atob(of.prefix);
-  const name = show(prefix) + (of.length > prefix.length ? "…" : "");
-  if (of.etcd) {
-    return (
-      <>
-        <span class="bytes">{name}</span> <span class="muted">(etcd {of.etcd})</span>
-      </>
-    );
-  }
+  const stored = atob(of.prefix);
+  const at: Located = of.etcd
+    ? { namespace: of.etcd, database: etcd, key: stored }
+    : (session.has_keyspaces && splitFull(stored)) || { namespace: "", database: "0", key: stored };
+  const place = of.etcd
+    ? `etcd ${of.etcd}`
+    : [at.namespace, at.database !== "0" && `database ${at.database}`].filter(Boolean).join(", ");
   return (
-    <a class="bytes" href={`#/keys/${toUrl(prefix)}`}>
-      {name}
-    </a>
+    <>
+      <a class="bytes" href={linkTo(at, at.key)}>
+        {(show(at.key) || "all keys") + (of.length > stored.length ? "…" : "")}
+      </a>
+      {place && <span class="muted"> ({place})</span>}
+    </>
   );
 }
 
-function HotKeys({ load: { keys } }: { load: Load }) {
+function HotKeys({ load: { keys }, session }: { load: Load; session: Session }) {
   const highest = most(keys, (k) => requests(k.traffic));
   return (
     <Card title="Hot keys">
@@ -89,7 +92,7 @@ function HotKeys({ load: { keys } }: { load: Load }) {
           {keys.map(({ key, shard, users, traffic }) => (
             <tr key={`${key?.etcd} ${key?.prefix} ${key?.checksum}`}>
               <td class="cut">
-                <KeyLink of={key} />
+                <KeyLink of={key} session={session} />
               </td>
               <TrafficCells traffic={traffic} highest={highest} />
               <td class="number">{shard}</td>
@@ -158,7 +161,7 @@ function Users({ load }: { load: Load }) {
   );
 }
 
-function SlowRequests({ load: { slow_requests } }: { load: Load }) {
+function SlowRequests({ load: { slow_requests }, session }: { load: Load; session: Session }) {
   const took = (us: string) => <td class="number">{duration(Number(us) / 1000)}</td>;
   return (
     <Card title="Slow requests" aside="newest first">
@@ -175,7 +178,7 @@ function SlowRequests({ load: { slow_requests } }: { load: Load }) {
               <td>{clock(Number(slow.at_ms))}</td>
               <td>{slow.call.replaceAll("_", " ")}</td>
               <td class="cut">
-                <KeyLink of={slow.key} />
+                <KeyLink of={slow.key} session={session} />
               </td>
               <td>{slow.user}</td>
               <td class="number">{slow.shard}</td>

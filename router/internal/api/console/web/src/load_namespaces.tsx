@@ -1,8 +1,8 @@
-import { toUrl } from "./bytes";
 import { count, rate, size } from "./format";
+import { linkTo } from "./keys_place";
 import { Etcds } from "./load_etcds";
 import { Quota } from "./load_quota";
-import type { Namespace, NamespaceStatus } from "./load_types";
+import type { NamespaceStatus } from "./load_types";
 import { Badge, Card, Notice, Sentence, ShardLink, Table } from "./parts";
 import { usePoll } from "./poll";
 import { isSpreading, spreadingText } from "./spreading";
@@ -63,7 +63,7 @@ function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: 
   return (
     <tr>
       <td>
-        <a href={`#/keys/${toUrl(prefixOf(namespace))}`}>{namespace.name}</a>{" "}
+        <a href={linkTo({ namespace: namespace.name, database: "" }, "")}>{namespace.name}</a>{" "}
         {namespace.etcd && <Badge tone="info">etcd</Badge>}
         {namespace.removing && <Badge tone="warn">removing</Badge>}
         {isSpreading(status) && <Badge tone="info">spreading</Badge>}
@@ -95,9 +95,4 @@ function Row({ status, shares, linksShard }: { status: NamespaceStatus; shares: 
       {policy ? <td>{`${policy}, ${count(Number(usage.evicted_keys))} evicted`}</td> : <td class="muted">off</td>}
     </tr>
   );
-}
-
-/** As in internal/keyspace. These prefixes are stored, so they never change. */
-function prefixOf({ name, spread }: Namespace): string {
-  return spread ? `__ns:${name}__:` : `{__ns:${name}__}`;
 }

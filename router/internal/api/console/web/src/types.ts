@@ -7,6 +7,15 @@ export interface Session {
   may_view: boolean;
   /** Why the user may not change the cluster; empty if they may. */
   no_actions: string;
+  /** Whether the cluster has namespaces, and databases other than 0. */
+  has_keyspaces: boolean;
+}
+
+/** What the Keys page offers for one database. */
+export interface Keyspace {
+  /** The root has an empty name. */
+  namespaces: { name: string; etcd?: boolean }[];
+  namespace: string;
   may_read_all: boolean;
   /** Otherwise, what the user may read. A prefix is in base64; if exact, it is one key. */
   readable?: { prefix: string; exact: boolean }[];

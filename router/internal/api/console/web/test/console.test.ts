@@ -155,7 +155,7 @@ describe("the console", () => {
     await assert.rejects(cluster.ctl("kv", "get", "raw/größe"));
   });
 
-  it("shows the type of a collection, follows it, and can only delete it", async (t) => {
+  it("follows a collection, and can only delete it", async (t) => {
     const [host, port] = cluster.router.redis.split(":");
     const client = connect(Number(port), host).resume();
     t.after(() => client.destroy());
@@ -167,7 +167,7 @@ describe("the console", () => {
     await page.getByRole("row", { name: "put typed/h hash: hset" }).waitFor();
     await page.reload();
     await button(page, "typed/h hash").click();
-    await page.getByText("does not show or change elements").waitFor();
+    await page.getByRole("row", { name: "field value" }).waitFor();
     assert.equal(await button(page, "Save").count(), 0);
     await inspect(page, "collection");
     const { traffic } = await page.evaluate(async () => {
@@ -446,7 +446,12 @@ describe("the console", () => {
       assert.equal(await table.getByText("mail").count(), user === "admin" ? 1 : 0);
       await inspect(page, `namespaces-${user}`);
       await table.getByRole("link", { name: "wiki" }).click();
-      await button(page, "{__ns:wiki__}0:page").waitFor();
+      await button(page, "page").waitFor();
+      const choices = await page.getByLabel("Namespace").locator("option").allTextContents();
+      assert.deepEqual(choices, user === "admin" ? ["(root)", "mail", "wiki"] : ["wiki"]);
+      if (user === "admin") continue;
+      await page.goto(`${cluster.consoleUrl}#/keys/?namespace=mail`);
+      await page.getByText("does not exist, or you may not read it").waitFor();
     }
   });
 

@@ -35,4 +35,22 @@ it("shows an etcd's state, and its keys as its clients name them", async (t) => 
   });
   await inspect(page, "etcds");
   await watch?.cancel();
+
+  await page.getByRole("table", { name: "Hot keys" }).getByRole("link", { name: "/registry/pods/web" }).click();
+  const button = (name: string | RegExp) => page.getByRole("button", { name, exact: true });
+  await button("/registry/pods/web").waitFor();
+  assert.ok((await call("lease/grant", { ID: 255, TTL: 900 })).ok);
+  assert.ok((await call("kv/put", { key: btoa("/leased"), value: btoa("k8s\0<b>\xff"), lease: 255 })).ok);
+  for (let i = 100; i < 220; i++) await (await call("kv/put", { key: btoa(`/many/${i}`) })).text();
+  assert.ok((await call("kv/deleterange", { key: btoa("/many/100") })).ok);
+  await page.getByLabel("Prefix").fill("");
+  await button("Find").click();
+  await button(/^\/leased in 1[45] min/).click();
+  await page.getByText("k8s\\x00<b>\\xff").waitFor();
+  await page.getByText("ff", { exact: true }).waitFor();
+  assert.equal(await button("/many/100").or(button("Save")).or(button("New key")).count(), 0);
+  await inspect(page, "etcd-key");
+  await button("Next").click();
+  await button("/many/200").waitFor();
+  assert.equal(await page.locator(".entries li").count(), 21);
 });

@@ -157,7 +157,7 @@ it("redraws 50 stores and 2,000 shards about as fast as a plain list of their re
     needs_login: false,
     user: "",
     may_view: true,
-    may_read_all: true,
+    has_keyspaces: true,
     no_actions: "",
   };
   const types: Record<string, string> = {
