@@ -88,11 +88,12 @@ func choicesOf(policy *access.Policy, own guard.Namespace, viewer guard.Viewer, 
 	return choices
 }
 
+// readableIn offers a grant on full keys only in the database that it names.
 func readableIn(chosen keyspace.Keyspace, grants []*pdpb.Grant, hasKeyspaces bool) (some []readable) {
 	for _, g := range grants {
 		if !hasKeyspaces {
 			some = append(some, readable{g.Prefix, g.Exact})
-		} else if k, plain, ok := keyspace.Parse(g.Prefix); ok && k == chosen {
+		} else if k, plain, ok := keyspace.Parse(g.Prefix); ok && k == chosen && !keyspace.Reserved(plain) {
 			some = append(some, readable{plain, g.Exact})
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc/codes"
 
 	"github.com/miruvor/miruvor/proto/kvpb"
@@ -50,19 +51,19 @@ func (s *Server) browse(ctx context.Context, req *pb.RangeRequest) ([]Browsed, e
 		return nil, err
 	}
 	defer done()
-	var response pb.RangeResponse
+	var found []*mvccpb.KeyValue
 	err = sp.read(ctx, appendPoint(nil, req.Key, req.RangeEnd), func(r *reader) error {
 		first, err := r.firstKeys(core.Span{Key: req.Key, End: req.RangeEnd}, int(req.Limit))
 		if err == nil {
-			response.Kvs, err = r.keyValues(first, !req.KeysOnly)
+			found, err = r.keyValues(first, !req.KeysOnly)
 		}
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	keys := make([]Browsed, len(response.Kvs))
-	for i, kv := range response.Kvs {
+	keys := make([]Browsed, len(found))
+	for i, kv := range found {
 		keys[i] = Browsed{
 			Key: kv.Key, Value: kv.Value, CreateRevision: kv.CreateRevision, ModRevision: kv.ModRevision, Version: kv.Version, Lease: kv.Lease,
 		}

@@ -32,7 +32,7 @@ interface Answer extends Failed {
 
 /** Makes a call use the plain keys of a database. */
 export function selection({ namespace, database }: Place): string {
-  return `${new URLSearchParams(namespace === "" ? { database } : { namespace, database })}`;
+  return `database=${encodeURIComponent(database)}${namespace && `&namespace=${namespace}`}`;
 }
 
 export interface Page {
