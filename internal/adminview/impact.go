@@ -157,8 +157,6 @@ func (m Impact) explain(issue Issue) Explanation {
 		e.Clients = "Requests for the keys of these shards wait, and fail at their deadline."
 	case issue.Kind == pdpb.FindingStoreMissing:
 		e.Clients = m.ofStore(issue.Store)
-		e.Advice = "If its process has ended, start it with the same command: it catches up by itself. " +
-			"If its disk is lost, start a new store and remove this one."
 	case issue.Kind == pdpb.FindingStoreLink:
 		e.Clients = "A replica that is cut off from its leader does not count, so shards on both stores survive one failure less."
 	case issue.Kind == pdpb.FindingRouterLink:

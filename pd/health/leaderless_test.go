@@ -14,7 +14,7 @@ func TestADeadLeaderIsReportedUntilTheNextElection(t *testing.T) {
 	const orphan = "1 shard has no known leader"
 	w := formed(t)
 	w.Hangup(w.sessions[1])
-	w.wantsIssues(orphan, "store 1 at 10.0.0.1:7600 is disconnected for 0 s: is it running, and can it reach this placement driver?")
+	w.wantsIssues(orphan, "store 1 at 10.0.0.1:7600 is disconnected for 0 s: "+startIt)
 	w.connect(1, 1)
 	w.report(1, true, running(1, 1, 0, 100), running(2, 1, 0, 1))
 	w.wantsIssues(orphan)
@@ -31,7 +31,7 @@ func TestQuorumLossIsReportedWithItsCause(t *testing.T) {
 	issues := w.lines()
 	for _, want := range []string{
 		"2 shards, such as shard 1, have no leader for 14 s: stores 2 and 3 disconnected: start stores 2 and 3 again",
-		"store 2 at 10.0.0.2:7600 is disconnected for 14 s: is it running, and can it reach this placement driver?",
+		"store 2 at 10.0.0.2:7600 is disconnected for 14 s: " + startIt,
 	} {
 		if !slices.Contains(issues, want) {
 			t.Errorf("no issue %q in:\n%s", want, strings.Join(issues, "\n"))

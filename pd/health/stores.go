@@ -85,24 +85,23 @@ func missingIssue(s cluster.StoreFacts) Issue {
 		word = "disconnected"
 	}
 	issue := issuef("store %v at %s is %s %s", s.ID, s.Record.Addr, word, since).
-		do("is it running, and can it reach this placement driver?")
+		do("is it running, and can it reach this placement driver? If it has stopped, start it with the same command")
 	issue.Kind, issue.Store = pdpb.FindingStoreMissing, s.ID
-	separator := " "
 	for _, p := range s.Stats.GetProblems() {
 		issue.What += "; it last reported: " + p.What
 		if p.Kind == pdpb.ProblemFailed {
-			issue.Todo, separator = p.Todo, "; "
+			issue.Todo = p.Todo
 		}
 	}
 	if r := s.Replacement; r != nil {
 		issue.What += fmt.Sprintf("; it cannot start (%s), and is not replaced yet because %v", r.Cause, r.Obstacle)
-		issue.Todo, separator = replacementRemedy(s), "; "
+		issue.Todo = replacementRemedy(s)
 	} else if s.OldCopy != nil {
 		issue.What += fmt.Sprintf("; its last start was refused because %v", s.OldCopy)
-		issue.Todo, separator = lineage.Remedy, "; "
+		issue.Todo = lineage.Remedy
 	}
 	if s.State == metapb.StoreState_STORE_STATE_DOWN {
-		issue.Todo += fmt.Sprintf("%sif it will not come back, `miructl store remove %v`", separator, s.ID)
+		issue.Todo += fmt.Sprintf("; only if it will not come back, `miructl store remove %v`", s.ID)
 	}
 	return issue
 }

@@ -59,6 +59,9 @@ func TestAFlappingStoreIsANoticeAndNoIssue(t *testing.T) {
 	w.wants(len(w.status().Notices), 0)
 }
 
+// startIt is the remedy for a missing store.
+const startIt = "is it running, and can it reach this placement driver? If it has stopped, start it with the same command"
+
 // An administrator can raise the timeout after which a store counts as disconnected.
 func TestASilentStoreIsNotReportedAsUp(t *testing.T) {
 	w := formed(t)
@@ -69,8 +72,17 @@ func TestASilentStoreIsNotReportedAsUp(t *testing.T) {
 	w.report(1, false)
 	w.report(2, false)
 	w.wants(w.lines(), []string{
-		"store 3 at 10.0.0.3:7600 is silent for 10 s: is it running, and can it reach this placement driver?",
+		"store 3 at 10.0.0.3:7600 is silent for 10 s: " + startIt,
 	})
+}
+
+func TestADeadStoreIsStartedBeforeItIsRemoved(t *testing.T) {
+	w := formed(t)
+	w.Hangup(w.sessions[3])
+	w.pass(time.Hour)
+	w.report(1, false)
+	w.report(2, false)
+	w.wantsPart(w.lines(), "start it with the same command; only if it will not come back, `miructl store remove 3`")
 }
 
 func TestDuplicateStoreAddressesAreReported(t *testing.T) {
